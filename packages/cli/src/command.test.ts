@@ -94,7 +94,7 @@ test("text() formats flags as Go does", () => {
 });
 
 const program = () => {
-  const endpoint = new Command("endpoint").flags(flag.bool("cluster", ""));
+  const endpoint = new Command("endpoint").flags(flag.bool("cluster", "", { isInherited: true }));
   return new Command("ctl")
     .flags(flag.string("write-out", "", { short: "w" }), flag.bool("hex", ""))
     .subcommands(
@@ -128,7 +128,9 @@ test("commander runs the action with the flags of the command and of its parents
   const health = new Command<string>("health").run((context, args) => void seen.push(context, args));
   const root = new Command<string>("ctl")
     .flags(flag.string("write-out", "", { short: "w" }))
-    .subcommands(new Command<string>("endpoint").flags(flag.bool("cluster", "")).subcommands(health));
+    .subcommands(
+      new Command<string>("endpoint").flags(flag.bool("cluster", "", { isInherited: true })).subcommands(health),
+    );
   root.program = {
     contextOf: (command, flags) => `${command.fullName} ${flags.string("write-out")} ${flags.bool("cluster")}`,
     showHelp: (command) => void seen.push(`help of ${command.fullName}`),
@@ -157,4 +159,13 @@ test("missing required flags are reported by name", async () => {
 
 test("editDistance() counts insertions, deletions and replacements", () => {
   expect([editDistance("put", "putt"), editDistance("auth", "putt"), editDistance("", "abc")]).toEqual([1, 2, 3]);
+});
+
+test("a subcommand inherits the program's flags, and only the marked flags of its group", () => {
+  const leaf = new Command("leaf").ignores(flag.bool("old", ""));
+  const group = new Command("group").flags(flag.bool("own", ""), flag.bool("shared", "", { isInherited: true }));
+  new Command("tool").flags(flag.bool("global", "")).subcommands(group.subcommands(leaf));
+  expect(leaf.inheritedFlags.map((each) => each.name())).toEqual(["global", "shared"]);
+  expect(leaf.readFlags(["--global", "--shared", "--old", "word"])).toEqual(["word"]);
+  expect(() => leaf.readFlags(["--own"])).toThrow("unknown flag: --own");
 });

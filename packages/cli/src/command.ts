@@ -15,10 +15,13 @@ import { ParseError } from "@etcd-ts/formats/go/strconv";
 export class FlagError extends Error {
   override readonly name = "FlagError";
   readonly command: AnyCommand;
+  /** Names of the required flags that are not set. */
+  readonly missing: readonly string[];
 
-  constructor(message: string, command: AnyCommand) {
+  constructor(message: string, command: AnyCommand, missing: readonly string[] = []) {
     super(message);
     this.command = command;
+    this.missing = missing;
   }
 }
 
@@ -63,6 +66,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   isExtra = false;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
+  /** Flags that are accepted, but not listed. The action warns that they have no effect. */
+  ignoredFlags: readonly Flag[] = [];
   /** False for a command that only groups others. */
   isRunnable = false;
   /** Set on the root command. */
@@ -97,7 +102,13 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return this as Command<Context>;
   }
 
-  /** Adds subcommands; they inherit the flags of this command. */
+  /** Keeps command lines working that a release accepted, although these flags mean nothing to the command. */
+  ignores(...flags: readonly Flag[]): this {
+    this.ignoredFlags = flags;
+    return this;
+  }
+
+  /** Adds subcommands. They inherit the flags of the program, and those with `isInherited`. */
   subcommands(...commands: readonly Command<Context>[]): this {
     for (const each of commands) this.addCommand(each);
     return this;
@@ -124,7 +135,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
       const missing = this.options.filter((each) => each.isRequired && !flags.changed(each.name()));
       if (missing.length > 0) {
         const names = missing.map((each) => `"${each.name()}"`).toSorted();
-        throw new FlagError(`required flag(s) ${names.join(", ")} not set`, this);
+        throw new FlagError(
+          `required flag(s) ${names.join(", ")} not set`,
+          this,
+          missing.map((each) => each.name()),
+        );
       }
       return run(program.contextOf(this, flags) as WithFlags<Context, Known>, this.args);
     });
@@ -140,9 +155,18 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return this.path.map((command) => command.name()).join(" ");
   }
 
-  /** Flags of the parent commands, except `--help`. */
+  /** Flags that the parent commands hand down. */
   get inheritedFlags(): readonly Flag[] {
-    return this.path.slice(0, -1).flatMap(({ options }) => options.filter((each) => each.name() !== "help"));
+    return this.path.slice(0, -1).flatMap((owner) => owner.#handedDown);
+  }
+
+  /** The command's own flags and those of its group, without the global ones. */
+  get localFlags(): readonly Flag[] {
+    return this.path.slice(1).flatMap((owner) => (owner === this ? this.options : owner.#handedDown));
+  }
+
+  get #handedDown(): readonly Flag[] {
+    return this.options.filter((each) => (this.parent ? each.isInherited : each.name() !== "help"));
   }
 
   /** The leaf commands of the tree that starts at this command. */
@@ -150,10 +174,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return this.commands.length === 0 ? [this] : this.commands.flatMap(({ leaves }) => leaves);
   }
 
-  /** Finds a flag by `--name` or `-n` in this command or its parents. */
+  /** Finds a flag by `--name` or `-n` among the command's own and inherited flags. */
   findFlag(word: string): { readonly owner: Command<Context>; readonly flag: Flag } | undefined {
     for (const owner of this.path.toReversed()) {
-      const found = owner.options.find(({ long, short }) => long === word || short === word);
+      const flags = owner === this ? [...this.options, ...this.ignoredFlags] : owner.#handedDown;
+      const found = flags.find(({ long, short }) => long === word || short === word);
       if (found) return { owner, flag: found };
     }
     return undefined;

@@ -4,21 +4,29 @@ export const ERROR = 1;
 export const BAD_FEATURE = 4;
 export const BAD_ARGS = 128;
 
+interface ExitOptions extends ErrorOptions {
+  readonly isReported?: boolean;
+  readonly advice?: string | undefined;
+}
+
 /** Ends a command: prints `Error: MESSAGE` to standard error and exits with this code. */
 export class ExitError extends Error {
   override readonly name = "ExitError";
   readonly exitCode: number;
   /** The error has already been printed: only set the exit code. */
   readonly isReported: boolean;
+  /** What to type next. Only a terminal shows it, so that scripts keep getting etcd's text alone. */
+  readonly advice: string | undefined;
 
-  constructor(exitCode: number, message: string, options: ErrorOptions & { readonly isReported?: boolean } = {}) {
+  constructor(exitCode: number, message: string, options: ExitOptions = {}) {
     super(message, options);
     this.exitCode = exitCode;
     this.isReported = options.isReported ?? false;
+    this.advice = options.advice;
   }
 }
 
-export const badArgs = (message: string): ExitError => new ExitError(BAD_ARGS, message);
+export const badArgs = (message: string, advice?: string): ExitError => new ExitError(BAD_ARGS, message, { advice });
 
 /** Creates an error for a failure that the command has already printed. @param message used in JSON errors */
 export const exitSilently = (exitCode: number, message = "failed"): ExitError =>

@@ -42,6 +42,8 @@ export interface FlagOptions {
   readonly needsValue?: boolean;
   /** Refuses a second value, which otherwise replaces the first. For a flag that users may take for a list. */
   readonly isSingle?: boolean;
+  /** The subcommands of its command accept it too, and must obey it. Flags of the program itself always are. */
+  readonly isInherited?: boolean;
 }
 
 export const UNGROUPED = "Options";
@@ -57,6 +59,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
   readonly isExtra: boolean;
   readonly needsValue: boolean;
   readonly isSingle: boolean;
+  readonly isInherited: boolean;
   /** Heading under which the help on a terminal lists the flag. */
   group: string = UNGROUPED;
 
@@ -73,6 +76,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
     this.isExtra = options.isExtra ?? false;
     this.needsValue = options.needsValue ?? false;
     this.isSingle = options.isSingle ?? false;
+    this.isInherited = options.isInherited ?? false;
     this.default(types[type].parse(this.defaultText));
   }
 

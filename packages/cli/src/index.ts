@@ -12,7 +12,7 @@ export {
 } from "./completion.ts";
 export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
 export { longDuration, parseSpan } from "./durations.ts";
-export { otherToolAdvice } from "./other-tool.ts";
+export { otherToolAdvice, withoutPasswords } from "./other-tool.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { exportLine, jsonBytes } from "./export-line.ts";
@@ -72,6 +72,7 @@ export {
   revisionFlag,
   storeFlag,
 } from "./repository-flags.ts";
+export { backendFlag, compactFlag, DEFAULT_PEER_URL, quotaFlag, restoreFlags } from "./restore-flags.ts";
 export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";

@@ -5,7 +5,20 @@ import { shellCommand } from "./shell.ts";
 
 const ONLY_ON_FILES = ["diff", "hashkv", "inspect", "migrate", "verify"];
 const ONLY_ON_CLUSTERS = [
-  ...["alarm", "auth", "compaction", "context", "del", "doctor", "downgrade", "edit", "elect", "endpoint", "import"],
+  ...[
+    "alarm",
+    "auth",
+    "compaction",
+    "context",
+    "del",
+    "deletions",
+    "doctor",
+    "downgrade",
+    "edit",
+    "elect",
+    "endpoint",
+    "import",
+  ],
   ...[
     "lease",
     "lock",
@@ -29,7 +42,7 @@ const OF_BACKUP = ["list", "prune", "restore", "run", "status", "verify"];
 const isSource = (word: string): boolean => !word.startsWith("-") && (isRepository(word) || fs.existsSync(word));
 
 /** The advice may go to a log. */
-const withoutPasswords = (words: readonly string[]): string[] =>
+export const withoutPasswords = (words: readonly string[]): string[] =>
   words.flatMap((word, at) => {
     if (/^--password(=|$)/.test(word) || words[at - 1] === "--password") return [];
     return word.startsWith("--user=") || words[at - 1] === "--user" ? word.replace(/:.*/s, "") : word;
@@ -45,7 +58,7 @@ function forEtcdutl(before: readonly string[], name: string, rest: readonly stri
   const [first = "", ...further] = rest;
   const hasFlag = (pattern: RegExp): boolean => [...before, ...rest].some((word) => pattern.test(word));
   if (name === "restore") return ["etcdutl", "snapshot", name, ...before, ...rest];
-  if ((name === "revert" || name === "ui") && isSource(first) && !hasFlag(/^--from(=|$)/)) {
+  if (["deletions", "revert", "ui"].includes(name) && isSource(first) && !hasFlag(/^--from(=|$)/)) {
     return ["etcdctl", name, ...before, `--from=${first}`, ...further];
   }
   const isOfEtcdctl =

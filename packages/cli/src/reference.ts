@@ -17,7 +17,7 @@ function section(command: AnyCommand): string {
     `    ${program?.name()} ${name} ${command.synopsis}`,
     command.description(),
     command.exampleLines.map(withPrompt).join("\n"),
-    flagTable(below.flatMap(({ options }) => options)).trimEnd(),
+    flagTable(command.localFlags).trimEnd(),
   ];
   return `${parts.filter((part) => part !== "").join("\n\n")}\n`;
 }

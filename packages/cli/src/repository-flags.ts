@@ -28,12 +28,15 @@ export const readerFlags = () => [
 export const revisionFlag = (usage = "read this revision (default: the latest)") =>
   flag.int64("rev", usage, { isExtra: true });
 
-/** The flags for reading one restore point of a repository. */
-export const momentFlags = () => [
+/**
+ * The flags for reading one restore point of a repository.
+ * @param usage describes --to-revision, on a command whose --rev is missing or means something else
+ */
+export const momentFlags = (usage = "revision in a backup repository; another name for --rev") => [
   flag.string("to-time", "time in a backup repository: '2026-01-05 14:03' or '10m ago' (default: the latest)", {
     isExtra: true,
   }),
-  flag.uint("to-revision", "revision in a backup repository; another name for --rev", { isExtra: true }),
+  flag.uint("to-revision", usage, { isExtra: true }),
   flag.uint("chain", "chain of a backup repository, if several have the revision", { isExtra: true }),
   ...readerFlags(),
 ];

@@ -20,7 +20,7 @@ const tool = () =>
       new Command("gone").summary("Do nothing").deprecated("use write"),
       new Command("shelf")
         .summary("Manage shelves")
-        .flags(flag.bool("wide", "only wide ones"))
+        .flags(flag.bool("wide", "only wide ones", { isInherited: true }))
         .subcommands(new Command("count").summary("Count shelves").run(() => {})),
     );
 

@@ -36,7 +36,7 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
   const section = (title: string, rows: readonly Row[]): string =>
     rows.length === 0 ? "" : `${title}\n${list(rows, options)}`;
   const areAllListed = program.options.length <= LISTED_FLAGS_MAX;
-  const flags = (areAllListed ? command.path : below).flatMap((each) => each.options);
+  const flags = [...(areAllListed ? program.options : []), ...command.localFlags];
 
   const sections = [
     `${wrap(command.summary().split(" "), columns)}\n\n${GAP}${wrap(shortUsage(command).split(" "), columns - INDENT.length, `\n${INDENT}`)}\n`,
@@ -75,11 +75,11 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
 }
 
 /** For example `etcdctl get [options] <key> [range_end]`. */
-export function shortUsage({ fullName, isRunnable, path, synopsis }: AnyCommand): string {
+export function shortUsage({ fullName, isRunnable, localFlags, synopsis }: AnyCommand): string {
   if (!isRunnable) return `${fullName} <command>`;
   const words = synopsis.replace(/ ?\[flags\]$/, "");
   // Every command has --help, so a command with one option has no flags worth mentioning.
-  const isComplete = words.includes("[options]") || path.slice(1).every(({ options }) => options.length === 1);
+  const isComplete = words.includes("[options]") || localFlags.length <= 1;
   return [fullName, ...(isComplete ? [] : ["[options]"]), words].join(" ").trimEnd();
 }
 

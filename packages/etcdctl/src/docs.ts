@@ -5,8 +5,7 @@ import { etcdctl } from "./program.ts";
 const INTRODUCTION = `# etcdctl
 
 The command line client, with the commands, flags, environment variables, output and exit codes of etcdctl 3.5. Commands and
-flags marked with a star are additions. This page is generated from the commands:
-\`UPDATE_GOLDEN=1 npx vitest run --project unit packages/etcdctl/src/docs.test.ts\`.
+flags marked with a star are additions.
 
 Every global flag can be set by an environment variable: \`ETCDCTL_\` and the flag's name in capitals, with \`_\` for \`-\`
 (\`ETCDCTL_ENDPOINTS\`, \`ETCDCTL_WRITE_OUT\`). [A context](../operating/contexts.md) saves those that reach a cluster. To keep a password off the command line, let etcdctl prompt for it, or use

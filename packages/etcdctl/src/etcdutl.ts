@@ -30,3 +30,11 @@ export async function runEtcdutl(
 /** Returns those of `passed` that the user has set, as arguments for etcdutl. */
 export const givenFlags = ({ flags }: CommandContext, passed: readonly Flag[]): string[] =>
   passed.flatMap((each) => (flags.changed(each.name()) ? `--${each.name()}=${flags.text(each.name())}` : []));
+
+/** Returns etcdutl's command for a restore. That tool requires --data-dir, so the default is passed too. */
+export function restoreWords(context: CommandContext, passed: readonly Flag[]): string[] {
+  const { flags } = context;
+  const dataDir = flags.string("data-dir") || `${flags.string("name")}.etcd`;
+  const others = passed.filter((each) => each.name() !== "data-dir");
+  return ["snapshot", "restore", `--data-dir=${dataDir}`, ...givenFlags(context, others)];
+}

@@ -43,8 +43,14 @@ const groups: readonly CommandGroup[] = [
   { title: "Coordination", names: ["lease", "lock", "elect"] },
 ];
 
-const ending = {
-  examples: ["etcdctl ls /", "etcdctl backup run /backup/etcd", "etcdctl revert /config/app --from=/backup/etcd"],
+export const ending = {
+  examples: [
+    "etcdctl snapshot save backup.db",
+    "etcdctl defrag --cluster --dry-run",
+    "etcdctl ls /",
+    "etcdctl backup run /backup/etcd",
+    "etcdctl revert /config/app --from=/backup/etcd",
+  ],
   hint: "For snapshots and the files of a stopped member: etcdutl help",
 };
 

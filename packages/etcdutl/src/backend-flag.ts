@@ -1,13 +1,7 @@
 // Selects the database format that a command writes.
-import { badArgs, flag } from "@etcd-ts/cli";
+import { badArgs } from "@etcd-ts/cli";
 import type { BackendKind } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
-
-export const backendFlag = () =>
-  flag.string("backend", "Database format to write: bbolt (default) for any etcd, lmdb for etcd-ts only", {
-    isExtra: true,
-    values: ["lmdb", "bbolt"],
-  });
 
 /** Returns `--backend`, else ETCDUTL_BACKEND, else bbolt. @throws ExitError 128 */
 export const chosenBackend = ({ flags, io }: CommandContext): BackendKind =>

@@ -6,8 +6,7 @@ const INTRODUCTION = `# etcdutl
 
 Works on the files of a stopped member, with the commands, flags, output and exit codes of etcdutl 3.5. Commands and flags
 marked with a star are additions. It reads and writes the LMDB data directories of etcd-ts and the bbolt files of etcd
-3.4 to 3.7. This page is generated from the commands:
-\`UPDATE_GOLDEN=1 npx vitest run --project unit packages/etcdutl/src/docs.test.ts\`. For recovery, see
+3.4 to 3.7. For recovery, see
 [recovery](../operating/recovery.md).
 
 | exit code | when |

@@ -309,7 +309,9 @@ describe("etcdutl", () => {
 
   it("help lists additions to etcdutl 3.5 in separate sections", async () => {
     const { out } = await run(["--help"]);
-    expect(out).toContain("\nAvailable Commands:\n  backup      [legacy] offline backup of etcd directory\n");
+    expect(out).toContain(
+      "\nAvailable Commands:\n  backup      Copy a stopped member into a new cluster of one (legacy)\n",
+    );
     expect(out).toContain("\nFurther Commands:\n  diff ");
     expect(out).not.toContain("save");
     expect((await run(["help", "snapshot", "restore"])).out).toBe((await run(["snapshot", "restore", "-h"])).out);

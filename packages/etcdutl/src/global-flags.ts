@@ -2,7 +2,7 @@
 import { flag } from "@etcd-ts/cli";
 
 export const globalFlags = () => [
-  flag.string("write-out", "set the output format (fields, json, protobuf, simple, table)", {
+  flag.string("write-out", "output format: simple, json, fields or table", {
     short: "w",
     default: "simple",
     values: ["fields", "json", "simple", "table"],

@@ -7,8 +7,12 @@ const groups: readonly CommandGroup[] = [
   { title: "Files of a stopped member", names: ["inspect", "verify", "space", "defrag", "migrate", "check"] },
 ];
 
-const ending = {
-  examples: ["etcdutl ls backup.db /", "etcdutl snapshot restore backup.db --data-dir=restored.etcd"],
+export const ending = {
+  examples: [
+    "etcdutl snapshot restore backup.db --data-dir=restored.etcd",
+    "etcdutl defrag --data-dir=/var/lib/etcd",
+    "etcdutl ls backup.db /",
+  ],
   hint:
     "A <source> is a snapshot, also packed or - for standard input, the data directory of a stopped member, or a " +
     "backup repository. For a running cluster: etcdctl help",

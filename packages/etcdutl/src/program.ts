@@ -6,6 +6,6 @@ import { globalFlags } from "./global-flags.ts";
 
 export const etcdutl = (): Command<CommandContext> =>
   new Command<CommandContext>("etcdutl")
-    .summary("An administrative command line tool for etcd3.")
+    .summary("Work on snapshots, backups and the files of a stopped etcd member")
     .flags(...globalFlags())
     .subcommands(...Object.values(commands).map((create) => create()), completionCommand("etcdutl"));

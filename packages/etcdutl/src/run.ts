@@ -22,6 +22,7 @@ import {
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import { SERVE_ARGUMENT } from "@etcd-ts/sources";
 import type { CommandContext, ToolIo } from "./context.ts";
+import { dataDirAdvice } from "./data-dir-advice.ts";
 import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
@@ -67,12 +68,14 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
   if (error instanceof ExitError) {
     if (!error.isReported)
       io.err.write(`${label} ${io.err.isTerminal ? shown(plainText(error.message)) : error.message}\n`);
-    if (error.exitCode === BAD_ARGS && io.err.isTerminal) io.err.write(`Usage: ${shortUsage(command)}\n`);
+    if (!io.err.isTerminal) return error.exitCode;
+    if (error.advice !== undefined) io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
+    else if (error.exitCode === BAD_ARGS) io.err.write(`Usage: ${shortUsage(command)}\n`);
     return error.exitCode;
   }
   const other = otherToolAdvice("utl", io.argv, command.path[0]?.commandWord(io.argv));
   if ((error instanceof UnknownCommandError || error instanceof FlagError) && io.err.isTerminal) {
-    io.err.write(`${label} ${mistakeText(error, command, other)}`);
+    io.err.write(`${label} ${mistakeText(error, command, other || dataDirAdvice(error, io.argv))}`);
   } else if (error instanceof UnknownCommandError) {
     io.err.write(`Error: ${error.message}\nRun 'etcdutl --help' for usage.\nError: ${error.message}\n${other}`);
   } else if (error instanceof FlagError) {

@@ -33,6 +33,13 @@ test.each([
   [["verify", "--data"], 1, "Error: unknown flag: --data\nDid you mean --data-dir?\n"],
   [["snapshot", "stats"], 0, 'etcdutl snapshot has no command "stats"\nDid you mean status?\n'],
   [["help", "nothing"], 0, 'etcdutl has no command "nothing"\nSee: etcdutl help\n'],
+  [["defrag", "d"], 1, 'Error: required flag(s) "data-dir" not set\nRun this instead: etcdutl defrag --data-dir=d\n'],
+  [
+    ["snapshot", "restore", "s.db", "--name=a"],
+    1,
+    'Error: required flag(s) "data-dir" not set\nRun this instead: etcdutl snapshot restore s.db --name=a --data-dir=a.etcd\n',
+  ],
+  [["deletions", "."], 1, 'Error: etcdutl has no command "deletions"\nRun this instead: etcdctl deletions --from=.\n'],
   [["hashkv"], 128, "Error: hashkv requires exactly one argument\nUsage: etcdutl hashkv [options] <filename>\n"],
 ])("%j prints the mistake and one line of advice", async (words, exit, err) => {
   expect(await etcdutl(words)).toEqual({ exit, out: "", err });

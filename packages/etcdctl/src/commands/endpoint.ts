@@ -11,7 +11,7 @@ export const endpoint = () =>
   command("endpoint", "<subcommand>")
     .summary("Query endpoints")
     .examples("etcdctl endpoint health --cluster", "etcdctl endpoint status -w table")
-    .flags(flag.bool("cluster", "use the client URLs of all members"))
+    .flags(flag.bool("cluster", "use the client URLs of all members", { isInherited: true }))
     .subcommands(endpointHealth(), endpointStatus(), endpointHashKv());
 
 const alarmTexts: readonly string[] = ["UNKNOWN", "NOSPACE ", "CORRUPT "];

@@ -92,7 +92,9 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}\n`);
   if (!io.err.isTerminal) return exitCode;
   const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
-  if (exitCode === BAD_ARGS && trace.step === "arguments") {
+  if (error instanceof ExitError && error.advice !== undefined) {
+    io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
+  } else if (exitCode === BAD_ARGS && trace.step === "arguments") {
     io.err.write(`Usage: ${shortUsage(command)}\n`);
   } else if (text.includes("etcdserver: user name is empty") && /^[^:]/.test(flags?.string("user") ?? "")) {
     // As in etcd, the client does not log in without a password, so the server sees no user.

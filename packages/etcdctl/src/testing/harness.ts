@@ -32,6 +32,8 @@ export interface FakeOptions {
   readonly stdin?: string | Uint8Array;
   readonly env?: Readonly<Record<string, string>>;
   readonly isTerminal?: boolean;
+  /** Opening a client fails. */
+  readonly isOffline?: boolean;
   /** Width of the terminal. */
   readonly columns?: number;
   readonly child?: (child: Child) => ChildEnd;
@@ -61,6 +63,7 @@ export async function etcdctl(words: readonly string[], options: FakeOptions = {
     const real = makeContext(command, flags, given, trace);
     const connect = async (): Promise<Connected<CtlClient>> => {
       real.savedContext();
+      if (options.isOffline) throw new Error("the test has no cluster");
       if (trace) trace.step = "call";
       const endpoints = await real.endpoints();
       return {

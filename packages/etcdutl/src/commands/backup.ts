@@ -1,6 +1,6 @@
-import { flag } from "@etcd-ts/cli";
+import { backendFlag, flag } from "@etcd-ts/cli";
 import { backupDataDir, type PendingChown } from "@etcd-ts/server/storage";
-import { backendFlag, chosenBackend } from "../backend-flag.ts";
+import { chosenBackend } from "../backend-flag.ts";
 import { chownText } from "../chown-advice.ts";
 import { command } from "../context.ts";
 import { printDone } from "../print.ts";
@@ -8,14 +8,14 @@ import { runJob } from "../run-job.ts";
 
 export const backup = () =>
   command("backup")
-    .summary("[legacy] offline backup of etcd directory")
+    .summary("Copy a stopped member into a new cluster of one (legacy)")
     .examples("etcdutl backup --data-dir /var/lib/etcd --backup-dir /backup/copy --with-v3")
     .flags(
-      flag.string("backup-dir", "Path to the backup dir", { isPath: true, isRequired: true }),
-      flag.string("backup-wal-dir", "Path to the backup wal dir", { isPath: true }),
-      flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
-      flag.string("wal-dir", "Path to the etcd wal dir", { isPath: true }),
-      flag.bool("with-v3", "Backup v3 backend data", { default: "true" }),
+      flag.string("backup-dir", "directory to create", { isPath: true, isRequired: true }),
+      flag.string("backup-wal-dir", "separate WAL directory to create", { isPath: true }),
+      flag.string("data-dir", "data directory of a stopped member", { isPath: true, isRequired: true }),
+      flag.string("wal-dir", "separate WAL directory of that member", { isPath: true }),
+      flag.bool("with-v3", "copy the v3 keys too", { default: "true" }),
       backendFlag(),
     )
     .run(async (context) => {

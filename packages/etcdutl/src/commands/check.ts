@@ -4,11 +4,11 @@ import { command } from "../context.ts";
 
 const checkV2Store = () =>
   command("v2store")
-    .summary("Check custom content in v2store")
+    .summary("Check whether the v2 store has custom content")
     .examples("etcdutl check v2store --data-dir /var/lib/etcd")
     .flags(
-      flag.string("data-dir", "Required. A data directory not in use by etcd.", { isPath: true, isRequired: true }),
-      flag.string("wal-dir", "Optional. A dedicated WAL directory.", { isPath: true }),
+      flag.string("data-dir", "data directory of a stopped member", { isPath: true, isRequired: true }),
+      flag.string("wal-dir", "separate WAL directory", { isPath: true }),
     )
     .description(
       "Looks for data of the v2 API, which prevents etcd 3.6 from starting. Run this check before an upgrade.",
@@ -24,4 +24,5 @@ const checkV2Store = () =>
       io.out.write("No custom content found in both v2store and WAL records.\n");
     });
 
-export const check = () => command("check").summary("commands for checking properties").subcommands(checkV2Store());
+export const check = () =>
+  command("check").summary("Check a stopped member before an upgrade").subcommands(checkV2Store());

@@ -7,14 +7,14 @@ import { runJob } from "../run-job.ts";
 
 export const defrag = () =>
   command("defrag")
-    .summary("Defragments the storage of the etcd")
+    .summary("Defragment the database of a stopped member")
     .examples("etcdutl defrag --data-dir /var/lib/etcd")
     .flags(
-      flag.string("data-dir", "Required. Defragments a data directory not in use by etcd.", {
+      flag.string("data-dir", "data directory of a stopped member", {
         isPath: true,
         isRequired: true,
       }),
-      flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
+      flag.bool("dry-run", "only print what would be done", { isExtra: true }),
     )
     .description("Writes all rows to a new file, which then replaces the old one and keeps its mode and owner.")
     .run(async (context) => {

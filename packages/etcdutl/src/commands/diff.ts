@@ -48,7 +48,7 @@ function oldFlagPrefix(context: CommandContext, before: string, after: string): 
 
 export const diff = () =>
   command("diff", "<old> <new>")
-    .summary("Compares the keys of two snapshots or data directories")
+    .summary("Compare the keys of two snapshots or data directories")
     .description(
       "Compares the current keys and values, ignoring revisions, and lists the prefixes that changed most: GROWTH is\n" +
         "the difference in bytes of keys and values. With --keys, prints each key after + (added), ~ (changed) or - (removed).",
@@ -60,7 +60,7 @@ export const diff = () =>
       flag.bool("keys", "list the keys instead of prefixes"),
       ...prefixFlags(),
       encryptionFlag(),
-      ...momentFlags(),
+      ...momentFlags("revision in a backup repository: of NEW, or of OLD if only that is one"),
       flag.string("from-time", "point in time of OLD, if both sources are backup repositories"),
       flag.uint("from-revision", "revision of OLD, if both sources are backup repositories"),
     )

@@ -29,7 +29,7 @@ const FORMATS = new Set(["json", "simple", "yaml"]);
 
 export const get = () =>
   command("get", "<source> <key>")
-    .summary("Prints keys of a snapshot, a backup or a stopped member")
+    .summary("Print keys of a snapshot, a backup or a stopped member")
     .description(
       "Prints the current keys and their values, as `etcdctl get` does. With -w yaml, the objects of a Kubernetes cluster are\n" +
         "printed as by kubectl.",

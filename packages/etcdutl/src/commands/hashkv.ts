@@ -6,9 +6,12 @@ import { withDatabase } from "../snapshot-input.ts";
 
 export const hashKv = () =>
   command("hashkv", "<filename>")
-    .summary("Prints the KV history hash of a given file")
+    .summary("Print the hash of the keys and their history in a file")
     .examples("etcdutl hashkv backup.db --rev 1234")
-    .flags(flag.uint("rev", "maximum revision to hash (default: latest revision)"), ...momentFlags())
+    .flags(
+      flag.uint("rev", "maximum revision to hash (default: latest revision)"),
+      ...momentFlags("revision in a backup repository (default: the latest)"),
+    )
     .description(
       "Reads a snapshot (- for standard input), a database of either format, or the data directory of a stopped member.\n" +
         "The hash equals that of `etcdctl endpoint hashkv`.",

@@ -7,7 +7,7 @@ const FORMATS = new Set(["json", "simple"]);
 
 export const history = () =>
   command("history", "<source> <key>")
-    .summary("Prints the changes of keys in a snapshot, a backup or a stopped member")
+    .summary("Print the changes of keys in a snapshot, a backup or a stopped member")
     .description(
       "Prints time, revision and kind of each change, oldest first; with -w json, one object per line with the whole value.\n" +
         "Kubernetes objects, JSON and text are followed by what has changed in them.\n" +

@@ -12,7 +12,7 @@ const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE
 
 export const inspect = () =>
   command("inspect", "<data dir>...")
-    .summary("Finds the most recent data directory among a cluster's members")
+    .summary("Find the most recent data directory among a cluster's members")
     .description(
       "Use this command after a cluster has lost its quorum. It checks the data directory of each stopped member like\n" +
         "`verify`, compares the directories, and prints the commands to run next. It changes nothing.\n" +

@@ -5,7 +5,7 @@ import { withSource } from "../sources/open.ts";
 
 export const ls = () =>
   command("ls", "<source> [prefix]")
-    .summary("Lists the keys and folders of a snapshot, a backup or a stopped member")
+    .summary("List the keys and folders of a snapshot, a backup or a stopped member")
     .description("Prints what `etcdctl ls` prints for a cluster.")
     .examples(
       "etcdutl ls backup.db /",

@@ -7,20 +7,17 @@ import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
-    .summary("Migrates a stopped member to another storage version or database format")
+    .summary("Migrate a stopped member to another storage version or database format")
     .examples("etcdutl migrate --data-dir /var/lib/etcd --to bbolt")
     .flags(
-      flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
-      flag.bool("force", "Ignore migration failure and forcefully override storage version. Not recommended."),
-      flag.string(
-        "target-version",
-        'Target etcd version to migrate contents of data dir. Minimal value 3.5. Format "X.Y" for example 3.6.',
-      ),
-      flag.string("to", "New database format: lmdb for etcd-ts, bbolt for the original etcd", {
+      flag.string("data-dir", "data directory of a stopped member", { isPath: true, isRequired: true }),
+      flag.bool("force", "set the storage version even if the migration fails; not recommended"),
+      flag.string("target-version", "new storage version: 3.5, 3.6 or 3.7"),
+      flag.string("to", "new database format: lmdb for etcd-ts, bbolt for the original etcd", {
         values: ["lmdb", "bbolt"],
       }),
-      flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
-      flag.bool("dry-run", "Only print what would be done"),
+      flag.string("wal-dir", "separate WAL directory", { isPath: true }),
+      flag.bool("dry-run", "only print what would be done"),
     )
     .description(
       "--target-version changes the storage version of the database to 3.5, 3.6 or 3.7, like etcdutl 3.7.\n" +

@@ -43,7 +43,7 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
 
 export const verify = () =>
   command("verify", "[<filename or data dir>]")
-    .summary("Checks a snapshot, or all files of a stopped member, for damage")
+    .summary("Check a snapshot, or all files of a stopped member, for damage")
     .flags(
       flag.string("data-dir", "Path to the etcd data dir, in place of the argument", { isPath: true }),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),

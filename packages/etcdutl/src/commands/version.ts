@@ -5,6 +5,6 @@ import { command } from "../context.ts";
 /** Ignores the output format, since scripts parse the text. */
 export const version = () =>
   command("version")
-    .summary("Prints the version of etcdutl")
+    .summary("Print the version of etcdutl")
     .flags(versionFlag())
     .run(({ flags, io }) => printVersion(io, { name: "etcdutl", etcd: ETCD_VERSION }, flags.bool("verbose")));

@@ -71,3 +71,14 @@ test("on a terminal, the 'database space exceeded' error suggests space recover"
   expect(err).toContain("try: etcdctl --endpoints=127.0.0.1:2379 space recover --dry-run");
   expect((await etcdctl(["put", "a", "b"], { answers: { Put } })).err).not.toContain("try:");
 });
+
+test.for(["--from=backup.db", "--rev=5", "--to-time=1h ago"])("space recover refuses %s of space", async (word) => {
+  const { exit, err, calls } = await etcdctl(["space", "recover", word]);
+  expect({ exit, calls }).toEqual({ exit: 1, calls: [] });
+  expect(err).toContain("unknown flag");
+});
+
+test("space recover still accepts the flags that only shape the list of space", async () => {
+  const { exit, err } = await etcdctl(["space", "recover", "--top=3"], { answers: { Alarm: () => ({}) } });
+  expect({ exit, err }).toEqual({ exit: 0, err: "Warning: --top has no effect on space recover\n" });
+});

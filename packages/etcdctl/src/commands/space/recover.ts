@@ -1,4 +1,4 @@
-import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
 import { AlarmType } from "@etcd-ts/client/wire";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
@@ -32,7 +32,13 @@ export const spaceRecover = () =>
       }),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
     )
+    .ignores(...prefixFlags(), flag.string("since", ""))
     .run(async (context, args) => {
+      for (const { long } of context.command.ignoredFlags.filter((each) =>
+        context.command.getOptionValueSource(each.name()),
+      )) {
+        context.io.err.write(`Warning: ${long} has no effect on space recover\n`);
+      }
       if (args.length > 0) throw badArgs("space recover accepts no arguments");
       if (context.flags.number("below") === 0) throw badArgs("--below must be a percentage above 0");
       await recover(context);

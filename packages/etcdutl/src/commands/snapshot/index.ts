@@ -5,5 +5,5 @@ import { snapshotStatus } from "./status.ts";
 
 export const snapshot = () =>
   command("snapshot")
-    .summary("Manages etcd node snapshots")
+    .summary("Restore and check snapshots")
     .subcommands(snapshotRestore(), snapshotSave(), snapshotStatus());

@@ -1,21 +1,9 @@
 // Compares the size of a restored database with the quota.
-import { flag, humanBytes, percent } from "@etcd-ts/cli";
+import { humanBytes, percent } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
 
 const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
-
-export const compactFlag = () =>
-  flag.bool("compact", "Leave out the history: keep only the current value of each key", { isExtra: true });
-
-export const quotaFlag = () =>
-  flag.int64(
-    "quota-backend-bytes",
-    "Warn if the database exceeds this quota (default: the one in the backup, or 2 GiB)",
-    {
-      isExtra: true,
-    },
-  );
 
 function quotaOf(
   { flags }: CommandContext,

@@ -1,57 +1,19 @@
-import { badArgs, flag, momentFlags, onlyArgument, revisionFlag } from "@etcd-ts/cli";
+import { badArgs, onlyArgument, restoreFlags } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
-import { backendFlag, chosenBackend } from "../../backend-flag.ts";
+import { chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
 import { command } from "../../context.ts";
 import { hex, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { restoreAll } from "./restore-all.ts";
-import { compactFlag, quotaFlag, reportSize } from "./restore-size.ts";
+import { reportSize } from "./restore-size.ts";
 import { warnOfAlarms, warnOfStaleCaches } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
-    .summary("Restores an etcd member snapshot to an etcd directory")
-    .flags(
-      flag.uint("bump-revision", "How much to increase the latest revision after restore"),
-      flag.string("data-dir", "Path to the output data directory", { isPath: true, isRequired: true }),
-      flag.string(
-        "initial-advertise-peer-urls",
-        "List of this member's peer URLs to advertise to the rest of the cluster",
-        { default: "http://localhost:2380" },
-      ),
-      flag.string("initial-cluster", "Initial cluster configuration for restore bootstrap", {
-        default: "default=http://localhost:2380",
-      }),
-      flag.string("initial-cluster-token", "Initial cluster token for the etcd cluster during restore bootstrap", {
-        default: "etcd-cluster",
-      }),
-      flag.uint(
-        "initial-memory-map-size",
-        "Initial memory map size of the database in bytes. It uses the default value if not defined or defined to 0",
-        { default: "10737418240" },
-      ),
-      flag.bool(
-        "mark-compacted",
-        "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
-      ),
-      flag.string("name", "Human-readable name for this member", { default: "default" }),
-      flag.bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
-      flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
-      backendFlag(),
-      compactFlag(),
-      quotaFlag(),
-      revisionFlag("Revision in a backup repository (default: the latest)"),
-      ...momentFlags(),
-      flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
-      flag.bool("all", "Restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
-        isExtra: true,
-      }),
-      flag.bool("print-commands", "With --all, restore nothing and print the restore command to run on each machine", {
-        isExtra: true,
-      }),
-    )
+    .summary("Restore a snapshot into a new data directory")
+    .flags(...restoreFlags({ isOfEtcdutl: true }))
     .description(
       "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
         "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
@@ -60,10 +22,10 @@ export const snapshotRestore = () =>
         "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
         "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
-        "--initial-cluster-token and --bump-revision.\n" +
-        "--initial-memory-map-size is accepted for compatibility and has no effect.",
+        "--initial-cluster-token and --bump-revision.",
     )
     .examples(
+      "etcdutl snapshot restore backup.db --data-dir restored.etcd",
       "etcdutl snapshot restore backup.db.gz --all --data-dir restored \\",
       "    --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380",
     )

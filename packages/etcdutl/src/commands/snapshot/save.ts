@@ -1,21 +1,21 @@
 import path from "node:path";
-import { badArgs, flag, momentFlags, onlyArgument, revisionFlag } from "@etcd-ts/cli";
+import { badArgs, compactFlag, flag, momentFlags, onlyArgument, quotaFlag, revisionFlag } from "@etcd-ts/cli";
 import { identifyDatabase, saveSnapshot } from "@etcd-ts/server/storage";
 import { command } from "../../context.ts";
 import { printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
-import { compactFlag, quotaFlag, reportSize } from "./restore-size.ts";
+import { reportSize } from "./restore-size.ts";
 
 export const snapshotSave = () =>
   command("save", "<filename>")
-    .summary("Stores an etcd node backend snapshot to a given file")
+    .summary("Save a snapshot of a stopped member or a backup")
     .flags(
-      flag.string("data-dir", "Path to the data directory of a stopped member", { isPath: true, isExtra: true }),
-      flag.string("from", "Backup repository, or a snapshot that may be packed", { isPath: true, isExtra: true }),
+      flag.string("data-dir", "data directory of a stopped member", { isPath: true, isExtra: true }),
+      flag.string("from", "backup repository, or a snapshot that may be packed", { isPath: true, isExtra: true }),
       compactFlag(),
       quotaFlag(),
-      revisionFlag("Revision in a backup repository (default: the latest)"),
+      revisionFlag("revision in a backup repository (default: the latest)"),
       ...momentFlags(),
     )
     .description(

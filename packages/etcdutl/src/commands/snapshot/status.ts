@@ -17,7 +17,7 @@ import { withDatabase } from "../../snapshot-input.ts";
 
 export const snapshotStatus = () =>
   command("status", "<filename>")
-    .summary("Gets backend snapshot status of a given file")
+    .summary("Check a snapshot, and print its hash, revision, keys and size")
     .examples("etcdutl snapshot status backup.db -w table")
     .description(
       "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +

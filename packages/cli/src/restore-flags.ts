@@ -1,0 +1,68 @@
+// The flags of a restore. etcdutl carries it out; two commands of etcdctl pass their flags on to it.
+import { flag, inGroup } from "./flag.ts";
+import { momentFlags, revisionFlag } from "./repository-flags.ts";
+
+export const DEFAULT_PEER_URL = "http://localhost:2380";
+
+export const backendFlag = () =>
+  flag.string("backend", "database format to write: bbolt (default) for any etcd, lmdb for etcd-ts only", {
+    isExtra: true,
+    values: ["lmdb", "bbolt"],
+  });
+
+export const compactFlag = () =>
+  flag.bool("compact", "leave out the history: keep only the current value of each key", { isExtra: true });
+
+export const quotaFlag = () =>
+  flag.int64(
+    "quota-backend-bytes",
+    "warn if the database exceeds this quota (default: the one in the backup, or 2 GiB)",
+    { isExtra: true },
+  );
+
+/** @param isOfEtcdutl as in etcd 3.5, only that tool requires --data-dir, and has a default size of the memory map */
+export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
+  ...inGroup(
+    "What to write",
+    flag.string("data-dir", `data directory to create${isOfEtcdutl ? "" : " (default: NAME.etcd)"}`, {
+      isPath: true,
+      isRequired: isOfEtcdutl,
+    }),
+    flag.string("wal-dir", "separate WAL directory", { isPath: true }),
+    backendFlag(),
+    flag.bool("dry-run", "only print what would be done", { isExtra: true }),
+  ),
+  ...inGroup(
+    "The new cluster",
+    flag.string("initial-cluster", "members of the new cluster: NAME=URL, comma separated", {
+      default: `default=${DEFAULT_PEER_URL}`,
+    }),
+    flag.string("initial-cluster-token", "token that distinguishes the new cluster from others", {
+      default: "etcd-cluster",
+    }),
+    flag.string("name", "name of this member", { default: "default" }),
+    flag.string("initial-advertise-peer-urls", "peer URLs of this member", { default: DEFAULT_PEER_URL }),
+    flag.bool("all", "restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
+      isExtra: true,
+    }),
+    flag.bool("print-commands", "with --all, restore nothing and print the command to run on each machine", {
+      isExtra: true,
+    }),
+  ),
+  ...inGroup(
+    "Revision and size",
+    flag.uint64("bump-revision", "increase the latest revision by this much; requires --mark-compacted or --all"),
+    flag.bool("mark-compacted", "mark revisions before the bumped revision as compacted; requires --bump-revision"),
+    compactFlag(),
+    quotaFlag(),
+  ),
+  ...inGroup(
+    "From a backup repository",
+    revisionFlag("restore this revision of a backup repository (default: the latest)"),
+    ...momentFlags(),
+  ),
+  flag.bool("skip-hash-check", "skip the integrity check; files copied from a data directory have no hash"),
+  flag.uint64("initial-memory-map-size", "has no effect; accepted for compatibility", {
+    default: isOfEtcdutl ? "10737418240" : "0",
+  }),
+];
