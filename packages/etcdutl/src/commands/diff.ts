@@ -15,7 +15,7 @@ import {
 } from "@etcd-ts/cli";
 import { type CommandContext, command } from "../context.ts";
 import { type DatabaseFacts, withRows } from "../database.ts";
-import { KeyTable } from "../key-table.ts";
+import { KeyTable } from "@etcd-ts/formats/key-table";
 import { isJson, printJson, requireFormat } from "../print.ts";
 import { refuseMomentFlags } from "../snapshot-input.ts";
 

@@ -14,7 +14,7 @@ import {
 import { selectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { withRows } from "../database.ts";
-import { KeyTable } from "../key-table.ts";
+import { KeyTable } from "@etcd-ts/formats/key-table";
 import { isJson, printJson, requireFormat } from "../print.ts";
 
 /** Offsets into the numbers that KeyTable stores per key. */

@@ -13,7 +13,7 @@ import { openTemporaryFile, type TemporaryFile, temporaryFileError } from "@etcd
 import { type JobOptions, readKeyValue, rewriteSnapshot, type Store, type StoredLease } from "@etcd-ts/server/storage";
 import { isInSpan, type KeySpan } from "@etcd-ts/sources";
 import { openDatabase, readRows } from "../database.ts";
-import { KeyTable } from "../key-table.ts";
+import { KeyTable } from "@etcd-ts/formats/key-table";
 import { type Row, RowIndex } from "../sources/row-index.ts";
 import { KeyCount } from "./key-count.ts";
 import { Leases } from "./leases.ts";

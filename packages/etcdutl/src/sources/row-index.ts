@@ -18,7 +18,7 @@ import {
   type SortedKeys,
   type StoredKey,
 } from "@etcd-ts/sources";
-import { KeyTable } from "../key-table.ts";
+import { KeyTable } from "@etcd-ts/formats/key-table";
 
 export interface Row {
   readonly revision: number;

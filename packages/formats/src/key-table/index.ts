@@ -22,6 +22,10 @@ export class KeyTable {
     this.numbers = new Float64Array(width << 10);
   }
 
+  get size(): number {
+    return this.#size;
+  }
+
   /** Returns the key's offset in `numbers`. A new key is added with all its numbers set to 0. */
   at(key: Uint8Array): number {
     let slot = this.#slotOf(key, 0, key.length);
