@@ -2,8 +2,9 @@
 import type { BytesLike } from "./bytes.ts";
 import { Mutex, type Session, type WaitOptions } from "./concurrency/index.ts";
 import type { Keyspace } from "./keyspace.ts";
+import { checked } from "./option-checks.ts";
 import { orAborted } from "./retry.ts";
-import { type Compare, EtcdError, type Init } from "./wire/index.ts";
+import type { Compare, Init } from "./wire/index.ts";
 
 export interface LockOptions {
   /** How long the lock outlives a holder that crashes or loses its connection. Default: 60. */
@@ -21,17 +22,18 @@ export class Lock {
   constructor(keyspace: Keyspace, name: BytesLike, options: LockOptions) {
     this.#keyspace = keyspace;
     this.#name = name;
-    this.#options = options;
+    this.#options = checked(options);
   }
 
   /**
    * Runs `work` while holding the lock, and returns its result. Throws SessionExpired if the lock was lost before
-   * `work` ended. The signal in `options` ends the wait for the lock, not the work.
+   * `work` ended, or if the cluster does not confirm within the TTL that it was held. The signal in `options` ends
+   * the wait for the lock, not the work.
    */
   async do<T>(work: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
     await using lock = await this.acquire(options);
     const result = await work(lock);
-    lock.signal.throwIfAborted();
+    await lock.confirm();
     return result;
   }
 
@@ -53,17 +55,22 @@ export class Lock {
 
 /** A lock that this process holds. */
 export class HeldLock implements AsyncDisposable {
-  /** Aborted when the lock is released or lost (its lease was revoked or not renewed in time). */
-  readonly signal: AbortSignal;
   readonly #session: Session;
   readonly #mutex: Mutex;
 
   constructor(session: Session, mutex: Mutex) {
     this.#session = session;
     this.#mutex = mutex;
-    const lost = new AbortController();
-    this.signal = lost.signal;
-    void session.lost.then(() => lost.abort(new EtcdError("SessionExpired")));
+  }
+
+  /** Aborted when the lock is released or lost: its lease was revoked or not renewed in time, or its key was deleted. */
+  get signal(): AbortSignal {
+    return this.#mutex.signal;
+  }
+
+  /** Throws SessionExpired unless the cluster confirms that the lock has been held until now. @internal */
+  confirm(): Promise<void> {
+    return this.#mutex.confirm();
   }
 
   /**

@@ -5,6 +5,7 @@
  * ```ts
  * const election = new Election(session, "scheduler");
  * await election.campaign("10.0.0.7:80", { signal }); // returns when elected
+ * election.signal.addEventListener("abort", stopScheduling); // the leadership is over
  * await election.proclaim("10.0.0.8:80");
  * await election.resign();
  *
@@ -15,7 +16,9 @@
 import { type BytesLike, idOfKey, toBytes } from "../bytes.ts";
 import { hasKind } from "../errors.ts";
 import { fingerprintOf } from "../history.ts";
+import { stoppable } from "../iterators.ts";
 import { compare, getOp, putOp } from "../kv.ts";
+import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, persist, prefixOf, withdraw } from "../queue-keys.ts";
 import { type WatchInit, watchInit } from "../watch.ts";
@@ -30,6 +33,7 @@ import {
   waitForTurn,
   watchEvents,
 } from "./holder.ts";
+import { Tenure } from "./tenure.ts";
 
 /** The current leader's key, as of the revision in `header`. */
 export interface Leadership {
@@ -50,12 +54,22 @@ export class Election {
   readonly #prefix: Uint8Array;
   #candidacy: Candidacy | undefined;
   #header: ResponseHeader | undefined;
+  #tenure: Tenure | undefined;
 
   /** `resume` continues a candidacy won earlier, for example by another process with the same lease. */
   constructor(holder: Holder, name: BytesLike, resume?: Candidacy) {
     this.#holder = holder;
     this.#prefix = prefixOf(toBytes(name));
     this.#candidacy = resume;
+    this.#tenure = resume && new Tenure(holder, resume, "ElectionNotLeader");
+  }
+
+  /**
+   * Aborted with ElectionNotLeader when this leader resigns or loses its leadership: its session was lost, its lease was
+   * revoked, or its key was deleted. Read it after {@link campaign} has returned; each term has a new signal.
+   */
+  get signal(): AbortSignal {
+    return this.#tenure?.signal ?? AbortSignal.abort(new EtcdError("ElectionNotLeader"));
   }
 
   /** The key of this candidate; undefined if it neither leads nor campaigns. */
@@ -100,7 +114,9 @@ export class Election {
       if (present && Buffer.compare(present.value, bytes) !== 0) await this.proclaim(bytes, options);
       const own = { prefix: this.#prefix, key, createRevision };
       await waitForTurn(this.#holder, own, new EtcdError("ElectionNotLeader"), options);
+      this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "ElectionNotLeader");
     } catch (error) {
+      this.#tenure?.end();
       this.#candidacy = undefined;
       await withdraw(client, { key, createRevision });
       throw error;
@@ -116,6 +132,7 @@ export class Election {
     const request = { compare: [compare(key, "create", "=", createRevision)], success: [putOp(key, value, { lease })] };
     const response = await client.call(KV.methods.txn, request, options);
     if (!response.succeeded) {
+      this.#tenure?.end();
       this.#candidacy = undefined;
       throw new EtcdError("ElectionNotLeader");
     }
@@ -125,6 +142,7 @@ export class Election {
   /** Deletes this candidate's key, if any, even during a campaign. If it was leader, the next candidate leads. */
   async resign(options: CallOptions = {}): Promise<void> {
     if (!this.#candidacy) return;
+    this.#tenure?.end();
     this.#header = await deleteQueuedKey(this.#holder.client, this.#candidacy, options);
     this.#candidacy = undefined;
   }
@@ -145,7 +163,11 @@ export class Election {
    * Yields the current leader, then every new leader and every new value. Waits while there is no leader. A leader that
    * was replaced between two reads may be skipped; the order is always preserved.
    */
-  async *observe(options: WaitOptions = {}): AsyncGenerator<Leadership, void, void> {
+  observe(options: WaitOptions = {}): AsyncGenerator<Leadership, void, void> {
+    return stoppable(checked(options), (own) => this.#observe(own));
+  }
+
+  async *#observe(options: WaitOptions): AsyncGenerator<Leadership, void, void> {
     let last: string | undefined;
     for (;;) {
       try {

@@ -9,6 +9,7 @@
 import { prefixRangeEnd } from "../bytes.ts";
 import { codeOf, hasKind, isTransient } from "../errors.ts";
 import type { Keyspace } from "../keyspace.ts";
+import { checked } from "../option-checks.ts";
 import { type CallOptions, withDeadline } from "../options.ts";
 import { persist, untilWithdrawn, withdraw } from "../queue-keys.ts";
 import { throwIfCanceled } from "../watch.ts";
@@ -101,7 +102,7 @@ export async function enqueue(
   options: CallOptions,
 ): Promise<TxnResponse> {
   const { key, isQueued } = contender;
-  const remaining = withDeadline(options);
+  const remaining = withDeadline(checked(options));
   await untilWithdrawn(client, key, options);
   const mayCreate = !isQueued && !options.signal?.aborted;
   try {
@@ -115,14 +116,18 @@ export async function enqueue(
   }
 }
 
-/** Returns when the key is deleted, or when it may have been without the watch noticing. */
-async function waitDelete(client: RecipeClient, watch: Init<WatchCreateRequest>, signal: AbortSignal): Promise<void> {
+/** Returns true when the key is deleted, and false when it may have been without the watch noticing. */
+export async function waitDelete(
+  client: RecipeClient,
+  watch: Init<WatchCreateRequest>,
+  signal: AbortSignal,
+): Promise<boolean> {
   const reconnected = new AbortController();
   const options = { signal: AbortSignal.any([signal, reconnected.signal]), onReconnect: () => reconnected.abort() };
   try {
-    for await (const { type } of watchEvents(client, watch, options)) if (type === EventType.Delete) return;
+    for await (const { type } of watchEvents(client, watch, options)) if (type === EventType.Delete) return true;
   } catch (error) {
-    if (reconnected.signal.aborted || isHistoryGone(error)) return;
+    if (reconnected.signal.aborted || isHistoryGone(error)) return false;
     throw error;
   }
   throw new Error("lost watcher waiting for delete");

@@ -5,7 +5,7 @@
  * const session = await Session.open(client, { ttlSeconds: 10 });
  * const mutex = new Mutex(session, "jobs/nightly");
  * await mutex.lock({ signal });
- * // ... while session.lost is pending; guard writes with mutex.isOwner():
+ * // ... until mutex.signal is aborted; guard writes with mutex.isOwner():
  * await client.kv.txn().if(mutex.isOwner()).then(putOp("report", "done")).commit();
  * await mutex.unlock();
  * await session.close();
@@ -18,6 +18,7 @@ import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, prefixOf, withdraw } from "../queue-keys.ts";
 import { type Compare, EtcdError, type Init, type ResponseHeader } from "../wire/index.ts";
 import { enqueue, type Holder, oldestKeyRequest, rangeResultAt, type WaitOptions, waitForTurn } from "./holder.ts";
+import { Tenure } from "./tenure.ts";
 
 /** A named lock, held by a lease. */
 export class Mutex {
@@ -26,6 +27,7 @@ export class Mutex {
   #key: Uint8Array | undefined;
   #createRevision = 0;
   #header: ResponseHeader | undefined;
+  #tenure: Tenure | undefined;
 
   /** `holder` is usually a session; its lease identifies the owner. */
   constructor(holder: Holder, name: BytesLike) {
@@ -48,6 +50,19 @@ export class Mutex {
     return this.#header;
   }
 
+  /**
+   * Aborted with SessionExpired when the lock is released or lost: its session was lost, its lease was revoked, or its
+   * key was deleted. Read it after the lock is acquired; each acquisition has a new signal.
+   */
+  get signal(): AbortSignal {
+    return this.#tenure?.signal ?? AbortSignal.abort(new EtcdError("SessionExpired"));
+  }
+
+  /** Throws SessionExpired unless the cluster confirms that the lock has been held until now. @internal */
+  confirm(): Promise<void> {
+    return this.#tenure?.confirm() ?? Promise.reject(new EtcdError("SessionExpired"));
+  }
+
   /** Returns a transaction condition that holds only while this contender's key exists. */
   isOwner(): Init<Compare> {
     return compare(this.#key ?? Uint8Array.of(0), "create", "=", this.#key ? this.#createRevision : -1);
@@ -62,6 +77,7 @@ export class Mutex {
     const own = { prefix: this.#prefix, key: this.#key as Uint8Array, createRevision: this.#createRevision };
     try {
       this.#header = await waitForTurn(this.#holder, own, new EtcdError("SessionExpired"), options);
+      this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
     } catch (error) {
       await this.#withdraw();
       throw error;
@@ -88,11 +104,13 @@ export class Mutex {
   async unlock(options: CallOptions = {}): Promise<void> {
     const key = this.#key;
     if (key === undefined) return;
+    this.#tenure?.end();
     await deleteQueuedKey(this.#holder.client, { key, createRevision: this.#createRevision }, options);
     this.#clearKey();
   }
 
   #clearKey(): void {
+    this.#tenure?.end();
     this.#key = undefined;
     this.#createRevision = 0;
   }
@@ -120,6 +138,8 @@ export class Mutex {
     const owner = rangeResultAt(response, 1)[0];
     if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
     this.#header = response.header;
+    const own = { key, createRevision: this.#createRevision };
+    this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
     return true;
   }
 }

@@ -3,6 +3,7 @@
  * the owner crashes or is disconnected for longer than the TTL.
  */
 import { hasKind } from "../errors.ts";
+import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
 import { removeListenerLimit } from "../retry.ts";
 import { KV, Lease, type LeaseKeepAliveResponse } from "../wire/index.ts";
@@ -56,7 +57,7 @@ export class Session implements Holder, AsyncDisposable {
 
   /** Grants a lease, or adopts the given one, and starts to keep it alive. */
   static async open(client: SessionClient, options: SessionOptions = {}): Promise<Session> {
-    const ttl = options.ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
+    const ttl = checked(options).ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
     if (options.leaseId) return new Session(client, options.leaseId, ttl, undefined);
     const sentMs = performance.now();
     const granted = await client.call(Lease.methods.leaseGrant, { ttl }, { signal: options.signal });

@@ -2,6 +2,7 @@ import { badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
 import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { aborted } from "../failure/aborted.ts";
+import { warnOfLoss } from "../failure/loss.ts";
 import { command } from "../context.ts";
 import type { Printer } from "../print/printer.ts";
 
@@ -30,7 +31,10 @@ export const elect = () =>
       });
       // Elected: print the key.
       printer.print("get", await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal }));
+      const lostText = `the leadership of ${JSON.stringify(name)} was lost. Another candidate may lead now.`;
+      const stopWarning = warnOfLoss(context.io, election.signal, lostText, session);
       await Promise.race([session.lost, aborted(signal)]);
+      stopWarning();
       if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
       await election.resign({ timeoutMs: session.ttlSeconds * 1000 });
     });

@@ -228,7 +228,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     exit: 1,
     err: "Error: the watch of the source ended\n",
   }),
-  row(["lock", "l"], contender, "l/1f\nme\n", { signal: stop, calls: ["LeaseGrant", "Txn", "Range", "Txn"] }),
+  row(["lock", "l"], contender, "l/1f\nme\n", { signal: stop, calls: ["LeaseGrant", "Txn", "Range", "Range", "Txn"] }),
   row(["elect", "e", "me"], contender, "", {
     signal: stop,
     calls: ["LeaseGrant", "Txn", "Range", "Range", "Watch", "Txn"],

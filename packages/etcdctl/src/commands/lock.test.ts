@@ -30,7 +30,13 @@ test("lock with a command runs it while holding the lock and exits with its code
   });
   expect({ exit, err }).toEqual({ exit: 42, err: "Error: exit status 42\n" });
   expect(children[0]).toMatchObject({ words: ["sh"], env: { ETCD_LOCK_KEY: "l/1f", ETCD_LOCK_REV: "3" } });
-  expect(calls.map(({ method }) => method)).toEqual(["LeaseGrant", "Txn", "Txn"]);
+  expect(calls.map(({ method }) => method).filter((method) => method !== "Watch")).toEqual([
+    "LeaseGrant",
+    "Txn",
+    "Range",
+    "Range",
+    "Txn",
+  ]);
   expect(calls.at(-1)?.request).toMatchObject(RELEASE);
   expect(calls[0]?.request).toMatchObject({ ttl: 20 });
 });
@@ -46,6 +52,13 @@ test.each([
 ])("lock exits with the right code for a command that ended as %j", async (end, exit, err) => {
   const outcome = await etcdctl(["lock", "l", "x"], { ...held(new AbortController().signal), child: () => end });
   expect(outcome).toMatchObject({ exit, err });
+});
+
+test("lock warns that the lock was lost while its command ran, and keeps the command's exit code", async () => {
+  const answers = { ...alone("l"), Range: () => ({ header: header(4), kvs: [] }) };
+  const { exit, err } = await etcdctl(["lock", "l", "x"], { answers, child: () => ({ kind: "exited", code: 0 }) });
+  expect(exit).toBe(0);
+  expect(err).toBe('Warning: the lock "l" was lost while the command ran. Another process may have taken it.\n');
 });
 
 test("lock without a command prints its key, and releases the lock on a signal", async () => {

@@ -1,0 +1,102 @@
+/** The time for which one key holds a lock or leads an election. */
+import { persist } from "../queue-keys.ts";
+import { removeListenerLimit, sleep } from "../retry.ts";
+import { type ErrorKind, EtcdError, KV } from "../wire/index.ts";
+import { type Holder, waitDelete } from "./holder.ts";
+
+/** Interval at which the key is read while the server refuses to watch it. */
+const POLL_MS = 1_000;
+
+interface OwnKey {
+  readonly key: Uint8Array;
+  readonly createRevision: number;
+}
+
+/**
+ * Ends when the key is deleted, the session is lost, or the owner gives the key up. The key is watched only from the
+ * first use of {@link signal} on, so an owner that does not listen costs the member no watch.
+ */
+export class Tenure {
+  readonly #holder: Holder;
+  readonly #own: OwnKey;
+  readonly #lostKind: ErrorKind;
+  readonly #over = new AbortController();
+  readonly #onSessionLost = (): void => this.end();
+  #isWatched = false;
+
+  /** `lostKind` is the kind of the error with which the signal is aborted. */
+  constructor(holder: Holder, own: OwnKey, lostKind: ErrorKind) {
+    this.#holder = holder;
+    this.#own = own;
+    this.#lostKind = lostKind;
+    removeListenerLimit(this.#over.signal);
+  }
+
+  /** Returns the tenure of a key: `current` if it has the same key and has not ended, or else a new one. */
+  static renewed(current: Tenure | undefined, holder: Holder, own: OwnKey, lostKind: ErrorKind): Tenure {
+    if (current && current.#own.createRevision === own.createRevision && !current.#over.signal.aborted) return current;
+    current?.end();
+    return new Tenure(holder, own, lostKind);
+  }
+
+  get signal(): AbortSignal {
+    if (!this.#isWatched) {
+      this.#isWatched = true;
+      this.#followSession();
+      void this.#watch();
+    }
+    return this.#over.signal;
+  }
+
+  /**
+   * Throws unless the key has been held without a break until now. Only the cluster can tell: this process may have
+   * been blocked, and a watch may lag. While the cluster is unavailable, waits until the session is lost.
+   */
+  async confirm(): Promise<void> {
+    this.#followSession();
+    await this.#readKey();
+    this.#over.signal.throwIfAborted();
+  }
+
+  end(cause?: unknown): void {
+    if (this.#over.signal.aborted) return;
+    this.#holder.lostSignal?.removeEventListener("abort", this.#onSessionLost);
+    this.#over.abort(Object.assign(new EtcdError(this.#lostKind), cause === undefined ? {} : { cause }));
+  }
+
+  #followSession(): void {
+    const { lostSignal } = this.#holder;
+    if (lostSignal?.aborted) this.end();
+    else if (!this.#over.signal.aborted) lostSignal?.addEventListener("abort", this.#onSessionLost, { once: true });
+  }
+
+  /** Returns a revision at which the key still exists. Ends the tenure if it is gone or can no longer be read. */
+  async #readKey(): Promise<number | undefined> {
+    const { key, createRevision } = this.#own;
+    const { signal } = this.#over;
+    try {
+      signal.throwIfAborted();
+      const { header, kvs } = await persist({ signal }, (options) =>
+        this.#holder.client.call(KV.methods.range, { key, keysOnly: true }, options),
+      );
+      signal.throwIfAborted();
+      if (kvs[0]?.createRevision === createRevision) return header?.revision ?? createRevision;
+      this.end();
+    } catch (error) {
+      this.end(error);
+    }
+    return undefined;
+  }
+
+  async #watch(): Promise<void> {
+    const { signal } = this.#over;
+    for (let revision = await this.#readKey(); revision !== undefined; revision = await this.#readKey()) {
+      try {
+        const request = { key: this.#own.key, startRevision: revision + 1 };
+        if (await waitDelete(this.#holder.client, request, signal)) this.end();
+      } catch {
+        await sleep(POLL_MS, signal).catch(() => {});
+      }
+    }
+  }
+}
