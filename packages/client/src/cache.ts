@@ -12,9 +12,11 @@ import { type BytesLike, idOfKey, toBytes } from "./bytes.ts";
 import { Entry } from "./entry.ts";
 import { hasKind, isTransient } from "./errors.ts";
 import { fingerprintOf } from "./history.ts";
+import { interruptible } from "./iterators.ts";
 import type { KvClient } from "./kv.ts";
+import { checked } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
-import { sleep } from "./retry.ts";
+import { sleep, waitWithin } from "./retry.ts";
 import { throwIfCanceled, watchInit } from "./watch.ts";
 import { EtcdError, EventType, type KeyValue } from "./wire/index.ts";
 
@@ -55,9 +57,19 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   }
 
   /** @internal */
-  static async open(kv: KvClient, prefix: BytesLike, options: Pick<CallOptions, "signal">): Promise<Cache> {
-    const cache = new Cache(kv, prefix, options.signal);
-    await cache.#load();
+  static async open(
+    kv: KvClient,
+    prefix: BytesLike,
+    options: Pick<CallOptions, "signal" | "timeoutMs">,
+  ): Promise<Cache> {
+    const { signal, timeoutMs } = checked(options);
+    const cache = new Cache(kv, prefix, signal);
+    try {
+      await waitWithin({ timeoutMs }, () => cache.#load());
+    } catch (error) {
+      cache.close();
+      throw error;
+    }
     void cache.#run();
     return cache;
   }
@@ -81,8 +93,16 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
     return this.#current().values();
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Cache, void, void> {
-    for (let seenVersion = 0; ; ) {
+  [Symbol.asyncIterator](): AsyncGenerator<Cache, void, void> {
+    const consumer = { isStopped: false };
+    return interruptible(this.#states(consumer), () => {
+      consumer.isStopped = true;
+      this.#notify();
+    });
+  }
+
+  async *#states(consumer: { readonly isStopped: boolean }): AsyncGenerator<Cache, void, void> {
+    for (let seenVersion = 0; !consumer.isStopped; ) {
       if (this.#end) {
         if (this.#end.error !== undefined) throw this.#end.error;
         return;

@@ -11,7 +11,7 @@ import { HealthMonitor, MemberHealth, type OpenCall, type Status } from "./healt
 import { KEEP_ALIVE_TIME_MS, PROBE_TIMEOUT_MS } from "./limits.ts";
 import { CLIENT_WINDOW_BYTES } from "./net/index.ts";
 import type { ClientOptions } from "./options.ts";
-import { orAborted, removeListenerLimit } from "./retry.ts";
+import { orAborted, removeListenerLimit, TIMER_MS_MAX } from "./retry.ts";
 import { routeTo } from "./route.ts";
 import { Code, retryPolicy } from "./wire/index.ts";
 
@@ -47,8 +47,8 @@ export function keepAliveOptions({
 }: Pick<ClientOptions, "keepAliveTimeMs" | "keepAliveTimeoutMs" | "keepAliveWithoutCalls">): GrpcOptions {
   if (keepAliveTimeMs <= 0) return {};
   return {
-    "grpc.keepalive_time_ms": Math.max(keepAliveTimeMs, KEEP_ALIVE_MIN_MS),
-    "grpc.keepalive_timeout_ms": keepAliveTimeoutMs,
+    "grpc.keepalive_time_ms": Math.min(Math.max(keepAliveTimeMs, KEEP_ALIVE_MIN_MS), TIMER_MS_MAX),
+    "grpc.keepalive_timeout_ms": Math.min(keepAliveTimeoutMs ?? KEEP_ALIVE_TIMEOUT_MS, TIMER_MS_MAX),
     ...(keepAliveWithoutCalls ? { "grpc.keepalive_permit_without_calls": 1 } : {}),
   };
 }

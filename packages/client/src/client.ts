@@ -17,19 +17,22 @@ import {
   DEADLINE_TEXT,
   hasKind,
   isTransient,
+  neverConnectedError,
   noEndpointsError,
   RpcError,
   statusError,
   statusOf,
 } from "./errors.ts";
 import { DeprecatedCalls } from "./deprecated.ts";
+import { interruptible, stoppable } from "./iterators.ts";
 import { LeaseClient } from "./lease.ts";
-import { ATTEMPTS_MAX, HOPEFUL_ATTEMPTS_MAX, REFUSED_PAUSE_MS } from "./limits.ts";
+import { ATTEMPTS_MAX, HOPEFUL_ATTEMPTS_MAX, REFUSED_PAUSE_MS, SILENT_DIALS_MAX } from "./limits.ts";
 import { Login } from "./login.ts";
 import { MaintenanceClient } from "./maintenance.ts";
+import { checked, checkedClientOptions, endpointList } from "./option-checks.ts";
 import { type CallOptions, type ClientOptions, type ConnectOptions, withDeadline } from "./options.ts";
 import { queuedKeyOf, untilWithdrawn, withdraw } from "./queue-keys.ts";
-import { pauseMs, sleep, waitWithin } from "./retry.ts";
+import { pauseMs, sleep, TIMER_MS_MAX, waitWithin } from "./retry.ts";
 import { Auth, Code, retryPolicy } from "./wire/index.ts";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
@@ -37,8 +40,9 @@ const DEFAULT_DIAL_TIMEOUT_MS = 5_000;
 const DEFAULT_SEND_BYTES_MAX = 2 * 1024 * 1024;
 
 const dialTimeoutMs = (options: ClientOptions): number => options.dialTimeoutMs ?? DEFAULT_DIAL_TIMEOUT_MS;
+/** A timeout that no timer can hold is no limit. grpc-js throws outside of the call for a deadline too far ahead. */
 const deadlineOf = ({ timeoutMs }: CallOptions): number =>
-  timeoutMs === undefined ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
+  timeoutMs === undefined || timeoutMs > TIMER_MS_MAX ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
 
 /** A gRPC method, such as those of the services in `wire`. */
 export interface MethodOf<Request, Response> {
@@ -93,9 +97,9 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
 
   /** @internal */
   static async open(options: ConnectOptions): Promise<Client> {
-    const endpoints = [options.endpoints ?? DEFAULT_ENDPOINT].flat();
-    if (endpoints.every((endpoint) => endpoint === "")) throw noEndpointsError();
-    const client = new Client(await import("@grpc/grpc-js"), { ...options, endpoints });
+    const own = checkedClientOptions(options, DEFAULT_ENDPOINT);
+    if (own.endpoints.every((endpoint) => endpoint === "")) throw noEndpointsError();
+    const client = new Client(await import("@grpc/grpc-js"), own);
     try {
       await client.login();
       return client;
@@ -120,7 +124,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
 
   /** Replaces the endpoints, for example with those from `cluster.memberList()`. Open streams keep their connection. */
   setEndpoints(endpoints: readonly string[]): void {
-    this.#channels.setEndpoints(endpoints);
+    this.#channels.setEndpoints(endpointList(endpoints));
   }
 
   /**
@@ -143,7 +147,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     request: Request,
     options: CallOptions,
   ): Promise<Response> {
-    const remaining = withDeadline(options);
+    const remaining = withDeadline(checked(options));
     await untilWithdrawn(this, key, options);
     options.signal?.throwIfAborted();
     try {
@@ -167,6 +171,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     request: Request,
     options: CallOptions,
   ): Promise<Response> {
+    checked(options);
     const { path } = method;
     const bytes = method.request.encode(request);
     const sendBytesMax = this.#options.sendBytesMax ?? DEFAULT_SEND_BYTES_MAX;
@@ -224,19 +229,23 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
 
   /**
    * Picks a connection. If no connection has ever succeeded, the endpoints may be wrong. A call without a timeout then
-   * fails after the dial timeout, instead of trying forever.
+   * fails after the dial timeout. A server that is merely silent may be slow, and gets longer.
    */
   async #pick(deadlineMs: number, { signal, endpoint }: CallOptions): Promise<Connection> {
     const keepsTrying = this.#options.keepsTrying === true;
-    while (deadlineMs === Number.POSITIVE_INFINITY && !keepsTrying && !this.#channels.hasConnected) {
+    for (
+      let round = 1;
+      deadlineMs === Number.POSITIVE_INFINITY && !keepsTrying && !this.#channels.hasConnected;
+      round++
+    ) {
       try {
         return await this.#channels.pick(Date.now() + dialTimeoutMs(this.#options), signal, endpoint);
       } catch (error) {
         const { cause } = error as Error;
         if (codeOf(error) !== Code.DeadlineExceeded) throw error;
-        if (!(cause instanceof ConnectionError)) continue; // the server is slow
-        const text = `no connection to ${endpoint ?? this.endpoints.join(", ")}: ${cause.message}`;
-        throw new RpcError(Code.DeadlineExceeded, text, { cause });
+        const endpoints = endpoint ?? this.endpoints.join(", ");
+        if (cause instanceof ConnectionError) throw neverConnectedError(endpoints, cause.message, cause);
+        if (round >= SILENT_DIALS_MAX) throw neverConnectedError(endpoints, "no answer", undefined);
       }
     }
     return this.#channels.pick(deadlineMs, signal, endpoint);
@@ -368,16 +377,24 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   }
 
   /** Calls a server-streaming method. Buffers only a limited number of responses that the caller has not read. */
-  async *serverStream<Request, Response>(
+  serverStream<Request, Response>(
     method: MethodOf<Request, Response>,
     request: Request,
     options: CallOptions = {},
+  ): AsyncGenerator<Response, void, void> {
+    return stoppable(checked(options), (own) => this.#serverStream(method, request, own));
+  }
+
+  async *#serverStream<Request, Response>(
+    method: MethodOf<Request, Response>,
+    request: Request,
+    options: CallOptions,
   ): AsyncGenerator<Response, void, void> {
     const deadlineMs = deadlineOf(options);
     const { path } = method;
     const bytes = method.request.encode(request);
     for (let attempt = 0; ; attempt++) {
-      const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
+      const connection = await this.#pick(deadlineMs, options);
       if (this.#doubtsToken(path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
       const asked = { path, isRepeatable: true, hasChoice: this.hasChoice(options) };
       const asksForLeader = options.requireLeader ?? retryPolicy.asksForLeader(asked, connection.health.rank > 0);
@@ -412,8 +429,8 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     method: MethodOf<Request, Response>,
     options: CallOptions = {},
   ): Promise<Duplex<Request, Response>> {
-    const deadlineMs = deadlineOf(options);
-    const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
+    const deadlineMs = deadlineOf(checked(options));
+    const connection = await this.#pick(deadlineMs, options);
     if (this.#doubtsToken(method.path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
     const asksForLeader = options.requireLeader === true;
     const attempt = { connection, path: method.path, isRepeatable: true, asksForLeader, deadlineMs, options };
@@ -435,7 +452,13 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
       },
       end: () => void call.end(),
       cancel: () => call.cancel(),
-      [Symbol.asyncIterator]: () => this.#read(call, method.response.decode, attempt),
+      [Symbol.asyncIterator]: () => {
+        const responses = stoppable(options, (own) =>
+          this.#read(call, method.response.decode, { ...attempt, options: own }),
+        );
+        // The call is open already, also if the consumer stops before its first read.
+        return interruptible(responses, () => call.cancel());
+      },
     };
   }
 

@@ -40,6 +40,12 @@ export class Entry {
     return { key: toText(keyBytes), value: toText(value), ...rest };
   }
 
+  /** Lets JSON.stringify() write the entry: the lease as a decimal string, and `key` and `text` if they are UTF-8. */
+  toJSON(): object {
+    const textOf = (bytes: Uint8Array): string | undefined => (isUtf8(bytes) ? toText(bytes) : undefined);
+    return { key: textOf(this.keyBytes), text: textOf(this.value), ...(this as object), lease: String(this.lease) };
+  }
+
   /** Returns the value as text. */
   string(): string {
     if (!isUtf8(this.value)) throw new TypeError(`the value of ${quote(this.keyBytes)} is not UTF-8`);

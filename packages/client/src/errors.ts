@@ -49,6 +49,11 @@ export const DEADLINE_TEXT = "context deadline exceeded";
 const CLOSED_TEXT = "the client is closed";
 export const closedError = (): RpcError => new RpcError(Code.Canceled, CLOSED_TEXT);
 export const isClosedError = (error: unknown): boolean => error instanceof RpcError && error.details === CLOSED_TEXT;
+
+const NEVER_CONNECTED_TEXT = "no connection to ";
+/** Returns the error of a client that has not reached any endpoint within its dial timeout. It is not retried. */
+export const neverConnectedError = (endpoints: string, reason: string, cause: unknown): RpcError =>
+  new RpcError(Code.DeadlineExceeded, `${NEVER_CONNECTED_TEXT}${endpoints}: ${reason}`, { cause });
 export const noEndpointsError = (): RpcError => new RpcError(Code.Unavailable, "etcdclient: no available endpoints");
 
 export function statusError(code: number, details: string, cause?: unknown): EtcdError | RpcError {
@@ -73,7 +78,8 @@ export function hasKind(error: unknown, ...kinds: readonly ErrorKind[]): boolean
 /** Returns whether an error is due to the state of a member or of the cluster, which may be better in a moment. */
 export function isTransient(error: unknown): boolean {
   const code = codeOf(error);
-  if (code === Code.Unavailable || code === Code.Internal || code === Code.DeadlineExceeded) return true;
+  if (code === Code.DeadlineExceeded) return !(error as Error).message.startsWith(NEVER_CONNECTED_TEXT);
+  if (code === Code.Unavailable || code === Code.Internal) return true;
   return hasKind(error, "TooManyRequests");
 }
 

@@ -8,14 +8,16 @@ import type { Duplex, MethodOf } from "./client.ts";
 import { Session, type SessionOptions } from "./concurrency/index.ts";
 import { decodeKey, Entry, type PendingEntry, pendingEntry } from "./entry.ts";
 import { ConflictError } from "./errors.ts";
+import { interruptible } from "./iterators.ts";
 import { compare, deleteOp, type GetOptions, KvClient, putOp } from "./kv.ts";
 import type { LeaseClient } from "./lease.ts";
 import { Listing } from "./listing.ts";
 import { Lock, type LockOptions } from "./lock.ts";
+import { withNumbers } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
 import { KeyPrefix, type Operation, type OperationResult } from "./prefix.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
-import { throwIfCanceled, watchInit } from "./watch.ts";
+import { throwIfCanceled, type Watcher, watchInit } from "./watch.ts";
 import {
   EventType,
   type Init,
@@ -108,7 +110,7 @@ export abstract class Keyspace {
    * ```
    */
   getAll(prefix: BytesLike, options: ReadOptions & Pick<GetOptions, "limit"> = {}): Listing {
-    return new Listing(this.kv, prefix, options);
+    return new Listing(this.kv, prefix, withNumbers(options));
   }
 
   /**
@@ -173,12 +175,13 @@ export abstract class Keyspace {
     return this.#changes(prefix, true, options);
   }
 
-  async *#changes(
-    key: BytesLike,
-    prefix: boolean,
-    { signal, ...start }: ChangeOptions,
-  ): AsyncGenerator<Change, void, void> {
-    for await (const response of this.kv.watch(watchInit(key, { ...start, prefix }), { signal })) {
+  #changes(key: BytesLike, prefix: boolean, { signal, ...start }: ChangeOptions): AsyncGenerator<Change, void, void> {
+    const watcher = this.kv.watch(watchInit(key, { ...start, prefix }), { signal });
+    return interruptible(this.#changesOf(watcher), () => watcher.close());
+  }
+
+  async *#changesOf(watcher: Watcher): AsyncGenerator<Change, void, void> {
+    for await (const response of watcher) {
       throwIfCanceled(response);
       for (const { type, kv, prevKv } of response.events) {
         if (!kv) continue;
@@ -196,8 +199,9 @@ export abstract class Keyspace {
 
   /**
    * Keeps all keys that begin with `prefix` in memory and up to date; resolves when they are loaded. See {@link Cache}.
+   * `timeoutMs` limits the wait for that first load. The signal ends the cache, also after it has been loaded.
    */
-  cache(prefix: BytesLike, options: { readonly signal?: AbortSignal | undefined } = {}): Promise<Cache> {
+  cache(prefix: BytesLike, options: Pick<CallOptions, "signal" | "timeoutMs"> = {}): Promise<Cache> {
     return Cache.open(this.kv, prefix, options);
   }
 
@@ -296,6 +300,15 @@ class Namespace extends Keyspace {
 
   #watchStream(stream: Duplex<Init<WatchRequest>, WatchResponse>): Duplex<Init<WatchRequest>, WatchResponse> {
     const prefix = this.#prefix;
+    async function* withoutPrefix(responses: AsyncIterable<WatchResponse>): AsyncGenerator<WatchResponse, void, void> {
+      for await (const response of responses) {
+        for (const event of response.events) {
+          prefix.remove(event.kv);
+          prefix.remove(event.prevKv);
+        }
+        yield response;
+      }
+    }
     return {
       endpoint: stream.endpoint,
       logins: stream.logins,
@@ -308,14 +321,12 @@ class Namespace extends Keyspace {
         const value = prefix.addToRange({ ...rest, key: key?.length ? key : new Uint8Array(1) });
         stream.write({ requestUnion: { kind: "createRequest", value } });
       },
-      async *[Symbol.asyncIterator]() {
-        for await (const response of stream) {
-          for (const event of response.events) {
-            prefix.remove(event.kv);
-            prefix.remove(event.prevKv);
-          }
-          yield response;
-        }
+      [Symbol.asyncIterator]() {
+        const responses = stream[Symbol.asyncIterator]();
+        return interruptible(
+          withoutPrefix({ [Symbol.asyncIterator]: () => responses }),
+          () => void responses.return?.(),
+        );
       },
     };
   }

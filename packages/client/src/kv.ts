@@ -12,7 +12,9 @@
  * ```
  */
 import { type BytesLike, type KeyRange, keyAndEnd, toBytes } from "./bytes.ts";
+import { stoppable } from "./iterators.ts";
 import type { Keyspace } from "./keyspace.ts";
+import { checked, withNumbers } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
 import { rangePages } from "./range-pages.ts";
 import { Watcher, type WatchInit, type WatchOptions } from "./watch.ts";
@@ -104,17 +106,17 @@ function deleteRequest(key: BytesLike, options: DeleteOptions): Init<DeleteRange
 
 /** Creates a read operation for a transaction. */
 export function getOp(key: BytesLike, options: GetOptions = {}): Init<RequestOp> {
-  return { request: { kind: "requestRange", value: rangeRequest(key, options) } };
+  return { request: { kind: "requestRange", value: rangeRequest(key, checked(options)) } };
 }
 
 /** Creates a put operation for a transaction. */
 export function putOp(key: BytesLike, value: BytesLike, options: PutOptions = {}): Init<RequestOp> {
-  return { request: { kind: "requestPut", value: putRequest(key, value, options) } };
+  return { request: { kind: "requestPut", value: putRequest(key, value, checked(options)) } };
 }
 
 /** Creates a delete operation for a transaction. */
 export function deleteOp(key: BytesLike, options: DeleteOptions = {}): Init<RequestOp> {
-  return { request: { kind: "requestDeleteRange", value: deleteRequest(key, options) } };
+  return { request: { kind: "requestDeleteRange", value: deleteRequest(key, checked(options)) } };
 }
 
 /** Creates a nested transaction. */
@@ -237,7 +239,7 @@ export class KvClient {
    * ```
    */
   getStream(key: BytesLike, options: GetOptions = {}): AsyncGenerator<RangeResponse, void> {
-    return rangePages(this.#client, rangeRequest(key, options), options);
+    return stoppable(withNumbers(options), (own) => rangePages(this.#client, rangeRequest(key, own), own));
   }
 
   /** Writes one key. Resolves when the write is durable on a quorum. */

@@ -11,10 +11,12 @@
  */
 import type { Client } from "./client.ts";
 import { hasKind, isBrokenConnection } from "./errors.ts";
+import { stoppable } from "./iterators.ts";
 import { ATTEMPTS_MAX } from "./limits.ts";
+import { checked } from "./option-checks.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
 import { KeepAlive, Renewals } from "./renewals.ts";
-import { removeListenerLimit, sleep, waitWithin } from "./retry.ts";
+import { sleep, waitWithin } from "./retry.ts";
 import {
   EtcdError,
   Lease,
@@ -41,7 +43,11 @@ export class LeaseClient {
   }
 
   /** Grants a lease. The response holds the TTL that the server chose; an `id` of 0 lets the server choose the ID. */
-  grant(ttlSeconds: number, options: CallOptions & { id?: bigint | undefined } = {}): Promise<LeaseGrantResponse> {
+  async grant(
+    ttlSeconds: number,
+    options: CallOptions & { id?: bigint | undefined } = {},
+  ): Promise<LeaseGrantResponse> {
+    checked({ ttlSeconds });
     return this.#client.call(Lease.methods.leaseGrant, { ttl: ttlSeconds, id: options.id ?? 0n }, options);
   }
 
@@ -62,7 +68,7 @@ export class LeaseClient {
 
   /** Renews a lease once; throws LeaseNotFound if it has expired or was revoked. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseKeepAliveResponse> {
-    const remaining = withDeadline(options);
+    const remaining = withDeadline(checked(options));
     for (let attempt = 1; ; attempt++) {
       let logins: number | undefined;
       try {
@@ -92,17 +98,25 @@ export class LeaseClient {
    * or the server refuses the user. `aliveMs` is how long the lease lives without a renewal, if known (default: 5,000).
    * It applies only until the first response.
    */
-  async *keepAlive(
+  keepAlive(
     id: bigint,
     options: { signal?: AbortSignal | undefined; aliveMs?: number | undefined } = {},
   ): AsyncGenerator<LeaseKeepAliveResponse, void, void> {
-    const { signal, aliveMs = FIRST_TTL_MS } = options;
-    signal?.throwIfAborted();
-    removeListenerLimit(signal);
+    // The shared stream would fail for all leases if it could not encode this one.
+    checked({ lease: id });
+    return stoppable(checked(options), ({ signal, aliveMs }) => this.#keepAlive(id, aliveMs ?? FIRST_TTL_MS, signal));
+  }
+
+  async *#keepAlive(
+    id: bigint,
+    aliveMs: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<LeaseKeepAliveResponse, void, void> {
+    signal.throwIfAborted();
     const keepAlive = new KeepAlive(id, aliveMs);
     this.#renewals.add(keepAlive);
-    const onAbort = () => keepAlive.finish({ error: signal?.reason });
-    signal?.addEventListener("abort", onAbort, { once: true });
+    const onAbort = () => keepAlive.finish({ error: signal.reason });
+    signal.addEventListener("abort", onAbort, { once: true });
     try {
       for (;;) {
         const response = keepAlive.responses.shift();
@@ -113,7 +127,7 @@ export class LeaseClient {
         } else await keepAlive.wait();
       }
     } finally {
-      signal?.removeEventListener("abort", onAbort);
+      signal.removeEventListener("abort", onAbort);
       this.#renewals.remove(keepAlive);
     }
   }

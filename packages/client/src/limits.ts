@@ -8,6 +8,8 @@ export const RETRY_PAUSE_MS = 25;
 export const REFUSED_PAUSE_MS = 100;
 /** Attempts of a call after which it stops hoping for a better member that is still connecting. */
 export const HOPEFUL_ATTEMPTS_MAX = 5;
+/** Dial timeouts for which a first connection may stay unanswered: by default 20 s, gRPC's timeout of a connection. */
+export const SILENT_DIALS_MAX = 4;
 /** How long a watch that requires a leader looks for one on the other members. */
 export const LEADER_SEARCH_MS = 5_000;
 

@@ -1,6 +1,7 @@
 /** All keys with a prefix, read page by page at one revision. */
 import type { BytesLike } from "./bytes.ts";
 import { Entry } from "./entry.ts";
+import { stoppable } from "./iterators.ts";
 import type { GetOptions, KvClient } from "./kv.ts";
 
 /**
@@ -19,7 +20,7 @@ export class Listing implements AsyncIterable<Entry> {
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<Entry, void, void> {
-    return this.#read({});
+    return stoppable(this.#options, ({ signal }) => this.#read({ signal }));
   }
 
   async *#read(options: GetOptions): AsyncGenerator<Entry, void, void> {
@@ -30,7 +31,7 @@ export class Listing implements AsyncIterable<Entry> {
 
   async #map<T>(as: (entry: Entry) => T): Promise<Map<string, T>> {
     const map = new Map<string, T>();
-    for await (const entry of this) map.set(entry.key, as(entry));
+    for await (const entry of this.#read({})) map.set(entry.key, as(entry));
     return map;
   }
 

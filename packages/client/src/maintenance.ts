@@ -9,6 +9,8 @@
 import { createHash } from "node:crypto";
 import type { Client } from "./client.ts";
 import { RpcError } from "./errors.ts";
+import { stoppable } from "./iterators.ts";
+import { checked } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
 import {
   AlarmAction,
@@ -82,7 +84,11 @@ export class MaintenanceClient {
    * Throws RpcError with code DataLoss if the digest does not match or the stream ends early. The caller owns the
    * yielded bytes.
    */
-  async *snapshot(options: CallOptions = {}): AsyncGenerator<Uint8Array, void, void> {
+  snapshot(options: CallOptions = {}): AsyncGenerator<Uint8Array, void, void> {
+    return stoppable(checked(options), (own) => this.#snapshot(own));
+  }
+
+  async *#snapshot(options: CallOptions): AsyncGenerator<Uint8Array, void, void> {
     const hash = createHash("sha256");
     let lastChunk: Uint8Array | undefined;
     for await (const { blob } of this.#client.serverStream(Maintenance.methods.snapshot, {}, options)) {

@@ -49,11 +49,11 @@ export interface ClientOptions {
    */
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**
-   * Timeout for authentication in connect(), and for the first connection if a unary call has no timeout of its own.
+   * Timeout for authentication in connect(), and for the first connection if a call or a watch has no timeout of its own.
    * Default: 5,000 ms.
    */
   readonly dialTimeoutMs?: number | undefined;
-  /** Whether unary calls without a timeout wait for the first connection beyond `dialTimeoutMs`. Default: false. */
+  /** Whether watches, and calls without a timeout, wait for the first connection beyond `dialTimeoutMs`. Default: false. */
   readonly keepsTrying?: boolean | undefined;
   /** Interval of keepalive pings while calls are open. Default and minimum: 10,000 ms. 0: no pings. */
   readonly keepAliveTimeMs?: number | undefined;
@@ -71,7 +71,10 @@ export interface ClientOptions {
 
 /** Options of {@link connect}. */
 export interface ConnectOptions extends Omit<ClientOptions, "endpoints"> {
-  /** One or more of `host:port`, `http://host:port`, `https://host:port` and `unix://path`. Default: 127.0.0.1:2379. */
+  /**
+   * One or more of `host:port`, `http://host:port`, `https://host:port` and `unix://path`, as an array or separated by
+   * commas. Default: 127.0.0.1:2379.
+   */
   readonly endpoints?: string | readonly string[] | undefined;
 }
 

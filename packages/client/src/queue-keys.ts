@@ -7,6 +7,7 @@ import { isTransient } from "./errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { compare, deleteOp } from "./kv.ts";
 import { REFUSED_PAUSE_MS } from "./limits.ts";
+import { checked } from "./option-checks.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
 import { sleep, waitWithin } from "./retry.ts";
 import { Election, KV, Lock, type ResponseHeader } from "./wire/index.ts";
@@ -39,7 +40,7 @@ export function queuedKeyOf(path: string, request: unknown): Uint8Array | undefi
 
 /** Repeats `attempt` while the cluster is unavailable, until the options end it. */
 export async function persist<T>(options: CallOptions, attempt: (options: CallOptions) => Promise<T>): Promise<T> {
-  const remaining = withDeadline(options);
+  const remaining = withDeadline(checked(options));
   for (;;) {
     try {
       return await attempt(remaining());

@@ -18,8 +18,10 @@ import { type BytesLike, type KeyRange, keyAndEnd } from "./bytes.ts";
 import type { Duplex } from "./client.ts";
 import { hasKind, isTransient } from "./errors.ts";
 import { SeenHistory } from "./history.ts";
+import { interruptible } from "./iterators.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { LEADER_SEARCH_MS } from "./limits.ts";
+import { checked } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
 import { orAborted, sleep } from "./retry.ts";
 import {
@@ -80,9 +82,9 @@ export class Watcher implements AsyncIterable<WatchResponse> {
   /** Use `client.kv.watch`. */
   constructor(client: Keyspace, requests: readonly WatchInit[], options: WatchOptions) {
     this.#client = client;
-    this.#options = options;
+    this.#options = checked(options);
     this.#ranges = requests.map((create) => ({
-      create,
+      create: checked(create),
       nextRevision: create.startRevision ?? 0,
       stableId: undefined,
       streamId: undefined,
@@ -114,7 +116,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
   [Symbol.asyncIterator](): AsyncGenerator<WatchResponse, void, void> {
     if (this.#isIterated) throw new Error("a watch can be iterated only once");
     this.#isIterated = true;
-    return this.#run();
+    return interruptible(this.#run(), () => this.close());
   }
 
   async *#run(): AsyncGenerator<WatchResponse, void, void> {
@@ -286,6 +288,6 @@ export function throwIfCanceled({ canceled, compactRevision, cancelReason }: Wat
  * Creates a request that watches `key` or its range from `startRevision` on (0 or absent: only future changes).
  */
 export function watchInit(key: BytesLike, options: KeyRange & Omit<WatchInit, "key" | "rangeEnd"> = {}): WatchInit {
-  const { prefix, fromKey, rangeEnd, ...rest } = options;
+  const { prefix, fromKey, rangeEnd, ...rest } = checked(options);
   return { ...rest, ...keyAndEnd(key, { prefix, fromKey, rangeEnd }) };
 }

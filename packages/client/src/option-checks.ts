@@ -1,0 +1,127 @@
+/**
+ * Checks options from plain JavaScript and from environment variables. An option has the same meaning in every call
+ * that takes it, so one table serves them all. Unknown options are ignored; undefined means "not set".
+ */
+import { inspect } from "node:util";
+import type { ClientOptions, ConnectOptions, TlsOptions } from "./options.ts";
+
+type Rule = readonly [expected: string, accepts: (value: unknown) => boolean];
+
+const isNumber = (value: unknown): boolean => typeof value === "number" && !Number.isNaN(value);
+const isString = (value: unknown): value is string => typeof value === "string";
+const isFunction = (value: unknown): boolean => typeof value === "function";
+
+const MILLISECONDS: Rule = ["a number of milliseconds", isNumber];
+const BYTES: Rule = ["a number of bytes", isNumber];
+const WHOLE: Rule = ["a whole number", Number.isSafeInteger];
+const LEASE: Rule = [
+  "a lease ID, which is a bigint",
+  (value) => typeof value === "bigint" || value === 0 || (isString(value) && /^(-?\d*|0x[\da-f]+)$/i.test(value)),
+];
+const TEXT: Rule = ["a string", isString];
+const FUNCTION: Rule = ["a function", isFunction];
+/** A string such as "false" would count as true. */
+const BOOLEAN: Rule = ["true or false", (value) => !isString(value) || /^(true|yes|1|)$/i.test(value)];
+
+const RULES: ReadonlyMap<string, Rule> = new Map(
+  Object.entries<Rule>({
+    signal: ["an AbortSignal", (value) => isFunction((value as Partial<AbortSignal>).addEventListener)],
+    timeoutMs: MILLISECONDS,
+    aliveMs: MILLISECONDS,
+    dialTimeoutMs: MILLISECONDS,
+    keepAliveTimeMs: MILLISECONDS,
+    keepAliveTimeoutMs: MILLISECONDS,
+    sendBytesMax: BYTES,
+    receiveBytesMax: BYTES,
+    ttlSeconds: ["a whole number of seconds", Number.isSafeInteger],
+    limit: [WHOLE[0], (value) => Number.isSafeInteger(value) || value === Number.POSITIVE_INFINITY],
+    revision: WHOLE,
+    startRevision: WHOLE,
+    minModRevision: WHOLE,
+    maxModRevision: WHOLE,
+    minCreateRevision: WHOLE,
+    maxCreateRevision: WHOLE,
+    sortOrder: ["a value of SortOrder", Number.isInteger],
+    sortTarget: ["a value of SortTarget", Number.isInteger],
+    lease: LEASE,
+    leaseId: LEASE,
+    endpoint: TEXT,
+    serverName: TEXT,
+    username: TEXT,
+    password: TEXT,
+    token: ["a string, or a function that returns one", (value) => isString(value) || isFunction(value)],
+    onAttemptFailed: FUNCTION,
+    onReconnect: FUNCTION,
+    reload: FUNCTION,
+    countOnly: BOOLEAN,
+    fromKey: BOOLEAN,
+    ignoreLease: BOOLEAN,
+    ignoreValue: BOOLEAN,
+    keepAliveWithoutCalls: BOOLEAN,
+    keepsTrying: BOOLEAN,
+    keysOnly: BOOLEAN,
+    prefix: BOOLEAN,
+    prevKv: BOOLEAN,
+    requireLeader: BOOLEAN,
+    serializable: BOOLEAN,
+    skipVerify: BOOLEAN,
+    wait: BOOLEAN,
+  }),
+);
+
+const SECRETS: ReadonlySet<string> = new Set(["password", "token", "tls.ca", "tls.cert", "tls.key"]);
+
+function optionError(name: string, expected: string, value: unknown): TypeError {
+  const isShown = value === null || (typeof value !== "object" && !SECRETS.has(name));
+  const kind = typeof value === "object" ? `an instance of ${value?.constructor?.name}` : `a ${typeof value}`;
+  const given = isShown ? `${isString(value) ? "the string " : ""}${inspect(value)}` : kind;
+  return new TypeError(`the option ${name} must be ${expected}, but is ${given}`);
+}
+
+/** Returns the options. Throws a TypeError that names the first one with a value of the wrong kind. */
+export function checked<Options extends object>(options: Options): Options {
+  for (const name in options) {
+    const [value, rule] = [options[name], RULES.get(name)];
+    // As a timeout, null would count as 0.
+    const isSet = value !== undefined && (value !== null || name === "timeoutMs");
+    if (rule && isSet && !rule[1](value)) throw optionError(name, rule[0], value);
+  }
+  return options;
+}
+
+/** Like {@link checked}, for the calls that also take a number as a string of digits. */
+export function withNumbers<Options extends object>(options: Options): Options {
+  const numbers = Object.entries(options).flatMap(([name, value]) =>
+    isString(value) && /^\d+$/.test(value) && RULES.get(name)?.[1](value) === false ? [[name, Number(value)]] : [],
+  );
+  return checked({ ...options, ...Object.fromEntries(numbers) });
+}
+
+/** Returns the endpoints of a list, or of a string with commas like ETCDCTL_ENDPOINTS. */
+export function endpointList(endpoints: string | readonly string[]): string[] {
+  return [endpoints].flat().flatMap((text) => {
+    if (!isString(text)) throw optionError("endpoints", "a string or an array of strings", text);
+    const parts = text.split(",").flatMap((part) => part.trim() || []);
+    // The path of a socket may contain a comma.
+    const isOnePath = /^\s*unixs?:/i.test(text) && parts.some((part) => !part.includes(":"));
+    return text.includes(",") && !isOnePath ? parts : text;
+  });
+}
+
+/** Checks TLS options, and converts PEM text to bytes. */
+function checkedTls(tls: TlsOptions): TlsOptions {
+  const own = { ...checked(tls) };
+  for (const name of ["ca", "cert", "key"] as const) {
+    const value: unknown = tls[name];
+    if (isString(value) && value.includes("-----BEGIN")) own[name] = Buffer.from(value);
+    else if (value && !ArrayBuffer.isView(value)) throw optionError(`tls.${name}`, "the content of a PEM file", value);
+  }
+  return own;
+}
+
+/** Checks the options of `connect()`. Endpoints in place of the options stand for that option. */
+export function checkedClientOptions(given: ConnectOptions, defaultEndpoint: string): ClientOptions {
+  const options: ConnectOptions = isString(given) || Array.isArray(given) ? { endpoints: given } : given;
+  const endpoints = endpointList(options.endpoints ?? defaultEndpoint);
+  return withNumbers({ ...options, endpoints, tls: options.tls && checkedTls(options.tls) });
+}
