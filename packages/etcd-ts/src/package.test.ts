@@ -105,6 +105,51 @@ it("the types compile with --strict and without skipLibCheck", () => {
   node("node_modules/typescript/bin/tsc", ...options, "embedded.ts");
 });
 
+it("the entry points have types under the resolution that `module: commonjs` implies", () => {
+  const code = 'import { KV } from "@etcd-ts/client/wire";\nexport const path: string = KV.methods.range.path;\n';
+  fs.writeFileSync(path.join(project, "classic.ts"), code);
+  const options = [
+    "--strict",
+    "--noEmit",
+    "--skipLibCheck",
+    "--target",
+    "es2022",
+    "--module",
+    "commonjs",
+    "--types",
+    "node",
+  ];
+  node("node_modules/typescript/bin/tsc", ...options, "classic.ts");
+});
+
+it("a test server, a backup and a restore work with the limits of Yarn's Plug'n'Play", () => {
+  // Like Yarn's file, this one must reach every process, and its file handles have no sync() and no disposal.
+  const loaded = path.join(folder, "loaded");
+  const preload = path.join(project, ".pnp.cjs");
+  fs.writeFileSync(
+    preload,
+    `const fs = require("node:fs");
+    fs.appendFileSync(${JSON.stringify(loaded)}, process.argv[1] + "\\n");
+    const { open } = fs.promises;
+    const missing = { sync: undefined, datasync: undefined, [Symbol.asyncDispose]: undefined };
+    fs.promises.open = async (...args) => Object.assign(await open(...args), missing);`,
+  );
+  const code = `
+    import { execFileSync } from "node:child_process";
+    import { startTestEtcd } from "etcd-ts";
+    const etcd = await startTestEtcd();
+    const [etcdctl, etcdutl] = process.argv.slice(1).map((file) => (...args) => execFileSync(process.execPath, [file, ...args]));
+    etcdctl("--endpoints", etcd.endpoint, "--dial-timeout=200s", "--command-timeout=200s", "backup", "run", "yarn-backup", "--once");
+    etcdctl("--endpoints", etcd.endpoint, "--dial-timeout=200s", "snapshot", "save", "yarn.db");
+    etcdutl("snapshot", "restore", "yarn.db", "--data-dir", "yarn-restored");
+    await etcd.close();`;
+  const env = { ...process.env, NODE_OPTIONS: `--require "${preload}"` };
+  const words = ["--input-type=module", "--eval", code, program("etcdctl"), program("etcdutl")];
+  execFileSync(process.execPath, words, { cwd: project, env, stdio: "pipe" });
+  expect(fs.readFileSync(loaded, "utf8")).toContain("member.mjs");
+  expect(fs.existsSync(path.join(project, "yarn-restored", "member", "wal"))).toBe(true);
+});
+
 it("the examples of the README pass as tests of a new project", () => {
   fs.writeFileSync(
     path.join(project, "setup.test.js"),

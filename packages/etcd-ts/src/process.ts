@@ -32,11 +32,14 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/permission denied|read-only|EACCES|EROFS|ENOTDIR/, "choose a writable dataDir, or set TMPDIR to a writable folder"],
 ];
 
+/** The options with which Yarn's Plug'n'Play lets Node find packages. Paths with spaces are quoted. */
+const YARN_OPTIONS = /--(?:require|experimental-loader)[ =](?:"[^"]*\.pnp\.[\w.]+"|[^\s"]*\.pnp\.[\w.]+)/g;
+
 /** Starts member.mjs, without the environment variables that configure etcd or this Node process. */
 function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): ChildProcess {
   const env = Object.entries(process.env).filter(([name]) => !/^(ETCD_|NODE_OPTIONS$|NODE_V8_COVERAGE$)/.test(name));
   return spawn(process.execPath, [memberScript(), ...args], {
-    env: Object.fromEntries(env),
+    env: { ...Object.fromEntries(env), NODE_OPTIONS: process.env["NODE_OPTIONS"]?.match(YARN_OPTIONS)?.join(" ") },
     stdio: ["ignore", "ignore", stderr, "ipc"],
     // In a separate process group, so that Ctrl-C does not kill the child while this process still needs it.
     detached: true,

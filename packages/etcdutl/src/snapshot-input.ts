@@ -80,7 +80,9 @@ export async function withFile<T>(
     return await use(member.file);
   }
   if (stat && !stat.isDirectory() && (!stat.isFile() || isPackedFile(source))) {
-    await using handle = await open(source);
+    const handle = await open(source);
+    // The FileHandle of Yarn's Plug'n'Play is not disposable.
+    await using _closing = { [Symbol.asyncDispose]: () => handle.close() };
     const pieces = piecesOf(handle);
     const input = {
       name,

@@ -1,7 +1,9 @@
 // A repository in a directory. A file is written under a temporary name, synced, and then given its name.
 import { randomUUID } from "node:crypto";
+import { fsync } from "node:fs";
 import fs from "node:fs/promises";
 import path from "node:path";
+import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { isOwnFolder, WRITERS } from "../names.ts";
@@ -19,11 +21,20 @@ const ignoring =
     if (!codes.includes(codeOf(error) ?? "")) throw error;
   };
 
+// The FileHandle of Yarn's Plug'n'Play cannot be synced or disposed, and its writeFile() takes no iterable.
+const sync = ({ fd }: fs.FileHandle): Promise<void> => promisify(fsync)(fd);
+const closing = (handle: fs.FileHandle): AsyncDisposable => ({ [Symbol.asyncDispose]: () => handle.close() });
+
+async function writeAll(handle: fs.FileHandle, content: Content): Promise<void> {
+  for await (const piece of content instanceof Uint8Array ? [content] : content) await handle.writeFile(piece);
+}
+
 async function syncFolder(folder: string): Promise<void> {
   if (process.platform === "win32") return;
-  await using handle = await fs.open(folder);
+  const handle = await fs.open(folder);
+  await using _closing = closing(handle);
   // Some SMB and FUSE mounts cannot sync a folder.
-  await handle.sync().catch(ignoring("EINVAL", "ENOTSUP", "ENOSYS", "EBADF"));
+  await sync(handle).catch(ignoring("EINVAL", "ENOTSUP", "ENOSYS", "EBADF"));
 }
 
 const hasEntries = async (folder: string): Promise<boolean> => (await fs.readdir(folder).catch(() => [])).length > 0;
@@ -64,11 +75,11 @@ export class DirectoryStore implements ObjectStore {
     return handle && this.#pieces(name, handle);
   }
 
-  async *#pieces(name: string, opened: fs.FileHandle): AsyncGenerator<Uint8Array> {
-    await using handle = opened;
+  async *#pieces(name: string, handle: fs.FileHandle): AsyncGenerator<Uint8Array> {
+    await using _closing = closing(handle);
     for (let left = (await handle.stat()).size; left > 0; ) {
       const piece = Buffer.allocUnsafe(Math.min(left, READ_BYTES));
-      const { bytesRead } = await this.#attempt("read", name, () => handle.read(piece));
+      const { bytesRead } = await this.#attempt("read", name, () => handle.read(piece, 0, piece.length, null));
       if (bytesRead === 0) return;
       left -= bytesRead;
       yield piece.subarray(0, bytesRead);
@@ -104,10 +115,11 @@ export class DirectoryStore implements ObjectStore {
         await syncFolder(this.#root);
       }
       try {
-        await using handle = await fs.open(temporary, "wx", 0o600);
+        const handle = await fs.open(temporary, "wx", 0o600);
+        await using _closing = closing(handle);
         await adopt((uid, gid) => handle.chown(uid, gid));
-        await fs.writeFile(handle, content);
-        await handle.sync();
+        await writeAll(handle, content);
+        await sync(handle);
         await give(temporary, file);
       } finally {
         await fs.rm(temporary, { force: true });

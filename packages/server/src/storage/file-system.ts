@@ -165,14 +165,15 @@ export async function syncParent(file: string, files: FileSystem): Promise<void>
 
 async function syncDirectory(dir: string): Promise<void> {
   if (process.platform === "win32") return;
-  const handle = await fsPromises.open(dir, "r");
+  // A descriptor, because the FileHandle of Yarn's Plug'n'Play has no sync().
+  const fd = await open(dir, "r");
   try {
-    await handle.sync();
+    await fsync(fd);
   } catch (error) {
     // Some network file systems have no such call.
     if (!hasCode(error, "EINVAL") && !hasCode(error, "ENOTSUP")) throw error;
   } finally {
-    await handle.close();
+    await close(fd);
   }
 }
 
