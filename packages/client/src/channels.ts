@@ -8,10 +8,11 @@ import type { Socket } from "node:net";
 import type { Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
 import { ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
 import { HealthMonitor, MemberHealth, type OpenCall, type Status } from "./health.ts";
-import { KEEP_ALIVE_TIME_MS, PROBE_TIMEOUT_MS } from "./limits.ts";
+import { destroyWhenDead, keepAliveOptions } from "./keep-alive.ts";
+import { PROBE_TIMEOUT_MS } from "./limits.ts";
 import { CLIENT_WINDOW_BYTES } from "./net/index.ts";
 import type { ClientOptions } from "./options.ts";
-import { orAborted, removeListenerLimit, TIMER_MS_MAX } from "./retry.ts";
+import { orAborted, removeListenerLimit } from "./retry.ts";
 import { routeTo } from "./route.ts";
 import { Code, retryPolicy } from "./wire/index.ts";
 
@@ -23,8 +24,6 @@ const RECONNECT_FIRST_MS = 100;
 const RECONNECT_MAX_MS = 2_000;
 /** The maximum that grpc-js supports; etcd's client does not limit responses. */
 const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
-const KEEP_ALIVE_TIMEOUT_MS = 20_000;
-const KEEP_ALIVE_MIN_MS = 10_000;
 /** A method that every server implements. */
 const PROBE_PATH = "/grpc.health.v1.Health/Check";
 /** Longest wait for a state change of one channel before all channels are checked again. */
@@ -35,28 +34,12 @@ const DIAGNOSIS_TIMEOUT_MS = 100;
 const NO_CONNECTION =
   /^No connection established\. Last error: (?:\w*Error(?: \[\w+\])?: )?(.*?)\.? Resolution note: /s;
 
-/**
- * Converts the keepalive settings to grpc options. A server treats more than two pings within its minimum interval (5
- * s) as an attack and closes the connection. grpc-go, and therefore etcd's client, never pings more often than every 10
- * s, whatever is configured; the same minimum applies here.
- */
-export function keepAliveOptions({
-  keepAliveTimeMs = 0,
-  keepAliveTimeoutMs = KEEP_ALIVE_TIMEOUT_MS,
-  keepAliveWithoutCalls = false,
-}: Pick<ClientOptions, "keepAliveTimeMs" | "keepAliveTimeoutMs" | "keepAliveWithoutCalls">): GrpcOptions {
-  if (keepAliveTimeMs <= 0) return {};
-  return {
-    "grpc.keepalive_time_ms": Math.min(Math.max(keepAliveTimeMs, KEEP_ALIVE_MIN_MS), TIMER_MS_MAX),
-    "grpc.keepalive_timeout_ms": Math.min(keepAliveTimeoutMs ?? KEEP_ALIVE_TIMEOUT_MS, TIMER_MS_MAX),
-    ...(keepAliveWithoutCalls ? { "grpc.keepalive_permit_without_calls": 1 } : {}),
-  };
-}
-
 export interface Connection {
   readonly endpoint: string;
   readonly grpc: GrpcClient;
   readonly health: MemberHealth;
+  /** The calls and streams in progress. */
+  readonly running: Set<unknown>;
 }
 
 export class Channels {
@@ -126,6 +109,7 @@ export class Channels {
     let socket: Socket | undefined;
     const route = routeTo(this.#grpc, endpoint, this.#options.tls, (connected) => {
       socket = connected;
+      destroyWhenDead(connected, this.#options, () => connection.running.size > 0 || health.isProbing);
       for (const known of this.#sockets) if (known.destroyed) this.#sockets.delete(known);
       if (this.#sockets.size === 0 && this.hasConnected) this.outages++;
       this.#sockets.add(connected);
@@ -139,7 +123,7 @@ export class Channels {
       "grpc.enable_retries": 0,
       "grpc-node.flow_control_window": CLIENT_WINDOW_BYTES,
       "grpc.use_local_subchannel_pool": 1,
-      ...keepAliveOptions({ ...this.#options, keepAliveTimeMs: this.#options.keepAliveTimeMs ?? KEEP_ALIVE_TIME_MS }),
+      ...keepAliveOptions(this.#options),
       ...route.options,
     };
     const grpc = new this.#grpc.Client(route.target, route.credentials, options);
@@ -148,7 +132,7 @@ export class Channels {
       bytesRead: () => socket?.bytesRead ?? 0,
       probe: () => this.#probeMember(grpc),
     });
-    const connection = { endpoint, grpc, health };
+    const connection: Connection = { endpoint, grpc, health, running: new Set() };
     this.#connections.set(endpoint, connection);
     return connection;
   }

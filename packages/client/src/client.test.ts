@@ -1,6 +1,5 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { keepAliveOptions } from "./channels.ts";
 import {
   type CallOptions,
   type Client,
@@ -42,21 +41,6 @@ const fails = (promise: Promise<unknown>): Promise<unknown> =>
     },
     (error: unknown) => error,
   );
-
-describe("keepAliveOptions()", () => {
-  it("keepAliveOptions() never pings more often than servers allow", () => {
-    expect(keepAliveOptions({})).toEqual({});
-    expect(keepAliveOptions({ keepAliveTimeMs: 0, keepAliveTimeoutMs: 1 })).toEqual({});
-    expect(keepAliveOptions({ keepAliveTimeMs: 2_000, keepAliveTimeoutMs: 6_000 })).toEqual({
-      "grpc.keepalive_time_ms": 10_000,
-      "grpc.keepalive_timeout_ms": 6_000,
-    });
-    expect(keepAliveOptions({ keepAliveTimeMs: 30_000 })).toEqual({
-      "grpc.keepalive_time_ms": 30_000,
-      "grpc.keepalive_timeout_ms": 20_000,
-    });
-  });
-});
 
 describe("call()", () => {
   it("call() sends the request and returns the decoded response", async () => {

@@ -6,7 +6,7 @@
  * A call waits for a connected endpoint, sends its token, and is retried according to `wire/retry-policy.ts`. It
  * ends when the response arrives, the timeout expires or the signal is aborted.
  */
-import type { ClientDuplexStream, ClientReadableStream, Metadata } from "@grpc/grpc-js";
+import type { ClientDuplexStream, ClientReadableStream, ClientUnaryCall, Metadata } from "@grpc/grpc-js";
 import { AuthClient } from "./auth.ts";
 import { Channels, type Connection, type Grpc } from "./channels.ts";
 import { ClusterClient } from "./cluster.ts";
@@ -33,6 +33,7 @@ import { checked, checkedClientOptions, endpointList } from "./option-checks.ts"
 import { type CallOptions, type ClientOptions, type ConnectOptions, withDeadline } from "./options.ts";
 import { queuedKeyOf, untilWithdrawn, withdraw } from "./queue-keys.ts";
 import { pauseMs, sleep, TIMER_MS_MAX, waitWithin } from "./retry.ts";
+import { onSilence } from "./silence.ts";
 import { Auth, Code, retryPolicy } from "./wire/index.ts";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
@@ -72,6 +73,9 @@ interface Attempt {
   readonly deadlineMs: number;
   readonly options: CallOptions;
 }
+
+/** A deadline that is sent to the member would make it end a response that is still under way. */
+const grpcOptions = ({ deadlineMs, options }: Attempt) => (options.timesOutOnSilence ? {} : { deadline: deadlineMs });
 
 /**
  * Creates a client. The default endpoint is 127.0.0.1:2379. If a username and a password are set, authenticates
@@ -297,9 +301,9 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
    * Cancels a call when its signal is aborted, the client closes, or its member turns out to be of no use. `errorOf`
    * returns what to throw for an error of the call; `end` must be called when the call is over.
    */
-  #supervise(call: { cancel(): void }, attempt: Attempt): { errorOf(error: unknown): Error; end(): void } {
+  #supervise(call: ClientUnaryCall, attempt: Attempt, isWaiting = (): boolean => true) {
     const { connection, path, isRepeatable, options } = attempt;
-    const { signal, endpoint, requireLeader } = options;
+    const { signal, endpoint, requireLeader, timeoutMs, timesOutOnSilence } = options;
     const { health } = connection;
     let reason: Error | undefined;
     const cancel = () => call.cancel();
@@ -314,10 +318,25 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     signal?.addEventListener("abort", cancel, { once: true });
     this.#running.add(call);
     health.noteRequest();
+    connection.running.add(call);
     const canMove = endpoint === undefined && requireLeader !== false && !retryPolicy.staysWithMember(path);
     if (canMove) this.#channels.guard(connection, open);
+    let silence: NodeJS.Timeout | undefined;
+    if (timesOutOnSilence && timeoutMs !== undefined) {
+      // gRPC counts no bytes for a single call. Those of the connection count once this call's response has begun.
+      let hasBegun = false;
+      call.once("metadata", () => {
+        hasBegun = true;
+      });
+      const bytesRead = () => (isWaiting() ? (hasBegun ? health.bytesRead : 0) : undefined);
+      silence = onSilence(timeoutMs, bytesRead, () => {
+        const error = new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT);
+        health.noteFailure(error);
+        open.abandon(error);
+      });
+    }
     return {
-      errorOf: (error) => {
+      errorOf: (error: unknown): Error => {
         if (this.#isClosed) return closedError();
         if (reason) return reason;
         let thrown = callError(error);
@@ -330,9 +349,11 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
         if (status && !signal?.aborted) health.noteFailure(status);
         return thrown;
       },
-      end: () => {
+      end: (): void => {
+        clearInterval(silence);
         signal?.removeEventListener("abort", cancel);
         this.#running.delete(call);
+        connection.running.delete(call);
         health.calls.delete(open);
       },
     };
@@ -346,7 +367,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
         deserialize,
         bytes,
         this.#metadata(attempt),
-        { deadline: attempt.deadlineMs },
+        grpcOptions(attempt),
         (error, response) => {
           supervised.end();
           if (error) reject(supervised.errorOf(error));
@@ -364,9 +385,14 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     attempt: Attempt,
   ): AsyncGenerator<Response, void, void> {
     const { signal } = attempt.options;
-    const supervised = this.#supervise(call, attempt);
+    let isWaiting = true;
+    const supervised = this.#supervise(call, attempt, () => isWaiting);
     try {
-      for await (const bytes of call) yield decode(bytes as Uint8Array);
+      for await (const bytes of call) {
+        isWaiting = false;
+        yield decode(bytes as Uint8Array);
+        isWaiting = true;
+      }
       signal?.throwIfAborted();
     } catch (error) {
       throw signal?.aborted ? signal.reason : supervised.errorOf(error);
@@ -406,7 +432,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
         deserialize,
         bytes,
         this.#metadata(sent),
-        { deadline: deadlineMs },
+        grpcOptions(sent),
       );
       let hasResponse = false;
       try {
@@ -439,7 +465,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
       serialize,
       deserialize,
       this.#metadata(attempt),
-      { deadline: deadlineMs },
+      grpcOptions(attempt),
     );
     // The iterator reports the error; without a listener an error before the iteration would be an unhandled event.
     call.on("error", () => {});

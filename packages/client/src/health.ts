@@ -70,6 +70,10 @@ export class MemberHealth {
     return STATES.indexOf(this.#state);
   }
 
+  get bytesRead(): number {
+    return this.#link.bytesRead();
+  }
+
   get isProbing(): boolean {
     return this.#isProbing;
   }

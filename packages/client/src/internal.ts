@@ -3,3 +3,4 @@ export { isBeforeEnd, isNoEnd, type KeySpan, keyAfter, overlap } from "./key-spa
 export { fitsOneResponse, SAFE_PAGE_KEYS } from "./page-size.ts";
 export { type KeyRequest, type KeyResponse, type RangeReader, Scan } from "./range-scan.ts";
 export { databaseBytes, hasRevisionFilter } from "./range-pages.ts";
+export { onSilence } from "./silence.ts";

@@ -84,6 +84,8 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Timeout of the whole call, including retries and waiting for a connection. Absent: no limit. */
   readonly timeoutMs?: number | undefined;
+  /** Once the call is sent, `timeoutMs` limits only the pauses between the bytes of its responses. @internal */
+  readonly timesOutOnSilence?: boolean | undefined;
   /** Use only this endpoint. */
   readonly endpoint?: string | undefined;
   /**

@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, MethodOf } from "@etcd-ts/client";
+import { onSilence } from "@etcd-ts/client/internal";
 import { CLIENT_WINDOW_BYTES, ClientTls, dial, parseEndpoint } from "@etcd-ts/client/net";
 import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
@@ -182,7 +183,7 @@ export class QuickClient implements CallClient {
   #unary(
     session: ClientHttp2Session,
     { path, body }: Pick<Call, "path" | "body">,
-    { timeoutMs: leftMs, requireLeader, token, signal }: CallOptions,
+    { timeoutMs: leftMs, requireLeader, token, signal, timesOutOnSilence }: CallOptions,
   ): Promise<Reply> {
     // Connecting may have used up the time.
     const timeoutMs = leftMs === undefined ? undefined : Math.min(Math.max(Math.ceil(leftMs), 1), TIMEOUT_MS_MAX);
@@ -195,11 +196,12 @@ export class QuickClient implements CallClient {
         ":path": path,
         "content-type": "application/grpc",
         te: "trailers",
-        ...(timeoutMs === undefined ? {} : { "grpc-timeout": `${timeoutMs}m` }),
+        ...(timeoutMs === undefined || timesOutOnSilence ? {} : { "grpc-timeout": `${timeoutMs}m` }),
         ...(requireLeader ? { hasleader: "true" } : {}),
         ...(token === undefined ? {} : { token }),
       });
       const chunks: Buffer[] = [];
+      let bytesRead = 0;
       let end: { code: number; details: string } | undefined;
       const giveUp = (reply: Reply): void => {
         clearTimeout(timer);
@@ -207,8 +209,11 @@ export class QuickClient implements CallClient {
         stream.close(constants.NGHTTP2_CANCEL);
       };
       const timeout = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
-      const deadlineMs = performance.now() + (timeoutMs ?? Number.POSITIVE_INFINITY);
-      const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs, timeout);
+      const isTotal = timeoutMs !== undefined && !timesOutOnSilence;
+      const deadlineMs = isTotal ? performance.now() + timeoutMs : Number.POSITIVE_INFINITY;
+      const expire = (): void => giveUp(timeout);
+      const timer =
+        timeoutMs && (isTotal ? setTimeout(expire, timeoutMs) : onSilence(timeoutMs, () => bytesRead, expire));
       signal?.addEventListener("abort", () => giveUp({ code: Code.Unavailable, details: "the member is of no use" }));
       const onHeaders = (headers: IncomingHttpHeaders): void => {
         const status = headers["grpc-status"];
@@ -217,7 +222,10 @@ export class QuickClient implements CallClient {
       };
       stream.on("response", onHeaders);
       stream.on("trailers", onHeaders);
-      stream.on("data", (chunk: Buffer) => chunks.push(chunk));
+      stream.on("data", (chunk: Buffer) => {
+        chunks.push(chunk);
+        bytesRead += chunk.length;
+      });
       stream.on("error", (error) => {
         end ??= { code: Code.Unavailable, details: error.message };
       });
@@ -227,7 +235,7 @@ export class QuickClient implements CallClient {
         if (!end && performance.now() >= deadlineMs - DEADLINE_SLACK_MS) return resolve(timeout);
         const { code, details } = end ?? { code: Code.Unavailable, details: "the connection was closed" };
         if (code !== Code.Ok) return resolve(code === Code.DeadlineExceeded ? timeout : { code, details });
-        const all = Buffer.concat(chunks);
+        const all = Buffer.concat(chunks.splice(0));
         if (all.length < LENGTH_PREFIX_BYTES) resolve({ code: Code.Internal, details: "no message in the response" });
         else if (all[0] !== 0) resolve({ code: Code.ResourceExhausted, details: "unexpected compressed response" });
         else resolve({ code, details, message: all.subarray(LENGTH_PREFIX_BYTES) });
