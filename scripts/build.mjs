@@ -20,7 +20,7 @@ import { writeCommonJs } from "./build/commonjs.mjs";
 import { licensesOf } from "./build/licenses.mjs";
 import { bundlePage } from "./build/page.mjs";
 import { programNames } from "./build/program-names.mjs";
-import { moduleSideEffects, quickStartPlugins } from "./build/quick-start.mjs";
+import { lmdbOnDemand, moduleSideEffects } from "./build/quick-start.mjs";
 
 const root = path.dirname(import.meta.dirname);
 const variant = ["failpoints", "grpc-js", "standalone"].find((name) => process.argv.includes(`--${name}`));
@@ -77,7 +77,7 @@ async function bundle(input, folder) {
     platform: "node",
     external: isTool ? [/^node:/, /^bun:/] : external,
     treeshake: isTool ? { ...treeshake, moduleSideEffects } : treeshake,
-    plugins: isTool ? [programNames, quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
+    plugins: isTool ? [programNames, lmdbOnDemand, variant === "standalone" && onlyEverydayCommands] : [],
     resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: {
       target: "node20.19",

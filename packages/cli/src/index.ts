@@ -32,7 +32,6 @@ export {
   saturate,
 } from "@etcd-ts/formats/go/strconv";
 export { closingQuote, splitWords } from "@etcd-ts/formats/go/words";
-export { noteGarbage } from "./garbage.ts";
 export { HeldOutput } from "./held-output.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export {

@@ -5,7 +5,6 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
-import { noteGarbage } from "./garbage.ts";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 
 const OWN_DESCRIPTORS = "/proc/self/fd";
@@ -66,12 +65,10 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
     append(bytes) {
       write(size, bytes);
       size += bytes.length;
-      noteGarbage(bytes.length);
       return size - bytes.length;
     },
     write,
     read(position, length) {
-      noteGarbage(length);
       const bytes = Buffer.allocUnsafe(length);
       for (let done = 0; done < length; ) {
         const count = fs.readSync(descriptor, bytes, done, length - done, position + done);

@@ -1,6 +1,6 @@
 // Reads all stored key revisions from a snapshot or from a stopped member's database (LMDB or bbolt).
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ERROR, ExitError, isRepository, noteGarbage } from "@etcd-ts/cli";
+import { ERROR, ExitError, isRepository } from "@etcd-ts/cli";
 import {
   compactRevisionOf,
   currentRevision,
@@ -123,7 +123,6 @@ async function visitRows(
       const { key, value, lease } = readKeyValue(stored);
       const rowBytes = revisionKey.length + stored.length;
       doneBytes += rowBytes;
-      noteGarbage(rowBytes);
       const [revision, sub] = [mainOfRevisionKey(revisionKey), subOfRevisionKey(revisionKey)];
       visit({ key, value, lease, stored, isDeletion: isTombstoneKey(revisionKey), revision, sub, rowBytes });
     }

@@ -1,17 +1,9 @@
 // A source in another process. etcdctl links no storage code, so etcdutl reads files and repositories for it. The two
 // exchange messages over a socket: no value is written to a named file.
-import { ERROR, ExitError, noteGarbage } from "@etcd-ts/cli";
+import { ERROR, ExitError } from "@etcd-ts/cli";
 import type { KeyRequest } from "@etcd-ts/client/internal";
 import type { Needs, Selection } from "./selection.ts";
-import {
-  type About,
-  type Change,
-  type ChangeRequest,
-  CompactedError,
-  type KeyResponse,
-  type Source,
-  type StoredKey,
-} from "./source.ts";
+import { type About, type Change, type ChangeRequest, CompactedError, type Source } from "./source.ts";
 
 /** The only argument of an etcdutl that serves a source. It is no command: both programs must be of one build. */
 export const SERVE_ARGUMENT = "__source";
@@ -21,19 +13,6 @@ export interface Channel {
   onMessage(listener: (message: unknown) => void): void;
   /** Resolves, with the reason, when the other side has gone. */
   readonly closed: Promise<string>;
-}
-
-/** Each side copies a value about twice. */
-const noteValue = (stored: StoredKey | undefined): void => noteGarbage(2 * (stored?.value.length ?? 0));
-
-function notedResponse(response: KeyResponse): KeyResponse {
-  response.kvs.forEach(noteValue);
-  return response;
-}
-
-function notedChanges(changes: readonly Change[] | undefined): readonly Change[] | undefined {
-  for (const { stored, previous } of changes ?? []) noteValue(stored ?? previous);
-  return changes;
 }
 
 /** The calls. A part of a repository, and an iteration of changes, are named by numbers. */
@@ -49,14 +28,14 @@ function callsOf(open: (selection: Selection, needs: Needs) => Promise<Source>) 
     },
     announce: async (part: number, revision: number) => parts[part]!.announce?.(revision),
     revisions: (part: number) => parts[part]!.revisions(),
-    read: async (part: number, request: KeyRequest) => notedResponse(await parts[part]!.read(request)),
+    read: (part: number, request: KeyRequest) => parts[part]!.read(request),
     grantedTtls: (part: number, leases: readonly bigint[], revision: number) =>
       parts[part]!.grantedTtls(leases, revision),
     async beginChanges(part: number, iteration: number, request: ChangeRequest) {
       iterations.set(iteration, parts[part]!.changes(request)[Symbol.asyncIterator]());
     },
     nextChanges: async (iteration: number): Promise<readonly Change[] | undefined> =>
-      notedChanges((await iterations.get(iteration)!.next()).value),
+      (await iterations.get(iteration)!.next()).value as readonly Change[] | undefined,
     async endChanges(iteration: number) {
       await iterations.get(iteration)?.return?.();
       iterations.delete(iteration);
@@ -124,9 +103,8 @@ export async function remoteSource(channel: Channel, selection: Selection, needs
     about,
     revisions: () => call("revisions", part),
     read: ({ key, rangeEnd, revision, limit, keysOnly }) =>
-      call("read", part, { key, rangeEnd, revision, limit, keysOnly }).then(notedResponse),
+      call("read", part, { key, rangeEnd, revision, limit, keysOnly }),
     // The other side ends each response early.
-    responseBytesMax: async () => 0,
     grantedTtls: (leases, revision) => call("grantedTtls", part, leases, revision),
     async *changes({ signal, withPrevious, ...request }) {
       const iteration = ++lastId;
@@ -135,7 +113,6 @@ export async function remoteSource(channel: Channel, selection: Selection, needs
       try {
         for (let batch = await call("nextChanges", iteration); batch; batch = await call("nextChanges", iteration)) {
           signal?.throwIfAborted();
-          notedChanges(batch);
           yield batch;
         }
       } finally {

@@ -1,6 +1,5 @@
 // One watch of a range on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
-import { noteGarbage } from "@etcd-ts/cli";
 import { type Client, type Duplex, throwIfCanceled } from "@etcd-ts/client";
 import type { KeySpan } from "@etcd-ts/client/internal";
 import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
@@ -31,6 +30,8 @@ export interface WatchOptions extends KeySpan {
   readonly prevKv?: boolean;
   /** Asks for a response without events, which shows that the watch has caught up. */
   readonly asksForProgress?: boolean;
+  /** The watch fails if the member sends nothing for so long. Default: no limit. */
+  readonly silenceMs?: number;
   readonly startRevision: number;
   /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
   readonly fragment: boolean;
@@ -43,8 +44,9 @@ export interface WatchOptions extends KeySpan {
 
 /** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
 export async function* watchRevisions(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
-  const { key, rangeEnd, startRevision, fragment, prevKv, signal } = options;
-  const stream = await client.duplex(Watch.methods.watch, { signal, requireLeader: true });
+  const { key, rangeEnd, startRevision, fragment, prevKv, signal, silenceMs } = options;
+  const callOptions = { signal, requireLeader: true, timeoutMs: silenceMs, timesOutOnSilence: true };
+  const stream = await client.duplex(Watch.methods.watch, callOptions);
   stream.write({ requestUnion: { kind: "createRequest", value: { key, rangeEnd, startRevision, fragment, prevKv } } });
   const askForProgress = (): unknown => stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
   const timer = options.asksForProgress ? setInterval(askForProgress, PROGRESS_INTERVAL_MS) : undefined;
@@ -76,7 +78,6 @@ async function* revisionsOf(
       : lastRevision > (events[0]?.kv?.modRevision ?? 0) && bytesOf(events) > READ_AHEAD_BYTES_MAX;
     const isLast = isDone || options.endsAfter?.(response);
     if (isLast) stream.cancel();
-    noteGarbage(bytesOf(events));
     for (const event of events) {
       if (pending[0] && pending[0].kv!.modRevision !== event.kv!.modRevision) {
         yield pending;
