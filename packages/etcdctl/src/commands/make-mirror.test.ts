@@ -171,3 +171,14 @@ test.each([
 ])("%j is rejected", async (words, message) => {
   expect(await etcdctl(words)).toMatchObject({ exit: 128, err: `Error: ${message}\n` });
 });
+
+test("make-mirror writes its first keys before it has read the last", async () => {
+  const [source, destination] = [new Store(), new Store()];
+  for (let i = 0; i < 100; i++) source.put(`p/${i}`, "v");
+  const call = async (method: { path: string }, request: Record<string, unknown>) => {
+    if (request.revision) await expect.poll(() => destination.keys.size).toBeGreaterThan(0);
+    return source.call(method, request);
+  };
+  await mirror({ call } as Store, destination, ["p/", "p/"], []);
+  expect(contents(destination)).toEqual(contents(source));
+});

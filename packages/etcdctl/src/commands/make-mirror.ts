@@ -5,9 +5,10 @@
 // copied again, and keys deleted at the source in the meantime are deleted at the destination. Only keys written at the
 // destination since the mirror started are deleted: the mirror did not write the older ones. With --rev above 1, such a
 // compaction is an error instead.
-import { ERROR, ExitError, flag, onlyArgument, Spool, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
-import { EtcdError, type Event, EventType, KeyValue, KV } from "@etcd-ts/client/wire";
+import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
+import { KeySpool } from "@etcd-ts/sources";
 import { type CtlClient, command } from "../context.ts";
 import { guardAt, hasGuards, permitChange } from "../contexts/guard.ts";
 import { clusterAddresses } from "../contexts/same-cluster.ts";
@@ -121,29 +122,38 @@ export class Mirror {
     throw new EtcdError("Compacted");
   }
 
-  /** Resolves with undefined, and has copied nothing, if a compaction overtakes the reading. */
+  /** Resolves with undefined if a compaction overtakes the reading. */
   async #tryCopyAll(): Promise<number | undefined> {
     const { source, destination, prefix } = this.#options;
-    // All keys are read first: the destination takes them slowly, and the source may be compacted meanwhile.
-    using keys = new Spool({ mayUseMemory: true });
-    let revision = 0;
+    using keys = new KeySpool();
+    const since = this.#destinationStart;
+    let copyStart: number | undefined;
+    const copy = async (first: number, end: number): Promise<void> => {
+      for (let number = first; number < end; number++) {
+        const { key, value } = keys.read(number);
+        const { header } = await destination.call(KV.methods.put, { key: this.#renamed(key), value });
+        this.#destinationStart ??= header?.revision ?? 0;
+        this.copied++;
+        copyStart ??= header?.revision ?? 0;
+      }
+    };
+    // Reading does not wait for the destination: that takes the keys slowly, and the source may be compacted meanwhile.
+    let copying = Promise.resolve();
+    let [revision, count] = [0, 0];
     try {
-      for await (const page of rangePages(source, prefixRange(prefix))) {
-        revision = page.header?.revision ?? 0;
-        for (const kv of page.kvs) keys.add(KeyValue.encode(kv));
+      for await (const { header, kvs } of rangePages(source, prefixRange(prefix))) {
+        revision = header?.revision ?? 0;
+        for (const kv of kvs) keys.add(kv);
+        const [first, end] = [count, count + kvs.length];
+        count = end;
+        copying = copying.then(() => copy(first, end));
+        copying.catch(() => {}); // thrown below
       }
     } catch (error) {
       if (kindOf(error) !== "Compacted") throw error;
       return undefined;
-    }
-    const since = this.#destinationStart;
-    let copyStart: number | undefined;
-    for (const record of keys) {
-      const { key, value } = KeyValue.decode(record);
-      const { header } = await destination.call(KV.methods.put, { key: this.#renamed(key), value });
-      this.#destinationStart ??= header?.revision ?? 0;
-      this.copied++;
-      copyStart ??= header?.revision ?? 0;
+    } finally {
+      await copying;
     }
     if (since !== undefined) await this.#deleteStaleCopies(since, copyStart);
     return revision;
