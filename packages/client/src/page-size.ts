@@ -1,74 +1,84 @@
-// Chooses how many keys a scan requests. etcd limits a response by keys, not by bytes, and nothing tells the size of a
-// value before it is read.
+// Chooses the next page of a scan by the bytes of the page before. etcd limits a response by keys, not by bytes, and
+// nothing tells the size of a value before it is read.
+//
+// The values of one folder, such as /registry/events/, usually have like sizes, and those of the next one may be a
+// thousand times larger. So a page ends with its folder, and the next folder begins with a small page.
+import { prefixRangeEnd } from "./bytes.ts";
 
-/** No response may exceed this. */
-const RESPONSE_BYTES_MAX = 64e6;
-/** etcd's default for --max-request-bytes. */
-const PAIR_BYTES_MAX = 1.5 * 2 ** 20;
-/** The size that a member reports lacks the writes that it has not committed yet. */
-const UNCOUNTED_BYTES = 16e6;
-/** The number of keys that fits into a response of a cluster with etcd's default limit. */
-export const SAFE_PAGE_KEYS = Math.floor(RESPONSE_BYTES_MAX / PAIR_BYTES_MAX);
-const KEYS_MAX = 16_384;
+/** The size of a page whose values are unknown. */
+export const FIRST_PAGE_KEYS = 64;
+/** etcd counts the rest of the range for each page, so smaller pages would cost it more than they spare it. */
+const PAGE = { bytes: 16e6, growthMax: 100, keysMax: 100_000 };
 /** Before 3.7, etcd loads the values of a page even if it returns only keys. */
-const LISTED_KEYS_MAX = 1_000;
-/** The page size doubles while pages stay below this many bytes, and shrinks when a page exceeds four times as many. */
-const PAGE_BYTES = 1 << 20;
+const LISTED_KEYS_MAX = 16_384;
+/** A folder costs two requests. Pages cross folders after this many, or after so many of like values in a row. */
+const FOLDERS = { max: 32, alikeMax: 8 };
+const SLASH = 0x2f;
 
-/**
- * A page that takes longer than the first of these times is probably waiting for a long link, where each page costs a
- * round trip. Such pages grow fourfold, up to this size, but only while they stay far from a call's usual timeout.
- */
-const LONG_LINK = { fromMs: 15, untilMs: 500, pageBytes: 16 << 20 };
+export interface Pair {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+}
 
-/** Returns whether one response may hold all that is left of a database. */
-export const fitsOneResponse = (databaseBytes: number): boolean =>
-  databaseBytes <= RESPONSE_BYTES_MAX - UNCOUNTED_BYTES;
+const meanBytes = (kvs: readonly Pair[]): number =>
+  kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0) / kvs.length;
+
+/** Returns the number of keys for the page after one that was not empty. */
+export const keysAfter = (kvs: readonly Pair[]): number =>
+  Math.min(Math.ceil(PAGE.bytes / meanBytes(kvs)), PAGE.growthMax * kvs.length, PAGE.keysMax);
+
+/** Returns the first two levels of a key, or as many as it has. */
+function folderOf(key: Uint8Array): Uint8Array {
+  const first = key.indexOf(SLASH, 1) + 1;
+  return key.subarray(0, first && Math.max(key.indexOf(SLASH, first) + 1, first));
+}
 
 export class PageSize {
-  #pairBytesMax = PAIR_BYTES_MAX;
-  #bytesRead = 0;
-  #fastestMs = Number.POSITIVE_INFINITY;
-  /** The number of keys that suits the values so far, and the link. */
-  #wanted = this.safeKeys;
-  /** Size of the database, which all keys together cannot exceed. */
-  databaseBytes = Number.POSITIVE_INFINITY;
+  /** The limit of the next page. */
+  keys = FIRST_PAGE_KEYS;
+  /** Where the next page ends at the latest. */
+  end: Uint8Array | undefined;
+  #keysMax: number;
+  #folders = 0;
+  #alike = 0;
+  #meanBytes = 0;
 
-  /** The number of keys that fits into a response even if every value has the largest size. */
-  get safeKeys(): number {
-    return Math.max(Math.floor(RESPONSE_BYTES_MAX / this.#pairBytesMax), 1);
+  constructor(keysOnly: boolean) {
+    this.#keysMax = keysOnly ? LISTED_KEYS_MAX : PAGE.keysMax;
+    // Names tell nothing about values.
+    if (keysOnly) this.#folders = FOLDERS.max;
   }
 
-  /**
-   * Returns the number of keys for the next page. With `isListedFirst`, several requests must read their values.
-   * @param isLongRange whether that is worth its additional request
-   */
-  next(keysOnly: boolean, isLongRange: boolean): { readonly keys: number; readonly isListedFirst: boolean } {
-    if (fitsOneResponse(this.databaseBytes - this.#bytesRead)) return { keys: this.#wanted, isListedFirst: false };
-    const isListedFirst =
-      isLongRange && !keysOnly && this.#fastestMs >= LONG_LINK.fromMs && this.#wanted >= 2 * this.safeKeys;
-    return { keys: Math.min(this.#wanted, keysOnly || isListedFirst ? LISTED_KEYS_MAX : this.safeKeys), isListedFirst };
-  }
-
-  noteRoundTrip(tookMs: number): void {
-    this.#fastestMs = Math.min(this.#fastestMs, tookMs);
-  }
-
-  /** @param limit the number of keys that was requested */
-  notePage(kvs: readonly { key: Uint8Array; value: Uint8Array }[], limit: number, tookMs: number): void {
-    this.noteRoundTrip(tookMs);
-    let bytes = 0;
-    for (const { key, value } of kvs) {
-      bytes += key.length + value.length;
-      this.#pairBytesMax = Math.max(this.#pairBytesMax, key.length + value.length);
+  /** Takes a page after which its span has more keys. */
+  notePage(kvs: readonly Pair[]): void {
+    let sample = kvs;
+    if (!this.end && this.#mindsFolders(meanBytes(kvs))) {
+      const folder = folderOf((kvs.at(-1) as Pair).key);
+      sample = kvs.filter(({ key }) => Buffer.compare(key, folder) >= 0);
+      // A page of several folders tells too little about the last one.
+      if (2 * sample.length < kvs.length) return;
+      if (folder.length > 0) this.end = prefixRangeEnd(folder);
     }
-    this.#bytesRead += bytes;
-    const { fromMs, untilMs, pageBytes } = LONG_LINK;
-    let factor = bytes < PAGE_BYTES ? 2 : bytes > 4 * PAGE_BYTES ? (4 * PAGE_BYTES) / bytes / 2 : 1;
-    if (tookMs >= fromMs && tookMs < 2 * untilMs) factor = Math.min(tookMs < untilMs ? 4 : 1, pageBytes / bytes);
-    // A page that ends with its range says nothing about a larger one.
-    if (kvs.length < limit && factor >= 1) return;
-    const keys = Math.max(Math.floor(kvs.length * factor), bytes < PAGE_BYTES ? 2 * kvs.length : 1);
-    this.#wanted = Math.min(keys, KEYS_MAX);
+    this.keys = Math.min(keysAfter(sample), this.#keysMax);
+  }
+
+  noteEndOfFolder(): void {
+    this.keys = FIRST_PAGE_KEYS;
+    this.end = undefined;
+  }
+
+  /** Makes the pages smaller after one that may have failed for its size. Returns false if that one was small. */
+  shrink(): boolean {
+    if (this.keys <= FIRST_PAGE_KEYS) return false;
+    this.#keysMax = Math.max(this.keys >> 3, FIRST_PAGE_KEYS);
+    this.keys = FIRST_PAGE_KEYS;
+    return true;
+  }
+
+  #mindsFolders(mean: number): boolean {
+    if (this.#folders++ >= FOLDERS.max || this.#alike >= FOLDERS.alikeMax) return false;
+    this.#alike = mean < 2 * this.#meanBytes && this.#meanBytes < 2 * mean ? this.#alike + 1 : 1;
+    this.#meanBytes = mean;
+    return true;
   }
 }

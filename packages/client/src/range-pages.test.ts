@@ -1,39 +1,35 @@
 import { createHash } from "node:crypto";
-import { expect, onTestFinished, test, vi } from "vitest";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { RpcError } from "./errors.ts";
 import { rangePages } from "./range-pages.ts";
 import { Code, EtcdError, KV, RangeResponse } from "./wire/index.ts";
 
 const ALL = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
-const LARGEST = new Uint8Array(1.5 * 2 ** 20 - 100);
+const LARGEST = new Uint8Array(1.5 * 2 ** 20);
 
-/** A member behind a link. Its clock advances only while a request is under way. */
-function memberWith(names: string[], sizeOf: (i: number) => number, { roundTripMs = 0.2, tellsSize = true } = {}) {
-  const keys = names.toSorted();
-  const kvs = keys.map((name, i) => ({ key: Buffer.from(name), value: LARGEST.subarray(0, sizeOf(i)) }));
-  const bytesOf = (list: typeof kvs) => list.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-  const cost = { requests: 0, counted: 0, largest: 0, nowMs: 0 };
-  const now = vi.spyOn(performance, "now").mockImplementation(() => cost.nowMs);
-  onTestFinished(() => now.mockRestore());
+type Data = (readonly [key: string, bytes: number])[];
+
+/** A member that fails with `code` for a response above `bytesMax`. */
+function memberWith(data: Data, { bytesMax = Number.POSITIVE_INFINITY, code = 0 } = {}) {
+  const kvs = data
+    .map(([name, bytes]) => ({ key: Buffer.from(name), value: LARGEST.subarray(0, bytes) }))
+    .sort((a, b) => a.key.compare(b.key));
+  const cost = { requests: 0, largest: 0, failures: 0 };
   const positionOf = (key: Uint8Array) => {
-    let low = 0;
-    for (let high = kvs.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (kvs[middle]!.key.compare(key) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    const at = kvs.findIndex((kv) => kv.key.compare(key) >= 0);
+    return at < 0 ? kvs.length : at;
   };
-  const call = async (method: unknown, { key, rangeEnd, limit, keysOnly }: Record<string, never>) => {
-    const endMs = cost.nowMs + roundTripMs;
-    await Promise.resolve();
-    cost.nowMs = endMs;
-    if (method !== KV.methods.range) return tellsSize ? { dbSizeInUse: bytesOf(kvs) } : Promise.reject(new Error("no"));
+  const call = async (method: unknown, { key, rangeEnd, limit }: Record<string, never>) => {
+    expect(method).toBe(KV.methods.range);
     const start = positionOf(key!);
-    const count = (Buffer.compare(rangeEnd!, ALL.rangeEnd) === 0 ? kvs.length : positionOf(rangeEnd!)) - start;
+    const end = Buffer.compare(rangeEnd!, ALL.rangeEnd) === 0 ? kvs.length : positionOf(rangeEnd!);
+    const count = Math.max(end - start, 0);
     const page = kvs.slice(start, start + Math.min(count, limit!));
+    const bytes = page.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
     cost.requests++;
-    cost.counted += count;
-    if (!keysOnly) cost.largest = Math.max(cost.largest, bytesOf(page));
+    if (bytes > bytesMax && ++cost.failures) throw new RpcError(code, "failed");
+    cost.largest = Math.max(cost.largest, bytes);
     return { header: { revision: 7 }, kvs: page, count, more: count > page.length };
   };
   const read = async (request = {}) => {
@@ -42,69 +38,65 @@ function memberWith(names: string[], sizeOf: (i: number) => number, { roundTripM
     const found = pages.flatMap((page) => page.kvs.map(({ key }) => String(key)));
     return { found: found.join(), more: pages.map(({ more }) => more) };
   };
-  return { read, cost, keys };
+  return { read, cost, keys: kvs.map(({ key }) => String(key)) };
 }
 
-const named = (count: number, nameOf: (i: number) => string) => Array.from({ length: count }, (_, i) => nameOf(i));
+const many = (count: number, pairOf: (i: number) => Data[number]): Data =>
+  Array.from({ length: count }, (_, i) => pairOf(i));
 const numbered = (i: number) => `/k/${String(i).padStart(6, "0")}`;
+const kind = (name: string, count: number, bytes: number) =>
+  many(count, (i) => [`/registry/${name}/ns-${i % 50}/name-${i}`, bytes]);
 
-test.each([{}, { tellsSize: false }, { roundTripMs: 30 }])(
-  "rangePages() gets no response over 64 MB if large values follow small ones: %j",
-  async (options) => {
-    const member = memberWith(named(12_000, numbered), (i) => (i % 6_000 < 5_500 ? 10 : LARGEST.length), options);
+test.each<[string, number, () => Data]>([
+  ["one folder", 4, () => many(60_000, (i) => [numbered(i), 300])],
+  ["no folders", 4, () => many(60_000, (i) => [createHash("md5").update(String(i)).digest("hex"), 300])],
+  ["100 folders of like values", 22, () => many(60_000, (i) => [`/app/${i % 100}/${i}`, 300])],
+  ["a folder for each key", 12, () => many(60_000, (i) => [`/users/${i}/profile`, 300])],
+  ["600 folders of unlike values", 70, () => many(60_000, (i) => [`${numbered(i % 600)}/${i}`, i % 2 ? 50 : 900])],
+  [
+    "large values in the folder after small ones",
+    22,
+    () => [...kind("events", 30_000, 400), ...kind("leases", 30, 200), ...kind("secrets", 600, 250_000)],
+  ],
+])("rangePages() needs few requests, and pages of at most 17 MB: %s", async (_, requestsMax, data) => {
+  const member = memberWith(data());
+  expect((await member.read()).found).toBe(member.keys.join());
+  expect(member.cost.requests).toBeLessThanOrEqual(requestsMax);
+  expect(member.cost.largest).toBeLessThan(17e6);
+});
+
+test("rangePages() yields each key of any range once, and says whether the limit has cut it off", async () => {
+  const folders = fc.array(fc.tuple(fc.stringMatching(/^[ab/]{0,5}$/), fc.nat(150), fc.nat(3)), { maxLength: 8 });
+  const bound = fc.stringMatching(/^[ab/]{1,3}$/);
+  const property = fc.asyncProperty(
+    folders,
+    fc.option(fc.tuple(bound, bound)),
+    fc.nat(400),
+    async (all, span, limit) => {
+      const pairs = all.flatMap(([name, count, size]) => many(count, (i) => [`${name}${i}`, 10 ** size]));
+      const member = memberWith([...new Map(pairs)]);
+      const keys = member.keys.filter((key) => !span || (key >= span[0] && key < span[1]));
+      const range = span && { key: Buffer.from(span[0]), rangeEnd: Buffer.from(span[1]) };
+      const { found, more } = await member.read({ ...range, limit });
+      expect(found).toBe(keys.slice(0, limit || undefined).join());
+      expect(more).toEqual([...more.slice(1).map(() => true), limit > 0 && limit < keys.length]);
+    },
+  );
+  await fc.assert(property, { numRuns: 300 });
+});
+
+test.each([Code.ResourceExhausted, Code.DeadlineExceeded])(
+  "rangePages() goes on with smaller pages after one that failed with code %d",
+  async (code) => {
+    const data = many(9_000, (i) => [numbered(i), i < 8_000 ? 10 : 200_000]);
+    const member = memberWith(data, { bytesMax: 30e6, code });
     expect((await member.read()).found).toBe(member.keys.join());
-    expect(member.cost.largest).toBeLessThanOrEqual(64e6);
+    expect(member.cost.failures).toBeLessThanOrEqual(4);
+    const hopeless = memberWith(data, { bytesMax: 1e6, code });
+    await expect(hopeless.read()).rejects.toMatchObject({ code });
+    expect(hopeless.cost.failures).toBeLessThanOrEqual(6);
   },
 );
-
-test.each<[string, (i: number) => string]>([
-  ["numbers", numbered],
-  ["hashes", (i) => `/k/${createHash("md5").update(String(i)).digest("hex")}`],
-  ["folders", (i) => `/registry/${["pods", "events", "secrets"][i % 3]}/team-${i % 50}/name-${i}`],
-])("rangePages() makes etcd count each key only a few times, in pages that are mostly full: %s", async (_, nameOf) => {
-  const member = memberWith(named(50_000, nameOf), () => 10, { tellsSize: false });
-  expect((await member.read()).found).toBe(member.keys.join());
-  expect(member.cost.counted).toBeLessThan(25 * 50_000);
-  expect(member.cost.requests).toBeLessThan((1.7 * 50_000) / 40);
-});
-
-test("rangePages() uses large pages in a small database, and few round trips on a long link", async () => {
-  const small = memberWith(named(50_000, numbered), () => 10);
-  await small.read();
-  expect(small.cost.requests).toBeLessThan(40);
-  const far = memberWith(named(50_000, numbered), () => 10, { tellsSize: false, roundTripMs: 30 });
-  await far.read();
-  expect(far.cost.nowMs / 30).toBeLessThan(200);
-});
-
-test.each([40, 999, 1_000, 1_001])("rangePages() says whether a limit of %d has cut off 1,000 keys", async (limit) => {
-  const member = memberWith(named(1_000, numbered), () => 10, { tellsSize: false });
-  const { found, more } = await member.read({ limit });
-  expect(found).toBe(member.keys.slice(0, limit).join());
-  expect(more).toEqual([...more.slice(1).map(() => true), limit < 1_000]);
-});
-
-test("rangePages() asks again for a page whose time the consumer has used up", async () => {
-  let nowMs = 0;
-  using _now = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
-  const kv = { key: Uint8Array.of(1), value: new Uint8Array(8191) };
-  const timeout = Object.assign(new Error("timeout"), { code: Code.DeadlineExceeded });
-  const read = async (pauseMs: number): Promise<number> => {
-    const answers = [{ more: true, count: 2, kvs: [kv] }, timeout, { kvs: [kv] }];
-    const call = async (answer = answers.shift()) => {
-      if (answer instanceof Error) throw answer;
-      return RangeResponse.create(answer);
-    };
-    let pages = 0;
-    for await (const _ of rangePages({ call: () => call() } as never, ALL, { timeoutMs: 5_000 })) {
-      nowMs += pauseMs;
-      pages++;
-    }
-    return pages;
-  };
-  expect(await read(7_000)).toBe(2);
-  await expect(read(0)).rejects.toBe(timeout);
-});
 
 test("rangePages() reads a later page linearizably only from a member that lacks the revision", async () => {
   const kv = { key: Uint8Array.of(1) };

@@ -4,19 +4,16 @@
  */
 import type { Client } from "./client.ts";
 import type { CallOptions } from "./options.ts";
-import { type KeyRequest, Scan } from "./range-scan.ts";
+import { type KeyRequest, scanPages } from "./range-scan.ts";
 import {
   type Init,
   type KeyValue,
   KV,
-  Maintenance,
   type RangeRequest,
   type RangeResponse,
   SortOrder,
   SortTarget,
 } from "./wire/index.ts";
-
-const STATUS_TIMEOUT_MS = 2_000;
 
 /** Returns whether a range can be read in pages: only results in ascending key order can be continued after a key. */
 export function canPage({ rangeEnd, sortOrder, sortTarget, countOnly }: Init<RangeRequest>): boolean {
@@ -33,7 +30,8 @@ export const hasRevisionFilter = (request: Init<RangeRequest>): boolean =>
  * Yields the pages of a request for which {@link canPage} is true; at least one. Each page has the header and `count`
  * of the first. `more` is true if more keys follow; on the last page, it means that `limit` cut off the result. The
  * next page is requested while the consumer processes the current one. Throws Compacted if the revision is compacted
- * meanwhile. No response exceeds 64 MB, unless the cluster accepts larger values than etcd does by default.
+ * meanwhile. A page has about 16 MB, unless values are suddenly much larger than those before. `timeoutMs` applies to
+ * each page, and does not end one whose bytes still arrive.
  */
 export async function* rangePages(
   client: Pick<Client, "call">,
@@ -45,7 +43,7 @@ export async function* rangePages(
   let first: RangeResponse | undefined;
   const read = async (part: KeyRequest) => {
     const call = (change: Init<RangeRequest>) =>
-      client.call(KV.methods.range, { ...request, ...part, ...change }, options);
+      client.call(KV.methods.range, { ...request, ...part, ...change }, { ...options, timesOutOnSilence: true });
     // A revision is the same on every member that has it, so the leader need not confirm a later page. A member that
     // lags catches up for a linearizable read.
     const page = await call(first ? { serializable: true } : {}).catch((error: { kind?: unknown }) =>
@@ -54,28 +52,17 @@ export async function* rangePages(
     first ??= page;
     return { ...page, revision: part.revision || (page.header?.revision ?? 0) };
   };
-  const responseBytesMax = () => databaseBytes(client, options);
-  const { key = new Uint8Array(0), rangeEnd = key, revision = 0, keysOnly = false } = request;
-  const scan = new Scan<KeyValue>({ read, responseBytesMax }, { key, rangeEnd }, Math.max(revision, 0));
-  const isFiltered = hasRevisionFilter(request);
+  const { key = new Uint8Array(0), rangeEnd = key, keysOnly = false } = request;
+  const wanted = { revision: Math.max(request.revision ?? 0, 0), keysOnly, keysMax };
   let keysRead = 0;
-  for await (const { kvs, next } of scan.pages({ keysOnly, keysMax })) {
+  for await (const { revision, kvs, next } of scanPages<KeyValue>({ read }, { key, rangeEnd }, wanted)) {
     const { header, count } = first as RangeResponse;
     keysRead += kvs.length;
-    // A request may end before the range does. With a filter, `count` does not tell whether a key follows.
-    const isUncertain = keysRead >= keysMax && (isFiltered || keysRead >= count);
-    const more = isUncertain ? (await scan.next(1, true)).length > 0 : next !== undefined;
+    // A page may end with its folder. With a filter, `count` does not tell whether a key follows.
+    const isUncertain = keysRead >= keysMax && hasRevisionFilter(request);
+    const following = next && isUncertain && (await read({ key: next, rangeEnd, revision, limit: 1, keysOnly: true }));
+    const more = following ? following.kvs.length > 0 : next !== undefined;
     yield { header, count, kvs: kvs as KeyValue[], more };
-  }
-}
-
-/** Returns the size of a member's data; undefined if the user may not ask, or the member does not answer. */
-export async function databaseBytes(client: Pick<Client, "call">, options: CallOptions): Promise<number | undefined> {
-  try {
-    const timeoutMs = Math.min(options.timeoutMs ?? STATUS_TIMEOUT_MS, STATUS_TIMEOUT_MS);
-    const { dbSize, dbSizeInUse } = await client.call(Maintenance.methods.status, {}, { ...options, timeoutMs });
-    return dbSizeInUse || dbSize || undefined;
-  } catch {
-    return undefined;
+    if (!more) return;
   }
 }

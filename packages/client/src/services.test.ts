@@ -98,10 +98,10 @@ describe("kv.getStream()", () => {
     const { client, asked } = await stored(many);
     const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true }));
     expect(keys).toEqual(many);
-    expect(sizes).toEqual([40, 80, 160, 320, 400]);
-    expect(asked.map(({ revision }) => revision)).toEqual([0, 100, 100, 100, 100]);
-    expect(asked.map(({ serializable }) => serializable)).toEqual([false, true, true, true, true]);
-    expect(asked[1]?.key).toBe("k0039\0");
+    expect(sizes).toEqual([64, 936]);
+    expect(asked.map(({ revision }) => revision)).toEqual([0, 100]);
+    expect(asked.map(({ serializable }) => serializable)).toEqual([false, true]);
+    expect(asked[1]?.key).toBe("k0063\0");
   });
 
   it("respects the limit, and reports further keys and the total count", async () => {
@@ -119,10 +119,10 @@ describe("kv.getStream()", () => {
   });
 
   it("shrinks pages with large values", async () => {
-    const { client } = await stored(many.slice(0, 120), 200_000);
+    const { client } = await stored(many.slice(0, 100), 600_000);
     const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true }));
-    expect(keys).toHaveLength(120);
-    expect(sizes.slice(0, 2)).toEqual([40, 10]);
+    expect(keys).toHaveLength(100);
+    expect(sizes).toEqual([64, 27, 9]);
   });
 
   it("stops fetching pages when the caller leaves the loop, and rejects unsupported options", async () => {

@@ -176,6 +176,11 @@ test.each([
   expect(await search(source, { grep })).toEqual(isFound ? ["a"] : []);
 });
 
+test("searchKeys() tests only the stored bytes if it is told so", async () => {
+  const source = valuesOf({ a: '{"replicas":4}', b: "replicas: 4" });
+  expect(await search(source, { grep: "replicas: 4", isStoredOnly: true })).toEqual(["b"]);
+});
+
 test("a search says how many encrypted values it has passed over", async () => {
   const filter = await openFilter({ grep: "password" });
   expect(filter.hasText({ key: bytes("a"), value: bytes("k8s:enc:aescbc:v1:key1:\x01\x02") })).toBe(false);

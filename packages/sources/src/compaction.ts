@@ -2,6 +2,26 @@
 // a watch, which may read all history. But it refuses a read below the compaction, and a read of one key is cheap.
 import type { CallOptions, Client } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
+import { CompactedError } from "./source.ts";
+
+const READ_ATTEMPTS = 3;
+
+/**
+ * Repeats a read of the latest revision if a compaction overtakes it. `read` must print nothing before it has succeeded.
+ * @param revision the user's; 0 for the latest
+ */
+export async function restartIfCompacted<T>(revision: number, read: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await read();
+    } catch (error) {
+      if (!(error instanceof CompactedError) || revision > 0) throw error;
+      if (attempt < READ_ATTEMPTS) continue;
+      const text = `a compaction has interrupted the read ${attempt} times; select fewer keys, or use --from with a snapshot`;
+      throw new CompactedError(text, { cause: error });
+    }
+  }
+}
 
 interface Bounds {
   readonly known: number | undefined;
@@ -21,7 +41,7 @@ export async function findCompaction(
 ): Promise<number | undefined> {
   const isCompacted = async (revision: number): Promise<boolean> => {
     try {
-      await client.call(KV.methods.range, { key, revision, serializable: true }, options);
+      await client.call(KV.methods.range, { key, revision, serializable: true, countOnly: true }, options);
       return false;
     } catch (error) {
       const { kind } = error as { readonly kind?: string };

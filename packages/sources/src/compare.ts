@@ -1,5 +1,5 @@
 // Compares a range at two revisions, without reading values.
-import { type KeySpan, Scan } from "@etcd-ts/client/internal";
+import { type KeySpan, scanPages } from "@etcd-ts/client/internal";
 import type { KeySource, StoredKey } from "./source.ts";
 
 /** Yields the keys of a range one by one. @param revision 0 for the latest */
@@ -8,7 +8,7 @@ export async function* eachKey(
   span: KeySpan,
   { revision, keysOnly }: { readonly revision: number; readonly keysOnly: boolean },
 ): AsyncGenerator<StoredKey, undefined> {
-  for await (const { kvs } of new Scan(source, span, revision).pages({ keysOnly })) yield* kvs;
+  for await (const { kvs } of scanPages(source, span, { revision, keysOnly })) yield* kvs;
 }
 
 export interface ComparedKey {

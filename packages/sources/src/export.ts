@@ -1,6 +1,6 @@
 // The command `export` of both tools, apart from where its keys come from and where its lines go.
 import { exportLine } from "@etcd-ts/cli";
-import { type KeySpan, Scan } from "@etcd-ts/client/internal";
+import { type KeySpan, scanPages } from "@etcd-ts/client/internal";
 import type { StateSource, StoredKey } from "./source.ts";
 
 export interface LeasedKey {
@@ -16,13 +16,13 @@ export async function* leasedKeys(
   revision: number,
 ): AsyncGenerator<{ readonly revision: number; readonly keys: readonly LeasedKey[] }> {
   const ttls = new Map([[0n, 0]]);
-  const scan = new Scan(source, span, revision);
-  for await (const { kvs } of scan.pages({ keysOnly: false })) {
+  for await (const page of scanPages(source, span, { revision, keysOnly: false })) {
+    const { kvs } = page;
     const leases = [...new Set(kvs.map(({ lease }) => lease))].filter((id) => !ttls.has(id));
-    const granted = leases.length === 0 ? [] : await source.grantedTtls(leases, scan.revision);
+    const granted = leases.length === 0 ? [] : await source.grantedTtls(leases, page.revision);
     for (const [at, id] of leases.entries()) ttls.set(id, granted[at] ?? 0);
     yield {
-      revision: scan.revision,
+      revision: page.revision,
       keys: kvs.map((stored) => ({ stored, ttl: ttls.get(stored.lease) || undefined })),
     };
   }

@@ -2,8 +2,8 @@
  * One way to read keys and their history. A {@link Source} is a cluster (etcdctl/src/sources), or a database file or a
  * backup repository (etcdutl/src/sources). Listings, searches, exports and histories here work on any of them.
  */
-export { isBeforeEnd, type KeyRequest, type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
-export { findCompaction } from "./compaction.ts";
+export { isBeforeEnd, type KeyRequest, type KeySpan, keyAfter, overlap, scanPages } from "@etcd-ts/client/internal";
+export { findCompaction, restartIfCompacted } from "./compaction.ts";
 export { comparedKeys, eachKey, pairedKeys } from "./compare.ts";
 export { type LeasedKey, leasedKeys, writeExportLines } from "./export.ts";
 export {
@@ -37,7 +37,7 @@ export {
   type SearchPage,
   searchKeys,
 } from "./search.ts";
-export { searchFlags } from "./search-flags.ts";
+export { searchFlags, searchPatterns } from "./search-flags.ts";
 export { type Needs, type Selection, selectedRevision, selectionOf, sourceName } from "./selection.ts";
 export { indented } from "./shown-text.ts";
 export { readSorted, type SortedKeys, withoutValue } from "./sorted-keys.ts";

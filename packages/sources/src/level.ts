@@ -1,7 +1,8 @@
 // Lists one level of keys: those directly under a prefix, and the folders that hold the others.
 import { keyAndEnd } from "@etcd-ts/client";
 import { commonLength } from "@etcd-ts/cli";
-import { keyAfter, Scan } from "@etcd-ts/client/internal";
+import { keyAfter, scanPages } from "@etcd-ts/client/internal";
+import { SkippingScan } from "./skipping-scan.ts";
 import { withoutValue } from "./sorted-keys.ts";
 import type { KeySource, StoredKey } from "./source.ts";
 
@@ -54,11 +55,15 @@ export async function* levelBatches(
   { prefix, separator, revision = 0, from, limit = PAGE.keysMax, depth = 1 }: BatchOptions,
 ): AsyncGenerator<Omit<Level, "next">> {
   const all = keyAndEnd(prefix, { prefix: true });
-  const scan = new Scan(source, from && Buffer.compare(from, all.key) > 0 ? { ...all, key: from } : all, revision);
+  const scan = new SkippingScan(
+    source,
+    from && Buffer.compare(from, all.key) > 0 ? { ...all, key: from } : all,
+    revision,
+  );
   let pageKeys = PAGE.keysMin;
   let previous: Uint8Array = prefix;
   do {
-    const kvs = await scan.next(pageKeys, true);
+    const kvs = await scan.next(pageKeys);
     const entries: Entry[] = [];
     let closedFolder: Uint8Array | undefined;
     for (const stored of kvs) {
@@ -126,8 +131,8 @@ export async function measure(
     }
     let last = measured.length;
     while (entries[last + 1]?.stored) last++;
-    const scan = new Scan(source, { key, rangeEnd: keyAfter((entries[last] as Entry).key) }, revision);
-    for await (const { kvs } of scan.pages({ keysOnly: false })) {
+    const span = { key, rangeEnd: keyAfter((entries[last] as Entry).key) };
+    for await (const { kvs } of scanPages(source, span, { revision, keysOnly: false })) {
       for (const each of kvs) {
         const listed = withoutValue(each);
         measured.push({ key: listed.key, stored: listed, size: each.valueBytes ?? each.value.length });

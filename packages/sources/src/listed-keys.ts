@@ -1,6 +1,6 @@
 // Reads the keys of a list, whose values may be larger than memory.
 import { Spool } from "@etcd-ts/cli";
-import { keyAfter, SAFE_PAGE_KEYS } from "@etcd-ts/client/internal";
+import { FIRST_PAGE_KEYS, keyAfter, keysAfter } from "@etcd-ts/client/internal";
 import { KeyValue } from "@etcd-ts/client/wire";
 import { type KeySource, readKey, type StoredKey } from "./source.ts";
 
@@ -13,21 +13,26 @@ export async function* eachListedKey(
   keys: readonly Uint8Array[],
   revision: number,
 ): AsyncGenerator<StoredKey> {
-  for (let at = 0; at < keys.length; at += SAFE_PAGE_KEYS) {
-    const group = keys.slice(at, at + SAFE_PAGE_KEYS);
+  for (let at = 0, size = FIRST_PAGE_KEYS; at < keys.length; ) {
+    const group = keys.slice(at, at + size);
     const span = { key: group[0] as Uint8Array, rangeEnd: keyAfter(group.at(-1) as Uint8Array) };
     const { kvs, count } = await source.read({ ...span, revision, limit: group.length, keysOnly: false });
-    let next = 0;
+    let [next, found] = [0, 0];
     const comparedWith = ({ key }: StoredKey): number => Buffer.compare(group[next] as Uint8Array, key);
     for (const stored of kvs) {
       while (next < group.length && comparedWith(stored) < 0) next++;
       if (next === group.length || comparedWith(stored) > 0) continue;
       next++;
+      found++;
       yield stored;
     }
-    // Other keys of the range have filled the response.
-    const left = count > kvs.length ? group.slice(next) : [];
+    // Where most keys of the range are not on the list, single reads move fewer bytes.
+    const isDense = 2 * found > kvs.length;
+    size = isDense ? keysAfter(kvs) : FIRST_PAGE_KEYS;
+    if (count <= kvs.length) next = group.length;
+    const left = isDense ? [] : group.slice(next, next + FIRST_PAGE_KEYS);
     for (const stored of await Promise.all(left.map((key) => readKey(source, key, revision)))) if (stored) yield stored;
+    at += next + left.length;
   }
 }
 

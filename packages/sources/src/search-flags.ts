@@ -1,5 +1,6 @@
 // The flags of a search. They are apart from its code, which a plain `get` does not load.
-import { flag } from "@etcd-ts/cli";
+import { badArgs, type Flags, flag } from "@etcd-ts/cli";
+import type { Patterns } from "./search.ts";
 
 export const searchFlags = () => [
   flag.string(
@@ -15,4 +16,14 @@ export const searchFlags = () => [
     "select the keys whose name or value, as stored or as displayed, matches a regular expression in Go's syntax; ^ and $ match at each line",
     { isExtra: true, needsValue: true },
   ),
+  flag.bool("stored-only", "with --grep, search only the stored bytes, and not the YAML or indented JSON of a value", {
+    isExtra: true,
+  }),
 ];
+
+/** Reads {@link searchFlags}. @throws ExitError */
+export function searchPatterns(flags: Flags<ReturnType<typeof searchFlags>[number]>): Patterns {
+  const [grep, isStoredOnly] = [flags.string("grep") || undefined, flags.bool("stored-only")];
+  if (isStoredOnly && grep === undefined) throw badArgs("--stored-only requires --grep");
+  return { match: flags.string("match") || undefined, grep, isStoredOnly };
+}

@@ -2,7 +2,7 @@
 // text, so no pattern can hang a command or the server of the page.
 import { keyAndEnd } from "@etcd-ts/client";
 import { badArgs, fromBytes, toBytes } from "@etcd-ts/cli";
-import { type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
+import { type KeySpan, keyAfter, overlap, scanPages } from "@etcd-ts/client/internal";
 import { openShownTexts, requiredWords } from "./shown-text.ts";
 import type { KeySource, StoredKey } from "./source.ts";
 
@@ -11,6 +11,8 @@ export interface Patterns {
   readonly match?: string | undefined;
   /** In Go's syntax, for a part of the key, the value, or the value as it is displayed. `^` and `$` match at each line. */
   readonly grep?: string | undefined;
+  /** `grep` does not search the value as it is displayed. */
+  readonly isStoredOnly?: boolean;
 }
 
 export interface Filter {
@@ -37,7 +39,7 @@ const EVERYTHING: Filter = {
 const GLOB_PART = /\\(.)|\[([!^]?)((?:\\.|[^\\])(?:\\.|[^\\\]])*)\]|./gsu;
 
 /** @throws ExitError 128 for a pattern that is not valid */
-export async function openFilter({ match, grep }: Patterns): Promise<Filter> {
+export async function openFilter({ match, grep, isStoredOnly }: Patterns): Promise<Filter> {
   if ((match ?? grep) === undefined) return EVERYTHING;
   const { RE2JS } = await import("re2js");
   const compile = (pattern: string, flags: number, name: string) => {
@@ -65,7 +67,7 @@ export async function openFilter({ match, grep }: Patterns): Promise<Filter> {
   }
   const glob = match === undefined ? undefined : compile(pattern, RE2JS.DOTALL, "the glob");
   const regex = grep === undefined ? undefined : compile(grep, RE2JS.MULTILINE, "the regular expression");
-  const shown = grep === undefined ? undefined : await openShownTexts(requiredWords(grep));
+  const shown = grep === undefined || isStoredOnly ? undefined : await openShownTexts(requiredWords(grep));
   return {
     prefix: toBytes(prefix),
     needsValues: regex !== undefined,
@@ -112,12 +114,11 @@ export async function* searchKeys(source: KeySource, options: SearchOptions): As
     yield { revision: read.revision, kvs: [], searched: 0, next: undefined };
     return;
   }
-  const scan = new Scan(source, span, revision);
-  for await (const { kvs: page, next } of scan.pages({ keysOnly: keysOnly && !filter.needsValues })) {
-    const kvs = page
+  for await (const page of scanPages(source, span, { revision, keysOnly: keysOnly && !filter.needsValues })) {
+    const kvs = page.kvs
       .filter((stored) => filter.hasKey(stored.key))
       .map((stored) => (readValue ? { ...stored, value: readValue(stored) } : stored))
       .filter(filter.hasText);
-    yield { revision: scan.revision, kvs, searched: page.length, next };
+    yield { ...page, kvs, searched: page.kvs.length };
   }
 }

@@ -25,7 +25,7 @@ import {
 } from "@etcd-ts/sources";
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
-import { clusterSource } from "../../../packages/etcdctl/src/sources/cluster.ts";
+import { type ClusterSourceOptions, clusterSource } from "../../../packages/etcdctl/src/sources/cluster.ts";
 import { openStored } from "../../../packages/etcdctl/src/sources/stored.ts";
 import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
 import { SEED } from "../../seed.ts";
@@ -34,7 +34,7 @@ import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/proce
 
 const NAMES = ["/a", "/a/1", "/a/2", "/a/2/x", "/b/1", "/b/2", "/c", "\xff"];
 const LEASE = 77n;
-/** Enough that a cluster's history is read from its snapshot. */
+/** Enough that a watch needs several responses. */
 const FILLER_REVISIONS = 2_300;
 
 const bytes = (text: string) => Buffer.from(text, "latin1");
@@ -141,7 +141,7 @@ type Opened = Source & AsyncDisposable;
 const stored = (name: string, use: Needs["use"], selection: Partial<Selection> = {}, scope = ALL_KEYS) =>
   openStored(io, { location: at(name), ...selection }, { scope, use });
 
-function cluster(calls: string[] = []): Opened {
+function cluster(calls: string[] = [], options: Partial<ClusterSourceOptions> = {}): Opened {
   const counting = Object.create(client, {
     call: { value: client.call.bind(client) },
     isStaleLogin: { value: () => false },
@@ -149,7 +149,7 @@ function cluster(calls: string[] = []): Opened {
     duplex: { value: (...args: [never]) => calls.push("watch") && client.duplex(...args) },
   });
   const connected = { client: counting, timeoutMs: 60_000 } as never;
-  return clusterSource({ flags: {} as never, io }, connected, { scope: ALL_KEYS });
+  return clusterSource({ flags: { changed: () => true } as never, io }, connected, { scope: ALL_KEYS, ...options });
 }
 
 const spans = fc.oneof(
@@ -166,14 +166,7 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
 
 describe.each<[string, () => Promise<Opened> | Opened, keyof typeof marks]>([
   ["a cluster", () => cluster(), "compaction"],
-  [
-    "a cluster without room for its snapshot",
-    () => {
-      vi.stubEnv("TMPDIR", at("absent"));
-      return cluster();
-    },
-    "compaction",
-  ],
+  ["a cluster whose history comes from its snapshot", () => cluster([], { blockedMsMax: 1 }), "compaction"],
   ["a snapshot", () => stored("saved.db", "history"), "compaction"],
   ["a data directory", () => stored("lmdb", "history"), "compaction"],
   ["a repository", () => stored("repository", "history"), "firstBase"],
@@ -263,9 +256,9 @@ it.each(["saved.db", "lmdb", "repository"])(
   },
 );
 
-it("a cluster gives a short history by a watch, and a long one by one snapshot", async () => {
+it("a cluster gives a short history by a watch, and one that would block writes by one snapshot", async () => {
   const calls: string[] = [];
-  await using source = cluster(calls);
+  await using source = cluster(calls, { blockedMsMax: 1 });
   const read = (from: number) => all(source.changes({ ...ALL_KEYS, from, to: marks.last }));
   await read(marks.last - 100);
   expect(calls.splice(0)).toEqual(["watch"]);
@@ -275,11 +268,19 @@ it("a cluster gives a short history by a watch, and a long one by one snapshot",
   expect(fs.readdirSync(folder.path).sort()).toEqual(["data", "lmdb", "repository", "saved.db"]);
 });
 
+it("a cluster announces its snapshot on a terminal", async () => {
+  using _terminal = vi.spyOn(io.err, "isTerminal", "get").mockReturnValue(true);
+  warnings.splice(0);
+  await using source = cluster([], { blockedMsMax: 1, showsProgress: true });
+  await all(source.changes({ ...ALL_KEYS, from: marks.beforeFiller, to: marks.last }));
+  expect(warnings).toEqual([expect.stringMatching(/block the member's writes.*a snapshot of \d+ kB instead/)]);
+});
+
 it("a cluster says why it does without a snapshot, and then closes its watch after each 1,000 revisions", async () => {
   vi.stubEnv("TMPDIR", at("absent"));
   const calls: string[] = [];
   warnings.splice(0);
-  await using source = cluster(calls);
+  await using source = cluster(calls, { blockedMsMax: 1 });
   await all(source.changes({ ...ALL_KEYS, from: marks.beforeFiller, to: marks.last }));
   expect(calls.filter((each) => each === "watch").length).toBeGreaterThanOrEqual(realBin ? 3 : 2);
   expect(warnings).toEqual([expect.stringMatching(/^Warning: reading the history slowly.*absent.*TMPDIR/)]);

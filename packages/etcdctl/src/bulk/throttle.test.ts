@@ -25,32 +25,18 @@ async function pausesBefore(responses: readonly unknown[]): Promise<number[]> {
       pauses[calls] = ms;
     },
   );
-  while (calls < responses.length) await client.call(KV.methods.txn, {});
+  while (calls < responses.length) await client.call(KV.methods.range, {});
   return pauses;
 }
 
-const range = (revision: number) => ({ header: { revision } });
-const txn = (revision: number, ...kinds: string[]) => ({
+const range = (revision: number, bytes = 2e6) => ({
   header: { revision },
-  responses: kinds.map((kind) => ({ response: { kind } })),
+  kvs: [{ key: Buffer.of(1), value: Buffer.alloc(bytes) }],
 });
 
 it("throttled() pauses after a read only if the revision has changed", async () => {
   // The first response has no earlier revision to compare with, so a pause follows.
-  expect(await pausesBefore([5, 5, 6, 7, 7, 7].map(range))).toEqual([0, 190, 0, 190, 190, 0]);
-});
-
-it("throttled() does not pause after its own writes", async () => {
-  const writes = [txn(6, "responsePut", "responsePut"), txn(6, "responseRange"), txn(7, "responseDeleteRange")];
-  expect(await pausesBefore([range(5), ...writes, range(7)])).toEqual([0, 190, 0, 0, 0]);
-});
-
-it.each([
-  ["a write", txn(7, "responsePut")],
-  ["a read", txn(6, "responseRange")],
-  ["no operation", txn(6)],
-])("throttled() notices another client's write before a transaction with %s", async (_, response) => {
-  expect(await pausesBefore([range(5), response, range(7)])).toEqual([0, 190, 190]);
+  expect(await pausesBefore([5, 5, 6, 7, 7, 7].map((each) => range(each)))).toEqual([0, 10, 0, 10, 10, 0]);
 });
 
 it.each([
@@ -66,10 +52,6 @@ it.each([
 });
 
 it("throttled() pauses after a small page for what it has cost the member, not for the time on the network", async () => {
-  const page = (revision: number, bytes: number) => ({
-    ...range(revision),
-    kvs: [{ key: Buffer.of(1), value: Buffer.alloc(bytes) }],
-  });
-  const pauses = await pausesBefore([page(5, 100), page(6, 2e6), page(7, 0)]);
-  expect(pauses.map(Math.round)).toEqual([0, 4, 190]);
+  const pauses = await pausesBefore([range(5, 1e5), range(6), range(7)]);
+  expect(pauses.map(Math.round)).toEqual([0, 1, 10]);
 });

@@ -1,23 +1,22 @@
-// Slows down commands that read or change many keys, so that other clients hardly notice them.
+// Slows down commands that read many keys, so that other clients hardly notice them.
 import os from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "@etcd-ts/client";
-import type { RangeResponse, TxnResponse } from "@etcd-ts/client/wire";
+import type { RangeResponse } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 
-/** Pause after a call, as a multiple of its duration. Applies if another client has written since the call before. */
-const PAUSE_FACTOR = 19;
-const PAUSE_MS_MAX = 3_000;
 /** What a page costs etcd at most. The rest of its duration is the network or a queue, which a pause does not relieve. */
 const PAGE_COST_MS = { request: 0.2, key: 0.005, byte: 1e-5 };
 
-function pageCostMs({ kvs }: Partial<RangeResponse>): number {
-  if (!kvs) return Number.POSITIVE_INFINITY;
+function pageCostMs({ kvs = [] }: Partial<RangeResponse>): number {
   const { request, key, byte } = PAGE_COST_MS;
   return kvs.reduce((sum, each) => sum + key + byte * (each.key.length + each.value.length), request);
 }
 
-/** Returns a client for many calls in a row. Lowers the priority of this process, which may share the member's host. */
+/**
+ * Returns a client for many pages in a row. While other clients write, it leaves the member as much time as the page
+ * before has taken it. Lowers the priority of this process, which may share the member's host.
+ */
 export function throttled(client: CallClient, now: () => number, pause = (ms: number) => delay(ms)): CallClient {
   const { PRIORITY_BELOW_NORMAL } = os.constants.priority;
   let revision = 0;
@@ -28,13 +27,8 @@ export function throttled(client: CallClient, now: () => number, pause = (ms: nu
     const response = await client.call(method, request, options);
     // Only after an answer: the first call also loads gRPC and connects, within the same timeout.
     if (os.getPriority() < PRIORITY_BELOW_NORMAL) os.setPriority(PRIORITY_BELOW_NORMAL);
-    const { header, responses = [] } = response as Partial<TxnResponse>;
-    // The commands write only in transactions, and each of those creates one revision.
-    const hasWritten = responses.some((operation) => operation.response?.kind !== "responseRange");
-    const isIdle = header?.revision === (hasWritten ? revision + 1 : revision);
-    pauseMs = isIdle
-      ? 0
-      : Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * Math.min(now() - start, pageCostMs(response as object)));
+    const { header } = response as Partial<RangeResponse>;
+    pauseMs = header?.revision === revision ? 0 : Math.min(now() - start, pageCostMs(response as object));
     revision = header?.revision ?? 0;
     return response;
   };

@@ -1,6 +1,5 @@
 // Sends transactions about many keys within the server's --max-txn-ops, which a client can only learn by trying.
 import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
-import { SAFE_PAGE_KEYS } from "@etcd-ts/client/internal";
 import { type Init, type KeyValue, KV, type TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied, kindOf } from "../errors.ts";
@@ -57,7 +56,7 @@ export class Transactions {
     requestFor: (keys: readonly Uint8Array[]) => Init<TxnRequest>,
   ): Promise<TxnResponse["responses"]> {
     const responses: TxnResponse["responses"][number][] = [];
-    let size = access === "read" ? SAFE_PAGE_KEYS : keys.length;
+    let size = keys.length;
     for (let at = 0; at < keys.length; ) {
       const part = keys.slice(at, at + Math.min(size, this.#operationsMax));
       try {

@@ -17,6 +17,25 @@ test("get reads a range at once if its first page's revision is compacted, and p
   });
 });
 
+test.each([
+  ["get --from-key a --grep . --keys-only", "a\n\nb\n\n"],
+  ["del --from-key a --dry-run", "a: DELETE\nb: DELETE\n"],
+  ["ls", "a\nb\n"],
+])("%s starts again if its revision is compacted, but not for ever", async (line, out) => {
+  const compacting = (times: number) => {
+    let current = 2;
+    const Range = ({ revision = 0 }) => {
+      if (current === 2 + times) return { header: header(current), kvs: kvs("new", "a", "b"), count: 2 };
+      if (revision === 0) return { header: header(current), kvs: kvs("old", "a"), more: true, count: 2 };
+      current++;
+      throw new EtcdError("Compacted");
+    };
+    return etcdctl(line.split(" "), { answers: { Range } });
+  };
+  expect(await compacting(2)).toMatchObject({ exit: 0, out });
+  expect(await compacting(3)).toMatchObject({ exit: 1, out: "", err: expect.stringContaining("the read 3 times") });
+});
+
 test("get prints nothing if a later page fails", async () => {
   const Range = ({ revision = 0 }) => {
     if (revision > 0) throw new Error("the member is lost");

@@ -5,6 +5,7 @@ import {
   type KeySource,
   openFilter,
   type Patterns,
+  restartIfCompacted,
   type Selection,
   type StoredKey,
   searchKeys,
@@ -14,7 +15,7 @@ import { listableRange } from "../args/keys.ts";
 import type { CommandContext } from "../context.ts";
 import type { PrintOptions } from "../print/answers.ts";
 import type { Printer } from "../print/printer.ts";
-import { clusterKeys, noteUnreadable } from "../sources/cluster-keys.ts";
+import { type ClusterKeys, clusterKeys, noteUnreadable } from "../sources/cluster-keys.ts";
 import { openStored } from "../sources/stored.ts";
 import { hasRevisions, orderedPages } from "./get-ordered.ts";
 
@@ -48,7 +49,6 @@ export async function getFromSource(
   const readValue = plain && filter.needsValues ? ({ key, value }: StoredKey) => plain(key, value) : undefined;
   const limit = request.limit > 0 && !request.countOnly ? request.limit : Number.POSITIVE_INFINITY;
   const keysOnly = request.keysOnly || request.countOnly;
-  const total = { count: 0, more: false };
   let first: StoredKey | undefined;
 
   const print = async (
@@ -57,6 +57,7 @@ export async function getFromSource(
     revision: number,
     header: () => ResponseHeader | undefined,
   ) => {
+    const total = { count: 0, more: false };
     const pages = printer.pagedRange?.(options);
     const all: StoredKey[] = [];
     const responseOf = (kvs: StoredKey[]) => {
@@ -108,8 +109,11 @@ export async function getFromSource(
     // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.
     await using connected = await context.connect({ isProbe: true });
     const printer = checked(connected.printer);
-    const source = clusterKeys(context.flags, connected, { serializable: request.serializable });
-    await printer.holding(() => print(printer, source, request.revision, () => source.header));
+    let source!: ClusterKeys;
+    await restartIfCompacted(request.revision, () => {
+      source = clusterKeys(context.flags, connected, { serializable: request.serializable });
+      return printer.holding(() => print(printer, source, request.revision, () => source.header));
+    });
     noteUnreadable(context.io, source);
   }
   const note = filter.note();

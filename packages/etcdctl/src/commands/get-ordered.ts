@@ -1,9 +1,9 @@
-// Sorts and filters a range as etcd does, but in pages. etcd would load all values at once, and send them in one response.
-import { databaseBytes, fitsOneResponse, hasRevisionFilter, SAFE_PAGE_KEYS } from "@etcd-ts/client/internal";
-import { type Init, KV, RangeRequest, RangeResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";
-import { eachListedKey, type KeySource, KeySpool, Scan, type StoredKey, withoutValue } from "@etcd-ts/sources";
-import type { Connected } from "../context.ts";
-import { memberKeys } from "../sources/cluster-keys.ts";
+// Sorts and filters a range of a snapshot or a backup, as etcd does for its own keys.
+import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
+import { eachListedKey, type KeySource, KeySpool, type StoredKey, scanPages, withoutValue } from "@etcd-ts/sources";
+
+/** Number of values that are taken from the spool at a time. */
+const PRINTED_KEYS = 64;
 
 type Comparison = (a: StoredKey, b: StoredKey) => number;
 
@@ -30,27 +30,25 @@ export async function* orderedPages(
   source: KeySource,
   request: RangeRequest,
 ): AsyncGenerator<{ readonly kvs: readonly StoredKey[]; readonly more: boolean }> {
-  const { sortTarget, sortOrder, keysOnly } = request;
+  const { sortTarget, sortOrder, keysOnly, revision } = request;
   const isByValue = sortTarget === SortTarget.Value;
   const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
   const [compare = byKey, sign] = [SORT_TARGETS[sortTarget], sortOrder === SortOrder.Descend ? -1 : 1];
   const listed: StoredKey[] = [];
   const cut = (): boolean => listed.sort((a, b) => sign * compare(a, b)).splice(limit).length > 0;
   let more = false;
-  const scan = new Scan(source, request, request.revision);
-  for await (const { kvs } of scan.pages({ keysOnly: !isByValue })) {
+  for await (const { kvs } of scanPages(source, request, { revision, keysOnly: !isByValue })) {
     // Without a copy, each key would keep its whole page in memory.
     for (const each of kvs.filter((stored) => hasRevisions(stored, request)))
       listed.push(isByValue ? { ...withoutValue(each), value: Buffer.from(each.value) } : withoutValue(each));
     if (listed.length > 2 * limit) more = cut();
-    if (more && compare === byKey && sign > 0) break;
   }
   more = cut() || more;
   using spool = new KeySpool();
-  const numbers = isByValue || keysOnly ? undefined : await spoolValues(source, listed, scan.revision, spool);
+  const numbers = isByValue || keysOnly ? undefined : await spoolValues(source, listed, revision, spool);
   const storedAt = (at: number): StoredKey => (numbers ? spool.read(numbers[at] as number) : (listed[at] as StoredKey));
-  for (let at = 0; at === 0 || at < listed.length; at += SAFE_PAGE_KEYS) {
-    const kvs = Array.from({ length: Math.min(SAFE_PAGE_KEYS, listed.length - at) }, (_, i) => storedAt(at + i));
+  for (let at = 0; at === 0 || at < listed.length; at += PRINTED_KEYS) {
+    const kvs = Array.from({ length: Math.min(PRINTED_KEYS, listed.length - at) }, (_, i) => storedAt(at + i));
     yield { kvs: keysOnly ? kvs.map(withoutValue) : kvs, more };
   }
 }
@@ -70,26 +68,4 @@ async function spoolValues(
     numbers[positions[number] as number] = number;
   }
   return numbers;
-}
-
-/** Returns the answer of a cluster in pages; undefined if one request costs the member little. */
-export async function pagesIfLarge(
-  connected: Connected,
-  given: Init<RangeRequest>,
-): Promise<AsyncGenerator<RangeResponse> | undefined> {
-  const { client, timeoutMs } = connected;
-  const request = RangeRequest.create(given);
-  const { key, rangeEnd, revision, serializable, limit } = request;
-  const counting = { key, rangeEnd, revision, serializable, countOnly: true };
-  const { header, count } = await client.call(KV.methods.range, counting, { timeoutMs });
-  // Without --order, etcd sorts only the first keys that the limit leaves.
-  const sortsFirstKeys =
-    request.sortOrder === SortOrder.None && limit > 0 && limit < count && !hasRevisionFilter(request);
-  if (count <= SAFE_PAGE_KEYS || sortsFirstKeys) return undefined;
-  if (fitsOneResponse((await databaseBytes(client, { timeoutMs })) ?? Number.POSITIVE_INFINITY)) return undefined;
-  const pinned = { ...request, revision: revision || (header?.revision ?? 0) };
-  return (async function* () {
-    for await (const { kvs, more } of orderedPages(memberKeys(connected, { serializable }), pinned))
-      yield RangeResponse.create({ header, count, more, kvs: [...kvs] });
-  })();
 }

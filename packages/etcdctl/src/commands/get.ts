@@ -10,9 +10,9 @@ import {
   objectOptions,
 } from "@etcd-ts/cli";
 import { type Client, canPage, rangePages } from "@etcd-ts/client";
-import { type Init, type KeyValue, KV, Maintenance, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
+import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import type { ValueReader } from "@etcd-ts/kubernetes";
-import { searchFlags } from "@etcd-ts/sources";
+import { searchFlags, searchPatterns } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { hasRevisionFilter } from "@etcd-ts/client/internal";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
@@ -62,7 +62,7 @@ export const get = () =>
     )
     .run(async (context, args) => {
       const { flags } = context;
-      const patterns = { match: flags.string("match") || undefined, grep: flags.string("grep") || undefined };
+      const patterns = searchPatterns(flags);
       const isSearch = patterns.match !== undefined || patterns.grep !== undefined;
       const selection = selectedSource(context);
       const request = rangeRequest(flags, isSearch && args.length === 0 ? [""] : args, { isSearch });
@@ -103,37 +103,27 @@ export const get = () =>
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const readable = readableWith(context, await valueReader(context));
+      const isRange = (request.rangeEnd?.length ?? 0) > 0 && !request.countOnly;
       const printAtOnce = async (): Promise<KeyValue | undefined> => {
         const response = streaming
           ? await streamedRange(streaming, request)
-          : await client.call(KV.methods.range, request, { timeoutMs });
+          : await client.call(KV.methods.range, request, { timeoutMs, timesOutOnSilence: isRange });
         check(printer.format);
         printer.print("get", readable(response), options);
         return response.kvs[0];
       };
       const { pagedRange } = printer;
-      const isRange = (request.rangeEnd?.length ?? 0) > 0 && !request.countOnly;
-      if (streaming || !pagedRange || !isRange) return printResultHint(context, await printAtOnce());
-      const call: Client["call"] = async (method, page, given) => {
-        // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
-        if (method.path !== Maintenance.methods.status.path) {
-          return client.call(method, request.serializable ? { ...page, serializable: true } : page, given);
-        }
-        // The size of the database only allows larger pages. A refusal must not be logged.
-        await using probe = await context.connect({ isProbe: true });
-        return await probe.client.call(method, page, given);
-      };
-      // With revision filters, the server would read the whole remaining range for each page.
-      const isPlain = canPage(request) && !hasRevisionFilter(request);
-      const responses = isPlain
-        ? rangePages({ call }, request, { timeoutMs })
-        : await (await import("./get-ordered.ts")).pagesIfLarge({ ...connected, client: { ...client, call } }, request);
-      if (!responses) return printResultHint(context, await printAtOnce());
+      // To sort or filter, etcd loads the whole rest of the range, so each page would cost it as much as one request.
+      if (streaming || !pagedRange || !canPage(request) || hasRevisionFilter(request))
+        return printResultHint(context, await printAtOnce());
+      // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
+      const call: Client["call"] = (method, page, given) =>
+        client.call(method, request.serializable ? { ...page, serializable: true } : page, given);
       let pages: RangePages | undefined;
       const printInPages = async (): Promise<KeyValue | undefined> => {
         let end = { more: false, count: 0 };
         let first: KeyValue | undefined;
-        for await (const page of responses) {
+        for await (const page of rangePages({ call }, request, { timeoutMs })) {
           if (!pages) check(printer.format);
           pages ??= pagedRange(options);
           pages.page(readable(page));
@@ -146,7 +136,7 @@ export const get = () =>
       const first = await printer.holding(printInPages).catch((error: unknown) => {
         // The revision of the first page is gone, or the next member lacks it. One request has no such risk.
         const isLost = kindOf(error) === "Compacted" || kindOf(error) === "FutureRevision";
-        if (isLost && (pages || !isPlain)) return printAtOnce();
+        if (isLost && pages) return printAtOnce();
         throw error;
       });
       printResultHint(context, first);

@@ -76,7 +76,11 @@ export const history = () =>
       }
       // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
-      await using source = clusterSource(context, connected, { scope: filter.span, isStrict: !filter.isPrefix });
+      await using source = clusterSource(context, connected, {
+        scope: filter.span,
+        isStrict: !filter.isPrefix,
+        showsProgress: true,
+      });
       if (to > 0 || authors) await source.read({ ...filter.span, revision: to, limit: 1, keysOnly: true });
       const cluster = hexId(source.header?.clusterId ?? 0n);
       await printHistory(context, connected.printer, source, { ...job, to, cluster });

@@ -1,5 +1,5 @@
 import { badArgs, flag, openColors } from "@etcd-ts/cli";
-import { lsFlags, lsOptions, printListing } from "@etcd-ts/sources";
+import { lsFlags, lsOptions, printListing, restartIfCompacted } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { prefixRange } from "../args/keys.ts";
 import { command } from "../context.ts";
@@ -42,6 +42,6 @@ export const ls = () =>
       // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.
       await using connected = await context.connect({ isProbe: true });
       const source = clusterKeys(flags, connected, { serializable });
-      await printListing(source, options, io, colors);
+      await restartIfCompacted(options.revision, () => printListing(source, options, io, colors));
       noteUnreadable(io, source);
     });

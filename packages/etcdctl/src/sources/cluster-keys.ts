@@ -1,7 +1,6 @@
 // The keys of a cluster. etcd refuses a whole range if the user may not read all of it; listings and searches then read
 // the parts that the user's roles permit.
 import { ERROR, ExitError, type Flags, type Io, quote, terminalText } from "@etcd-ts/cli";
-import { databaseBytes } from "@etcd-ts/client/internal";
 import { Auth, KV, Lease, PermissionType, type ResponseHeader } from "@etcd-ts/client/wire";
 import {
   CompactedError,
@@ -45,7 +44,7 @@ export interface ClusterKeysOptions extends MemberOptions {
 export function memberKeys({ client, timeoutMs }: Connection, options: MemberOptions = {}): ClusterKeys {
   const { serializable = false, throttledBy, signal } = options;
   const reader = throttledBy ? throttled(client, throttledBy) : client;
-  const callOptions = { timeoutMs, ...(signal && { signal }) };
+  const callOptions = { timeoutMs, timesOutOnSilence: true, ...(signal && { signal }) };
   let firstHeader: ResponseHeader | undefined;
   return {
     get header() {
@@ -66,7 +65,6 @@ export function memberKeys({ client, timeoutMs }: Connection, options: MemberOpt
         throw kindOf(error) === "Compacted" ? new CompactedError(errorText(error), { cause: error }) : error;
       }
     },
-    responseBytesMax: () => databaseBytes(client, callOptions),
     grantedTtls: (leases) =>
       Promise.all(
         leases.map(async (id) => (await client.call(Lease.methods.leaseTimeToLive, { id }, callOptions)).grantedTtl),

@@ -1,16 +1,15 @@
 // A cluster as a source, with its history.
 //
-// For each 1,000 revisions that etcd sends to a watch that is behind, it reads all the rest again, and lets no write
-// through meanwhile. A snapshot holds the same history, and is read once without that lock. So a long history comes from
-// a snapshot if the user may take one and TMPDIR has room for it, and otherwise from a watch that pauses.
+// etcd returns past changes only to a watch. For each 1,000 revisions that it sends, it reads all later ones again, and
+// lets no write through meanwhile. A snapshot holds the same history and blocks no write, but it moves the whole
+// database. So a snapshot is taken only where the watch would block writes for seconds.
 import fs from "node:fs";
 import os from "node:os";
-import { humanBytes, openTemporaryFile } from "@etcd-ts/cli";
+import { bar, humanBytes, openTemporaryFile, type Progress, startProgress } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import {
   type Change,
   type ChangeRequest,
-  FRAGMENTS,
   findCompaction,
   type KeySpan,
   onlyKey,
@@ -24,13 +23,9 @@ import { type ClusterKeys, type ClusterKeysOptions, clusterKeys } from "./cluste
 import { watchedChanges } from "./paced-watch.ts";
 import { openStored } from "./stored.ts";
 
-/** Up to the first distance from the latest revision a watch is always used, and beyond the second a snapshot. */
-const WATCHED_REVISIONS = { always: 2_000, max: 20_000 };
-/**
- * Assumed size of a revision, for comparing what a watch reads with the size of the database. It is on the large side,
- * because a watch blocks writes and a snapshot does not.
- */
-const REVISION_BYTES = 32_768;
+const BLOCKED_MS_MAX = 2_000;
+/** A member is silent while it reads its history, which can take longer than the default of --command-timeout. */
+const SILENCE_MS = 20_000;
 /** The disk of TMPDIR may be that of the member. */
 const FREE_SPACE_SHARE_MAX = 0.5;
 
@@ -40,16 +35,15 @@ export interface ClusterSourceOptions extends ClusterKeysOptions {
   readonly name?: string;
   /** Returns the member whose snapshot is read. Default: the one that the client uses. */
   readonly chooseEndpoint?: (signal: AbortSignal | undefined) => Promise<string>;
+  /** For how long a watch may block writes in all. Default: 2 s. */
+  readonly blockedMsMax?: number;
+  /** On a terminal, announce a snapshot and show progress. */
+  readonly showsProgress?: boolean;
   /** Default: a line on standard error. */
   readonly warn?: (text: string) => void;
 }
 
 export type ClusterSource = Source & ClusterKeys & AsyncDisposable;
-
-/** Returns whether etcd sends its snapshot with less harm than this many of its latest revisions. */
-const prefersSnapshot = (revisions: number, databaseBytes: number): boolean =>
-  revisions > WATCHED_REVISIONS.max ||
-  (revisions > WATCHED_REVISIONS.always && (revisions ** 2 / 2_000) * REVISION_BYTES > databaseBytes);
 
 /** Keeps a snapshot that it has taken until it is disposed of. */
 export function clusterSource(
@@ -59,6 +53,9 @@ export function clusterSource(
 ): ClusterSource {
   const { client, timeoutMs } = connected;
   const { scope, warn = (text) => io.err.write(`Warning: ${text}\n`) } = options;
+  const silenceMs = flags.changed("command-timeout") ? timeoutMs : SILENCE_MS;
+  const progressOf = (text: string): Promise<Progress> | undefined =>
+    options.showsProgress ? startProgress(io, text) : undefined;
   const keys = clusterKeys(flags, connected, options);
   const spansOf = (span: KeySpan): readonly KeySpan[] =>
     keys.readable?.flatMap((each) => overlap(each, span) ?? []) ?? [span];
@@ -82,28 +79,37 @@ export function clusterSource(
 
   const snapshots: (Source & AsyncDisposable)[] = [];
   let mayTakeSnapshot = true;
-  const takeSnapshot = async (databaseBytes: number, signal: AbortSignal | undefined): Promise<Source | undefined> => {
+  const takeSnapshot = async (signal: AbortSignal | undefined): Promise<void> => {
     const done = new AbortController();
+    let progress: Progress | undefined;
     try {
       const endpoint = await options.chooseEndpoint?.(signal);
       const stop = signal ? AbortSignal.any([signal, done.signal]) : done.signal;
-      const responses = client.serverStream(Maintenance.methods.snapshot, {}, { endpoint, signal: stop });
-      const stream = responses[Symbol.asyncIterator]();
+      const callOptions = { endpoint, signal: stop, timeoutMs: silenceMs, timesOutOnSilence: true };
+      const stream = client.serverStream(Maintenance.methods.snapshot, {}, callOptions);
       let next = await stream.next();
-      requireRoom(Math.max(databaseBytes, next.value?.remainingBytes ?? 0));
+      const bytes = next.done ? 0 : next.value.remainingBytes + next.value.blob.length;
+      requireRoom(bytes);
+      if (options.showsProgress && io.err.isTerminal) {
+        const reason = "This history is so long that a watch would block the member's writes for seconds.";
+        io.err.write(`${reason} Reading it from a snapshot of ${humanBytes(bytes)} instead.\n`);
+      }
+      progress = await progressOf("Reading the snapshot");
       const blobs = async function* (): AsyncGenerator<Uint8Array> {
-        for (; !next.done; next = await stream.next()) yield next.value.blob;
+        for (; !next.done; next = await stream.next()) {
+          progress?.update(`Reading the snapshot ${bar(bytes - next.value.remainingBytes, bytes)}`);
+          yield next.value.blob;
+        }
       };
-      const snapshot = await openStored(io, { location: "-" }, { scope, use: "history" }, blobs());
-      snapshots.push(snapshot);
-      return snapshot;
+      snapshots.push(await openStored(io, { location: "-" }, { scope, use: "history" }, blobs()));
     } catch (error) {
+      progress?.stop();
       signal?.throwIfAborted();
       mayTakeSnapshot = false;
       if (!isRefused(error))
         warn(`reading the history slowly with a watch, instead of a snapshot: ${errorText(error)}`);
-      return undefined;
     } finally {
+      progress?.stop();
       done.abort();
     }
   };
@@ -117,24 +123,25 @@ export function clusterSource(
     const latest = await probe(0);
     let from = request.from ?? (await revisions()).first;
     if (from <= to) await probe(from);
-    let databaseBytes: number | undefined;
     for (let hasTaken = false; from <= to; ) {
-      let snapshot = await snapshotWith(from);
-      if (!snapshot && latest - from >= FRAGMENTS.revisionsMin) databaseBytes ??= await keys.responseBytesMax?.();
-      const mayTake = mayTakeSnapshot && !hasTaken && !keys.readable;
-      if (!snapshot && mayTake && prefersSnapshot(latest - from, databaseBytes ?? 0)) {
-        hasTaken = true;
-        snapshot = await takeSnapshot(databaseBytes ?? 0, signal);
+      const snapshot = await snapshotWith(from);
+      const progress = await progressOf("Reading the history");
+      try {
+        if (snapshot) {
+          const last = Math.min((await snapshot.revisions()).last, to);
+          yield* snapshot.changes({ ...request, from, to: last });
+          from = last + 1;
+          continue;
+        }
+        const mayTake = mayTakeSnapshot && !hasTaken && !keys.readable;
+        const blockedMsMax = mayTake ? (options.blockedMsMax ?? BLOCKED_MS_MAX) : Number.POSITIVE_INFINITY;
+        from = yield* watchedChanges(client, spansOf(request), { ...request, from, latest, silenceMs, blockedMsMax });
+      } finally {
+        progress?.stop();
       }
-      if (!snapshot) break;
-      const last = Math.min((await snapshot.revisions()).last, to);
-      if (last >= from) yield* snapshot.changes({ ...request, from, to: last });
-      from = Math.max(from, last + 1);
+      hasTaken = from <= to;
+      if (hasTaken) await takeSnapshot(signal);
     }
-    if (from > to) return;
-    const mayBeLarge =
-      latest - from >= FRAGMENTS.revisionsMin && (databaseBytes ?? Infinity) >= FRAGMENTS.databaseBytesMin;
-    yield* watchedChanges(client, spansOf(request), { ...request, from, latest, mayBeLarge });
   }
 
   const own = {

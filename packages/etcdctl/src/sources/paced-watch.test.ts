@@ -3,9 +3,13 @@ import { ALL_KEYS, type KeySpan, prefixSpan } from "@etcd-ts/sources";
 import { expect, test } from "vitest";
 import { watchedChanges } from "./paced-watch.ts";
 
-/** Answers each watch as etcd does: 1,000 revisions at a time. Each revision changes the first key of the range. */
-async function replay(spans: KeySpan[], { to = 2_500, othersWrite = false, isCostly = false, failsAt = 0 }) {
+/** Answers each watch as etcd does: 1,000 revisions at a time. Every `step`th revision changes the first key of the range. */
+async function replay(spans: KeySpan[], options: Record<string, unknown>) {
+  const defaults = { to: 2_500, othersWrite: false, isCostly: false, failsAt: 0, bytes: 0, step: 1 };
+  const { to, othersWrite, isCostly, failsAt, bytes, step } = { ...defaults, ...options };
+  const value = new Uint8Array(bytes);
   const steps: string[] = [];
+  const changed = Array.from({ length: to / step }, (_, i) => 1 + i * step);
   let latest = to;
   const duplex = async () => {
     let request = { key: Uint8Array.of(), startRevision: 0, fragment: false };
@@ -16,25 +20,27 @@ async function replay(spans: KeySpan[], { to = 2_500, othersWrite = false, isCos
       cancel() {},
       async *[Symbol.asyncIterator]() {
         const { key, startRevision, fragment } = request;
-        if (steps.push(`watch ${startRevision}${fragment ? " in fragments" : ""}`) === failsAt) throw new Error("lost");
+        if (steps.push(`watch ${startRevision}${fragment && isCostly ? " in fragments" : ""}`) === failsAt)
+          throw new Error("lost");
         const header = { revision: othersWrite ? ++latest : latest };
-        const eventsOf = (revisions: number[]) => revisions.map((modRevision) => ({ kv: { key, modRevision } }));
+        const eventsOf = (revisions: number[]) => revisions.map((modRevision) => ({ kv: { key, value, modRevision } }));
         if (isCostly && fragment)
           yield WatchResponse.create({ header, fragment, events: eventsOf(Array(3_000).fill(startRevision)) });
-        for (let from = startRevision; from <= latest; from += 1_000) {
-          const revisions = Array.from({ length: Math.min(1_000, latest - from + 1) }, (_, i) => from + i);
-          yield WatchResponse.create({ header, events: eventsOf(revisions) });
-        }
+        const matching = changed.filter((revision) => revision >= startRevision);
+        while (matching.length > 0) yield WatchResponse.create({ header, events: eventsOf(matching.splice(0, 1_000)) });
+        yield WatchResponse.create({ header });
       },
     };
   };
   const pause = async () => void steps.push("pause");
   const client = { duplex, isStaleLogin: () => false } as never;
   const revisions: number[] = [];
-  for await (const changes of watchedChanges(client, spans, { from: 1, to, latest, mayBeLarge: isCostly, pause })) {
-    revisions.push(...changes.map(({ revision }) => revision));
-  }
-  expect(revisions).toEqual(Array.from({ length: to * spans.length }, (_, i) => 1 + Math.floor(i / spans.length)));
+  const batches = watchedChanges(client, spans, { from: 1, to, latest, pause, silenceMs: 1, blockedMsMax: 2_000 });
+  let batch = await batches.next();
+  for (; !batch.done; batch = await batches.next()) revisions.push(...batch.value.map(({ revision }) => revision));
+  const next = batch.value;
+  expect(revisions).toEqual(changed.filter((each) => each < next).flatMap((each) => spans.map(() => each)));
+  if (next <= to) steps.push(`left at ${next}`);
   return steps;
 }
 
@@ -51,7 +57,7 @@ test("a replay closes its watch after each response, and pauses only while other
 
 test("a replay goes on after a lost watch, and does without fragments of very many events", async () => {
   expect(await replay([ALL_KEYS], { to: 1_500, failsAt: 2 })).toEqual(["watch 1", "watch 1001", "watch 1001"]);
-  expect(await replay([ALL_KEYS], { to: 5, isCostly: true })).toEqual(["watch 1 in fragments", "watch 1"]);
+  expect(await replay([ALL_KEYS], { to: 50, isCostly: true })).toEqual(["watch 1 in fragments", "watch 1"]);
 });
 
 test("a replay of several ranges is in the order of the revisions", async () => {
@@ -61,4 +67,15 @@ test("a replay of several ranges is in the order of the revisions", async () => 
       { to: 5 },
     ),
   ).toEqual(["watch 1", "watch 1"]);
+});
+
+test.each([
+  ["one key in a long history", "a", { to: 500_000, step: 50_000 }, ["watch 1"]],
+  ["a prefix with few changes", "a", { to: 90_000, step: 60 }, ["watch 1", "watch 59942"]],
+  ["a prefix with many changes", "a", { to: 90_000 }, ["watch 1", "left at 1001"]],
+  ["a prefix with large changes", "a", { to: 9_000, bytes: 100_000 }, ["watch 1", "left at 1001"]],
+  ["all keys in a long history", "", { to: 90_000 }, ["left at 1"]],
+  ["one key in a history that takes seconds to read once", "a", { to: 2e6, step: 1e6 }, ["left at 1"]],
+])("a replay is left only if it would block writes for seconds: %s", async (_, prefix, options, steps) => {
+  expect(await replay([prefixSpan(Buffer.from(prefix))], options)).toEqual(steps);
 });

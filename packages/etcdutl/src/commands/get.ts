@@ -18,6 +18,7 @@ import {
   prefixSpan,
   searchFlags,
   searchKeys,
+  searchPatterns,
   selectionOf,
   type StoredKey,
 } from "@etcd-ts/sources";
@@ -54,7 +55,7 @@ export const get = () =>
     )
     .run(async (context, args) => {
       const { flags, io } = context;
-      const patterns = { match: flags.string("match") || undefined, grep: flags.string("grep") || undefined };
+      const patterns = searchPatterns(flags);
       const isSearch = (patterns.match ?? patterns.grep) !== undefined;
       const [location, name = isSearch ? "" : undefined, ...surplus] = args;
       if (location === undefined || name === undefined || surplus.length > 0) {

@@ -50,7 +50,6 @@ export function withFileSource<T>(
     return await use({
       about: { kind: "file", name, sizeBytes: facts.sizeBytes, inUseBytes: facts.inUseBytes },
       revisions: async () => ({ first, last }),
-      responseBytesMax: async () => 0,
       grantedTtls: async (leases) => view.grantedTtls(leases),
       async read(request) {
         requireInScope(request, scope);

@@ -155,8 +155,6 @@ export class RepositorySource implements Source {
     return { first: this.#span.firstRevision, last: this.#last };
   }
 
-  responseBytesMax = async (): Promise<number> => 0;
-
   #check(revision: number): void {
     const { name } = this.about;
     const first = this.#span.firstRevision;

@@ -28,21 +28,21 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
   });
   const span = prefixSpan(toBytes(prefix));
   const search = { prefix, sinceMs: selection && isRepository(selection.location) ? sinceMs : undefined };
-  const find = async (source: Source): Promise<Deletions> => {
-    const progress = await startProgress(io, "Reading the history");
+  const find = (source: Source): Promise<Deletions> => {
     const { encryption, prefix: etcdPrefix } = kubernetes;
     const request = { span, encryption, etcdPrefix, sinceMs: search.sinceMs, includesRoutine: flags.bool("all") };
-    return await findDeletions(source, request).finally(() => progress.stop());
+    return findDeletions(source, request);
   };
   if (selection) {
     const printer = await context.printer();
     printer.require("report");
     await using source = await openStored(io, selection, { scope: span, use: "browsing" });
-    return print(context, printer, await find(source), { search, sinceMs });
+    const progress = await startProgress(io, "Reading the history");
+    return print(context, printer, await find(source).finally(() => progress.stop()), { search, sinceMs });
   }
   await using connected = await context.connectFully({ isProbe: true });
   connected.printer.require("report");
-  await using source = clusterSource(context, connected, { scope: span, isStrict: false });
+  await using source = clusterSource(context, connected, { scope: span, isStrict: false, showsProgress: true });
   const found = await find(source);
   await warnOfClaims(connected, found.entries.filter(isOpen), kubernetes);
   print(context, connected.printer, found, { search, sinceMs });

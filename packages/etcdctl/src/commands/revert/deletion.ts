@@ -76,7 +76,8 @@ export async function revertDeletion(
   using spool = new KeySpool();
   const prepare = async () => {
     await using source =
-      (await options.openSource?.()) ?? clusterSource(context, connected, { scope: options.span, isStrict: false });
+      (await options.openSource?.()) ??
+      clusterSource(context, connected, { scope: options.span, isStrict: false, showsProgress: true });
     const entry = await withHeldKeys(options.entry ?? (await findEntry(source, options)), options.span);
     options.report(`Restoring ${entry.summary}, as before revision ${entry.revision}.`);
     const warning = await unfinishedWarning(context, connected, entry);

@@ -46,7 +46,8 @@ export async function rescue(
     if (target.isTerminating && (holdsOthers(place) || !options.replaced?.length))
       throw await terminatingError(cluster, place);
     const scope = prefixRange(toBytes(`${prefix}/`));
-    await using source = (await openSource?.()) ?? clusterSource(context, connected, { scope, isStrict: true });
+    await using source =
+      (await openSource?.()) ?? clusterSource(context, connected, { scope, isStrict: true, showsProgress: true });
     const rescued = await rescuedKeys(source, { target, encryption, given: options.revision, spool, report });
     const selection = select(cluster, place, rescued.keys);
     const selected = new Set(selection.objects.map(({ key }) => key));

@@ -15,7 +15,7 @@ import {
   terminalText,
   toBytes,
 } from "@etcd-ts/cli";
-import { type KeySource, Scan, type Selection } from "@etcd-ts/sources";
+import { type KeySource, type Selection, scanPages } from "@etcd-ts/sources";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
 import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
@@ -68,7 +68,7 @@ export const space = () =>
         const progress = await startProgress(io, "reading keys");
         let keys = 0;
         try {
-          for await (const { kvs } of new Scan(source, prefixRange(root), revision).pages({ keysOnly: false })) {
+          for await (const { kvs } of scanPages(source, prefixRange(root), { revision, keysOnly: false })) {
             for (const { key, value, valueBytes = value.length } of kvs) sums.add(key, key.length + valueBytes, 1);
             keys += kvs.length;
             progress.update(`read ${keys} keys`);
@@ -101,7 +101,6 @@ export const space = () =>
           const source: KeySource = {
             // Without --rev, each page is read at the latest revision, because that of the first could be compacted.
             read: (request) => keys.read({ ...request, revision }),
-            responseBytesMax: async () => status?.dbSizeInUse || status?.dbSize,
           };
           const sums = await sumsOf(source, revision);
           return { printer, endpoint, dbSize: status?.dbSize, dbSizeInUse: status?.dbSizeInUse, sums };

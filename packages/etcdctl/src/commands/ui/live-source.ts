@@ -1,7 +1,7 @@
 // A cluster as the source of the page. One watch follows its changes; earlier ones are read only when they are shown.
 import { keyText } from "@etcd-ts/cli";
 import { throwIfCanceled, type Watcher } from "@etcd-ts/client";
-import { EventType } from "@etcd-ts/client/wire";
+import { EventType, Maintenance } from "@etcd-ts/client/wire";
 import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -15,7 +15,7 @@ import { Timeline } from "./timeline.ts";
 const RECENT_MAX = 1_000;
 /** A watch that is further behind, as after the machine has slept, starts anew: catching up would block writes. */
 const BEHIND_REVISIONS_MAX = 2_000;
-/** The history that is read unasked. Up to 2,000 revisions come from a short watch, and more from a snapshot. */
+/** The history that is read unasked. */
 const RECENT = { revisions: 2_000, revisionsIfSmall: 10_000, smallBytes: 64 << 20 };
 /** A user who may read only some keys may be granted more. */
 const PERMISSIONS_MS = 5_000;
@@ -67,8 +67,15 @@ export class LiveSource implements Shown {
     return clusterKeys(flags, this.#connected, { signal, throttledBy, serializable: this.#isLocal });
   }
 
+  async databaseBytes(): Promise<number | undefined> {
+    const { client, timeoutMs } = this.#connected;
+    // A user without the role root may not ask.
+    const status = await client.call(Maintenance.methods.status, {}, { timeoutMs }).catch(() => undefined);
+    return status?.dbSizeInUse || status?.dbSize;
+  }
+
   async recentRevisions(): Promise<number> {
-    const bytes = (await this.source.responseBytesMax?.()) ?? Number.POSITIVE_INFINITY;
+    const bytes = (await this.databaseBytes()) ?? Number.POSITIVE_INFINITY;
     return bytes < RECENT.smallBytes ? RECENT.revisionsIfSmall : RECENT.revisions;
   }
 

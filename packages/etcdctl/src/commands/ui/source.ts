@@ -24,6 +24,8 @@ export interface Shown extends AsyncDisposable {
   readonly timeline: Timeline;
   /** For histories. */
   readonly source: Source;
+  /** Of a cluster: returns the size of its database, if the member tells it. */
+  databaseBytes?(): Promise<number | undefined>;
   /** Returns how many of the latest revisions may be read without a request of the user. */
   recentRevisions(): Promise<number>;
   /** @param options.isThrottled pauses between requests while other clients write */

@@ -53,13 +53,9 @@ export function timeCalls(shown: Shown, root: Uint8Array, reach: Reach, finder: 
     },
 
     /** Says what reading all of the history costs. */
-    async historyCost(_request: unknown, signal: AbortSignal) {
+    async historyCost() {
       const { first, last } = await shown.source.revisions();
-      const isLive = shown.source.about.kind === "cluster";
-      return {
-        revisions: last - first,
-        databaseBytes: isLive ? await shown.keys(signal).responseBytesMax?.() : undefined,
-      };
+      return { revisions: last - first, databaseBytes: await shown.databaseBytes?.() };
     },
 
     /** @param request.offset of the browser's time zone, such as `+01:00` */

@@ -1,0 +1,80 @@
+/** A timeout means silence: reads over a slow link, and from endpoints that stop answering. With ETCD_REAL_BIN, on etcd. */
+import { once } from "node:events";
+import net from "node:net";
+import { connect } from "@etcd-ts/client";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { GrpcProxy } from "../harness/grpc-proxy.ts";
+
+const VALUE = "v".repeat(1_200_000);
+/** The value takes twice the timeout to arrive. */
+const LINK = { bytes: 10_000, everyMs: 50 };
+const TIMEOUT_MS = 3_000;
+
+const folder = temporaryFolder("slow-link");
+let member: Member;
+
+beforeAll(async () => {
+  member = await Member.start({ dataDir: `${folder.path}/data`, bin: realBin ?? ourBin, flags: ["--unsafe-no-fsync"] });
+  await using client = await connect({ endpoints: [member.endpoint] });
+  await client.put("/k/large", VALUE);
+  await client.put("/gone", "v");
+  await client.delete("/gone");
+  await client.put("/other", "v");
+});
+
+afterAll(async () => {
+  await member.kill();
+  folder[Symbol.dispose]();
+});
+
+/** Returns an endpoint that passes on the member's bytes slowly, and only the first `bytesMax` of each connection. */
+async function slowLink(bytesMax = Number.POSITIVE_INFINITY): Promise<string> {
+  const server = net.createServer((near) => {
+    const far = net.connect(Number(new URL(member.clientUrl).port), "127.0.0.1");
+    const timer = setInterval(() => {
+      const bytes = near.bytesWritten < bytesMax && far.read(Math.min(far.readableLength, LINK.bytes) || 1);
+      if (bytes) near.write(bytes);
+    }, LINK.everyMs);
+    const close = () => {
+      clearInterval(timer);
+      near.destroy();
+      far.destroy();
+    };
+    for (const socket of [near, far]) socket.on("error", close).on("close", close);
+    near.pipe(far);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  return `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+}
+
+const LINES = ["get --prefix /k/", "get --prefix /k/ --order=DESCEND", "export --prefix /k/", "history --prefix /k/"];
+const ctl = (endpoint: string, line: string) =>
+  run("etcdctl", [`--endpoints=${endpoint}`, `--command-timeout=${TIMEOUT_MS}ms`, ...line.split(" ")]);
+
+async function getAll(endpoint: string): Promise<Map<string, string>> {
+  await using client = await connect({ endpoints: [endpoint] });
+  return await client.getAll("/k/", { timeoutMs: TIMEOUT_MS }).strings();
+}
+
+it("a read whose bytes still arrive does not time out", async () => {
+  const endpoint = await slowLink();
+  const [values, ...ended] = await Promise.all([getAll(endpoint), ...LINES.map((line) => ctl(endpoint, line))]);
+  expect(values.get("/k/large")?.length).toBe(VALUE.length);
+  expect(ended).toMatchObject(LINES.map(() => ({ code: 0, stdout: expect.stringContaining("/k/large") })));
+});
+
+it("a read whose bytes stop times out", async () => {
+  const endpoint = await slowLink(100_000);
+  const failing = expect(getAll(endpoint)).rejects.toThrow("context deadline exceeded");
+  const ended = await Promise.all(LINES.map((line) => ctl(endpoint, line)));
+  expect(ended).toMatchObject(LINES.map(() => ({ code: 1, stdout: "" })));
+  await failing;
+});
+
+it.skipIf(!realBin)("history names etcd's grpc-proxy, which never says that a watch has caught up", async () => {
+  await using proxy = await GrpcProxy.start(folder.path, [`--endpoints=${member.endpoint}`], realBin);
+  const { code, stderr } = await ctl(proxy.endpoint, "history /gone");
+  expect([code, stderr]).toEqual([1, expect.stringMatching(/within 3 s.*grpc-proxy.*--endpoints/)]);
+});
