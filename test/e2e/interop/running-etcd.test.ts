@@ -3,8 +3,10 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
+import { lockForWriting } from "../../../packages/server/src/storage/data-dir/database-lock.ts";
+import { systemFiles } from "../../../packages/server/src/storage/file-system.ts";
 import { defragDataDir } from "../../../packages/server/src/storage/offline/defrag.ts";
-import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 
 const NAMESPACES = ["--map-root-user", "--mount", "--pid", "--fork", "--mount-proc"];
 const hasNamespaces = spawnSync("unshare", [...NAMESPACES, "true"]).status === 0;
@@ -86,15 +88,44 @@ describe.skipIf(!realBin)("the files of an original etcd", () => {
     expect(inContainer(NO_PROC, "defrag").status).toBe(0);
   });
 
-  it("are not replaced if they get locked during the defragmentation", async () => {
+  it.for(["is seen", "is not seen"])("stay whole if an etcd that %s starts during the job", async (kind) => {
     await member.stop();
-    const before = fs.statSync(database()).ino;
-    // The lock belongs to the open file, so it outlasts flock(1).
-    const descriptor = fs.openSync(database(), "r");
-    onTestFinished(() => fs.closeSync(descriptor));
-    const lock = () => void spawnSync("flock", ["-x", "0"], { stdio: [descriptor] });
-    const logger = { debug() {}, info: lock, warn() {}, error() {}, isDebugEnabled: false };
-    await expect(defragDataDir({ dataDir: member.dataDir, logger })).rejects.toThrow(/is locked/);
-    expect(fs.statSync(database()).ino).toBe(before);
+    const flags = [`--wal-dir=${folder.path}/wal`];
+    const start = () => Member.start({ bin: String(realBin), dataDir: member.dataDir, flags });
+    const ctl = (...words: string[]) => must("etcdctl", ["--endpoints", member.endpoint, ...words]);
+    const replacement = `${database()}.new`;
+    fs.copyFileSync(database(), replacement);
+    const lock = await lockForWriting({ memberDir: `${member.dataDir}/member`, walDir: `${folder.path}/wal` });
+    expect(spawnSync("flock", ["-n", "-x", database(), "true"]).status).toBe(1);
+    if (kind === "is not seen") {
+      // The job does not look for waiters in its own process.
+      const descriptor = fs.openSync(database(), "r+");
+      onTestFinished(() => fs.closeSync(descriptor));
+      await lock.replaceDatabase(replacement, database(), systemFiles);
+      await lock.release();
+      expect(fs.readFileSync(descriptor).subarray(0, 8192).some(Boolean)).toBe(false);
+      member = await start();
+      return;
+    }
+    const { ino } = fs.statSync(database());
+    const starting = start();
+    const openers = () => spawnSync("find", ["/proc", "-maxdepth", "3", "-lname", database()]).stdout.toString();
+    await expect.poll(() => openers().trim().split("\n").length, { timeout: 60_000 }).toBeGreaterThan(1);
+    await lock.replaceDatabase(replacement, database(), systemFiles);
+    await lock.release();
+    member = await starting;
+    await ctl("put", "after", "the job");
+    await member.stop();
+    expect(fs.statSync(database()).ino).toBe(ino);
+    expect(await must("etcdutl", ["get", database(), "after"])).toContain("the job");
+  });
+
+  it("are locked for the whole defragmentation", async () => {
+    await member.stop();
+    const attempts: (number | null)[] = [];
+    const info = () => void attempts.push(spawnSync("flock", ["-n", "-x", database(), "true"]).status);
+    const logger = { debug() {}, info, warn() {}, error() {}, isDebugEnabled: false };
+    await defragDataDir({ dataDir: member.dataDir, logger });
+    expect(attempts).toEqual([1, 1]);
   });
 });

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { type FileSystem, hasCode, realPath } from "../file-system.ts";
-import { lockForReading } from "../data-dir/lock.ts";
+import { lockForReading } from "../data-dir/database-lock.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { NoDatabaseError, OfflineError, offlineErrorText } from "./errors.ts";
 import { kindOfFile, openStore } from "./store.ts";

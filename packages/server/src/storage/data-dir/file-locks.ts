@@ -33,11 +33,10 @@ export async function findLockedFile(target: LockTarget): Promise<string | undef
     hasLockedInode ||= [...table.keys()].some((key) => key.endsWith(`:${stats.ino}`));
   }
 
-  // No etcd runs without its database. This server leaves a link to its own in that place.
-  const real = await unlessMissing(fs.realpath(database));
-  if (real === undefined || real.endsWith(".lmdb") || !(await fs.stat(real)).isFile()) return undefined;
-  const isLocked = await tryLock(database);
-  if (isLocked !== undefined) return isLocked ? `${database} is locked by another process` : undefined;
+  if ((await boltDatabaseOf(target)) === undefined) return undefined;
+  const handle = await openLocked(database);
+  if (handle === "taken") return `${database} is locked by another process`;
+  if (handle) return void (await handle.close());
   if (table && !hasLockedInode && (await wouldBeListed(database, segments))) return undefined;
   return (
     `cannot tell whether an etcd is running on ${database}: ` +
@@ -49,30 +48,38 @@ function unlessMissing<T>(result: Promise<T>): Promise<T | undefined> {
   return result.catch((error) => (hasCode(error, "ENOENT") ? undefined : Promise.reject(error)));
 }
 
-/** Takes a shared lock for a moment. Returns whether another process prevents that, or undefined if it cannot try. */
-async function tryLock(file: string): Promise<boolean | undefined> {
+/** Returns the member's bbolt file. No etcd runs without one; this server leaves a link to its own in that place. */
+export async function boltDatabaseOf({ memberDir }: LockTarget): Promise<string | undefined> {
+  const real = await unlessMissing(fs.realpath(path.join(memberDir, "snap", "db")));
+  return real === undefined || real.endsWith(".lmdb") || !(await fs.stat(real)).isFile() ? undefined : real;
+}
+
+/**
+ * Opens a file with a shared lock, which lasts until it is closed. Returns `taken` if another process prevents that, and
+ * undefined if it cannot try.
+ * @param options.writes open it for writing too, if the user may
+ */
+export async function openLocked(file: string, { writes = false } = {}): Promise<fs.FileHandle | "taken" | undefined> {
   const isLinux = process.platform === "linux";
   const flags = process.platform === "win32" ? WINDOWS_EXCLUSIVE : isLinux ? 0 : O_SHLOCK | fs.constants.O_NONBLOCK;
   let handle: fs.FileHandle;
   try {
-    handle = await fs.open(file, fs.constants.O_RDONLY | flags);
+    handle = await fs.open(file, (writes ? fs.constants.O_RDWR : fs.constants.O_RDONLY) | flags);
   } catch (error) {
-    if (hasCode(error, "EAGAIN") || hasCode(error, "EBUSY")) return true;
+    if (hasCode(error, "EAGAIN") || hasCode(error, "EBUSY")) return "taken";
     // A user who may not read the database may still look at the other files.
-    if (hasCode(error, "EACCES")) return undefined;
+    if (hasCode(error, "EACCES")) return writes ? openLocked(file) : undefined;
     throw error;
   }
-  try {
-    if (!isLinux) return false;
-    const { status, stderr } = spawnSync("flock", ["-n", "-s", "0"], {
-      stdio: [handle.fd, "ignore", "pipe"],
-      env: { PATH: ["/usr/bin:/bin", process.env["PATH"]].filter(Boolean).join(":") },
-    });
-    if (status === 0) return false;
-    return status === 1 && stderr.length === 0 ? true : undefined;
-  } finally {
-    await handle.close();
-  }
+  if (!isLinux) return handle;
+  // The lock belongs to the open file, so it outlasts flock(1).
+  const { status, stderr } = spawnSync("flock", ["-n", "-s", "0"], {
+    stdio: [handle.fd, "ignore", "pipe"],
+    env: { PATH: ["/usr/bin:/bin", process.env["PATH"]].filter(Boolean).join(":") },
+  });
+  if (status === 0) return handle;
+  await handle.close();
+  return status === 1 && stderr.length === 0 ? "taken" : undefined;
 }
 
 /** Returns whether `/proc/locks` would list a lock of an etcd on these files. Every namespace sees those on segments. */

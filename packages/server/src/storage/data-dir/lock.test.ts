@@ -6,7 +6,8 @@ import path from "node:path";
 import { createInterface } from "node:readline";
 import { rolldown } from "rolldown";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from "vitest";
-import { DataDirLockedError, lockDataDir, lockForReading } from "./lock.ts";
+import { lockForReading } from "./database-lock.ts";
+import { DataDirLockedError, lockDataDir } from "./lock.ts";
 import { commandInNamespace } from "../testing/namespaces.ts";
 
 let dir: string;

@@ -77,7 +77,7 @@ export async function lockDataDir(target: LockTarget): Promise<DataDirLock> {
  * Locks the directory for tools that only read the member's files. If the directory is read-only or not writable for
  * the user, checks once that no other process uses it.
  */
-export async function lockForReading(target: LockTarget): Promise<DataDirLock> {
+export async function lockOrCheck(target: LockTarget): Promise<DataDirLock> {
   try {
     await fs.access(target.memberDir, fs.constants.W_OK);
   } catch (error) {

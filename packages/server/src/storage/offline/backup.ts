@@ -12,7 +12,7 @@ import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
 import { type DataDirPaths, DEFRAG_STAMP, dataDirPaths } from "../data-dir/data-dir.ts";
 import { LOST_AND_FOUND } from "../file-system.ts";
-import { lockForReading } from "../data-dir/lock.ts";
+import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";

@@ -14,7 +14,8 @@ import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { isLink, type OpenFile, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { type LockTarget, lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { type JobLock, lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
+import { type LockTarget, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { convert, plannedDbSize, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
@@ -52,7 +53,8 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const named = databaseFile(paths, backend);
   // A link stays, and the database remains on the disk that it points to.
   const file = isLink(named) ? realPath(named) : named;
-  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  await using _reading = options.isDryRun ? await lockForReading(paths) : undefined;
+  await using lock = options.isDryRun ? undefined : await lockForWriting(paths);
   refuseIfUnusedIsNewer(paths, backend);
   const before = sizesOf(file, backend);
   const result = { path: file, backend, beforeBytes: before.fileBytes, beforeInUseBytes: before.inUseBytes };
@@ -64,9 +66,9 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
       : bytesToWrite({ path: file, from: backend, to: backend, usedBytes: before.inUseBytes });
   requireSpace(path.dirname(file), needed, options);
   const old = { file, backend, beforeBytes: before.fileBytes };
-  if (options.isDryRun) return { ...result, afterBytes: await plan(old, job) };
+  if (!lock) return { ...result, afterBytes: await plan(old, job) };
   const finished = logDefragmentation(file, before, { clock: systemClock, logger });
-  const afterBytes = await rewrite(old, job, paths);
+  const afterBytes = await rewrite(old, job, paths, lock);
   finished({ fileBytes: afterBytes, inUseBytes: afterBytes });
   return { ...result, afterBytes };
 }
@@ -122,7 +124,12 @@ interface Old {
  * Returns the new size. A bbolt file stays if the new one is larger. An LMDB file is always replaced: it grows only if it
  * is from an earlier release and gets its checksums.
  */
-async function rewrite({ file, backend, beforeBytes }: Old, job: Job, member: LockTarget): Promise<number> {
+async function rewrite(
+  { file, backend, beforeBytes }: Old,
+  job: Job,
+  member: LockTarget,
+  lock: JobLock,
+): Promise<number> {
   const temporary = `${file}.tmp.defrag`;
   const { files } = job;
   const work = { path: temporary, job, what: "defragmenting" };
@@ -139,12 +146,11 @@ async function rewrite({ file, backend, beforeBytes }: Old, job: Job, member: Lo
     }
     keepModeAndOwner(file, temporary);
     job.signal?.throwIfAborted();
-    // An original etcd ignores the directory's lock, and may have started meanwhile.
+    // Without flock(1), nothing has kept an original etcd from starting meanwhile.
     await refuseIfFilesAreLocked(member);
-    await files.rename(temporary, file);
+    await lock.replaceDatabase(temporary, file, files);
     // LMDB's lock file lists readers of the old file.
     if (backend === "lmdb") fs.rmSync(`${file}-lock`, { force: true });
-    await files.syncDirectory(path.dirname(file));
     return sizeBytes;
   } catch (error) {
     await files.removeTree(temporary);

@@ -27,7 +27,8 @@ import { summarize } from "../bolt/hash.ts";
 import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
-import { lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
+import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { markersIn } from "../data-dir/marker.ts";
 import { isBehindLog } from "./behind-log.ts";
 import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
@@ -167,7 +168,7 @@ export async function migrateVersion(options: MigrateVersionOptions) {
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const kind = backendKind(paths);
   const file = databaseFile(paths, kind);
-  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  await using _lock = await (options.isDryRun ? lockForReading : lockForWriting)(paths);
   refuseIfUnusedIsNewer(paths, kind);
   const current = readVersion(file, kind, logger);
   const result = { path: file, from: versionText(current), to: versionText(target) };
@@ -251,7 +252,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const from = backendKind(paths);
-  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  await using _lock = await (options.isDryRun ? lockForReading : lockForWriting)(paths);
   // A directory with an unreadable log is not migrated.
   const { clusterId, nodeId: memberId } = Metadata.decode((await readLog(paths)).metadata);
   const logFields = { "cluster-id": hexId(clusterId), "member-id": hexId(memberId) };

@@ -5,7 +5,7 @@ import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { pathWithin, writeFully } from "../file-system.ts";
-import { lockForReading } from "../data-dir/lock.ts";
+import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
 import { withoutHistory } from "./compact.ts";
