@@ -93,4 +93,12 @@ export const CORRECTIONS: readonly Correction[] = [
     reason: "the checks of Kubernetes objects refused another program's keys, and a tenant's own keys",
     allows: NOW_WORKS,
   },
+  ...["0.1.0", "0.2.0", "0.3.0"].map(
+    (release): Correction => ({
+      release,
+      lines: /^etcdutl snapshot restore .*--all .*(--dry-run|--print-commands)/,
+      reason: "the output promised that the revision never decreases, which was wrong for a second restore",
+      allows: ["output"],
+    }),
+  ),
 ];

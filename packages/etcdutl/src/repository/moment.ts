@@ -24,6 +24,10 @@ export interface Chosen {
   readonly timeMs: number;
   /** The cluster's quota, if the backup has recorded it; -1 if it was disabled. */
   readonly quotaBytes?: number | undefined;
+  /** The highest revision of all chains. */
+  readonly highestRevision: number;
+  /** The flags that select the same keys, users and leases, also after the repository has grown. */
+  readonly selection: readonly string[];
 }
 
 /**
@@ -51,8 +55,27 @@ export function withMoment<T>(
     using file = reached.file;
     announceMoment(context, opened, { wanted, moment, reached });
     const [{ revision, timeMs }, { chain }] = [reached, moment.span];
-    return await use(file.path, { chain, revision, timeMs, quotaBytes: moment.bases[0]?.quotaBytes });
+    const highestRevision = catalog.spans.reduce((highest, span) => Math.max(highest, span.lastRevision), 0);
+    const selection = [selectingFlag(opened, moment, revision), `--chain=${chain}`];
+    const { quotaBytes } = moment.bases[0] ?? {};
+    return await use(file.path, { chain, revision, timeMs, quotaBytes, highestRevision, selection });
   });
+}
+
+/** Users and leases change without a revision, so only a time selects them until the next revision exists. */
+function selectingFlag({ repository, catalog }: Opened, moment: Moment, revision: number): string {
+  const { span, period = span.periods.at(-1)!, bases } = moment;
+  const byRevision = `--to-revision=${revision}`;
+  if (!moment.period && (revision < span.lastRevision || revision !== period.lastRevision)) return byRevision;
+  const timeMs = Math.min(moment.timeMs, period.untilMs);
+  try {
+    const again = chooseMoment(repository, catalog, { timeMs, chain: span.chain });
+    return again.bases[0] === bases[0] ? `--to-time=${timeText(timeMs)}` : byRevision;
+  } catch (error) {
+    // The clock has shown that time twice.
+    if (error instanceof RepositoryError) return byRevision;
+    throw error;
+  }
 }
 
 /** Says on standard error which restore point is used, and what the user must know about it. */

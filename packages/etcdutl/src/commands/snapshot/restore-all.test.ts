@@ -5,7 +5,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
-import { run, temporaryFolder, writeSnapshot } from "../../testing/harness.ts";
+import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
 
 const CLUSTER = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,b=http://127.0.0.1:22,c=http://127.0.0.1:3";
 
@@ -22,34 +22,53 @@ const restore = ["snapshot", "restore"];
 it("restore --all creates all members of one new cluster, with a bumped revision", async () => {
   const { folder, file, dataDir, words } = snapshot();
   const dry = JSON.parse((await run([...restore, file, ...words, "--dry-run", "-w", "json"])).out);
-  expect(dry).toMatchObject({ dryRun: true, revision: 1_000_000_101, bumpRevision: 1_000_000_000 });
+  expect(dry).toMatchObject({ dryRun: true, revision: dry.bumpRevision + 101 });
+  expect(dry.bumpRevision).toBeGreaterThan(1_000_000_000);
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
   fs.mkdirSync(dataDir);
   const { code, out, err } = await run([...restore, "-", ...words, "-w", "json"], {}, [
     gzipSync(fs.readFileSync(file)),
   ]);
   expect([code, err]).toEqual([0, ""]);
-  const { members, clusterId } = JSON.parse(out);
+  const { members, clusterId, revision } = JSON.parse(out);
+  expect(revision).toBeGreaterThan(dry.revision);
   expect(members.map(({ name }: { name: string }) => name).sort()).toEqual(["a", "b", "c"]);
   expect(fs.readdirSync(dataDir).sort()).toEqual(["a", "b", "c"]);
   expect(fs.readdirSync(folder).sort()).toEqual(["new", "s.db"]);
   for (const { id, dataDir: memberDir } of members) {
     const verified = JSON.parse((await run(["verify", "--data-dir", memberDir, "-w", "json"])).out);
-    expect(verified).toMatchObject({ verdict: "clean", clusterId, memberId: id, revision: 1_000_000_101 });
+    expect(verified).toMatchObject({ verdict: "clean", clusterId, memberId: id, revision });
   }
   expect(await run([...restore, file, ...words])).toMatchObject({ code: 1, err: expect.stringMatching(/not empty/) });
 }, 120_000);
 
-it("restore --all bumps the revision by the age of the snapshot, or by --bump-revision", async () => {
+it("restore --all bumps the revision by --bump-revision if that is given", async () => {
   const { file, words } = snapshot();
-  const weeksAgo = new Date(Date.now() - 15 * 24 * 3_600_000);
-  fs.utimesSync(file, weeksAgo, weeksAgo);
-  const old = await run([...restore, file, ...words, "--dry-run"]);
-  expect(old.out).toContain("\nrevision 3000000101: 3000000000 above the snapshot. This covers 3 weeks at 1500 writes");
   const given = await run([...restore, file, ...words, "--dry-run", "--bump-revision", "5"]);
   expect(given.out).toContain("\nrevision 106: 5 above the snapshot\n");
   const none = await run([...restore, file, ...words, "--dry-run", "--bump-revision", "0"]);
   expect(none.out).toContain("\nrevision 101: the same as in the snapshot\n");
+});
+
+it("a restore that bumps the revision leaves out the history, also with the printed commands", async () => {
+  const { file, words } = snapshot();
+  writeChanges(file, [
+    ...Array.from({ length: 50 }, () => ["k", "v".repeat(10_000)] as const),
+    ["gone", "1"],
+    ["gone"],
+  ]);
+  const sizeOf = async (...more: string[]) =>
+    JSON.parse((await run([...restore, file, ...more, "--dry-run", "-w", "json"])).out).dbSize;
+  expect(await sizeOf(...words, "--bump-revision=0")).toBeGreaterThan(500_000);
+  expect(await sizeOf(...words)).toBeLessThan(50_000);
+  expect(await sizeOf(...words.slice(-2), "--bump-revision=5", "--mark-compacted")).toBeLessThan(50_000);
+});
+
+it("restore --print-commands says if it cannot read the snapshot's revision", async () => {
+  const { file, words } = snapshot();
+  const { code, out, err } = await run([...restore, `${file}.elsewhere`, ...words, "--print-commands"]);
+  expect([code, out.match(/--bump-revision \d{11,}/g)?.length]).toEqual([0, 3]);
+  expect(err).toContain("its revision is unknown");
 });
 
 it("restore --print-commands prints commands that create the same cluster on separate machines", async () => {

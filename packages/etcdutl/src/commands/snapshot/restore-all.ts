@@ -9,14 +9,12 @@ import { asOperand, hex, isJson, printJson } from "../../print.ts";
 import type { Chosen } from "../../repository/moment.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
+import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
 import { reportSize } from "./restore-size.ts";
 import { warnOfAlarms, warnOfStaleCaches } from "./restore-warning.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
-const WEEK_MS = 7 * 24 * 3_600_000;
-/** More than a cluster writes in a week at 1500 revisions per second; recommended by etcd's documentation. */
-const BUMP_PER_WEEK = 1_000_000_000n;
 
 export async function restoreAll(context: CommandContext, snapshotName: string): Promise<void> {
   const { flags, io, logger } = context;
@@ -27,15 +25,9 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     ? flags.string("initial-cluster-token")
     : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
   if (flags.bool("print-commands")) {
-    // Every machine must restore the same revision, even if the repository grows meanwhile.
-    const chosen = isRepository(snapshotName)
-      ? await withDatabase(context, snapshotName, { wrongHash: "ignore" }, (_file, moment) => moment)
-      : void refuseMomentFlags(context, snapshotName);
-    printCommands(context, snapshotName, {
-      bump: chosenBump(context, snapshotName, chosen),
-      initialClusterToken,
-      chosen,
-    });
+    if (snapshotName === "-")
+      throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
+    printCommands(context, snapshotName, { ...(await examine(context, snapshotName)), initialClusterToken });
     return;
   }
   if (flags.changed("wal-dir")) throw badArgs("--wal-dir can be used with --all only together with --print-commands");
@@ -56,12 +48,12 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     snapshotName,
     { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
     async (snapshotPath, chosen) => {
-      const bump = chosenBump(context, snapshotName, chosen);
+      const bump = chosenBump(context, { name: snapshotName, file: snapshotPath, chosen });
       const bumping = { bumpRevision: bump.amount, markCompacted: bump.amount > 0n };
       const restore = (job: JobOptions) =>
         restoreCluster({ ...job, ...options, ...bumping, snapshotPath, snapshotName });
       const restored = await runJob(context, restore);
-      if (bump.amount === 0n) await warnOfStaleCaches(context, snapshotPath);
+      if (bump.amount === 0n) await warnOfStaleCaches(context, { name: snapshotName, file: snapshotPath, chosen });
       if (!chosen) warnOfAlarms(context, restored.alarms);
       reportSize(context, restored.dbSize, chosen);
       return { ...restored, bump };
@@ -82,7 +74,9 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     return;
   }
   const done = options.isDryRun ? "would restore" : "restored";
-  io.out.write(`${done} ${members.length} members of the new cluster ${hex(clusterId)}:\n`);
+  io.out.write(
+    `${done} ${members.length} ${members.length === 1 ? "member" : "members"} of the new cluster ${hex(clusterId)}:\n`,
+  );
   const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), terminalText(`${dataDir}  ${peerUrls.join(",")}`)]);
   io.out.write(`${alignColumns(rows)}revision ${revision}: ${bump.reason}\n`);
   if (options.isDryRun) return;
@@ -96,23 +90,44 @@ interface Bump {
   readonly reason: string;
 }
 
-function chosenBump({ flags }: CommandContext, snapshotName: string, chosen: Chosen | undefined): Bump {
+function chosenBump({ flags }: CommandContext, source: RestoreSource): Bump {
   if (flags.changed("bump-revision")) {
     const amount = flags.bigint("bump-revision");
     return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "the same as in the snapshot" };
   }
-  const modifiedMs =
-    chosen?.timeMs ??
-    (snapshotName === "-" ? undefined : fs.statSync(snapshotName, { throwIfNoEntry: false })?.mtimeMs);
-  const weeks = Math.max(1, Math.ceil((Date.now() - (modifiedMs ?? Date.now())) / WEEK_MS));
-  const amount = BigInt(weeks) * BUMP_PER_WEEK;
-  const time = weeks === 1 ? "a week" : `${weeks} weeks`;
+  const { amount, aheadUntilMs } = newRevisionFor(source);
+  if (aheadUntilMs === undefined) {
+    const reason = "The revision follows the clock,\nso that each restore with --all starts above the earlier ones.";
+    return { amount, reason: `${amount} above the snapshot. ${reason}` };
+  }
+  // A date has at most four digits for the year.
+  const until = new Date(Math.min(aheadUntilMs + 60_000, Date.UTC(9999, 0)))
+    .toISOString()
+    .slice(0, 16)
+    .replace("T", " ");
   return {
     amount,
     reason:
-      `${amount} above the snapshot. This covers ${time} at 1500 writes per second,\n` +
-      "so that watchers and caches, such as those of Kubernetes, never see the revision decrease.",
+      `${amount} above the snapshot. After an earlier restore, this is ahead of the clock.\n` +
+      `Until ${until} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`,
   };
+}
+
+/** Reads the source for --print-commands. A snapshot file need not be on the machine that prints them. */
+async function examine(context: CommandContext, name: string): Promise<{ bump: Bump; chosen: Chosen | undefined }> {
+  const found = (file?: string, chosen?: Chosen) => ({ bump: chosenBump(context, { name, file, chosen }), chosen });
+  if (!isRepository(name)) {
+    refuseMomentFlags(context, name);
+    if (context.flags.changed("bump-revision")) return found();
+    if (!fs.statSync(name, { throwIfNoEntry: false })?.isFile()) {
+      context.io.err.write(
+        `Warning: ${terminalText(name)} is not a file here, so its revision is unknown. If it comes from a restored ` +
+          "cluster, these commands start too far ahead for a later restore: print them where the snapshot is.\n",
+      );
+      return found();
+    }
+  }
+  return withDatabase(context, name, { wrongHash: "ignore" }, found);
 }
 
 /**
@@ -129,8 +144,6 @@ function printCommands(
   }: { readonly bump: Bump; readonly initialClusterToken: string; readonly chosen: Chosen | undefined },
 ): void {
   const { flags, io } = context;
-  if (snapshotName === "-")
-    throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
   const initialCluster = flags.string("initial-cluster");
   const passed = [
     "wal-dir",
@@ -148,7 +161,7 @@ function printCommands(
       ...["--name", name, "--initial-advertise-peer-urls", peerUrls.join(",")],
       ...["--initial-cluster", initialCluster, "--initial-cluster-token", initialClusterToken],
       ...(bump.amount > 0n ? ["--bump-revision", String(bump.amount), "--mark-compacted"] : []),
-      ...(chosen ? [`--to-revision=${chosen.revision}`, `--chain=${chosen.chain}`] : []),
+      ...(chosen?.selection ?? []),
       ...passed.map((flag) => `--${flag}=${flags.text(flag)}`),
     ]),
   }));

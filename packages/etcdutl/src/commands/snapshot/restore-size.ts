@@ -24,7 +24,9 @@ export function reportSize(context: CommandContext, dbSize: number, chosen: Chos
   const isDone = isRestore && !isDryRun;
   const size = `the restored database ${isDone ? "takes" : "will take"} ${humanBytes(dbSize)}`;
   if (quota.bytes > 0 && dbSize >= quota.bytes) {
-    const remedy = flags.bool("compact") ? "Start" : "Add --compact to leave out the history, or start";
+    const isBumped =
+      isRestore && (flags.changed("bump-revision") ? flags.number("bump-revision") > 0 : flags.bool("all"));
+    const remedy = flags.bool("compact") || isBumped ? "Start" : "Add --compact to leave out the history, or start";
     io.err.write(
       `Warning: ${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +
         `${remedy} all members with a larger --quota-backend-bytes.\n`,

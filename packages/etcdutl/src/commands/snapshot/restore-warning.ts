@@ -1,18 +1,24 @@
 // Warnings about the content of a restored database.
-import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
+import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
+import { identifyDatabase, openStore, readKeyValue, storedMembers } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../../context.ts";
+import { restoreCommand } from "./restore-advice.ts";
+import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
 
 /** The oldest rows of a store of Kubernetes are the objects that it creates at its first start. */
 const ROWS_EXAMINED = 10_000;
 
 /** An API server that sees the revision go back keeps its cache, and goes on listing objects that no longer exist. */
-export async function warnOfStaleCaches({ io }: CommandContext, file: string): Promise<void> {
+export async function warnOfStaleCaches(
+  { io }: CommandContext,
+  source: RestoreSource & { file: string },
+): Promise<void> {
   const { isKubernetesValue } = await import("@etcd-ts/kubernetes");
-  if (!hasValue(file, isKubernetesValue)) return;
+  if (!hasValue(source.file, isKubernetesValue)) return;
   io.err.write(
     "Warning: this is Kubernetes data, and its revision goes back. API servers and controllers that keep " +
-      "running will list objects that no longer exist. Restore with --bump-revision 1000000000 --mark-compacted, " +
-      "or restart all of them.\n",
+      "running will list objects that no longer exist. Restore every member with " +
+      `--bump-revision ${newRevisionFor(source).amount} --mark-compacted, or restart all of them.\n`,
   );
 }
 
@@ -23,6 +29,44 @@ export function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]):
     `Warning: the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
       "`etcdctl alarm disarm`.\n",
   );
+}
+
+/** Without --initial-cluster, the restore has one member at localhost, as in etcd. No other machine can join that one. */
+export function warnOfLostMembers(context: CommandContext, file: string): void {
+  const { flags, io } = context;
+  if (flags.changed("initial-cluster")) return;
+  const voters = votersOf(file);
+  if (voters.every(({ peerUrls }) => peerUrls.join() === DEFAULT_PEER_URL)) return;
+  // A snapshot that is taken right after the start may lack the names.
+  const named = voters.map(({ name, id, peerUrls }) => ({ name: name || id.toString(16), peerUrls }));
+  const cluster = named.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).toSorted();
+  const dataDir = flags.string("data-dir") === "restored" ? "restored-all" : "restored";
+  const single = { name: undefined, "initial-advertise-peer-urls": undefined, "wal-dir": undefined };
+  const command = restoreCommand(context, {
+    ...single,
+    "data-dir": dataDir,
+    all: true,
+    "initial-cluster": cluster.join(),
+  });
+  io.err.write(
+    `Warning: this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
+      `The snapshot is of a cluster of ${terminalText(
+        named
+          .map(({ name }) => name)
+          .toSorted()
+          .join(", "),
+      )}. To restore that cluster:\n  ${command}\n`,
+  );
+}
+
+function votersOf(file: string): ReturnType<typeof storedMembers> {
+  try {
+    const { kind } = identifyDatabase(file, { acceptsDamagedHash: true });
+    return storedMembers(file, kind).filter(({ isLearner }) => !isLearner);
+  } catch {
+    // The restore has replaced these rows, so their damage does not matter.
+    return [];
+  }
 }
 
 function hasValue(file: string, test: (value: Uint8Array) => boolean): boolean {

@@ -2,13 +2,14 @@ import { badArgs, onlyArgument, restoreFlags } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
-import { command } from "../../context.ts";
-import { hex, printDoneOrPlan } from "../../print.ts";
+import { type CommandContext, command } from "../../context.ts";
+import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
+import { nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { restoreAll } from "./restore-all.ts";
 import { reportSize } from "./restore-size.ts";
-import { warnOfAlarms, warnOfStaleCaches } from "./restore-warning.ts";
+import { warnOfAlarms, warnOfLostMembers, warnOfStaleCaches } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
@@ -20,9 +21,9 @@ export const snapshotRestore = () =>
         "with --mark-compacted so that clients never see the revision decrease.\n" +
         "The source may also be a repository of `etcdctl backup run`; --to-time or --rev selects the restore point.\n" +
         "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
-        "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
-        "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
-        "--initial-cluster-token and --bump-revision.",
+        "--all restores a whole cluster. By default it generates a new cluster token, and takes the revision from the\n" +
+        "clock, at least a billion above the snapshot. Override these with --initial-cluster-token and --bump-revision.\n" +
+        "A restore that increases the revision leaves out the history, which could no longer be read.",
     )
     .examples(
       "etcdutl snapshot restore backup.db --data-dir restored.etcd",
@@ -31,60 +32,71 @@ export const snapshotRestore = () =>
     )
     .completes("file")
     .run(async (context, args) => {
-      const { flags, logger } = context;
       const snapshotName = onlyArgument(args, "snapshot restore requires exactly one argument");
-      if (flags.bool("all")) {
-        await restoreAll(context, snapshotName);
-        return;
-      }
-      if (flags.bool("print-commands")) throw badArgs("--print-commands requires --all");
-      const bumpRevision = flags.bigint("bump-revision");
-      const markCompacted = flags.bool("mark-compacted");
-      if (bumpRevision > 0n !== markCompacted) throw badArgs("--mark-compacted required if --revision-bump > 0");
-      const isDryRun = flags.bool("dry-run");
-      const options = {
-        dataDir: flags.string("data-dir") || `${flags.string("name")}.etcd`,
-        walDir: flags.string("wal-dir"),
-        name: flags.string("name"),
-        initialCluster: flags.string("initial-cluster"),
-        initialClusterToken: flags.string("initial-cluster-token"),
-        initialAdvertisePeerUrls: flags.string("initial-advertise-peer-urls"),
-        skipHashCheck: flags.bool("skip-hash-check"),
-        bumpRevision,
-        markCompacted,
-        compacts: flags.bool("compact"),
-        initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
-        backend: chosenBackend(context),
-        logger,
-        isDryRun,
-        chownFields,
-      };
-      const { pendingChown, clusterId, memberId, members, ...rest } = await withDatabase(
-        context,
-        snapshotName,
-        { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
-        async (snapshotPath, chosen) => {
-          const restored = await runJob(context, (job) =>
-            restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
-          );
-          if (bumpRevision === 0n) await warnOfStaleCaches(context, snapshotPath);
-          if (!chosen) warnOfAlarms(context, restored.alarms);
-          reportSize(context, restored.dbSize, chosen);
-          return restored;
-        },
-      );
-      const json = {
-        ...rest,
-        clusterId: hex(clusterId),
-        memberId: hex(memberId),
-        members: members.map(({ id, name, peerUrls }) => ({ id: hex(id), name, peerURLs: peerUrls })),
-      };
-      printDoneOrPlan(context, isDryRun ? { snapshot: snapshotName, ...json } : json, [
-        ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
-        ["into", `${rest.database} (${rest.backend})`],
-        ["log", rest.walDir],
-        ["member", `${json.memberId} of cluster ${json.clusterId}`],
-        ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
-      ]);
-      printChown(context, pendingChown);
+      await (context.flags.bool("all") ? restoreAll : restoreOne)(context, snapshotName).catch((error: unknown) => {
+        throw withAdvice(context, error);
+      });
     });
+
+async function restoreOne(context: CommandContext, snapshotName: string): Promise<void> {
+  const { flags, io, logger } = context;
+  if (flags.bool("print-commands"))
+    throw badArgs("--print-commands requires --all", restoreCommand(context, { all: true }));
+  const bumpRevision = flags.bigint("bump-revision");
+  const markCompacted = flags.bool("mark-compacted");
+  if (bumpRevision > 0n !== markCompacted) {
+    const advice = markCompacted
+      ? "add --bump-revision with the amount, or omit --mark-compacted"
+      : restoreCommand(context, { "mark-compacted": true });
+    throw badArgs("--mark-compacted required if --revision-bump > 0", advice);
+  }
+  const isDryRun = flags.bool("dry-run");
+  const options = {
+    dataDir: flags.string("data-dir") || `${flags.string("name")}.etcd`,
+    walDir: flags.string("wal-dir"),
+    name: flags.string("name"),
+    initialCluster: flags.string("initial-cluster"),
+    initialClusterToken: flags.string("initial-cluster-token"),
+    initialAdvertisePeerUrls: flags.string("initial-advertise-peer-urls"),
+    skipHashCheck: flags.bool("skip-hash-check"),
+    bumpRevision,
+    markCompacted,
+    compacts: flags.bool("compact"),
+    initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
+    backend: chosenBackend(context),
+    logger,
+    isDryRun,
+    chownFields,
+  };
+  const { pendingChown, clusterId, memberId, members, ...rest } = await withDatabase(
+    context,
+    snapshotName,
+    { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
+    async (snapshotPath, chosen) => {
+      const restored = await runJob(context, (job) =>
+        restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
+      );
+      if (bumpRevision === 0n) await warnOfStaleCaches(context, { name: snapshotName, file: snapshotPath, chosen });
+      warnOfLostMembers(context, snapshotPath);
+      if (!chosen) warnOfAlarms(context, restored.alarms);
+      reportSize(context, restored.dbSize, chosen);
+      return restored;
+    },
+  );
+  const json = {
+    ...rest,
+    clusterId: hex(clusterId),
+    memberId: hex(memberId),
+    members: members.map(({ id, name, peerUrls }) => ({ id: hex(id), name, peerURLs: peerUrls })),
+  };
+  if (io.err.isTerminal && !isDryRun && !isJson(context)) io.err.write(nextStepText(context, rest));
+  else
+    printDoneOrPlan(context, isDryRun ? { snapshot: snapshotName, ...json } : json, [
+      ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
+      ["into", `${rest.database} (${rest.backend})`],
+      ["log", rest.walDir],
+      ["member", `${json.memberId} of cluster ${json.clusterId}`],
+      ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
+    ]);
+  printChown(context, pendingChown);
+}

@@ -1,5 +1,4 @@
 /** A view of a database without its history, as after a compaction at its latest revision. */
-import { keyString } from "../../lib/bytes.ts";
 import { currentRevision, changedCursor, type Store, withCursors } from "../convert/store.ts";
 import { FilterCursor, type Row, type RowCursor } from "../pages/rows.ts";
 import { metaKeys } from "../schema/meta.ts";
@@ -16,10 +15,12 @@ export function withoutHistory(store: Store): Store {
   if (revision === 0) return store;
   const newest = newestOfEachKey(store, revision);
   // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
-  const isKept = ({ key }: RowCursor): boolean =>
-    isTombstoneKey(key) ? mainOfRevisionKey(key) === revision : newest.has(keyString(key));
+  const keptKeys = (): RowCursor => {
+    let position = 0;
+    const isKept = (row: RowCursor): boolean =>
+      newest.has(position++) || (isTombstoneKey(row.key) && mainOfRevisionKey(row.key) === revision);
+    return new FilterCursor(store.cursor("key"), isKept);
+  };
   const changes = { set: new Map([["meta", compactionRows(revision)]]) };
-  return withCursors(store, (bucket) =>
-    bucket === "key" ? new FilterCursor(store.cursor(bucket), isKept) : changedCursor(store, bucket, changes),
-  );
+  return withCursors(store, (bucket) => (bucket === "key" ? keptKeys() : changedCursor(store, bucket, changes)));
 }

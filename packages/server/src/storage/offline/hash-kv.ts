@@ -34,12 +34,12 @@ export function hashKeyValues(source: RowStore, at: number, compactRevision: num
   const revision = at === 0 ? current : at;
   const keep = compactRevision < 0 ? undefined : newestOfEachKey(source, revision);
   let hash = crc32c(utf8Bytes("key"));
-  for (const rows = source.cursor("key"); rows.next(); ) {
+  for (let rows = source.cursor("key"), position = 0; rows.next(); position++) {
     const { key, value } = rows;
     const main = mainOfRevisionKey(key);
     if (main > revision) break;
     if (main <= compactRevision) {
-      if (keep && keep.size > 0 && !keep.has(keyString(key))) continue;
+      if (keep && keep.size > 0 && !keep.has(position)) continue;
       if (main === compactRevision && isTombstoneKey(key)) continue;
     }
     hash = crc32c(value, crc32c(key, hash));
@@ -47,15 +47,27 @@ export function hashKeyValues(source: RowStore, at: number, compactRevision: num
   return { hash, hashRevision: revision, compactRevision };
 }
 
-/** Returns the row keys of the newest revision, up to `revision`, of every user key that exists at `revision`. */
-export function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<string> {
-  const newest = new Map<string, string>();
-  for (const rows = source.cursor("key"); rows.next(); ) {
+/**
+ * Returns the positions in the `key` bucket of the newest row, up to `revision`, of every user key that exists at
+ * `revision`. A row whose value is damaged counts as a key of its own.
+ */
+export function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<number> {
+  const newest = new Map<string | number, number>();
+  for (let rows = source.cursor("key"), position = 0; rows.next(); position++) {
     const { key, value } = rows;
     if (mainOfRevisionKey(key) > revision) break;
-    const userKey = keyString(keyOfKeyValue(value));
+    const userKey = userKeyOf(value) ?? position;
     if (isTombstoneKey(key)) newest.delete(userKey);
-    else newest.set(userKey, keyString(key));
+    else newest.set(userKey, position);
   }
   return new Set(newest.values());
+}
+
+function userKeyOf(stored: Uint8Array): string | undefined {
+  try {
+    return keyString(keyOfKeyValue(stored));
+  } catch (error) {
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
 }

@@ -7,18 +7,15 @@ import fs from "node:fs";
 import path from "node:path";
 import { OfflineError } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
-import { parseInitialCluster } from "./initial-cluster.ts";
+import { parseInitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { jobOf } from "../convert/job.ts";
-import type { PendingChown } from "./ownership.ts";
-import { requireEmpty, type RestoreOptions, restoreSnapshot } from "./restore.ts";
-import { bytesToWrite, requireSpace } from "./space.ts";
-import { kindOfFile } from "../convert/store.ts";
+import { requireEmpty, type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
 
 /** `dataDir` is the new folder. */
 export type ClusterRestoreOptions = Omit<RestoreOptions, "name" | "initialAdvertisePeerUrls" | "walDir">;
 
 export async function restoreCluster(options: ClusterRestoreOptions) {
-  const { snapshotPath, backend, isDryRun = false } = options;
+  const { backend, isDryRun = false } = options;
   const dataDir = path.resolve(options.dataDir);
   const cluster = [...parseInitialCluster(options.initialCluster)];
   for (const [name] of cluster) {
@@ -36,18 +33,17 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   });
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
-  // A dry run fails early, before anything is written, if the snapshot or the description of the cluster is wrong.
-  const { clusterId, revision, members, dbSize, alarms } = await restoreSnapshot({
-    ...optionsOf(first, dataDir),
-    isDryRun: true,
-  });
-  const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
-  const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
-  const result = { clusterId, revision, backend, dbSize, alarms, members: withDirs };
-  const perMember =
-    backend === "bbolt" ? dbSize : bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
-  requireSpace(dataDir, cluster.length * perMember, options);
-  if (isDryRun) return { ...result, pendingChown: undefined };
+  const restore = (member: typeof first, parent: string, restored?: Restored): Promise<Restored> =>
+    restoreMember(optionsOf(member, parent), { count: cluster.length, first: restored });
+  const resultOf = ({ clusterId, revision, members, dbSize, alarms, pendingChown }: Restored) => {
+    const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
+    const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
+    const pending = pendingChown && { ...pendingChown, dirs: [options.dataDir] };
+    return { clusterId, revision, backend, dbSize, alarms, members: withDirs, pendingChown: pending };
+  };
+  if (isDryRun) return resultOf(await restore(first, dataDir));
+  // Fails before anything is created if the description of the cluster is wrong.
+  await resolveInitialCluster(optionsOf(first, dataDir));
 
   const { files, signal } = jobOf(options);
   const content = cluster.map(([name]) => name);
@@ -56,13 +52,16 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
     ? [dataDir, { final: "", unfinished: UNFINISHED, content, moved: content }]
     : [path.dirname(dataDir), { final: name, unfinished: `${name}.restoring`, content }];
   const fresh = new FreshMember({ dataDir: parent, walDir: "" }, files, names);
+  fresh.requireWritable();
   await fresh.removeLeftovers();
-  let pending: PendingChown | undefined;
-  await fresh.withCleanup(async () => {
+  return fresh.withCleanup(async () => {
     await fresh.begin();
-    for (const member of cluster) pending = (await restoreSnapshot(optionsOf(member, fresh.unfinished))).pendingChown;
+    const restored = await restore(first, fresh.unfinished);
+    // All copies must have ended before a failure removes their directories.
+    const copies = await Promise.allSettled(cluster.slice(1).map((each) => restore(each, fresh.unfinished, restored)));
+    for (const copy of copies) if (copy.status === "rejected") throw copy.reason;
     signal?.throwIfAborted();
     await fresh.finish();
+    return resultOf(restored);
   });
-  return { ...result, pendingChown: pending && { ...pending, dirs: [options.dataDir] } };
 }

@@ -8,6 +8,7 @@ import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import type { LogFields, Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
+import { writeAndSync } from "../pages/page-output.ts";
 import type { Row } from "../pages/rows.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
@@ -27,7 +28,7 @@ import { type BackendKind, databaseFile, type MemberDirs } from "../convert/memb
 import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { type Changes, currentRevision, kindOfFile, openStore, type Store } from "../convert/store.ts";
+import { type Changes, currentRevision, damageAsError, kindOfFile, openStore, type Store } from "../convert/store.ts";
 
 export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly snapshotPath: string;
@@ -37,7 +38,7 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   /** Amount added to the revision; more than 0 only with `markCompacted`. */
   readonly bumpRevision: bigint;
   readonly markCompacted: boolean;
-  /** Leaves out the history, as a compaction at the latest revision and a defragmentation would. */
+  /** Leaves out the history, as a compaction at the latest revision and a defragmentation would. A bump does so too. */
   readonly compacts?: boolean | undefined;
   /** Only logged: the size of the memory map has no effect here. */
   readonly initialMemoryMapSize: bigint;
@@ -88,7 +89,17 @@ const TERM = 1;
 /** Leaves half of the safe integers for later writes. */
 const BUMPED_REVISION_MAX = 2n ** 52n;
 
-export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
+/** How a restore shares its work with those of the other members on the same disk. */
+export interface Sharing {
+  /** Number of members that still need room, including this one. */
+  readonly count: number;
+  /** A member that is restored already. All members have the same database, so this one gets a copy. */
+  readonly first?: Restored | undefined;
+}
+
+export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> => restoreMember(options, { count: 1 });
+
+export async function restoreMember(options: RestoreOptions, { count, first }: Sharing): Promise<Restored> {
   const { dataDir, logger, isDryRun = false } = options;
   const job = jobOf(options);
   const cluster = await resolveInitialCluster(options);
@@ -107,7 +118,7 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   };
   if (!isDryRun) logger.info("restoring snapshot", fields);
   const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
-  const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck, job });
+  const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck && !first, job });
   try {
     const result = ({ latest, sizeBytes, dbSize, alarms }: Database): Restored => ({
       dataDir,
@@ -124,10 +135,12 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
     });
     const plan = (): number => {
       using store = openStore(options.snapshotPath, kind);
-      return plannedDbSize(keptRows(store, options), { to: "bbolt" });
+      return count * plannedDbSize(keptRows(store, options), { to: "bbolt" });
     };
-    const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
-    requireSpace(dataDir, estimate, options, options.backend === "bbolt" ? plan : undefined);
+    if (!first) {
+      const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
+      requireSpace(dataDir, count * estimate, options, options.backend === "bbolt" ? plan : undefined);
+    }
     if (isDryRun) {
       await snapshot.verified();
       using store = openStore(options.snapshotPath, kind);
@@ -136,10 +149,12 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       const dbSize = plannedDbSize(keptRows(store, options), planned);
       return result({ latest, sizeBytes: snapshot.bytes, dbSize, alarms: alarmsOf(store) });
     }
-    const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));
+    const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }, first));
     const pendingChown = fresh.pendingChown();
     logger.info("restored snapshot", { ...fields, ...(pendingChown && options.chownFields?.(pendingChown)) });
     return { ...result(database), ...(pendingChown && { pendingChown }) };
+  } catch (error) {
+    throw damageAsError(options.snapshotName ?? options.snapshotPath, error);
   } finally {
     await snapshot.stop();
   }
@@ -157,7 +172,9 @@ function alarmsOf(store: Store): string[] {
   return [...names];
 }
 
-const keptRows = (store: Store, { compacts }: RestoreOptions): Store => (compacts ? withoutHistory(store) : store);
+/** A bump makes the history unreadable. etcd would remove it at its first start, which enlarges the file. */
+const keptRows = (store: Store, { compacts, bumpRevision }: RestoreOptions): Store =>
+  compacts || bumpRevision > 0n ? withoutHistory(store) : store;
 
 /** Returns the revision of the snapshot. Throws if the bump takes it beyond what the server can count. */
 function revisionToBump(store: Store, { bumpRevision }: RestoreOptions): number {
@@ -184,11 +201,11 @@ export function requireEmpty({ dataDir, walDir }: MemberDirs): void {
   if (names.length > 0) throw new OfflineError(message);
 }
 
-async function build(restore: Restore): Promise<Database> {
+async function build(restore: Restore, first: Restored | undefined): Promise<Database> {
   const { options, fresh, job } = restore;
   await fresh.begin();
   await fresh.makeDirectory(fresh.snapDir);
-  const database = await writeDatabase(restore);
+  const database = await (first ? copyDatabase(restore, first) : writeDatabase(restore));
   logChanges(restore, database.latest);
   await fresh.prepareWal();
   await writeRaftState(restore);
@@ -199,6 +216,14 @@ async function build(restore: Restore): Promise<Database> {
   await job.files.syncDirectory(fresh.snapDir);
   await fresh.finish();
   return database;
+}
+
+async function copyDatabase({ options, fresh, job }: Restore, first: Restored): Promise<Database> {
+  const file = fresh.databaseFile(options.backend);
+  await fs.promises.copyFile(first.database, file, fs.constants.COPYFILE_FICLONE);
+  await writeAndSync(await job.files.open(file, "write"), async () => {});
+  const { revision, sizeBytes, dbSize, alarms } = first;
+  return { latest: revision - Number(options.bumpRevision), sizeBytes, dbSize, alarms };
 }
 
 /** Writes the database while the snapshot is hashed; no file gets its final name before the hash is verified. */

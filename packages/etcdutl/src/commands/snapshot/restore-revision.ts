@@ -1,0 +1,65 @@
+// Chooses the revision at which a restored cluster starts. A snapshot does not tell which revisions clients have seen since,
+// nor whether the cluster has been restored before. So the revision follows the clock, faster than a cluster can write.
+import fs from "node:fs";
+import { currentRevision, identifyDatabase, openStore } from "@etcd-ts/server/storage";
+import type { Chosen } from "../../repository/moment.ts";
+
+/** With these two, a revision has at most 14 digits until 2056. Lua prints no more than that, and a double holds 15. */
+const CLOCK_START_MS = Date.UTC(2025, 0, 1);
+const REVISIONS_PER_MS = 100;
+const WEEK_MS = 7 * 24 * 3_600_000;
+/** More than a cluster writes in a week at 1500 revisions per second; recommended by etcd's documentation. */
+const BUMP_PER_WEEK = 1_000_000_000;
+/** A minimum that is ahead of the clock by less than this still rises, at a tenth of the clock's pace. */
+const LEAD_MAX = 10 * BUMP_PER_WEEK;
+
+export interface RevisionFacts {
+  /** The revision of the snapshot. */
+  readonly revision: number;
+  /** When the snapshot was taken, as far as that is known. */
+  readonly takenMs: number;
+  /** The highest revision in its backup repository. */
+  readonly highest?: number | undefined;
+  readonly nowMs: number;
+}
+
+export interface NewRevision {
+  readonly amount: bigint;
+  /** Set if the revision is ahead of the clock: until then, a restore from an older snapshot would start below it. */
+  readonly aheadUntilMs: number | undefined;
+}
+
+export function newRevision({ revision, takenMs, highest = 0, nowMs }: RevisionFacts): NewRevision {
+  const clock = (nowMs - CLOCK_START_MS) * REVISIONS_PER_MS;
+  const weeks = Math.max(1, Math.ceil((nowMs - takenMs) / WEEK_MS));
+  const minimum = Math.max(revision + weeks * BUMP_PER_WEEK, highest + BUMP_PER_WEEK);
+  // Soon after a restore, the minimum decides. Two restores of one snapshot must differ then too.
+  const start = Math.max(clock, minimum + Math.floor(Math.max(0, clock - minimum + LEAD_MAX) / 10));
+  const aheadUntilMs = start > clock ? CLOCK_START_MS + Math.ceil(start / REVISIONS_PER_MS) : undefined;
+  return { amount: BigInt(start - revision), aheadUntilMs };
+}
+
+export interface RestoreSource {
+  /** What the user has named. */
+  readonly name: string;
+  /** The database; undefined if it cannot be read. */
+  readonly file: string | undefined;
+  readonly chosen: Chosen | undefined;
+}
+
+export function newRevisionFor({ name, file, chosen }: RestoreSource): NewRevision {
+  const nowMs = Date.now();
+  const modifiedMs = chosen?.timeMs ?? (name === "-" ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
+  const revision = file === undefined ? 0 : revisionOf(file);
+  return newRevision({ revision, takenMs: modifiedMs ?? nowMs, highest: chosen?.highestRevision, nowMs });
+}
+
+function revisionOf(file: string): number {
+  try {
+    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
+    return currentRevision(store);
+  } catch {
+    // The restore fails on the same read, and reports a wrong hash first.
+    return 0;
+  }
+}
