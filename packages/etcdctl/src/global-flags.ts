@@ -28,7 +28,10 @@ export const globalFlags = () => [
     default: "true",
   }),
   flag.bool("insecure-discovery", "accept endpoints without TLS from SRV records", { default: "true" }),
-  flag.bool("insecure-skip-tls-verify", "do not verify the server's certificate; for tests only"),
+  flag.bool(
+    "insecure-skip-tls-verify",
+    "do not verify the server's certificate; for tests only. If a CA has signed it, add --insecure-transport=false",
+  ),
   flag.string("cert", "client certificate file", { isPath: true }),
   flag.string("key", "file with the private key of the client certificate", { isPath: true }),
   flag.string("cacert", "CA bundle to verify the server's certificate with", { isPath: true }),

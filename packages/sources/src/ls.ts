@@ -47,7 +47,7 @@ export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions
   const separator = toBytes(flags.string("separator"));
   if (separator.length === 0) throw badArgs("--separator must not be empty");
   const format = flags.string("write-out");
-  if (format !== "simple" && format !== "json") {
+  if (!["simple", "table", "json"].includes(format)) {
     throw new ExitError(BAD_FEATURE, `${format} not supported as output format`);
   }
   const isTree = flags.bool("tree");

@@ -31,3 +31,17 @@ export async function quotaBytes(
     status.dbSizeQuota ? undefined : (await readMetrics(connected, endpoint))?.value(QUOTA_METRIC),
   );
 }
+
+/** Below this share of its quota, a database has room for further writes. */
+export const ROOM_PERCENT = 80;
+
+/** Returns whether every database is known to take less than this share of its quota. */
+export const haveRoom = (sizes: readonly { size: number; quota: number | undefined }[], percent: number): boolean =>
+  sizes.length > 0 && sizes.every(({ size, quota = 0 }) => size * 100 < percent * quota);
+
+export const disarmIsEnough = (percent: number): string =>
+  `Every member that answers is below ${percent}% of its quota, so \`etcdctl alarm disarm\` is enough, and keeps the history`;
+
+/** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
+export const mayOutgrow = ({ dbSize, dbSizeInUse }: StatusResponse, quota: number | undefined): boolean =>
+  dbSize - dbSizeInUse < 0.02 * dbSize && (quota === undefined || (dbSize < quota && 1.5 * dbSize > quota));

@@ -4,6 +4,7 @@ import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { errorText, isRefused, isTransient } from "../errors.ts";
+import { findTwins } from "./identity.ts";
 
 /** A member, or an endpoint that belongs to no known member. */
 export interface Target {
@@ -16,6 +17,8 @@ export interface Target {
   readonly ownClusterId: bigint | undefined;
   /** The error, if the endpoint has been asked and has not answered. */
   readonly silence: string | undefined;
+  /** Set if the endpoint has the IDs of another one, but is not that member. Continues a sentence that starts with it. */
+  readonly twin?: string | undefined;
 }
 
 /**
@@ -39,7 +42,9 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
       : undefined;
     return { endpoint, header: header ?? list?.header, members: list?.members ?? [], silence };
   };
-  const answers = await Promise.all(client.endpoints.map((endpoint) => ask(endpoint.trim())));
+  const all = await Promise.all(client.endpoints.map((endpoint) => ask(endpoint.trim())));
+  const twins = await findTwins(client, all, timeoutMs);
+  const answers = all.filter(({ endpoint }) => !twins.has(endpoint));
   const votes = (id: bigint | undefined): number => answers.filter(({ header }) => header?.clusterId === id).length;
   const [chosen] = answers
     .filter(({ members }) => members.length > 0)
@@ -69,5 +74,9 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
       .map((member) => target(member.name || hexId(member.id), member, answerOf(member)))
       .sort((a, b) => a.name.localeCompare(b.name)),
     ...answers.filter((answer) => !isMember(answer)).map((answer) => target(answer.endpoint, undefined, answer)),
+    ...all.flatMap((answer) => {
+      const twin = twins.get(answer.endpoint);
+      return twin === undefined ? [] : { ...target(answer.endpoint, undefined, answer), twin };
+    }),
   ];
 }

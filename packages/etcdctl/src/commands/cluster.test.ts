@@ -309,7 +309,7 @@ test("snapshot status and restore run etcdutl and print a deprecation note", asy
   ]);
   expect(restore.err).toBe("Deprecated: Use `etcdutl snapshot restore` instead.\n\n");
   expect(restore.children[0]?.words).toEqual(
-    "/our/etcdutl snapshot restore --data-dir=n.etcd --initial-memory-map-size=0 --name=n --bump-revision=5 --mark-compacted=true --write-out=simple -- s.db".split(
+    "/our/etcdutl snapshot restore --data-dir=n.etcd --name=n --bump-revision=5 --mark-compacted=true --initial-memory-map-size=0 --write-out=simple -- s.db".split(
       " ",
     ),
   );

@@ -1,4 +1,4 @@
-import { ERROR, ExitError, flag, formatDuration, writeLine } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, formatDuration, isPerson, writeLine } from "@etcd-ts/cli";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
 import { type CommandContext, command } from "../context.ts";
@@ -84,6 +84,13 @@ const endpointStatus = () =>
         }
       }
       printer.print("endpointStatus", list);
+      if (
+        isPerson(context.io) &&
+        printer.format === "simple" &&
+        list.some(({ status }) => status.storageVersion !== "")
+      ) {
+        context.io.err.write("These are the columns of etcdctl 3.5. For those of 3.6, add -w table.\n");
+      }
       if (list.length < endpoints.length) {
         throw new ExitError(ERROR, "an endpoint did not return its status", { cause, isReported: true });
       }

@@ -144,7 +144,7 @@ const rows: readonly Row[] = [
       "SYNC  COMMIT  APPLY  PEERS    READ  QUOTA  MEMBER\n" +
       "   -       -      -      -  1.5 ms      -  default (leader)\n" +
       "Averages over 24 ms.\n\nNot checked:\n" +
-      "  metrics of default: http://127.0.0.1:1/metrics: connect ECONNREFUSED\n  127.0.0.1:1\n",
+      "  metrics of default: http://127.0.0.1:1/metrics: connect ECONNREFUSED\n  127.0.0.1:1; name its metrics page with --metrics-urls\n",
     { calls: ["Status", "MemberList", "Status", ...Array(5).fill(["Status", "Range"]).flat(), "Status"] },
   ),
   row(["space recover"], { Alarm: () => ({ alarms: [] }) }, "There is no NOSPACE alarm: nothing to do.\n"),

@@ -13,6 +13,7 @@ import { openPrinter, type Printer } from "../print/printer.ts";
 import {
   applyEnvironment,
   endpointsFromFlags,
+  isEtcdCommandLine,
   messageLimits,
   tlsFilesFromFlags,
   tlsOptions,
@@ -67,9 +68,17 @@ export function makeContext(
     trace.programWords = () => programWords({ savedContext, flags });
     return saved.active;
   };
+  let hasDiscovered = false;
+  /** Asks DNS anew each time, and reports on its answer only once. */
+  const givenEndpoints = async (): Promise<readonly string[]> => {
+    const context = savedContext()?.name;
+    const reporting = hasDiscovered ? { ...io, err: { isTerminal: false, write() {} } } : io;
+    hasDiscovered = true;
+    return endpointsFromFlags(command, flags, reporting, context);
+  };
   let permission: Promise<void> | undefined;
   const permit = (): Promise<void> => {
-    permission ??= permitChangeInUse({ savedContext, flags, io }, () => endpointsFromFlags(command, flags, io));
+    permission ??= permitChangeInUse({ savedContext, flags, io }, givenEndpoints);
     return permission;
   };
   let tlsOfFlags: Promise<TlsOptions | undefined> | undefined;
@@ -135,7 +144,7 @@ export function makeContext(
   ): Promise<Connected<C>> => {
     savedContext();
     if (!options.isReading && !onlyReads(command, flags)) await permit();
-    const endpoints = options.endpoints ?? (await endpointsFromFlags(command, flags, io));
+    const endpoints = options.endpoints ?? (await givenEndpoints());
     const files = tlsFilesFromFlags(flags);
     const token = tokenFromFlags(flags);
     if (!options.isAnonymous && !token) login ??= askLogin();
@@ -145,6 +154,8 @@ export function makeContext(
     // A pipe can be read only once.
     tlsOfFlags ??= tlsOptions({
       ...files,
+      endpoints,
+      isEtcdCommandLine: isEtcdCommandLine(command, flags),
       insecureTransport: flags.bool("insecure-transport"),
       insecureSkipVerify: flags.bool("insecure-skip-tls-verify"),
       serverName: flags.bool("insecure-discovery") ? "" : flags.string("discovery-srv"),
@@ -169,10 +180,7 @@ export function makeContext(
     savedContext,
     permitChange: permit,
     printer,
-    async endpoints() {
-      savedContext();
-      return endpointsFromFlags(command, flags, io);
-    },
+    endpoints: givenEndpoints,
     async connectToDestination(endpoint) {
       const ask = () => askPassword(io, "Destination Password: ");
       const user = await credentials(flags.string("dest-user"), flags.string("dest-password"), ask);

@@ -17,7 +17,6 @@ import {
 } from "@etcd-ts/cli";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { BAD_CONNECTION } from "../exit.ts";
-import { onlyReads } from "../contexts/guard.ts";
 
 const envName = (flag: string): string => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
 const flagName = (env: string): string => env.slice("ETCDCTL_".length).toLowerCase().replaceAll("_", "-");
@@ -131,6 +130,9 @@ export interface TlsSettings extends TlsFiles {
   readonly insecureTransport: boolean;
   readonly insecureSkipVerify: boolean;
   readonly serverName: string;
+  readonly endpoints?: readonly string[];
+  /** See {@link isEtcdCommandLine}. */
+  readonly isEtcdCommandLine?: boolean;
 }
 
 /** Reads the files; undefined if nothing requires TLS. @throws ExitError 128 for unusable files */
@@ -138,9 +140,21 @@ export async function tlsOptions(settings: TlsSettings): Promise<TlsOptions | un
   const { cert, key, cacert, serverName, insecureTransport, insecureSkipVerify } = settings;
   const verification = insecureSkipVerify ? { skipVerify: true } : {};
   if (cert === "" && key === "" && cacert === "" && serverName === "")
-    return insecureTransport ? undefined : verification;
+    return !insecureTransport || (insecureSkipVerify && (await skipsAlone(settings))) ? verification : undefined;
   const { readTlsFiles } = await import("./tls.ts");
   return { ...readTlsFiles(settings), ...(serverName === "" ? {} : { serverName }), ...verification };
+}
+
+/**
+ * Returns whether --insecure-skip-tls-verify applies without another flag for TLS. etcdctl 3.5 ignores it then, and goes on
+ * verifying. Its command lines still do so where a CA exists that --cacert could name.
+ */
+async function skipsAlone({ endpoints = [], isEtcdCommandLine }: TlsSettings): Promise<boolean> {
+  if (endpoints.length === 0 || !endpoints.every((endpoint) => /^\s*(?:https|unixs):/i.test(endpoint))) return false;
+  if (!isEtcdCommandLine) return true;
+  const { serverCertificate } = await import("../failure/diagnose.ts");
+  const certificates = await Promise.allSettled(endpoints.map((endpoint) => serverCertificate(endpoint, undefined)));
+  return !certificates.some((each) => each.status === "fulfilled" && !each.value.verify(each.value.publicKey));
 }
 
 /** Returns the message size limits; undefined selects the client's default. @throws ExitError 2 */
@@ -154,31 +168,34 @@ export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" 
   return { sendBytesMax: send || undefined, receiveBytesMax: receive || undefined };
 }
 
+/** Flags that etcdctl 3.5 lacks, and later releases of etcd have. */
+const LATER_FLAGS = ["max-request-bytes", "max-recv-bytes", "auth-jwt-token"];
+
+/** Returns whether etcd's own tool accepts the command line. Only such lines keep its mistakes. */
+export function isEtcdCommandLine(command: AnyCommand, flags: Flags): boolean {
+  const isAdded = (each: Flag): boolean =>
+    each.isExtra && flags.isTyped(each.name()) && !LATER_FLAGS.includes(each.name());
+  return (
+    !command.path.some(({ isExtra }) => isExtra) &&
+    ![...command.options, ...command.inheritedFlags].some(isAdded) &&
+    !["yaml", "jsonl"].includes(flags.string("write-out"))
+  );
+}
+
 /**
- * In etcd, ETCDCTL_DISCOVERY_SRV replaces even the endpoints on the command line. A pasted command would then reach another
- * cluster, so command lines that etcd does not have refuse to change that one, and warn before they read it.
+ * Returns the endpoints from DNS if --discovery-srv is set, else those of --endpoints.
+ * @param context name of the saved context in use
+ * @throws ExitError
  */
-async function requireSameCluster(
+export async function endpointsFromFlags(
   command: AnyCommand,
   flags: Flags,
   io: Io,
-  discovered: readonly string[],
-): Promise<void> {
-  const isOwn = command.path.some(({ isExtra }) => isExtra) || flags.isTyped("context");
-  if (!isOwn || !flags.isTyped("endpoints") || flags.isTyped("discovery-srv")) return;
-  const { isSameAddress } = await import("../contexts/same-cluster.ts");
-  const pairs = flags.list("endpoints").flatMap((own) => discovered.map((each) => isSameAddress(own.trim(), each)));
-  if ((await Promise.all(pairs)).includes(true)) return;
-  const cure = "omit --endpoints, or `unset ETCDCTL_DISCOVERY_SRV`";
-  const text = `ETCDCTL_DISCOVERY_SRV names other members than --endpoints (${discovered}): ${cure}`;
-  if (!onlyReads(command, flags)) throw new ExitError(ERROR, text);
-  io.err.write(`Warning: ${text}\n`);
-}
-
-/** Endpoints from DNS if --discovery-srv is set, else from --endpoints. @throws ExitError */
-export async function endpointsFromFlags(command: AnyCommand, flags: Flags, io: Io): Promise<readonly string[]> {
+  context?: string,
+): Promise<readonly string[]> {
   const domain = flags.string("discovery-srv");
-  if (domain === "") return flags.list("endpoints");
+  const given = flags.list("endpoints");
+  if (domain === "") return given;
   const { discoverEndpoints } = await import("./discovery.ts");
   const found = await discoverEndpoints(domain, flags.string("discovery-srv-name"));
   const kept = found.filter((endpoint) => {
@@ -186,7 +203,26 @@ export async function endpointsFromFlags(command: AnyCommand, flags: Flags, io: 
     if (isIgnored) io.err.write(`ignoring discovered insecure endpoint "${endpoint}"\n`);
     return !isIgnored;
   });
-  if (kept.length === 0) return flags.list("endpoints");
-  await requireSameCluster(command, flags, io, kept);
-  return kept;
+  if (kept.length === 0) return given;
+  if (flags.isTyped("discovery-srv") || (context === undefined && !flags.isTyped("endpoints"))) return kept;
+  const { isSameAddress } = await import("../contexts/same-cluster.ts");
+  const pairs = given.flatMap((own) => kept.map((each) => isSameAddress(own.trim(), each)));
+  if ((await Promise.all(pairs)).includes(true)) return kept;
+
+  // The variable contradicts the user's endpoints. In etcd it wins even over the command line.
+  const named = flags.isTyped("endpoints") ? "--endpoints" : `the context ${terminalText(context ?? "")}`;
+  const conflict = `ETCDCTL_DISCOVERY_SRV names other members than ${named} (${terminalText(kept.join())})`;
+  if (isEtcdCommandLine(command, flags)) {
+    if (context !== undefined || io.err.isTerminal) io.err.write(`Warning: ${conflict}; as in etcd, they are used\n`);
+    return kept;
+  }
+  if (!flags.isTyped("endpoints") && !flags.isTyped("context")) {
+    throw new ExitError(
+      ERROR,
+      `${conflict}: choose with --context=NAME, or with an empty --context= for those members`,
+    );
+  }
+  io.err.write(`Warning: ${conflict}; the variable is ignored\n`);
+  flags.reset("discovery-srv");
+  return given;
 }

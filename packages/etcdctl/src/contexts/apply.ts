@@ -10,7 +10,7 @@ export interface ActiveContext {
   readonly access: Access;
   /** The name, and the endpoints that the command really uses; safe for a terminal. */
   readonly title: string;
-  /** No flag or variable has replaced its endpoints. */
+  /** No flag has replaced its endpoints, and no variable has replaced them with others. */
   readonly hasOwnEndpoints: boolean;
   /** The flags that have their values from it. */
   readonly applied: readonly string[];
@@ -44,15 +44,24 @@ export function applySavedContext(flags: Flags, io: Io, isReading = false): Acti
   const applied = Object.entries(values).filter(
     ([flag]) => ![flag, ...(RIVALS[flag] ?? [])].some((each) => flags.changed(each)),
   );
-  const hasOwnEndpoints = !flags.changed("endpoints") && flags.string("discovery-srv") === "";
   for (const [flag, value] of applied) flags.setFromEnvironment(flag, String(value));
-  const endpoints = flags.string("discovery-srv") || flags.list("endpoints").join(",");
+  const endpoints = (): string => flags.string("discovery-srv") || flags.list("endpoints").join(",");
   // A variable is easily forgotten, and the user would believe to be on the cluster of the context.
-  if (io.env["ETCDCTL_ENDPOINTS"] && endpoints !== String(values.endpoints)) {
+  if (io.env["ETCDCTL_ENDPOINTS"] && flags.list("endpoints").join(",") !== String(values.endpoints)) {
     io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
   }
-  const title = terminalText(`${name} (${endpoints})`);
-  return { name, access, title, hasOwnEndpoints, applied: applied.map(([flag]) => flag) };
+  return {
+    name,
+    access,
+    applied: applied.map(([flag]) => flag),
+    // These two change if ETCDCTL_DISCOVERY_SRV has to yield.
+    get title() {
+      return terminalText(`${name} (${endpoints()})`);
+    },
+    get hasOwnEndpoints() {
+      return !flags.isTyped("endpoints") && endpoints() === String(values.endpoints);
+    },
+  };
 }
 
 const FILE_FLAGS = ["cacert", "cert", "key", "password-file"];

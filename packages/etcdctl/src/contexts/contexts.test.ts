@@ -162,19 +162,28 @@ test("a command for pasting keeps the choice of no context", () => {
   expect(programWords(context)).toEqual(["etcdctl", "--context=", "--endpoints=127.0.0.1:2379"]);
 });
 
-test("ETCDCTL_DISCOVERY_SRV leads no pasted command to another cluster, and etcd's commands as before", async () => {
+test("ETCDCTL_DISCOVERY_SRV yields to the command line, except in those that etcd accepts", async () => {
   const records = vi
     .spyOn(machineNames, "resolveSrv")
     .mockResolvedValue([{ name: "192.0.2.1", port: 2379, priority: 0, weight: 0 }]);
   onTestFinished(() => records.mockRestore());
   const answers = { Range: () => ({ header: header(1) }) };
   const run = (line: string) => home().run(line, { answers, env: { ETCDCTL_DISCOVERY_SRV: "example.test" } });
-  for (const line of ["revert --rev=1 k", "member replace 1f", "--context= del k"]) {
-    const err = expect.stringContaining("ETCDCTL_DISCOVERY_SRV names other members than --endpoints");
-    expect(await run(`--endpoints=192.0.2.9:2379 ${line}`), line).toMatchObject({ exit: 1, err });
-  }
-  const warning = expect.stringMatching(/^Warning: ETCDCTL_DISCOVERY_SRV names other members/);
-  expect(await run("--endpoints=192.0.2.9:2379 --context= get k")).toMatchObject({ exit: 0, err: warning });
+  const reached = async (line: string) => {
+    const Status = () => ({ header: header(1) });
+    const env = { ETCDCTL_DISCOVERY_SRV: "example.test" };
+    const file = { version: 1, current: "prod", contexts: { prod: { endpoints: ["192.0.2.8:2379"] } } };
+    const { exit, out, err } = await home(JSON.stringify(file)).run(`${line} endpoint status`, {
+      answers: { Status },
+      env,
+    });
+    return [exit, out.split(",")[0], err.replace(/.*(ignored|are used|choose with).*/s, "$1")];
+  };
+  expect(await reached("--endpoints=192.0.2.9:2379 --context=")).toEqual([0, "192.0.2.9:2379", "ignored"]);
+  expect(await reached("--endpoints=192.0.2.9:2379 --color=never")).toEqual([0, "192.0.2.9:2379", "ignored"]);
+  expect(await reached("--context=prod")).toEqual([0, "192.0.2.8:2379", "ignored"]);
+  expect(await reached("--color=never")).toEqual([1, "", "choose with"]);
+  expect(await reached("--hex")).toEqual([0, expect.stringContaining("192.0.2.1"), "are used"]);
   const pasted = await run("--endpoints=192.0.2.9:2379 --discovery-srv= member add m --peer-urls=http://m:2380");
   expect(pasted).toMatchObject({ exit: 1, err: expect.stringContaining("shadowed") });
   for (const line of ["--endpoints=192.0.2.9:2379 get k", "--endpoints=a:2379 --context= get k", "--context= get k"]) {

@@ -24,6 +24,10 @@ export interface Finding {
 const STEP_TIMEOUT_MS = 1_000;
 const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
+const BUSY_ADVICE = `it may be busy, as during a defragmentation; ${PORT_ADVICE}`;
+/** OpenSSL's names of the alerts with which a server refuses a client. */
+const CLIENT_ALERT = /alert (handshake failure|unknown ca|(?:bad |unsupported )?certificate(?: \w+)?)/;
+
 export const addressOf = (endpoint: string, options: TlsOptions | undefined): Endpoint =>
   parseEndpoint(endpoint, options !== undefined);
 
@@ -103,7 +107,7 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 /** The first step that fails for an endpoint; undefined if all succeed now. */
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
-  const silent = found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
+  const silent = found("time-out", "the port is open but etcd does not answer", BUSY_ADVICE);
   const orRepair = async (otherwise: Finding): Promise<Finding> => {
     const state = await repairState(endpoint, options.tls);
     return state ? found("repair", `it is repairing its damaged database: ${state}`, "use another member") : otherwise;
@@ -125,8 +129,11 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   try {
     if (isTls) {
       try {
-        await handshake(socket, host, clientTlsOf(options.tls));
+        const isAccepted = await staysOpen(await handshake(socket, host, clientTlsOf(options.tls)));
+        if (!isAccepted) return await orRepair(found("tls", ...refusedClient(options.tls, "closes the connection")));
       } catch (error) {
+        const alert = CLIENT_ALERT.exec((error as Error).message)?.[1];
+        if (alert) return found("tls", ...refusedClient(options.tls, `answers "${alert}"`));
         const protocol = await connectTo(where).then(protocolOf, () => "unknown");
         if (protocol === "unknown" && reason(error) === "no answer") return silent;
         return protocol === "plain"
@@ -169,6 +176,28 @@ const connectTo = (where: Endpoint): Promise<net.Socket> =>
 
 const handshake = (socket: net.Socket, host: string, tls: ClientTls): Promise<TLSSocket> =>
   opened(tls.connect({ socket, host, ALPNProtocols: ["h2"] }), "secureConnect");
+
+/**
+ * With TLS 1.3, a server checks the client's certificate after the client's handshake has ended. Returns false if it then
+ * closes the connection, and throws its alert if it sends one. Writes nothing: a reset could overtake the alert.
+ */
+function staysOpen(socket: TLSSocket): Promise<boolean> {
+  let timer: NodeJS.Timeout;
+  return new Promise<boolean>((resolve, reject) => {
+    timer = setTimeout(() => resolve(true), STEP_TIMEOUT_MS);
+    socket.once("data", () => resolve(true));
+    socket.once("error", (error) => (CLIENT_ALERT.test(error.message) ? reject(error) : resolve(false)));
+    socket.once("close", () => resolve(false));
+  }).finally(() => clearTimeout(timer));
+}
+
+const refusedClient = (tls: TlsOptions | undefined, reaction: string): [problem: string, advice: string] =>
+  tls?.cert
+    ? [
+        `the server refuses the client certificate: it ${reaction}`,
+        "pass a valid --cert and --key from the CA in the server's --trusted-ca-file",
+      ]
+    : [`the client certificate is missing: the server ${reaction}`, "pass one with --cert and --key"];
 
 /** Returns the certificate that the server of an endpoint presents, valid or not. @throws Error if there is none */
 export async function serverCertificate(endpoint: string, options: TlsOptions | undefined): Promise<X509Certificate> {

@@ -23,6 +23,7 @@ import {
 import { codeName } from "@etcd-ts/client/wire";
 import type { Finding } from "./diagnose.ts";
 import { errorText, isTransient, rpcCodeOf } from "../errors.ts";
+import { distributionHint } from "../contexts/distributions.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";
 
@@ -103,7 +104,7 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     const program = shellCommand(trace.programWords?.() ?? ["etcdctl"]);
     io.err.write(`  ${colors.faint(`try: ${advice.replace(/^etcdctl\b/, () => program)}`)}\n`);
   } else if (isTransient(error) && !trace.isExplained) {
-    writeFindings(io, colors, await findings(trace));
+    writeFindings(io, colors, trace, await findings(trace));
   } else if (trace.step === "authentication") {
     const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
     io.err.write(`  ${colors.faint(hint)}\n`);
@@ -118,10 +119,10 @@ export async function explainOutage(io: Io, color: string, trace: Trace): Promis
   trace.isExplained = true;
   const colors = await openColors(color, io.err.isTerminal, io.env);
   io.err.write("Waiting for a usable endpoint:\n");
-  writeFindings(io, colors, found);
+  writeFindings(io, colors, trace, found);
 }
 
-function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | undefined)[]): void {
+function writeFindings(io: Io, colors: Colors, trace: Trace, findings: readonly (Finding | undefined)[]): void {
   const found = findings.filter((each) => each !== undefined);
   if (found.length === 0 && findings.length > 0) {
     io.err.write(`  all endpoints answer now\n    ${colors.faint("try: again, or with a longer --command-timeout")}\n`);
@@ -132,6 +133,9 @@ function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | und
   for (const { advice, endpoint, problem, step } of shown) {
     io.err.write(`  ${colors.name(terminalText(endpoint))}: ${step}: ${terminalText(problem)}\n`);
     io.err.write(`    ${colors.faint(`try: ${terminalText(advice)}`)}\n`);
+  }
+  if (found.length === findings.length && found.length > 0 && !first && !trace.target?.tls?.cert) {
+    io.err.write(distributionHint());
   }
 }
 

@@ -20,6 +20,8 @@ export interface DefragmentOptions {
   readonly log: (line: string) => void;
   /** Pause between two members. */
   readonly pauseMs?: number;
+  /** Decides at a member's turn that it is left as it is. */
+  readonly isSkipped?: (voter: Answering) => boolean;
   /** Called right before a member's turn. */
   readonly prepare?: (voter: Answering, cluster: Survey) => Promise<void>;
 }
@@ -27,7 +29,7 @@ export interface DefragmentOptions {
 /** Returns one step for each chosen voter, and the list that they fill. Whichever member leads by then comes last. */
 export function defragmentSteps(
   cluster: MaintainedCluster,
-  { chosen, log, pauseMs = 0, prepare }: DefragmentOptions,
+  { chosen, log, pauseMs = 0, isSkipped, prepare }: DefragmentOptions,
 ): { readonly steps: readonly Step[]; readonly done: ReadonlyMap<bigint, Defragmented> } {
   const done = new Map<bigint, Defragmented>();
   const waiting = new Set(chosen.map(({ member }) => member.id));
@@ -36,10 +38,11 @@ export function defragmentSteps(
     // Otherwise the remaining members have been removed meanwhile.
     if (!voter) return;
     const { member, endpoint, status } = voter;
+    if (isSkipped?.(voter)) return void waiting.delete(member.id);
     const startMs = performance.now();
     try {
       await untilCompacted(cluster.connected, endpoint);
-      await untilSnapshotsEnd(cluster.connected, endpoint, log);
+      await untilSnapshotsEnd(cluster.metrics, voter, log);
       // Both may have taken minutes, in which another voter can have failed.
       if (performance.now() - startMs > RECHECK_AFTER_MS) await cluster.healthy(allVotersAnswer);
       await prepare?.(voter, found);
@@ -53,7 +56,9 @@ export function defragmentSteps(
       log(terminalText(`${endpoint}: defragmented`));
       throw error;
     });
-    const afterBytes = after.voters.find((each) => each.member.id === member.id)?.status.dbSize ?? 0;
+    const afterBytes = after.voters.find((each) => each.member.id === member.id)?.status.dbSize;
+    if (afterBytes === undefined)
+      return log(terminalText(`${endpoint}: defragmented, and removed from the cluster meanwhile`));
     done.set(member.id, { endpoint, beforeBytes: status.dbSize, afterBytes });
     log(terminalText(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(afterBytes)}`));
   };
@@ -64,6 +69,10 @@ export function defragmentSteps(
   });
   return { steps, done };
 }
+
+export const outgrowNote = (endpoint: string): string =>
+  `Skipping ${terminalText(endpoint)}: it has almost nothing to release, and etcd's defragmentation can enlarge ` +
+  "a tightly packed database beyond its quota.\n";
 
 /** Returns a line for each learner. etcd refuses to defragment one, and the quorum does not depend on it. */
 export const learnerNotes = ({ learners, silent }: Survey): readonly string[] => [

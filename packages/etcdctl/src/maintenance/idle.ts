@@ -4,10 +4,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
 import { confirmRead } from "../cluster/members.ts";
+import { isOwnServer, type MemberMetrics } from "../cluster/member-metrics.ts";
 import { type Metrics, readMetrics } from "../cluster/metrics.ts";
 import type { Connected } from "../context.ts";
 import { isRefused, kindOf } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
+import type { Answering } from "./survey.ts";
 
 /** Timeout for operations that rewrite a database. */
 export const REWRITE_TIMEOUT_MS = 3_600_000;
@@ -44,26 +46,24 @@ async function whileBusy(problem: string, isBusy: () => Promise<boolean>, onWait
   } while (await isBusy());
 }
 
-const isOwn = (metrics: Metrics | undefined): boolean => metrics?.value("etcd_ts_database_file_bytes") !== undefined;
-
-/** Returns whether a member is known to run etcd-ts. */
-export const isOwnServer = async (connected: Connected, endpoint: string): Promise<boolean> =>
-  isOwn(await readMetrics(connected, endpoint));
-
 function isSendingSnapshot(metrics: Metrics | undefined): boolean {
   // A member of etcd-ts defragments beside its snapshots.
-  if (!metrics || isOwn(metrics)) return false;
+  if (!metrics || isOwnServer(metrics)) return false;
   const calls = (name: string): number => metrics.value(name, { grpc_method: "Snapshot" }) ?? 0;
   const toPeers = metrics.value("etcd_network_snapshot_send_inflights_total") ?? 0;
   return toPeers > 0 || calls("grpc_server_started_total") > calls("grpc_server_handled_total");
 }
 
 /** etcd blocks all requests from the start of a defragmentation, and cannot end it before its snapshots have been read. */
-export const untilSnapshotsEnd = (connected: Connected, endpoint: string, log: (line: string) => void): Promise<void> =>
+export const untilSnapshotsEnd = (
+  metrics: MemberMetrics,
+  voter: Answering,
+  log: (line: string) => void,
+): Promise<void> =>
   whileBusy(
-    `${terminalText(endpoint)} is still sending a snapshot`,
-    async () => isSendingSnapshot(await readMetrics(connected, endpoint)),
-    () => log(`${terminalText(endpoint)}: waiting until it has sent a snapshot`),
+    `${terminalText(voter.endpoint)} is still sending a snapshot`,
+    async () => isSendingSnapshot(await metrics.read(voter)),
+    () => log(`${terminalText(voter.endpoint)}: waiting until it has sent a snapshot`),
   );
 
 /** A defragmentation goes on after its call has timed out. Also returns if the member is down. */

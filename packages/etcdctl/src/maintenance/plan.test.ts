@@ -74,7 +74,7 @@ test("a member that dies after its turn stops the next step, and is named", asyn
   const outcome = await etcdctl([...DEFRAG, "--pause=1ms"], { answers });
   expect(outcome.out).toContain(`${urls[1]}: defragmented from`);
   expect(defragmented(outcome)).toEqual(["Defragment 1"]);
-  expect(outcome.err).toMatch(/^Error: member 2 \(m1\) does not answer .* 2 members not yet defragmented\n$/);
+  expect(outcome.err).toMatch(/\nError: member 2 \(m1\) does not answer .* 2 members not yet defragmented\n$/);
 });
 
 test("a member that becomes the leader during the run is defragmented last", async () => {

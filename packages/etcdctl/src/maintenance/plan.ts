@@ -1,12 +1,14 @@
 // The course of every command that changes a cluster: check the user and the cluster, show the plan, then take one step
 // after the other, each only if the cluster is healthy at that moment. A failure says how far the command has come.
 import { setTimeout as delay } from "node:timers/promises";
-import { ERROR, ExitError, exitSilently, startProgress } from "@etcd-ts/cli";
+import { ERROR, ExitError, exitSilently, startProgress, terminalText } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
+import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../cluster/member-metrics.ts";
+import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { isRefused, withConsequence } from "../errors.ts";
-import { rootNeeded, type Survey, survey, titleOf } from "./survey.ts";
+import { type Answering, rootNeeded, type Survey, survey, titleOf } from "./survey.ts";
 
 /** How long a member may take to find a leader, and to catch up with it. */
 const ELECTION_TIMEOUT_MS = 15_000;
@@ -28,6 +30,15 @@ export interface Step {
   run(cluster: Survey): Promise<void>;
 }
 
+/** What a member's status and metrics tell. */
+export interface MemberFacts {
+  /** Infinite if it is disabled, and undefined if it is unknown. */
+  readonly quota: number | undefined;
+  readonly isOwnServer: boolean;
+  /** Says which checks cannot run, if its metrics cannot be read. */
+  readonly unchecked: string | undefined;
+}
+
 /** A cluster that a command is about to change. */
 export class MaintainedCluster implements AsyncDisposable {
   readonly #context: CommandContext;
@@ -38,14 +49,17 @@ export class MaintainedCluster implements AsyncDisposable {
   readonly connected: Connected;
   /** The state in which the command has found the cluster. */
   readonly initial: Survey;
+  readonly metrics: MemberMetrics;
 
   private constructor(
     context: CommandContext,
     connected: Connected,
+    metrics: MemberMetrics,
     found: { readonly given: readonly string[]; readonly initial: Survey; readonly avoidedId: bigint | undefined },
   ) {
     this.#context = context;
     this.connected = connected;
+    this.metrics = metrics;
     this.#endpoints = found.given;
     this.#avoidedId = found.avoidedId;
     this.initial = found.initial;
@@ -63,9 +77,10 @@ export class MaintainedCluster implements AsyncDisposable {
       await requireRoot(first);
       return found;
     });
+    const metrics = await unchangedOnFailure(() => MemberMetrics.open(first, context.flags.list("metrics-urls")));
     const voters = initial.voters.filter(({ member }) => member.id !== avoidedId).map(({ endpoint }) => endpoint);
     const connected = await context.connect({ endpoints: voters.length > 0 ? voters : given, isProbe: true });
-    return new MaintainedCluster(context, connected, { given, initial, avoidedId });
+    return new MaintainedCluster(context, connected, metrics, { given, initial, avoidedId });
   }
 
   /**
@@ -80,6 +95,17 @@ export class MaintainedCluster implements AsyncDisposable {
       await settle(found);
       return this.healthy(requirement);
     });
+  }
+
+  async factsOf(at: Answering): Promise<MemberFacts> {
+    const metrics = await this.metrics.read(at);
+    const quota = quotaOf(at.status, metrics?.value(QUOTA_METRIC));
+    const lacking = [
+      ...(quota === undefined ? ["its quota"] : []),
+      ...(metrics || at.member.isLearner ? [] : ["whether it is sending a snapshot"]),
+    ];
+    const text = `cannot read the metrics of ${terminalText(at.endpoint)}, so ${lacking.join(" and ")} ${lacking.length > 1 ? "are" : "is"} unknown: ${METRICS_ADVICE}`;
+    return { quota, isOwnServer: isOwnServer(metrics), unchecked: lacking.length > 0 ? text : undefined };
   }
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */

@@ -3,7 +3,8 @@ import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
-import { errorText, isRefused } from "../errors.ts";
+import { errorText, isRefused, isTransient } from "../errors.ts";
+import { diagnoseAll } from "../failure/diagnose.ts";
 import { explainedFailure } from "../failure/outage.ts";
 
 export interface Answering {
@@ -17,6 +18,8 @@ export interface Silent {
   readonly member: Member;
   /** Continues a sentence that starts with the member, as in "does not answer at ...". */
   readonly problem: string;
+  /** Its process accepts connections. */
+  readonly isBusy?: boolean;
 }
 
 export interface Survey {
@@ -65,7 +68,8 @@ export async function survey(
   };
   const found = await Promise.all(
     members.map(
-      (member) => givenUp.find((each) => each.member.id === member.id) ?? locate(member, endpoints, statusAt),
+      (member) =>
+        givenUp.find((each) => each.member.id === member.id) ?? locate(member, endpoints, statusAt, connected),
     ),
   );
   const answering = found.filter((each) => "status" in each);
@@ -82,6 +86,7 @@ async function locate(
   member: Member,
   endpoints: readonly string[],
   statusAt: (endpoint: string) => Promise<StatusResponse>,
+  { tls }: Connected,
 ): Promise<Answering | Silent> {
   const { id, clientUrls } = member;
   if (clientUrls.length === 0) return { member, problem: "has no client URL" };
@@ -101,6 +106,13 @@ async function locate(
     const refusal = errors.find(isRefused);
     if (refusal) throw rootNeeded(refusal);
     const problem = terminalText(`does not answer at ${clientUrls[0]}: ${errorText(errors[0])}`);
-    return (await elsewhere) ?? { member, problem };
+    const found = await elsewhere;
+    if (found || !isTransient(errors[0])) return found ?? { member, problem };
+    const isBusy = (await diagnoseAll(clientUrls, tls)).some((each) => each?.step === "time-out");
+    return {
+      member,
+      isBusy,
+      problem: `${problem}${isBusy ? " (it accepts connections, so it may only be busy)" : ""}`,
+    };
   }
 }

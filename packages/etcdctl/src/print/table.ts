@@ -12,5 +12,6 @@ export const table: Format = {
     const hasNewMember = answer.some(({ status }) => status.storageVersion !== "");
     printTable(statusRows(answer, hasNewMember), target);
   },
+  report: (target, { text }) => target.out(text),
   endpointHash: (target, answer) => printTable(hashRows(answer), target),
 };

@@ -1,7 +1,7 @@
 // A fake cluster of three members, each with its own database size, for commands that work on all members.
 import { type Answers, header, type Recorded } from "./harness.ts";
 
-/** Nothing listens on these ports, so the quota is estimated from the size before defragmentation. */
+/** Nothing listens on these ports, so the metrics cannot be read. */
 export const urls = ["http://127.0.0.1:1", "http://127.0.0.1:2", "http://127.0.0.1:3"];
 const BEFORE_BYTES = 1_000_000;
 
@@ -17,9 +17,11 @@ export function fakeCluster(answers: Answers = {}, afterBytes = 100_000): Answer
       header: { ...header(7), memberId: BigInt(urls.indexOf(endpoint) + 1) },
       leader: 1n,
       dbSize: sizes.get(endpoint),
+      dbSizeQuota: BEFORE_BYTES,
       raftIndex: 9,
       raftAppliedIndex: 9,
     }),
+    Txn: () => ({}),
     Compact: () => ({}),
     Defragment: (_, { endpoint = "" }) => {
       sizes.set(endpoint, afterBytes);

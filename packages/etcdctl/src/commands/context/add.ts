@@ -5,21 +5,11 @@ import { isWellFormed } from "../../connect/endpoint-form.ts";
 import { passwordFromFile } from "../../connect/passwords.ts";
 import { applyEnvironment, tlsFilesFromFlags } from "../../connect/settings.ts";
 import { command } from "../../context.ts";
+import { DISTRIBUTIONS } from "../../contexts/distributions.ts";
 import { BOOL_FLAGS, PATH_FLAGS, type SavedContext } from "../../contexts/file.ts";
 
 const NAME = /^[\p{L}\p{N}][\p{L}\p{N}_.@-]{0,62}$/u;
 
-const RANCHER_FILES = { cacert: "server-ca.crt", cert: "client.crt", key: "client.key" };
-
-/** Where distributions of Kubernetes keep a client certificate for their etcd. */
-const DISTRIBUTIONS: Readonly<Record<string, { readonly folder: string; readonly files: typeof RANCHER_FILES }>> = {
-  kubeadm: {
-    folder: "/etc/kubernetes/pki/etcd",
-    files: { cacert: "ca.crt", cert: "healthcheck-client.crt", key: "healthcheck-client.key" },
-  },
-  k3s: { folder: "/var/lib/rancher/k3s/server/tls/etcd", files: RANCHER_FILES },
-  rke2: { folder: "/var/lib/rancher/rke2/server/tls/etcd", files: RANCHER_FILES },
-};
 const DISTRIBUTION_ENDPOINT = "https://127.0.0.1:2379";
 
 export const contextAdd = () =>

@@ -1,6 +1,17 @@
-import { badArgs, ERROR, exitSilently, flag, hexId, longDuration, terminalText, writeLine } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  exitSilently,
+  flag,
+  longDuration,
+  shellCommand,
+  withoutPasswords,
+  writeLine,
+} from "@etcd-ts/cli";
 import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
+import { warnOfSeveralClusters } from "../../cluster/identity.ts";
+import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText, isTransient, withConsequence } from "../../errors.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
@@ -36,17 +47,19 @@ export const defrag = () =>
       longDuration("pause", "time to wait between two members", { isExtra: true }),
       flag.bool("move-leader", "transfer leadership before the leader is defragmented", { isExtra: true }),
       flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
+      metricsFlag(),
     )
     .run(async (context) => {
       const { flags, io } = context;
       const dataDir = flags.string("data-dir");
       if (PLAN_FLAGS.some((name) => flags.changed(name))) {
         if (dataDir !== "" || !flags.bool("cluster"))
-          throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for --cluster`);
+          throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for --cluster`, planAdvice(context));
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
         await warnOfSeveralClusters(context);
         return defragmentByPlan(context, rule);
       }
+      if (flags.changed("metrics-urls")) throw badArgs(`--metrics-urls needs one of --${PLAN_FLAGS.join(", --")}`);
       if (dataDir !== "") {
         io.err.write("Use `etcdutl defrag` instead. The --data-dir is going to be decomissioned in v3.6.\n\n");
         return runEtcdutl(context, ["defrag", "--data-dir", dataDir]);
@@ -63,6 +76,9 @@ export const defrag = () =>
         } catch (error) {
           writeLine(io.err, `Failed to defragment etcd member[${endpoint}] (${errorText(error)})`);
           hasFailed = true;
+          if (io.err.isTerminal && isTransient(error)) {
+            io.err.write("  If it has begun, the member goes on. To wait for the result, add --command-timeout=10m.\n");
+          }
           const left = endpoints.slice(at + 1);
           if (!flags.bool("cluster") || left.length === 0 || !isTransient(error)) continue;
           const onWaiting = (): void =>
@@ -83,23 +99,9 @@ function ruleOf(text: string): Rule {
   }
 }
 
-async function warnOfSeveralClusters(context: CommandContext): Promise<void> {
-  const endpoints = await context.endpoints();
-  if (endpoints.length < 2) return;
-  await using connected = await context.connect({ endpoints, isProbe: true });
-  // --command-timeout is often minutes here, too long to wait for an endpoint that is down.
-  const timeoutMs = context.flags.milliseconds("dial-timeout");
-  const answers = await Promise.allSettled(
-    endpoints.map(async (endpoint) => {
-      const options = { timeoutMs, endpoint: endpoint.trim() };
-      const { header } = await connected.client.call(Maintenance.methods.status, {}, options);
-      return { endpoint, id: hexId(header?.clusterId ?? 0n) };
-    }),
-  );
-  const found = answers.flatMap((answer) => (answer.status === "fulfilled" ? [answer.value] : []));
-  if (new Set(found.map(({ id }) => id)).size < 2) return;
-  const list = found.map(({ endpoint, id }) => `${terminalText(endpoint)} is in ${id}`).join(", ");
-  context.io.err.write(
-    `Warning: the endpoints belong to different clusters, and --cluster takes only one of them: ${list}\n`,
-  );
+/** Returns the user's command as it works: for the whole cluster, or with etcdutl for a stopped member. */
+function planAdvice({ flags, io }: CommandContext): string {
+  if (flags.string("data-dir") === "") return shellCommand(["etcdctl", ...withoutPasswords(io.argv), "--cluster"]);
+  const dryRun = flags.bool("dry-run") ? ["--dry-run"] : [];
+  return shellCommand(["etcdutl", "defrag", `--data-dir=${flags.string("data-dir")}`, ...dryRun]);
 }

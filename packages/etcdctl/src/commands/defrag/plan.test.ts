@@ -52,7 +52,7 @@ test("defrag --when stops if a member does not come back", async () => {
   };
   const { exit, err, calls } = await etcdctl(defrag("--when", "size > 0"), { answers: gone });
   expect([exit, changes(calls)]).toEqual([1, ["Defragment 1"]]);
-  expect(err).toBe(
+  expect(err).toContain(
     "Error: member 2 (m1) does not answer at http://127.0.0.1:2: connection refused; stopped, with 2 members not yet defragmented\n",
   );
 });
@@ -66,12 +66,13 @@ test.each([[defrag()], [defrag("--dry-run")]])("%s warns of endpoints of differe
   };
   const beside = (endpoint: string | undefined) =>
     etcdctl([...words, `--endpoints=${urls[0]},down,${endpoint}`], { answers: { ...cluster, Status } });
-  expect(await beside(urls[1])).toMatchObject({ exit: 0, err: "" });
+  expect(await beside(urls[1])).toMatchObject({ exit: 0, err: expect.not.stringContaining("clusters") });
   expect(await beside("other")).toMatchObject({
     exit: 0,
-    err:
+    err: expect.stringContaining(
       "Warning: the endpoints belong to different clusters, and --cluster takes only one of them: " +
-      `${urls[0]} is in cdf818194e3a8c32, other is in bad\n`,
+        `${urls[0]} is in cdf818194e3a8c32, other is in bad\n`,
+    ),
   });
 });
 
@@ -84,7 +85,9 @@ test("defrag refuses rules without --cluster, and percentages of an unknown quot
     exit: 128,
     children: [],
   });
-  const { err, calls } = await etcdctl(defrag("--when", "size > 80%"), { answers: unevenCluster() });
+  const cluster = unevenCluster();
+  const Status: Answers[string] = (...given) => ({ ...(cluster["Status"]!(...given) as object), dbSizeQuota: 0 });
+  const { err, calls } = await etcdctl(defrag("--when", "size > 80%"), { answers: { ...cluster, Status } });
   expect(err).toContain("does not report its quota");
   expect(changes(calls)).toEqual([]);
 });
@@ -102,4 +105,11 @@ test("defrag --when does not let etcd enlarge a tight database beyond its quota,
   expect([tight.exit, changes(tight.calls), tight.err]).toEqual([0, [], expect.stringContaining("Skipping http")]);
   const { exit, err } = await withSizes(100_000);
   expect([exit, err]).toEqual([1, expect.stringContaining("takes 1.2 MB, and its quota is 1.1 MB")]);
+});
+
+test("defrag says which checks it could not make, and on a terminal which command takes its flags", async () => {
+  const { err } = await etcdctl(defrag("--dry-run"), { answers: unevenCluster() });
+  expect(err).toContain("whether it is sending a snapshot is unknown: name its metrics page with --metrics-urls");
+  const typed = await etcdctl(["defrag", "--dry-run"], { isTerminal: true, env: { NO_COLOR: "1" } });
+  expect(typed.err).toContain("\n  try: etcdctl defrag --dry-run --cluster\n");
 });

@@ -1,16 +1,13 @@
 import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, terminalText } from "@etcd-ts/cli";
-import { type DatabaseSizes, needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
+import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
-import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
-import { isOwnServer, untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
+import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
+import { untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
-import { quotaBytes } from "../../cluster/quota.ts";
-
-/** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
-const isTight = ({ size, free, quota }: DatabaseSizes): boolean =>
-  free < 0.02 * size && size < quota && 1.5 * size > quota;
+import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
+import { mayOutgrow } from "../../cluster/quota.ts";
 
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -25,30 +22,24 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const { client, timeoutMs } = cluster.connected;
   const found = await cluster.validate(allVotersAnswer, async ({ voters }) => {
     // The sizes are final only then.
-    const settle = async ({ endpoint }: Answering): Promise<void> => {
-      await untilCompacted(cluster.connected, endpoint);
-      if (!flags.bool("dry-run"))
-        await untilSnapshotsEnd(cluster.connected, endpoint, (line) => io.err.write(`${line}\n`));
+    const settle = async (voter: Answering): Promise<void> => {
+      await untilCompacted(cluster.connected, voter.endpoint);
+      if (!flags.bool("dry-run")) await untilSnapshotsEnd(cluster.metrics, voter, (line) => io.err.write(`${line}\n`));
     };
     await Promise.all(voters.map(settle));
   });
   const plan = await Promise.all(
     found.voters.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;
-      const reported = await quotaBytes(cluster.connected, voter);
-      if (reported === undefined && needsQuota(flags.string("when"))) {
-        const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead`;
+      const { quota, isOwnServer, unchecked } = await cluster.factsOf(voter);
+      if (quota === undefined && needsQuota(flags.string("when"))) {
+        const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead, or ${METRICS_ADVICE}`;
         throw new ExitError(ERROR, text);
       }
-      const sizes = { size, used, free: size - used, quota: reported ?? Number.NaN };
-      const mayOverflow = rule(sizes) && isTight(sizes) && !(await isOwnServer(cluster.connected, voter.endpoint));
-      if (mayOverflow) {
-        io.err.write(
-          `Skipping ${terminalText(voter.endpoint)}: it has almost nothing to release, and etcd's defragmentation can enlarge ` +
-            "a tightly packed database beyond its quota.\n",
-        );
-      }
-      return { voter, ...sizes, isChosen: rule(sizes) && !mayOverflow };
+      const sizes = { size, used, free: size - used, quota: quota ?? Number.NaN };
+      const isSkipped = rule(sizes) && !isOwnServer && quota !== undefined && mayOutgrow(voter.status, quota);
+      if (isSkipped) io.err.write(outgrowNote(voter.endpoint));
+      return { voter, ...sizes, unchecked, isChosen: rule(sizes) && !isSkipped };
     }),
   );
   const chosen = plan.filter(({ isChosen }) => isChosen);
@@ -58,15 +49,17 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     `${voter.endpoint}${voter.isLeader ? " (leader)" : ""}`,
   ]);
   const log = (text: string): void => {
-    if (printer.format === "simple") io.out.write(text);
+    if (printer.format !== "json") io.out.write(text);
   };
   log(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
-  io.err.write(learnerNotes(found).join(""));
+  const notChecked = chosen.flatMap(({ unchecked }) => unchecked ?? []);
+  io.err.write([...learnerNotes(found), ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));
   const json = {
     members: plan.map(({ voter: { endpoint, isLeader, status }, isChosen }) => {
       return { endpoint, isLeader, dbSize: status.dbSize, dbSizeInUse: status.dbSizeInUse, isChosen };
     }),
     expectedBytes: expected,
+    notChecked,
   };
   if (flags.bool("dry-run")) {
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });

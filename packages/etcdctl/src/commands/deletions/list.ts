@@ -91,7 +91,7 @@ function print(
   // What precedes an entry that is too old is too old as well, even if its own time is unknown.
   const tooOld = entries.findIndex(({ timeMs }) => timeMs !== undefined && timeMs < sinceMs);
   const listed = entries.slice(0, tooOld < 0 ? undefined : tooOld).filter((each) => flags.bool("all") || isOpen(each));
-  const limit = printer.format === "simple" || flags.changed("limit") ? flags.number("limit") : 0;
+  const limit = printer.format !== "json" || flags.changed("limit") ? flags.number("limit") : 0;
   const shown = listed
     .slice(0, limit || undefined)
     .map((entry) => ({ entry, command: entry.isCompacted ? null : revertCommand(context, entry, search) }));

@@ -18,6 +18,7 @@ const HASH_TIMEOUT_MS = 600_000;
 export interface Comparison {
   readonly differences: readonly Difference[];
   readonly unchecked: readonly string[];
+  readonly areHashesEqual?: boolean;
 }
 
 interface Compared {
@@ -40,7 +41,7 @@ export async function compareMembers(
       ? { name, id, endpoint, isLearner }
       : [],
   );
-  if (members.length < 2) return { differences: [], unchecked: [] };
+  if (members.length < 2) return { differences: [], unchecked: [], areHashesEqual: comparesHashes };
   const revisions = await compareRevisions(connected, members);
   if (!comparesHashes || revisions.differences.length > 0) return revisions;
   return compareHashes(connected, members);
@@ -127,7 +128,8 @@ async function compareHashes(connected: Connected, all: readonly Compared[]): Pr
       return a.hash === b.hash ? [] : [{ ids: [a.id, b.id], by: "hash", evidence }];
     });
     // The rows that a running compaction has not removed yet can change a hash for a moment.
-    if (differences.length === 0 || wasDifferent) return { differences, unchecked };
+    if (differences.length === 0 || wasDifferent)
+      return { differences, unchecked, areHashesEqual: differences.length === 0 };
     wasDifferent = true;
     problem = "they differed once, and could not be compared again";
   }

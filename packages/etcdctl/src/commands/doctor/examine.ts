@@ -7,7 +7,8 @@ import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
 import { errorText, isRefused, isTransient } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
-import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
+import { METRICS_ADVICE, MemberMetrics, parseMetricsPage } from "../../cluster/member-metrics.ts";
+import { fetchPage, type Metrics } from "../../cluster/metrics.ts";
 import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
@@ -16,7 +17,6 @@ import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Ou
 
 /** Number of timed reads between the two samples. */
 const READS = 5;
-const SERVER_ID = "etcd_server_id";
 
 /** State of a member at one time. */
 interface Sample {
@@ -40,17 +40,17 @@ export async function examine(
 ): Promise<Examination> {
   await using connected = observer.connected;
   const { tls } = connected;
-  const [targets, urlsById] = await Promise.all([
+  const [targets, pages] = await Promise.all([
     findTargets(connected.client, connected.timeoutMs),
-    metricsUrlsById(connected, context.flags.list("metrics-urls")),
+    MemberMetrics.open(connected, context.flags.list("metrics-urls")),
   ]);
   const uncheckedCertificates: string[] = [];
   // Each member is measured on its own, so that one that is silent delays no other.
   const [runs, certificates] = await Promise.all([
-    Promise.all(targets.map((target) => measure(context, connected, target, { urlsById, durationMs }))),
+    Promise.all(targets.map((target) => measure(context, connected, target, { pages, durationMs }))),
     serverCertificates(targets, tls, uncheckedCertificates),
   ]);
-  const unchecked = [...urlsById]
+  const unchecked = [...pages.urlsById]
     .filter(([id]) => !targets.some(({ member }) => member && hexId(member.id) === id))
     .map(([id, url]) => `metrics at ${url}: their server, ${id}, is not in the member list`);
   const members = runs.map(({ target, before, after, cause, calls, readError }): MemberMeasurements => {
@@ -60,15 +60,19 @@ export async function examine(
     // The first endpoint that answers stands for the cluster if none lists its members.
     const expected = clusterId ?? runs.find((run) => run.after.status)?.after.status?.header?.clusterId;
     const own = after.status?.header?.clusterId ?? target.ownClusterId;
+    const nothing = { status: undefined, metrics: undefined, calls: [], readError: undefined, clock: undefined };
+    if (target.twin !== undefined) {
+      const advice = "the same restore on each machine has this result";
+      return { ...identity, peerUrls, outage: { step: "twin", problem: `it ${target.twin}`, advice }, ...nothing };
+    }
     if (own && expected && own !== expected) {
       const problem = `it belongs to another cluster, ${hexId(own)}; the others are cluster ${hexId(expected)}`;
       const advice = member ? "it has lost its data, and has founded a cluster of its own" : "check --endpoints";
-      const nothing = { status: undefined, metrics: undefined, calls: [], readError: undefined, clock: undefined };
       return { ...identity, peerUrls, outage: { step: "cluster", problem, advice }, ...nothing };
     }
     if (endpoint !== undefined && !after.metrics) {
       unchecked.push(
-        `metrics of ${name}: ${after.status || after.isRefused ? after.metricsProblem : "it does not answer"}`,
+        `metrics of ${name}: ${after.status || after.isRefused ? `${after.metricsProblem}; ${METRICS_ADVICE}` : "it does not answer"}`,
       );
     }
     return {
@@ -86,6 +90,7 @@ export async function examine(
   return {
     members,
     differences: comparison.differences,
+    areHashesEqual: comparison.areHashesEqual ?? false,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs: Date.now(),
     certificates: [...clientCertificate(context, connected), ...certificates],
@@ -102,10 +107,10 @@ async function measure(
   context: CommandContext,
   connected: Connected,
   target: Target,
-  { urlsById, durationMs }: { readonly urlsById: ReadonlyMap<string, string>; readonly durationMs: number },
+  { pages, durationMs }: { readonly pages: MemberMetrics; readonly durationMs: number },
 ) {
   const { endpoint, silence } = target;
-  const sample = (): Promise<Sample> => takeSample(connected, target, urlsById);
+  const sample = (): Promise<Sample> => takeSample(connected, target, pages);
   const before = silence === undefined ? await sample() : silent(silence);
   let after = before.isSilent ? before : undefined;
   const startMs = context.io.now();
@@ -139,12 +144,12 @@ function outageOf(sample: Sample, cause: Outage | undefined, loginError: unknown
 async function takeSample(
   { client, timeoutMs, tls }: Connected,
   { endpoint, member }: Target,
-  urlsById: ReadonlyMap<string, string>,
+  pages: MemberMetrics,
 ): Promise<Sample> {
   if (endpoint === undefined) {
     return { status: undefined, error: "it never started", metrics: undefined, metricsProblem: "", clock: undefined };
   }
-  const url = urlsById.get(hexId(member?.id ?? 0n)) ?? metricsUrl(endpoint, tls);
+  const url = pages.urlOf(member?.id, endpoint);
   const [answer, page] = await Promise.all([
     client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).then(
       (status) => ({ status, error: "" }),
@@ -166,28 +171,13 @@ async function readPage(url: string, { tls, timeoutMs }: Pick<Connected, "tls" |
   const sentMs = Date.now();
   let clock: Range | undefined;
   try {
-    const { status, text, date } = await fetchPage(url, tls, timeoutMs);
-    if (date !== undefined) clock = clockRange({ sentMs, receivedMs: Date.now(), date });
-    if (status !== 200) throw new Error(`HTTP status ${status}`);
-    const metrics = new Metrics(text);
-    if (metrics.labelsOf(SERVER_ID, "server_id").length === 0) throw new Error("not an etcd metrics page");
+    const page = await fetchPage(url, tls, timeoutMs);
+    if (page.date !== undefined) clock = clockRange({ sentMs, receivedMs: Date.now(), date: page.date });
+    const { metrics } = parseMetricsPage(page);
     return { metrics, metricsProblem: "", clock };
   } catch (error) {
     return { metrics: undefined, metricsProblem: `${url}: ${(error as Error).message}`, clock };
   }
-}
-
-/** Fetches each metrics URL and maps the member ID found on that page to the URL. */
-async function metricsUrlsById(connected: Connected, urls: readonly string[]): Promise<ReadonlyMap<string, string>> {
-  const found = await Promise.all(
-    urls.map(async (given): Promise<[string, string]> => {
-      const url = /^https?:\/\/[^/?]+\/?$/.test(given) ? `${given.replace(/\/$/, "")}/metrics` : given;
-      const { metrics, metricsProblem } = await readPage(url, connected);
-      if (!metrics) throw new Error(`--metrics-urls: ${metricsProblem}`);
-      return [metrics.labelsOf(SERVER_ID, "server_id")[0] ?? "", url];
-    }),
-  );
-  return new Map(found);
 }
 
 /** Times a Status call and a linearizable read. Returns the error text if the read fails, and a sample if Status fails. */

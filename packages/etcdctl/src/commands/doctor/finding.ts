@@ -22,6 +22,11 @@ export const steps = [
   "version",
 ] as const;
 
+/** A member does not tell its data directory. */
+export const DATA_DIR = "/var/lib/etcd";
+export const RESTORE_ALL =
+  "etcdutl snapshot restore RIGHT.db --all --data-dir restored --initial-cluster NAME=PEER_URL,...";
+
 export interface Finding {
   readonly step: (typeof steps)[number];
   /** A notice does not need action yet. */
@@ -29,7 +34,7 @@ export interface Finding {
   /** The member that causes the problem; undefined for a cluster-wide problem. */
   readonly member?: string | undefined;
   /** Equal for findings that one remedy mends. */
-  readonly cause?: "permission" | "space";
+  readonly cause?: "permission" | "space" | "twin";
   /** What is wrong, with the measured value. */
   readonly text: string;
   /** Where the value comes from. */

@@ -8,13 +8,15 @@ import {
   startProgress,
   longDuration,
 } from "@etcd-ts/cli";
+import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { openObserver } from "../../cluster/observer.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
+import { distributionHint } from "../../contexts/distributions.ts";
 import { checks } from "./checks/index.ts";
 import { examine } from "./examine.ts";
 import { bySeverity, type Finding } from "./finding.ts";
-import type { Examination } from "./measurements.ts";
+import { answers, type Examination } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
 
 export const doctor = () =>
@@ -37,7 +39,7 @@ export const doctor = () =>
     .flags(
       longDuration("interval", "duration of the measurement", { default: "5s" }),
       flag.bool("hashes", "also compare the hashes of all keys; each member in turn reads its whole database"),
-      flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
+      metricsFlag(),
     )
     .run(async (context, args) => {
       if (args.length > 0) throw badArgs("doctor accepts no arguments");
@@ -56,6 +58,9 @@ export const doctor = () =>
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });
+      if (io.err.isTerminal && !examination.members.some(answers) && !observer.connected.tls?.cert) {
+        io.err.write(distributionHint());
+      }
       if (findings.some(({ severity }) => severity === "problem"))
         throw exitSilently(ERROR, "the cluster has problems");
     });
@@ -68,11 +73,18 @@ export function findingsOf(context: CommandContext, examination: Examination): r
   /** A finding may advise other endpoints, or another user. */
   const isReplaced = (word: string, next: string): boolean =>
     next.includes(` ${word.replace("--password-file", "--user").split("=")[0]} `);
+  // The commands that maintain a cluster need the same metrics.
+  const pages = context.flags.list("metrics-urls");
+  const metrics = pages.length > 0 ? [`--metrics-urls=${pages.join(",")}`] : [];
+  const withMetrics = (next: string): string =>
+    metrics.length > 0 && /^etcdctl (?:doctor|defrag|space recover|member replace)\b/.test(next)
+      ? `${next} ${shellCommand(metrics)}`
+      : next;
   return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
     ...finding,
     next: withWords(finding.next, name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`]),
     command: withWords(
-      finding.next,
+      withMetrics(finding.next),
       words.filter((word) => !isReplaced(word, finding.next)),
     ),
   }));

@@ -2,7 +2,7 @@
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
 import { durationsSince, type Metrics } from "../../cluster/metrics.ts";
-import { limitOf, QUOTA_METRIC } from "../../cluster/quota.ts";
+import { limitOf, QUOTA_METRIC, quotaOf as reportedQuota } from "../../cluster/quota.ts";
 
 export interface Examination {
   readonly members: readonly MemberMeasurements[];
@@ -12,6 +12,8 @@ export interface Examination {
   readonly nowMs: number;
   readonly certificates: readonly Certificate[];
   readonly differences: readonly Difference[];
+  /** Whether the hashes of all voters that answer were compared, and are equal. */
+  readonly areHashesEqual?: boolean;
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
 }
@@ -48,7 +50,7 @@ export interface MemberMeasurements {
 }
 
 export type Outage = Pick<Diagnosis, "problem" | "advice"> & {
-  readonly step: Diagnosis["step"] | "login" | "cluster" | "etcd";
+  readonly step: Diagnosis["step"] | "login" | "cluster" | "twin" | "etcd";
 };
 
 export interface Samples<T> {
@@ -129,3 +131,7 @@ export function timing(
 /** Returns the quota of a member's database in bytes; undefined if it is disabled or not reported. */
 export const quotaOf = ({ status, metrics }: MemberMeasurements): number | undefined =>
   limitOf(status?.last, metrics?.last.value(QUOTA_METRIC));
+
+/** Like {@link quotaOf}, but infinite if the quota is disabled. */
+export const reportedQuotaOf = ({ status, metrics }: MemberMeasurements): number | undefined =>
+  reportedQuota(status?.last, metrics?.last.value(QUOTA_METRIC));

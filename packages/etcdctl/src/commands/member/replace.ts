@@ -4,6 +4,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, flag, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
+import { alarmsIn } from "../../cluster/alarms.ts";
+import { warnOfSeveralClusters } from "../../cluster/identity.ts";
+import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { isTransient, kindOf } from "../../errors.ts";
@@ -45,6 +48,7 @@ export const memberReplace = () =>
       flag.string("peer-urls", "peer URLs of the new member, comma separated"),
       flag.bool("dry-run", "print the steps without executing them"),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
+      metricsFlag(),
     )
     .run((context, args) => replace(context, memberId(args)));
 
@@ -53,6 +57,7 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
   context.prepare();
   const printer = await context.printer();
   printer.require(flags.bool("dry-run") ? "report" : "memberAdd");
+  await warnOfSeveralClusters(context);
   await using cluster = await MaintainedCluster.open(context, id);
   const old = cluster.initial.members.find((member) => member.id === id);
   if (!old) {
@@ -66,9 +71,9 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
   const isLearner = old.isLearner || count === 1;
   const replacement = { old, name, urls, isLearner };
   checkNewMember(replacement);
-  const areAllNeeded =
-    answering.length === count ||
-    (await Promise.all(answering.map((voter) => needsAllVoters(cluster.connected, voter)))).includes(true);
+  const asked = answering.length === count ? [] : answering;
+  const needs = await Promise.all(asked.map((voter) => needsAllVoters(cluster.metrics, voter)));
+  const areAllNeeded = asked.length === 0 || needs.includes(true) || (needs.includes(undefined) ? undefined : false);
   const requirement: Requirement = (found) => checkReplacement(found, replacement, areAllNeeded);
   const found = await cluster.validate(requirement);
 
@@ -90,14 +95,25 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
   await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
   if (isLearner && !old.isLearner)
     io.err.write("When it has started, make it a voter with `etcdctl member promote`.\n");
+  for (const alarm of new Set(alarmsIn(found.voters.map(({ status }) => status)).map((each) => each.alarm))) {
+    const check = alarm === "CORRUPT" ? "doctor --hashes" : "doctor";
+    io.err.write(
+      `The alarm ${alarm} is still raised. When the new member has started, run \`etcdctl ${check}\`, which says ` +
+        "whether `etcdctl alarm disarm` is enough.\n",
+    );
+  }
 }
 
-/** Returns an empty text if the old member does not answer. */
-function runningWarning({ voters, learners }: Survey, old: Member): string {
+/** Returns an empty text if the old member is down. */
+function runningWarning({ voters, learners, silent }: Survey, old: Member): string {
   const running = [...voters, ...learners].find(({ member }) => member.id === old.id);
-  if (!running) return "";
+  const isBusy = silent.some(({ member, isBusy }) => member.id === old.id && isBusy);
+  if (!running && !isBusy) return "";
+  const state = running
+    ? `still answers at ${terminalText(running.endpoint)}`
+    : "accepts connections, so it may only be busy";
   return (
-    `Warning: ${titleOf(old)} still answers at ${terminalText(running.endpoint)}. The replacement stops that member, ` +
+    `Warning: ${titleOf(old)} ${state}. The replacement stops that member, ` +
     "so check that it is the one that you mean.\n"
   );
 }

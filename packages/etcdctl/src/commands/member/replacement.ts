@@ -3,10 +3,9 @@
 import { badArgs, ERROR, ExitError, quote } from "@etcd-ts/cli";
 import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 import type { Member } from "@etcd-ts/client/wire";
-import type { Connected } from "../../context.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { quorumOf } from "../../cluster/members.ts";
-import { fetchPage, metricsUrl } from "../../cluster/metrics.ts";
+import { isOwnServer, METRICS_ADVICE, type MemberMetrics } from "../../cluster/member-metrics.ts";
 import { checkedUrls } from "./arguments.ts";
 
 export interface Replacement {
@@ -41,10 +40,10 @@ function addressOf(url: string): string {
 }
 
 /**
- * @param needsAllVoters whether etcd adds a member only while all voters are connected
+ * @param needsAllVoters whether etcd adds a member only while all voters are connected; undefined if that is unknown
  * @throws ExitError if the removal would break the quorum, or etcd would refuse the new member
  */
-export function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVoters: boolean): void {
+export function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVoters: boolean | undefined): void {
   const { old, name, urls, isLearner } = replacement;
   const refuse = (text: string): never => {
     throw new ExitError(ERROR, text);
@@ -67,16 +66,22 @@ export function checkReplacement(cluster: Survey, replacement: Replacement, need
   if (silent.length > 0 && (needsAllVoters || answering.length < quorumOf(count + 1))) {
     refuse(`etcd would refuse the new member while ${where}; start that member, or remove it first`);
   }
+  if (silent.length > 0 && needsAllVoters === undefined) {
+    refuse(
+      `it is unknown whether the cluster accepts a new member while ${where}; start that member, or remove it first. ` +
+        `For a member of etcd-ts, which accepts it, ${METRICS_ADVICE}`,
+    );
+  }
 }
 
 /** By minor version: a patch release that is known to add a member while a minority of the voters is down. */
 const TOLERANT_SINCE: Readonly<Record<number, number>> = { 5: 30, 6: 11 };
 
-/** Returns whether this member refuses a new one unless it is connected to all voters. */
-export async function needsAllVoters({ tls, timeoutMs }: Connected, { endpoint, status }: Answering): Promise<boolean> {
-  const [, minor = 0, patch = 0] = status.version.split(".").map((part) => Number.parseInt(part, 10));
+/** Returns whether this member refuses a new one unless it is connected to all voters; undefined if that is unknown. */
+export async function needsAllVoters(metrics: MemberMetrics, voter: Answering): Promise<boolean | undefined> {
+  const [, minor = 0, patch = 0] = voter.status.version.split(".").map((part) => Number.parseInt(part, 10));
   if (minor > 6 || patch >= (TOLERANT_SINCE[minor] ?? Number.POSITIVE_INFINITY)) return false;
   // This server does not either, whichever version it reports.
-  const page = await fetchPage(metricsUrl(endpoint, tls), tls, timeoutMs).catch(() => undefined);
-  return !page?.text.includes("\netcd_ts_");
+  const page = await metrics.read(voter);
+  return page && !isOwnServer(page);
 }

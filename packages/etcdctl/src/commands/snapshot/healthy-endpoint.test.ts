@@ -46,5 +46,5 @@ test("the error says why no connection was made", async () => {
 });
 
 test("endpoints of two clusters give no snapshot", async () => {
-  await expect(choose([], { "a:1": 1n, "b:1": 2n })).rejects.toThrow("different clusters: a:1 to 1, b:1 to 2");
+  await expect(choose([], { "a:1": 1n, "b:1": 2n })).rejects.toThrow("different clusters: a:1 is in 1, b:1 is in 2");
 });

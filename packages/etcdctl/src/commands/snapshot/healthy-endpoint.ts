@@ -1,8 +1,9 @@
 // Chooses the source of a snapshot among the endpoints of a saved context.
-import { ExitError, hexId, terminalText } from "@etcd-ts/cli";
-import { Maintenance } from "@etcd-ts/client/wire";
+import { ExitError, shellCommand, terminalText } from "@etcd-ts/cli";
 import { chooseMember } from "../../cluster/healthy-member.ts";
+import { severalClusters } from "../../cluster/identity.ts";
 import type { CommandContext, Connected } from "../../context.ts";
+import { programWords } from "../../contexts/apply.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 
@@ -43,20 +44,32 @@ async function connectPatiently(context: CommandContext): Promise<Connected> {
 
 /** With one mistyped endpoint, the snapshot could be that of another cluster. */
 async function requireOneCluster({ client }: Connected): Promise<void> {
-  const answers = await Promise.allSettled(
-    client.endpoints.map(async (endpoint) => {
-      const { header } = await client.call(
-        Maintenance.methods.status,
-        {},
-        { endpoint, timeoutMs: IDENTIFY_TIMEOUT_MS },
-      );
-      return { endpoint, id: hexId(header?.clusterId ?? 0n) };
-    }),
-  );
-  const known = answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
-  if (new Set(known.map(({ id }) => id)).size <= 1) return;
-  const list = known.map(({ endpoint, id }) => `${endpoint} to ${id}`).join(", ");
-  throw new ExitError(INTERRUPTED, `the endpoints of the context belong to different clusters: ${list}`);
+  const proof = await severalClusters(client, IDENTIFY_TIMEOUT_MS);
+  if (proof) throw new ExitError(INTERRUPTED, `the endpoints of the context belong to different clusters: ${proof}`);
+}
+
+/** Returns the user's command with one of its endpoints: a healthy follower if that can be found without a login. */
+export async function oneEndpointAdvice(
+  context: CommandContext,
+  endpoints: readonly string[],
+  file: string,
+): Promise<string> {
+  const { flags, io } = context;
+  const follower = async (): Promise<string> => {
+    await using connected = await context.connect({ isProbe: true, isAnonymous: true });
+    const hasty = { ...connected, timeoutMs: IDENTIFY_TIMEOUT_MS };
+    return (await chooseMember(hasty, undefined, new AbortController().signal)).endpoint;
+  };
+  const endpoint = (await follower().catch(() => endpoints[0] ?? "")).trim();
+  const [program = "", ...words] = programWords(context).filter((word) => !/^--(endpoints|discovery-srv)=/.test(word));
+  // A flag cannot override its variable.
+  const variables = [
+    ...(io.env["ETCDCTL_DISCOVERY_SRV"] ? ["ETCDCTL_DISCOVERY_SRV="] : []),
+    ...(io.env["ETCDCTL_ENDPOINTS"] ? [`ETCDCTL_ENDPOINTS=${shellCommand([endpoint])}`] : []),
+  ];
+  if (!io.env["ETCDCTL_ENDPOINTS"]) words.push(`--endpoints=${endpoint}`);
+  const rest = ["snapshot", "save", ...(flags.bool("compress") ? ["--compress"] : []), file];
+  return [...variables, shellCommand([program, ...words, ...rest])].join(" ");
 }
 
 /** Prefers the reason for which no connection could be made to the timeout that followed. */

@@ -85,3 +85,19 @@ test("of two overlapping saves to one name, only the one with a whole file succe
   expect((first?.exit === 0 ? gunzipSync(saved) : saved).equals(snapshot)).toBe(true);
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
 });
+
+test("on a terminal, several endpoints get the command with a follower", async () => {
+  const Status = (_: unknown, { endpoint }: { endpoint?: string | undefined }) => ({
+    header: { memberId: endpoint === "a:1" ? 1n : 2n },
+    leader: 1n,
+  });
+  const options = { answers: { Status, Range: () => ({ header: {} }) }, isTerminal: true };
+  const typed = await etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", "s.db"], {
+    ...options,
+    env: { NO_COLOR: "1" },
+  });
+  expect(typed.err).toContain("try: etcdctl --endpoints=b:1 snapshot save s.db\n");
+  const env = { NO_COLOR: "1", ETCDCTL_ENDPOINTS: "a:1,b:1" };
+  const { err } = await etcdctl(["snapshot", "save", "s.db"], { ...options, env });
+  expect(err).toContain("try: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= snapshot save s.db\n");
+});

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import fs from "node:fs";
+import path from "node:path";
 import { pipeline } from "node:stream";
 import { constants, createGzip } from "node:zlib";
 import {
@@ -20,7 +21,8 @@ import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";
 import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
-import { healthyEndpoint } from "./healthy-endpoint.ts";
+import { Patience } from "./busy-member.ts";
+import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
 /** Time without any data after which the command checks that the member answers at all. */
@@ -41,15 +43,18 @@ export const snapshotSave = () =>
       if (listed.length !== 1 && !context.savedContext()?.hasOwnEndpoints) {
         await context.printer();
         const text = `snapshot must be requested to one selected node, not multiple [${listed.join(" ")}]`;
-        throw new ExitError(INTERRUPTED, text);
+        const advice = io.err.isTerminal ? await oneEndpointAdvice(context, listed, file) : undefined;
+        throw new ExitError(INTERRUPTED, text, { advice });
       }
       if (file === "-") {
         if (isTty(io.out)) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
       } else refuseSpecialFile(file);
-      const endpoints = listed.length === 1 ? listed : [await healthyEndpoint(context)];
-      await using connected = await connect(context, { endpoints, logger: "client" });
+      const patience = new Patience(context);
+      const endpoints = listed.length === 1 ? listed : [await patience.retry(listed, () => healthyEndpoint(context))];
+      await using connected = await patience.retry(endpoints, () => connect(context, { endpoints, logger: "client" }));
+      const source = { ...connected, patience };
       if (file === "-") {
-        await save(context, connected, (piece) => io.out.write(piece));
+        await save(context, source, (piece) => io.out.write(piece));
         return;
       }
       const part = `${file}.part`;
@@ -59,11 +64,12 @@ export const snapshotSave = () =>
       const isOwn = (name: string): boolean => fs.statSync(name, { bigint: true, throwIfNoEntry: false })?.ino === ino;
       try {
         writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part });
-        const size = await save(context, connected, (piece) => writeFully(opened, piece, part));
+        const size = await save(context, source, (piece) => writeFully(opened, piece, part));
         fs.fsyncSync(opened);
         const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
         writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
         publish(part, file, isOwn);
+        syncFolder(path.dirname(file));
         writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       } catch (error) {
         if (isOwn(part)) fs.rmSync(part, { force: true });
@@ -92,14 +98,12 @@ function refuseSpecialFile(file: string): void {
   throw badArgs(`${file} is not a regular file: specify a new file, or - for standard output`);
 }
 
+type Source = Connected<CtlClient> & { readonly patience: Patience };
+
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */
-async function save(
-  context: CommandContext,
-  connected: Connected<CtlClient>,
-  write: (piece: Uint8Array) => void,
-): Promise<number> {
+async function save(context: CommandContext, source: Source, write: (piece: Uint8Array) => void): Promise<number> {
   const check = new EndingHash();
-  const pieces = download(context, connected, check);
+  const pieces = download(context, source, check);
   for await (const piece of context.flags.bool("compress") ? compressed(pieces) : pieces) write(piece);
   return check.size;
 }
@@ -122,11 +126,13 @@ export function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uin
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
   { flags, io }: CommandContext,
-  { client, timeoutMs }: Connected<CtlClient>,
+  { client, timeoutMs, tls, patience }: Source,
   check: EndingHash,
 ): AsyncGenerator<Uint8Array> {
-  const logAsClient = (level: "info" | "warn" | "error", where: string, message: string, fields = {}): void =>
-    writeLog(io, level, `v3/${where}`, message, fields, "client");
+  const logAsClient = (level: "info" | "warn" | "error", where: string, message: string, fields = {}): void => {
+    // On a terminal, the command's own error says the same.
+    if (!io.err.isTerminal) writeLog(io, level, `v3/${where}`, message, fields, "client");
+  };
   const reportOpened = (): void => {
     logAsClient("info", "maintenance.go:212", "opened snapshot stream; downloading");
     writeLog(io, "info", "snapshot/v3_snapshot.go:73", "fetching snapshot", { endpoint: client.endpoints[0] });
@@ -135,15 +141,19 @@ async function* download(
   let shownMs = 0;
   const unreachable = new AbortController();
   const hasLimit = flags.changed("command-timeout");
-  // The download may take any time, but the wait for a member that does not answer ends like that of other commands.
+  // The download may take any time, and so may a busy member. Only a failed connection ends the wait.
   const probe = async (): Promise<void> => {
-    const error = await client.call(Maintenance.methods.status, {}, { timeoutMs, signal: unreachable.signal }).then(
-      () => undefined,
-      (reason: unknown) => reason,
-    );
-    if (check.size === 0 && isRpcError(error) && error.code === Code.DeadlineExceeded) unreachable.abort(error);
+    while (check.size === 0 && !unreachable.signal.aborted) {
+      const error = await client.call(Maintenance.methods.status, {}, { timeoutMs, signal: unreachable.signal }).then(
+        () => undefined,
+        (reason: unknown) => reason,
+      );
+      if (!isRpcError(error) || error.code !== Code.DeadlineExceeded || check.size > 0) return;
+      if (!(await patience.shouldWait(client.endpoints, tls))) throw error;
+    }
   };
-  const timer = setTimeout(() => hasLimit || check.size > 0 || void probe(), PROBE_AFTER_MS);
+  const giveUp = (reason: unknown): void => void (check.size === 0 && unreachable.abort(reason));
+  const timer = setTimeout(() => hasLimit || void probe().catch(giveUp), PROBE_AFTER_MS);
   try {
     const options = hasLimit ? { timeoutMs } : { signal: unreachable.signal };
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
@@ -167,7 +177,9 @@ async function* download(
       const text = "streamer failed to create ClientStream";
       logAsClient("error", "retry_interceptor.go:130", text, { error: attemptText(error) });
     }
-    throw exitWith(INTERRUPTED, error);
+    const { failure } = patience;
+    if (!io.err.isTerminal || !failure) throw exitWith(INTERRUPTED, error);
+    throw exitWith(INTERRUPTED, error, () => `no snapshot was saved: ${failure.endpoint}: ${failure.problem}`);
   } finally {
     clearTimeout(timer);
     unreachable.abort();
@@ -207,6 +219,21 @@ function writeFully(opened: number, piece: Uint8Array, part: string): void {
     for (let done = 0; done < piece.length; ) done += fs.writeSync(opened, piece, done);
   } catch (error) {
     throw new ExitError(INTERRUPTED, `write ${part}: ${errnoText(error)}`, { cause: error });
+  }
+}
+
+/** Makes the new name outlast a power cut. */
+function syncFolder(folder: string): void {
+  let opened: number | undefined;
+  try {
+    opened = fs.openSync(folder, "r");
+    fs.fsyncSync(opened);
+  } catch (error) {
+    // Windows and some shares cannot sync a folder, and a user may write to one without reading it.
+    if ((error as NodeJS.ErrnoException).code !== "EIO") return;
+    throw new ExitError(INTERRUPTED, `sync ${folder}: ${errnoText(error)}`, { cause: error });
+  } finally {
+    if (opened !== undefined) fs.closeSync(opened);
   }
 }
 

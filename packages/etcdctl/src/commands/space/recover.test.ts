@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
-import { etcdctl } from "../../testing/harness.ts";
+import { type Answers, etcdctl, etcdError } from "../../testing/harness.ts";
 
 test("space recover compacts, defragments the leader last and disarms the alarm", async () => {
   const { exit, out, calls } = await etcdctl(["space", "recover", "-w", "json"], { answers: fakeCluster() });
@@ -57,7 +57,7 @@ test("space recover stops at the first member that cannot be defragmented", asyn
   });
   const { exit, err, calls } = await etcdctl(["space", "recover"], { answers });
   expect(exit).toBe(1);
-  expect(err).toBe(
+  expect(err).toContain(
     "Error: member 2 (m1) at http://127.0.0.1:2: disk full; stopped, with 3 members not yet defragmented\n",
   );
   expect(changes(calls)).toEqual(["Compact", "Defragment 1"]);
@@ -81,4 +81,34 @@ test.for(["--from=backup.db", "--rev=5", "--to-time=1h ago"])("space recover ref
 test("space recover still accepts the flags that only shape the list of space", async () => {
   const { exit, err } = await etcdctl(["space", "recover", "--top=3"], { answers: { Alarm: () => ({}) } });
   expect({ exit, err }).toEqual({ exit: 0, err: "Warning: --top has no effect on space recover\n" });
+});
+
+const withStatus = (changes: object, answers: Answers = {}): Answers => {
+  const cluster = fakeCluster(answers);
+  return {
+    ...cluster,
+    Status: (request, options) => ({ ...(cluster["Status"]!(request, options) as object), ...changes }),
+  };
+};
+
+test("space recover invents no quota, and reports only writes that a member has accepted", async () => {
+  const unknown = await etcdctl(["space", "recover"], { answers: withStatus({ dbSizeQuota: 0 }) });
+  expect(unknown.out).toMatch(/1.0 MB of an unknown quota.*writes are accepted again/s);
+  expect(unknown.err).toContain("--metrics-urls");
+  expect(
+    unknown.calls
+      .filter(({ method }) => method === "Txn")
+      .map(({ endpoint }) => endpoint)
+      .sort(),
+  ).toEqual(urls);
+  const Txn = () => Promise.reject(etcdError("etcdserver: mvcc: database space exceeded", "NoSpace"));
+  const full = await etcdctl(["space", "recover"], { answers: withStatus({ dbSizeQuota: 0 }, { Txn }) });
+  expect([full.exit, full.out.includes("accepted again")]).toEqual([1, false]);
+});
+
+test("space recover does not let etcd enlarge a tight database, and says if disarming is enough", async () => {
+  const answers = withStatus({ dbSizeQuota: 1_400_000, dbSizeInUse: 1_000_000 });
+  const { exit, err, calls } = await etcdctl(["space", "recover", "-w", "table"], { answers });
+  expect([exit, changes(calls)]).toEqual([0, ["Compact", "Alarm"]]);
+  expect(err).toContain("`etcdctl alarm disarm` is enough");
 });

@@ -1,9 +1,9 @@
 import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
-import { AlarmType } from "@etcd-ts/client/wire";
+import { AlarmType, KV } from "@etcd-ts/client/wire";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
-import { isRefused, withConsequence } from "../../errors.ts";
-import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
+import { isRefused, kindOf, withConsequence } from "../../errors.ts";
+import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
 import { compact } from "../../maintenance/idle.ts";
 import {
   allVotersAnswer,
@@ -12,8 +12,10 @@ import {
   type Requirement,
   type Step,
 } from "../../maintenance/plan.ts";
-import { rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
-import { quotaBytes } from "../../cluster/quota.ts";
+import { type Answering, rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
+import { warnOfSeveralClusters } from "../../cluster/identity.ts";
+import { metricsFlag } from "../../cluster/member-metrics.ts";
+import { disarmIsEnough, haveRoom, mayOutgrow, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 
 export const spaceRecover = () =>
@@ -28,9 +30,10 @@ export const spaceRecover = () =>
     .flags(
       flag.bool("dry-run", "only print what would be done"),
       flag.uint("below", "disarm the alarm only if each database is below this percentage of its quota", {
-        default: "80",
+        default: String(ROOM_PERCENT),
       }),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
+      metricsFlag(),
     )
     .ignores(...prefixFlags(), flag.string("since", ""))
     .run(async (context, args) => {
@@ -57,39 +60,58 @@ async function recover(context: CommandContext): Promise<void> {
   const printer = await context.printer();
   printer.require("report");
   const log = (line: string): void => {
-    if (printer.format === "simple") io.out.write(`${terminalText(line)}\n`);
+    if (printer.format !== "json") io.out.write(`${terminalText(line)}\n`);
   };
+  await warnOfSeveralClusters(context);
   if (!(await hasSpaceAlarm(context))) {
     printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
     return;
   }
   await using cluster = await MaintainedCluster.open(context);
   const { connected } = cluster;
+  const share = flags.number("below");
+  const answering = [...cluster.initial.voters, ...cluster.initial.learners];
+  const facts = new Map(
+    await Promise.all(answering.map(async (each) => [each.member.id, await cluster.factsOf(each)] as const)),
+  );
+  const quotaOf = ({ member }: Answering): number | undefined => facts.get(member.id)?.quota;
+  if (
+    haveRoom(
+      answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) })),
+      share,
+    )
+  ) {
+    io.err.write(`${disarmIsEnough(share)}.\n`);
+  }
   const found = await cluster.validate(canRecover);
   const revision = Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0));
-  const share = flags.number("below");
-  // If a member does not report its quota, the best estimate is the database size that raised the alarm.
-  const largest = Math.max(...found.voters.map(({ status }) => status.dbSize));
-  const quotas = new Map<bigint, number>();
-  for (const each of [...found.voters, ...found.learners]) {
-    quotas.set(each.member.id, (await quotaBytes(connected, each)) ?? largest);
-  }
-  const members = found.voters.map(({ member, endpoint, isLeader, status: { dbSize, dbSizeInUse } }) => {
-    const quota = quotas.get(member.id) ?? largest;
+  const members = found.voters.map((voter) => {
+    const {
+      endpoint,
+      isLeader,
+      status: { dbSize, dbSizeInUse },
+    } = voter;
+    const quota = quotaOf(voter);
+    const limit =
+      quota === undefined
+        ? "of an unknown quota"
+        : Number.isFinite(quota)
+          ? `of ${humanBytes(quota)}`
+          : "without a quota";
+    log(`${endpoint}: ${humanBytes(dbSize)} ${limit}, ${humanBytes(dbSizeInUse)} in use${isLeader ? ", leader" : ""}`);
     return { endpoint, isLeader, dbSize, dbSizeInUse, quota: Number.isFinite(quota) ? quota : undefined };
   });
-  for (const { endpoint, isLeader, dbSize, dbSizeInUse, quota } of members) {
-    const limit = quota === undefined ? "without a quota" : `of ${humanBytes(quota)}`;
-    const sizes = `${humanBytes(dbSize)} ${limit}, ${humanBytes(dbSizeInUse)} in use`;
-    log(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
-  }
   log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
   log("2. Defragment the members in this order.");
   log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
-  const warnings = fullLearnerWarnings(found, quotas);
-  io.err.write([...learnerNotes(found), ...warnings.map((text) => `Warning: ${text}\n`)].join(""));
+  if (found.voters.some((voter) => quotaOf(voter) === undefined)) {
+    log("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");
+  }
+  const warnings = fullLearnerWarnings(found, quotaOf);
+  const notChecked = [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []);
+  io.err.write([...learnerNotes(found), ...[...notChecked, ...warnings].map((text) => `Warning: ${text}\n`)].join(""));
   if (flags.bool("dry-run")) {
-    printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings } });
+    printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
   }
   await cluster.confirm("Continue?");
@@ -104,33 +126,68 @@ async function recover(context: CommandContext): Promise<void> {
       log(`compacted up to revision ${revision}`);
     },
   };
-  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log });
+  const isSkipped = (voter: Answering): boolean => {
+    const isAtRisk = !facts.get(voter.member.id)?.isOwnServer && mayOutgrow(voter.status, quotaOf(voter));
+    if (isAtRisk) io.err.write(outgrowNote(voter.endpoint));
+    return isAtRisk;
+  };
+  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, isSkipped });
   let disarmed = 0;
   const disarming: Step = {
     title: "disarming the alarm",
-    ifStopped: () => "the history is compacted and the members are defragmented",
+    ifStopped: () =>
+      `the history is compacted${done.size === found.voters.length ? " and the members are defragmented" : ""}`,
     async run({ voters }) {
-      for (const { member, endpoint, status } of voters) {
-        const quota = quotas.get(member.id) ?? largest;
-        if (status.dbSize * 100 < share * quota) continue;
-        throw new ExitError(
-          ERROR,
-          `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} of ${humanBytes(quota)}: the alarm ` +
-            "remains. Delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes, and run this again",
-        );
+      for (const voter of voters) {
+        const quota = quotaOf(voter);
+        if (quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
+          throw stillFull(voter, `of ${humanBytes(quota)}`);
+        }
       }
       // Other members may have raised the alarm in the meantime.
       for (const alarm of await spaceAlarms(connected)) {
         await disarm(connected, alarm);
         disarmed++;
       }
+      for (const voter of voters) {
+        if (!(await acceptsWrites(connected, voter.endpoint))) throw stillFull(voter, "and refuses writes");
+      }
     },
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover);
+  const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
+  const outlook =
+    warnings.length > 0
+      ? ", but the learner will raise it again: see the warning"
+      : isLearnerUnknown
+        ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
+        : ": writes are accepted again";
   printer.print("report", {
-    text: `disarmed the alarm${warnings.length > 0 ? ", but the learner will raise it again: see the warning" : ": writes are accepted again"}\n`,
-    json: { revision, members, defragmented: [...done.values()], disarmed, warnings },
+    text: `disarmed the alarm${outlook}\n`,
+    json: { revision, members, defragmented: [...done.values()], disarmed, warnings, notChecked },
   });
+}
+
+const stillFull = ({ endpoint, status }: Answering, limit: string): ExitError =>
+  new ExitError(
+    ERROR,
+    `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} ${limit}: the alarm remains. ` +
+      "Delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes, and run this again",
+  );
+
+/**
+ * Sends a put in the branch of a transaction that is never taken. The member checks it against the alarm and its quota, and
+ * raises the alarm if it is full, but no key or revision changes.
+ */
+async function acceptsWrites({ client, timeoutMs }: Connected, endpoint: string): Promise<boolean> {
+  const put = { request: { kind: "requestPut", value: { key: Buffer.from("health") } } } as const;
+  try {
+    await client.call(KV.methods.txn, { failure: [put] }, { timeoutMs, endpoint });
+    return true;
+  } catch (error) {
+    if (kindOf(error) === "NoSpace") return false;
+    throw withConsequence(error, "the alarm is disarmed, but it is unknown whether writes are accepted");
+  }
 }
 
 const spaceAlarms = async (connected: Connected) =>
@@ -152,9 +209,13 @@ async function hasSpaceAlarm(context: CommandContext): Promise<boolean> {
 const WRITE_BYTES_MAX = 1.5 * 2 ** 20;
 
 /** A learner compares its own file with its quota at each write, and raises the alarm for the whole cluster. */
-const fullLearnerWarnings = ({ learners }: Survey, quotas: ReadonlyMap<bigint, number>): readonly string[] =>
-  learners.flatMap(({ member, status }) => {
-    const room = (quotas.get(member.id) ?? 0) - status.dbSize;
+const fullLearnerWarnings = (
+  { learners }: Survey,
+  quotaOf: (learner: Answering) => number | undefined,
+): readonly string[] =>
+  learners.flatMap((learner) => {
+    const { member, status } = learner;
+    const room = (quotaOf(learner) ?? Number.POSITIVE_INFINITY) - status.dbSize;
     if (room > WRITE_BYTES_MAX) return [];
     const write = room > 0 ? `a write of more than ${humanBytes(room)}` : "the next write";
     return (

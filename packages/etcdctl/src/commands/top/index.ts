@@ -1,5 +1,5 @@
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, flag, keyText, prefixFlags, toBytes, longDuration } from "@etcd-ts/cli";
+import { badArgs, flag, keyText, prefixFlags, toBytes, longDuration, terminalText } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { isRefused } from "../../errors.ts";
@@ -48,7 +48,7 @@ export const top = () =>
       printer.require("report");
       const observer = await openObserver(context, context.connectFully);
       await using connected = observer.connected;
-      const targets = await findMembers(observer);
+      const targets = await findMembers(observer, (line) => io.err.write(`${line}\n`));
       // Use all voters as endpoints, so that the watch can fail over to another one.
       connected.client.setEndpoints(
         targets.flatMap(({ member, endpoint }) => (member?.isLearner ? [] : (endpoint ?? []))),
@@ -68,7 +68,10 @@ export const top = () =>
     });
 
 /** @throws an error of the client if no endpoint answers */
-export async function findMembers({ connected, loginError }: Observer<Connected>): Promise<readonly Target[]> {
+export async function findMembers(
+  { connected, loginError }: Observer<Connected>,
+  warn: (line: string) => void = () => {},
+): Promise<readonly Target[]> {
   const { client, timeoutMs } = connected;
   await client
     .call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs })
@@ -76,6 +79,7 @@ export async function findMembers({ connected, loginError }: Observer<Connected>
       throw await explainedFailure(connected, isRefused(error) ? (loginError ?? error) : error);
     });
   const targets = await findTargets(client, STATUS_TIMEOUT_MS);
+  for (const { name, twin } of targets) if (twin) warn(terminalText(`Warning: ${name} is not shown: it ${twin}`));
   return targets.filter(({ member }) => member);
 }
 

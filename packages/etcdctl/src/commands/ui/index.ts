@@ -1,4 +1,5 @@
 import { badArgs, encryptionFlag, flag, toBytes } from "@etcd-ts/cli";
+import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { command } from "../../context.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";
 
@@ -23,7 +24,7 @@ export const ui = () =>
       ...fromFlags("show this snapshot, data directory or backup repository instead of the cluster"),
       flag.string("separator", "separator that ends a key prefix", { default: "/" }),
       encryptionFlag(),
-      flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
+      metricsFlag(),
     )
     .run(async (context, [prefix = "", ...surplus]) => {
       const { flags } = context;

@@ -1,8 +1,18 @@
 // Checks that the members answer, agree on a leader and keep up with it.
-import { hexId, shellCommand, terminalText } from "@etcd-ts/cli";
+import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
-import { type Finding, formatMs } from "../finding.ts";
-import { answers, type Examination, increase, isUnlisted, type Outage } from "../measurements.ts";
+import { DATA_DIR, type Finding, formatMs, RESTORE_ALL } from "../finding.ts";
+import {
+  answers,
+  type Examination,
+  increase,
+  isLeader,
+  isUnlisted,
+  type MemberMeasurements,
+  type Outage,
+} from "../measurements.ts";
+
+const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum({ members }: Examination): readonly Finding[] {
@@ -25,7 +35,11 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
           : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
     const [first] = isLost ? silent : leaderless;
     const command = isLost ? "systemctl status etcd" : "journalctl -u etcd -n 50";
-    const next = { next: command, nextOn: first?.name ?? "each member" };
+    // A member that has never started has no unit to look at.
+    const next =
+      isLost && silent.some(isUnstarted)
+        ? { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${answering[0]?.name}, with etcd stopped` }
+        : { next: command, nextOn: first?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
     for (const { name } of leaderless) {
@@ -44,14 +58,31 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
   members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
     const finding = { step: "connection", severity: "problem", member: name } as const;
     if (endpoint === undefined) {
-      const text = "added, but never started: start it with --initial-cluster-state existing, or remove it";
-      return [{ ...finding, text, source: "member list", next: "etcdctl member list" }];
+      const start = "added, but never started: start it with --initial-cluster-state existing";
+      const leaderless = members.find(
+        ({ status, outage }) => status?.last.leader === 0n || outage?.step === "no leader",
+      );
+      if (!leaderless || members.some(isLeader)) {
+        const next = `etcdctl member remove ${hexId(id ?? 0n)}`;
+        return [{ ...finding, text: `${start}, or remove it`, source: "member list", next }];
+      }
+      const text = `${start}. Removing it needs a quorum. If it cannot start, stop the other members, and follow the advice of this command`;
+      const next = { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${leaderless.name}, with etcd stopped` };
+      return [{ ...finding, text, source: "member list", ...next }];
     }
     if (!outage || outage.step === "no leader" || outage.step === "repair") return [];
     if (outage.step === "login") {
       const text = `it answers, but refuses to tell its status: ${outage.problem}`;
       const next = "etcdctl doctor --user root";
       return [{ ...finding, step: "permission", cause: "permission", text, source: outage.advice, next }];
+    }
+    if (outage.step === "twin") {
+      const text =
+        `${outage.problem}; ${outage.advice}. Save a snapshot of each, and compare them with \`etcdutl diff\`. ` +
+        "Then restore one cluster from the right one";
+      return [
+        { ...finding, step: "cluster", cause: "twin", text, source: "Status and member list", next: RESTORE_ALL },
+      ];
     }
     if (outage.step === "cluster") {
       const next =
@@ -75,7 +106,7 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
     const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
-    return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage.step, name, endpoint) }];
+    return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage, name, endpoint) }];
   });
 
 /** Finds that the members are unknown. The metrics of a learner still show which of them it cannot reach. */
@@ -94,12 +125,24 @@ export function checkListing({ members }: Examination): readonly Finding[] {
   return [{ ...finding, severity: "problem", text: `member ${lost.join(", ")} is not connected; ${text}`, source }];
 }
 
-function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
+function nextOf({ step, problem }: Outage, name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
   const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");
   if (step === "dns") return { next: shellCommand(["getent", "hosts", host.replace(/:\d+$/, "")]) };
+  if (step === "tls" && problem.includes("client certificate")) return { next: "etcdctl doctor --cert CERT --key KEY" };
   if (step === "tls") return { next: shellCommand(["curl", "-v", `https://${host}/health`]) };
   return { next: "systemctl status etcd", nextOn: name };
 }
+
+/** Finds a member that was restored without --initial-cluster. It keeps the default peer URL, whatever its flags say. */
+export const checkPeerUrls = ({ members }: Examination): readonly Finding[] =>
+  members.flatMap(({ name, id, peerUrls }): Finding[] => {
+    if (id === undefined || name === "default" || peerUrls.join() !== DEFAULT_PEER_URL) return [];
+    const text =
+      `its peer URL is ${DEFAULT_PEER_URL}, as after a restore without --initial-cluster, so no other machine can join. ` +
+      "Set the URL that its --initial-advertise-peer-urls has";
+    const next = `etcdctl member update ${hexId(id)} --peer-urls PEER_URL`;
+    return [{ step: "cluster", severity: "notice", member: name, text, source: "member list", next }];
+  });
 
 const LEADER_CHANGES = "etcd_server_leader_changes_seen_total";
 const HOUR_SECONDS = 3_600;

@@ -3,7 +3,15 @@ import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 import { checkCertificates } from "./certificates.ts";
 import { checkClocks } from "./clock.ts";
-import { checkConnections, checkLag, checkLeaderChanges, checkListing, checkQuorum, checkVersions } from "./cluster.ts";
+import {
+  checkConnections,
+  checkLag,
+  checkLeaderChanges,
+  checkListing,
+  checkPeerUrls,
+  checkQuorum,
+  checkVersions,
+} from "./cluster.ts";
 import { checkData } from "./data.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
 import { checkAlarms, checkDamage, checkRequests, checkSpace } from "./storage.ts";
@@ -12,6 +20,7 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkQuorum,
   checkConnections,
   checkListing,
+  checkPeerUrls,
   checkAlarms,
   checkData,
   checkDamage,

@@ -1,25 +1,57 @@
 // Checks for alarms, damaged or full databases and large values.
-import { humanBytes, percent } from "@etcd-ts/cli";
+import { hexId, humanBytes, percent } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../cluster/alarms.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
-import type { Finding } from "../finding.ts";
-import { type Examination, increase, isLeader, type MemberMeasurements, quotaOf } from "../measurements.ts";
+import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../cluster/quota.ts";
+import { DATA_DIR, type Finding } from "../finding.ts";
+import {
+  type Examination,
+  increase,
+  isLeader,
+  isUnlisted,
+  type MemberMeasurements,
+  quotaOf,
+  reportedQuotaOf,
+} from "../measurements.ts";
 
-export function checkAlarms({ members }: Examination): readonly Finding[] {
+export function checkAlarms(examination: Examination): readonly Finding[] {
+  const { members } = examination;
   return alarmsIn(members.flatMap(({ status }) => status?.last ?? [])).map(({ memberId, alarm }): Finding => {
     const owner = members.find(({ id }) => id === memberId);
-    const member = owner?.name ?? String(memberId);
-    const isFull = alarm === "NOSPACE";
-    const effect = isFull ? "the cluster refuses writes" : "its data differs from that of the others";
-    const next = isFull ? "etcdctl space recover --dry-run" : "etcdctl endpoint hashkv --cluster";
-    const text = `the alarm ${alarm} is raised: ${effect}`;
-    const finding = { step: "alarm", severity: "problem", member, text, source: "Status: errors", next } as const;
-    if (!isFull) return finding;
-    // `space recover` cannot shrink a learner, which would raise the alarm again.
+    const member = owner?.name ?? (memberId === 0n ? undefined : hexId(memberId));
+    const isGone = member !== undefined && !owner && !isUnlisted(members);
+    const raised = `the alarm ${alarm} is raised${isGone ? ", although that member is no longer in the cluster" : ""}`;
+    const finding = { step: "alarm", severity: "problem", member, source: "Status: errors" } as const;
+    if (alarm !== "NOSPACE") {
+      const { advice, next } = corruptionAdvice(examination);
+      return { ...finding, text: `${raised}: the cluster refuses reads and writes. ${advice}`, next };
+    }
+    const sizes = members.flatMap((each) =>
+      each.status ? { size: each.status.last.dbSize, quota: reportedQuotaOf(each) } : [],
+    );
+    const enough = haveRoom(sizes, ROOM_PERCENT) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
+    const text = `${raised}: the cluster refuses writes${enough}`;
+    // `space recover` needs every voter.
+    const isVoterDown = members.some(({ status, isLearner }) => !status && !isLearner);
+    const next = enough && isVoterDown ? "etcdctl alarm disarm" : "etcdctl space recover --dry-run";
+    // It cannot shrink a learner, which would raise the alarm again.
     const remedy =
-      owner?.isLearner && isMostlyFree(owner) && learnerRemedy(member, text, ", then run `etcdctl space recover`");
-    return { ...finding, cause: "space", ...remedy };
+      owner?.isLearner && isMostlyFree(owner) && learnerRemedy(owner.name, text, ", then run `etcdctl space recover`");
+    return { ...finding, text, next, cause: "space", ...remedy };
   });
+}
+
+/** The alarm outlasts its cause, and even its member. */
+function corruptionAdvice({ members, differences, areHashesEqual }: Examination): { advice: string; next: string } {
+  if (differences.length > 0) {
+    const advice = "The data of the members differs. Repair that first, and then run `etcdctl alarm disarm`";
+    return { advice, next: "etcdctl endpoint hashkv --cluster" };
+  }
+  if (areHashesEqual && members.every(({ status, isLearner }) => status || isLearner)) {
+    return { advice: "The hashes of all voters agree now, so the alarm can go", next: "etcdctl alarm disarm" };
+  }
+  const advice = "Compare the data of all voters. If their hashes agree, run `etcdctl alarm disarm`";
+  return { advice, next: "etcdctl doctor --hashes" };
 }
 
 const isMostlyFree = ({ status }: MemberMeasurements): boolean =>
@@ -28,7 +60,7 @@ const isMostlyFree = ({ status }: MemberMeasurements): boolean =>
 /** A learner refuses a defragmentation while it runs. */
 const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "text" | "next" | "nextOn"> => ({
   text: `${text}; a learner cannot be defragmented while it runs: stop it, defragment its directory and start it${then}`,
-  next: "etcdutl defrag --data-dir /var/lib/etcd",
+  next: `etcdutl defrag --data-dir ${DATA_DIR}`,
   nextOn: name,
 });
 

@@ -1,0 +1,66 @@
+// Finds each member's metrics page: at its client URL, or at one of --metrics-urls.
+import { flag, hexId } from "@etcd-ts/cli";
+import type { Connected } from "../context.ts";
+import { fetchPage, Metrics, metricsUrl, type Page } from "./metrics.ts";
+
+export const metricsFlag = () =>
+  flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs", {
+    isExtra: true,
+  });
+
+export const METRICS_ADVICE = "name its metrics page with --metrics-urls";
+
+type Connection = Pick<Connected, "tls" | "timeoutMs">;
+
+/** Returns the ID, in hex, of the member whose page this is. @throws Error if it is no member's */
+export function parseMetricsPage({ status, text }: Page): { readonly metrics: Metrics; readonly id: string } {
+  if (status !== 200) throw new Error(`HTTP status ${status}`);
+  const metrics = new Metrics(text);
+  const [id] = metrics.labelsOf("etcd_server_id", "server_id");
+  if (id === undefined) throw new Error("not an etcd metrics page");
+  return { metrics, id };
+}
+
+export class MemberMetrics {
+  readonly #connection: Connection;
+  /** The given URLs, by the member ID in hex that their pages have. */
+  readonly urlsById: ReadonlyMap<string, string>;
+
+  private constructor(connection: Connection, urlsById: ReadonlyMap<string, string>) {
+    this.#connection = connection;
+    this.urlsById = urlsById;
+  }
+
+  /** @throws Error if one of the URLs has no metrics of etcd */
+  static async open({ tls, timeoutMs }: Connection, urls: readonly string[]): Promise<MemberMetrics> {
+    const found = urls.map(async (given): Promise<[string, string]> => {
+      const url = /^https?:\/\/[^/?]+\/?$/.test(given) ? `${given.replace(/\/$/, "")}/metrics` : given;
+      try {
+        return [parseMetricsPage(await fetchPage(url, tls, timeoutMs)).id, url];
+      } catch (error) {
+        throw new Error(`--metrics-urls: ${url}: ${(error as Error).message}`);
+      }
+    });
+    return new MemberMetrics({ tls, timeoutMs }, new Map(await Promise.all(found)));
+  }
+
+  urlOf(id: bigint | undefined, endpoint: string): string {
+    return this.urlsById.get(hexId(id ?? 0n)) ?? metricsUrl(endpoint, this.#connection.tls);
+  }
+
+  /** Returns undefined if the page cannot be read, or if a load balancer has answered with another member's. */
+  async read(at: {
+    readonly member: { readonly id: bigint };
+    readonly endpoint: string;
+  }): Promise<Metrics | undefined> {
+    const { tls, timeoutMs } = this.#connection;
+    const page = await fetchPage(this.urlOf(at.member.id, at.endpoint), tls, timeoutMs)
+      .then(parseMetricsPage)
+      .catch(() => undefined);
+    return page?.id === hexId(at.member.id) ? page.metrics : undefined;
+  }
+}
+
+/** Returns whether the page is that of a member of etcd-ts. */
+export const isOwnServer = (metrics: Metrics | undefined): boolean =>
+  metrics?.value("etcd_ts_database_file_bytes") !== undefined;
