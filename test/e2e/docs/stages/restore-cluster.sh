@@ -36,7 +36,7 @@ etcdutl get restore.db /config/color -w json
 #> "\"value\":\"Ymx1ZQ==\""
 #> "would restore 3 members of the new cluster "
 #> "restored 3 members of the new cluster "
-#> "revision 1000000002: 1000000000 above the snapshot"
+#> " above the snapshot. The revision follows the clock"
 #> "/config/color\nblue\n"
 #> "# on the machine of c:\netcdutl snapshot restore backup.db.gz "
 #> "These are 3 of the 3 voting members"

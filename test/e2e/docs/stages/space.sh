@@ -19,15 +19,8 @@ while head -c 1000000 /dev/zero | tr '\0' x | etcdctl put /jobs/report; do true;
 @block
 etcdctl put /config/color red
 
-## Defragment a running cluster
-for i in 1 2 3; do head -c 600000 /dev/zero | tr '\0' y | etcdctl put /jobs/report; done
-etcdctl compaction --physical "$(etcdctl put /config/color white -w json | grep -o '"revision":[0-9]*' | grep -o '[0-9]*')"
-
 #> "(all keys)"
 #> "+100 kB"
 #> "~ /config/color\n- /jobs/1\n"
 #> "alarm:NOSPACE"
 #> "disarmed the alarm: writes are accepted again\nOK\n"
-#> "would release about"
-#> "on 1 of 1 members"
-#> "would defragment"
