@@ -1,6 +1,6 @@
 // Warnings about the content of a restored database.
-import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, openStore, readKeyValue, storedMembers } from "@etcd-ts/server/storage";
+import { DEFAULT_PEER_URL, fromBytes, terminalText } from "@etcd-ts/cli";
+import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../../context.ts";
 import { restoreCommand } from "./restore-advice.ts";
 import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
@@ -37,9 +37,7 @@ export function warnOfLostMembers(context: CommandContext, file: string): void {
   if (flags.changed("initial-cluster")) return;
   const voters = votersOf(file);
   if (voters.every(({ peerUrls }) => peerUrls.join() === DEFAULT_PEER_URL)) return;
-  // A snapshot that is taken right after the start may lack the names.
-  const named = voters.map(({ name, id, peerUrls }) => ({ name: name || id.toString(16), peerUrls }));
-  const cluster = named.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).toSorted();
+  const cluster = voters.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).toSorted();
   const dataDir = flags.string("data-dir") === "restored" ? "restored-all" : "restored";
   const single = { name: undefined, "initial-advertise-peer-urls": undefined, "wal-dir": undefined };
   const command = restoreCommand(context, {
@@ -51,7 +49,7 @@ export function warnOfLostMembers(context: CommandContext, file: string): void {
   io.err.write(
     `Warning: this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
       `The snapshot is of a cluster of ${terminalText(
-        named
+        voters
           .map(({ name }) => name)
           .toSorted()
           .join(", "),
@@ -59,10 +57,16 @@ export function warnOfLostMembers(context: CommandContext, file: string): void {
   );
 }
 
-function votersOf(file: string): ReturnType<typeof storedMembers> {
+function votersOf(file: string): { readonly name: string; readonly peerUrls: readonly string[] }[] {
   try {
-    const { kind } = identifyDatabase(file, { acceptsDamagedHash: true });
-    return storedMembers(file, kind).filter(({ isLearner }) => !isLearner);
+    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
+    const voters = [];
+    for (const rows = store.cursor("members"); rows.next(); ) {
+      const { name, peerURLs, isLearner } = JSON.parse(fromBytes(rows.value));
+      // A snapshot that is taken right after the start may lack the names. The key is the member's ID.
+      if (!isLearner) voters.push({ name: String(name || fromBytes(rows.key)), peerUrls: peerURLs.map(String) });
+    }
+    return voters;
   } catch {
     // The restore has replaced these rows, so their damage does not matter.
     return [];

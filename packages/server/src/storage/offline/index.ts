@@ -18,7 +18,7 @@ export { snapshotHashKv } from "./hash-kv.ts";
 export { DATABASE_HEAD_BYTES, databaseHead, type Identified, identifyDatabase, notADatabase } from "./identify.ts";
 export { importBolt, importBoltInWorker } from "../convert/import.ts";
 export { parseInitialCluster } from "./initial-cluster.ts";
-export { type Copy, type Inspected, inspectDataDirs, storedMembers } from "./inspect.ts";
+export { type Copy, type Inspected, inspectDataDirs } from "./inspect.ts";
 export type { JobOptions, Progress } from "../convert/job.ts";
 export { type BackendKind, indexOfDatabase, lockMemberDatabase } from "../convert/member-dir.ts";
 export { migrateEngine, migrateVersion, parseTargetVersion } from "./migrate.ts";

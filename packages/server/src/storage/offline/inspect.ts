@@ -7,7 +7,6 @@ import { quorumOf } from "../../lib/quorum.ts";
 import { type Member, memberFromJson } from "../schema/index.ts";
 import type { JobOptions } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
-import type { BackendKind } from "../convert/member-dir.ts";
 import { openStore } from "../convert/store.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
@@ -60,11 +59,6 @@ export async function inspectDataDirs(
 /** Returns the members of the cluster according to the database; none if it is damaged. */
 function membersOf({ database, backend, verdict }: Verified): readonly Member[] {
   if (backend === "none" || verdict === "lost") return [];
-  return storedMembers(database, backend);
-}
-
-/** Returns the members that a database lists. @internal */
-export function storedMembers(database: string, backend: BackendKind): readonly Member[] {
   const members: Member[] = [];
   using store = openStore(database, backend);
   for (const rows = store.cursor("members"); rows.next(); ) members.push(memberFromJson(utf8Text(rows.value)));
