@@ -9,7 +9,11 @@ const event = (modRevision: number, value = "v") => ({
 });
 
 /** Each watch gets the next list of responses, and then breaks. An error among them is thrown. */
-function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false, history: Change[][] = []) {
+function follow(
+  watches: (Init<WatchResponse> | Error)[][],
+  hidesValues = false,
+  history: Iterable<Change[]> | AsyncIterable<Change[]> = [],
+) {
   const requests: { startRevision: number; fragment: boolean }[] = [];
   const duplex = async () => ({
     write: ({ requestUnion }: { requestUnion: { value: (typeof requests)[0] } }) => requests.push(requestUnion.value),
@@ -28,6 +32,7 @@ function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false,
     client: { duplex, isStaleLogin, renewLogin, call: async () => ({ dbSize: 2 ** 30 }) } as never,
     clock: { now: () => 1 },
     hidesValues,
+    log() {},
     openHistory: () => ({
       async *changes({ from, to }: ChangeRequest) {
         asked.push([from, to]);
@@ -129,22 +134,43 @@ const put = (revision: number): Change => ({
 });
 const puts = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, i) => put(from + i));
 
-it("a follower that is far behind reads the history, and watches only from its end", async () => {
+it("a follower that is far behind reads the history, and watches from its end", async () => {
   // The revision 3000 spans two batches.
-  const history = [puts(2, 3000), puts(3000, 5000)];
+  const history = [puts(2, 3000), puts(3000, 5001)];
   const { follower, requests, asked } = follow([[{ created: true }, { events: [event(5001)] }]], false, history);
   await follower.reach(5001, 10_000);
-  expect([asked, requests.map(({ startRevision }) => startRevision)]).toEqual([[[1, 5001]], [5000]]);
+  expect([asked, requests.slice(0, 1).map(({ startRevision }) => startRevision)]).toEqual([[[1, 5001]], [5001]]);
   const found = await revisionsIn(follower);
   expect([new Set(found.map(([revision]) => revision)).size, follower.ending]).toEqual([5000, undefined]);
   expect(found.filter(([, events]) => events > 1)).toEqual([[3000, 2]]);
+});
+
+it("a catch-up buffers the new changes while it reads the history, also across a broken watch", async () => {
+  const watched = (from: number, to: number) => ({
+    header: { revision: 12_000 },
+    events: puts(from, to).map(({ revision }) => event(revision)),
+  });
+  async function* history() {
+    // Only then does the snapshot arrive, and the cluster is far ahead of it.
+    await vi.waitUntil(() => requests.length >= 3, 60_000);
+    yield puts(2, 5000);
+  }
+  const watches = [[watched(5000, 8000), new Error("the member has stopped")], [watched(8000, 12_000)]];
+  const { follower, requests, asked } = follow(watches, false, history());
+  await follower.reach(5000, 0);
+  await vi.waitUntil(() => follower.revision === 12_000, 60_000);
+  follower.stop();
+  expect([asked, requests.slice(0, 2).map(({ startRevision }) => startRevision)]).toEqual([[[1, 5000]], [5000, 8000]]);
+  expect((await revisionsIn(follower)).map(([revision]) => revision)).toEqual(
+    puts(2, 12_000).map(({ revision }) => revision),
+  );
 });
 
 it("a watch that has fallen far behind ends after one response", async () => {
   const behind = { header: { revision: 5000 }, events: [event(2)] };
   const { follower, requests, asked } = follow([[behind, { events: [event(3, "unread")] }]], false, [puts(2, 5000)]);
   await follower.reach(2, 0);
-  await vi.waitUntil(() => requests.length === 2, 60_000);
+  await vi.waitUntil(() => requests.length >= 2 && follower.revision === 5000, 60_000);
   expect([asked, follower.revision, follower.ending]).toEqual([[[2, 5000]], 5000, undefined]);
 });
 

@@ -10,20 +10,21 @@ import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse 
 import {
   ALL_KEYS,
   bytesOf,
-  CompactedError,
   FRAGMENTS,
+  type Change,
   type Source,
   type WatchClient,
   WatchCompactedError,
   watchRevisions,
 } from "@etcd-ts/sources";
 import { ContentWriter } from "../index.ts";
+import { catchUp, type Revision } from "./catch-up.ts";
 import type { Clock } from "./clock.ts";
 
 /** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
 export const WATCH_BYTES_MAX = 256 * 2 ** 20;
 const STATUS_TIMEOUT_MS = 2_000;
-/** Further behind, a watch would block the member's writes. The changes then come from the cluster's {@link Source}. */
+/** Further behind, a watch would block the member's writes. The backup then has to {@link catchUp}. */
 const WATCHED_REVISIONS_MAX = 2_000;
 /** Above this, the watch is not read until the changes have been taken. */
 const PENDING_BYTES_MAX = 8 * 2 ** 20;
@@ -41,6 +42,8 @@ const SILENT_FAILURES_MAX = 2;
 /** How much a new watch reads again. A restored cluster may well repeat the last few revisions, such as heartbeats. */
 const RECENT = { revisionsMax: 1_000, bytesMax: 4 * 2 ** 20 };
 const POLL_MS = 5;
+/** Pause before the watch of a catch-up is opened again after a failure. */
+const REOPEN_MS = 250;
 
 export interface Position {
   readonly revision: number;
@@ -62,8 +65,9 @@ export interface FollowerOptions {
   readonly clock: Pick<Clock, "now">;
   /** Whether the digest must not reveal values, because it is stored unencrypted. */
   readonly hidesValues: boolean;
-  /** Called once with the changes of each new revision. */
-  onRevision?(events: readonly Event[], timeMs: number): void;
+  /** Called once with the changes of each new revision. A buffered one was made at `timeMs`; others may be older. */
+  onRevision?(events: readonly Event[], timeMs: number, wasBuffered: boolean): void;
+  log(line: string): void;
 }
 
 export class Follower {
@@ -83,6 +87,8 @@ export class Follower {
   /** What responses have shown since the watch was last up to date. */
   #fragments: "needed" | "costly" | undefined;
   #target = 0;
+  /** The cluster's revision according to the current watch. */
+  #latest = 0;
   /** Since when the watch has been behind and silent. */
   #waitingMs: number | undefined;
   #stallMs = STALL_MS;
@@ -160,7 +166,6 @@ export class Follower {
           this.ending = `the cluster has compacted up to revision ${error.revision}, while the backup was at ${this.#revision}`;
           return;
         }
-        if ((error as { code?: number }).code === Code.ResourceExhausted) this.#fragments = "needed";
         if (++this.#failures > SILENT_FAILURES_MAX) this.#failure = error;
       })
       .finally(() => {
@@ -169,71 +174,108 @@ export class Follower {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const onResponse = ({ fragment, events }: WatchResponse): boolean => {
-      this.#isAnswered = true;
-      this.#waitingMs = undefined;
-      if (!fragment || events.length <= FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
-      this.#fragments = "costly";
-      return false;
-    };
     let startRevision = this.#recent[0]?.revision ?? this.#revision;
-    /** The cluster's revision according to the watch. */
-    let latest = 0;
-    // A watch falls behind while the repository does not take the changes.
-    const endsAfter = ({ fragment, events, header }: WatchResponse): boolean => {
-      latest = header?.revision ?? latest;
-      return !fragment && latest - (events.at(-1)?.kv?.modRevision ?? latest) > WATCHED_REVISIONS_MAX;
-    };
+    this.#latest = 0;
     /** Returns false if following has ended. */
-    const addAll = async (revisions: AsyncIterable<readonly Event[]>): Promise<boolean> => {
-      for await (const events of revisions) {
+    const addAll = async (revisions: AsyncIterable<Revision | readonly Event[]>): Promise<boolean> => {
+      for await (const each of revisions) {
         if (signal.aborted) return false;
-        this.#add(events);
+        const revision = "events" in each ? each : { events: each };
+        this.#waitingMs = undefined;
+        this.#add(revision);
         if (this.ending !== undefined) return false;
-        startRevision = events[0]!.kv!.modRevision;
+        startRevision = revision.events[0]!.kv!.modRevision;
         this.#recognizedByMs = startRevision < this.#revision ? performance.now() + RECOGNITION_WAIT_MS : 0;
         while (this.isFull) await delay(POLL_MS, undefined, { signal });
       }
       return true;
     };
     for (;;) {
-      const [from, to] = [startRevision, Math.max(this.#target, latest)];
-      if (to - from > WATCHED_REVISIONS_MAX) {
-        if (!(await addAll(this.#history(from, to, signal)))) return;
-        // Without progress the first revision is compacted, which the watch reports exactly.
-        if (startRevision > from) continue;
-      }
-      const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
-      const options = { ...ALL_KEYS, startRevision, fragment, signal, onResponse, endsAfter };
+      const [from, to] = [startRevision, Math.max(this.#target, this.#latest)];
       try {
-        if (!(await addAll(watchRevisions(this.#options.client, options)))) return;
+        if (to - from > WATCHED_REVISIONS_MAX) {
+          if (!(await addAll(this.#catchUp(from, to, signal)))) return;
+          // Without progress the first revision is compacted, which the watch reports exactly.
+          if (startRevision > from) continue;
+        }
+        const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
+        if (!(await addAll(this.#watchOnce({ startRevision, fragment, signal }, () => false)))) return;
       } catch (error) {
         if (!(error instanceof WatchCompactedError) || error.revision > this.#revision) throw error;
         if (startRevision === this.#revision) throw error;
         startRevision = Math.min(error.revision + 1, this.#revision);
-        continue;
       }
-      if (this.#fragments === "needed") this.#fragments = undefined;
     }
   }
 
-  /** Yields the events of one revision at a time. Ends early at a compaction. */
-  async *#history(from: number, to: number, signal: AbortSignal): AsyncGenerator<readonly Event[]> {
-    await using source = this.#options.openHistory();
-    const events: Event[] = [];
+  /** Ends without an error if it should be opened again, or if it has fallen far behind. */
+  async *#watchOnce(
+    start: { readonly startRevision: number; readonly fragment: boolean; readonly signal: AbortSignal },
+    isBuffered: () => boolean,
+  ): AsyncGenerator<readonly Event[]> {
+    const onResponse = ({ fragment, events }: WatchResponse): boolean => {
+      this.#isAnswered = true;
+      // A busy cluster must not hide that the history has stalled.
+      if (!this.#isReadingHistory) this.#waitingMs = undefined;
+      if (!fragment || events.length <= FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
+      this.#fragments = "costly";
+      return false;
+    };
+    // A watch falls behind while the repository does not take the changes.
+    const endsAfter = ({ fragment, events, header }: WatchResponse): boolean => {
+      this.#latest = header?.revision ?? this.#latest;
+      const behind = this.#latest - (events.at(-1)?.kv?.modRevision ?? this.#latest);
+      return !fragment && behind > WATCHED_REVISIONS_MAX && !isBuffered();
+    };
+    try {
+      yield* watchRevisions(this.#options.client, { ...ALL_KEYS, ...start, onResponse, endsAfter });
+    } catch (error) {
+      if ((error as { code?: number }).code === Code.ResourceExhausted) this.#fragments = "needed";
+      throw error;
+    }
+    if (this.#fragments === "needed") this.#fragments = undefined;
+  }
+
+  /** Opens the watch of a catch-up again for as long as it is buffered: a new catch-up could cost another snapshot. */
+  async *#watchBuffered(
+    from: number,
+    isBuffered: () => boolean,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly Event[]> {
+    let startRevision = from;
+    do {
+      try {
+        const start = { startRevision, fragment: this.#fragments === "needed", signal };
+        for await (const events of this.#watchOnce(start, isBuffered)) {
+          startRevision = events[0]!.kv!.modRevision;
+          yield events;
+        }
+      } catch (error) {
+        // Once the hole is filled, a lasting failure has to be reported.
+        if (error instanceof WatchCompactedError || !this.#isReadingHistory) throw error;
+        await delay(REOPEN_MS, undefined, { signal });
+      }
+    } while (isBuffered());
+  }
+
+  #catchUp(from: number, to: number, signal: AbortSignal): AsyncGenerator<Revision> {
+    const { clock, log } = this.#options;
+    log(`catching up on the revisions ${this.#revision + 1} to ${to}`);
+    return catchUp({
+      hole: this.#history(from, to, signal),
+      watch: (isBuffered, own) => this.#watchBuffered(to, isBuffered, own),
+      now: () => clock.now(),
+      onNoRoom: (reason) => log(`new changes cannot be buffered while the backup catches up: ${reason}`),
+      onCaughtUp: () => log(`caught up at revision ${this.#revision}`),
+      signal,
+    });
+  }
+
+  async *#history(from: number, to: number, signal: AbortSignal): AsyncGenerator<readonly Change[]> {
     this.#isReadingHistory = true;
     try {
-      for await (const changes of source.changes({ ...ALL_KEYS, from, to, signal })) {
-        this.#waitingMs = undefined;
-        for (const { revision, key, stored } of changes) {
-          if (events[0] && events[0].kv!.modRevision !== revision) yield events.splice(0);
-          const kv = stored ?? KeyValue.create({ key, modRevision: revision });
-          events.push({ type: stored ? EventType.Put : EventType.Delete, kv, prevKv: undefined });
-        }
-      }
-      if (events.length > 0) yield events;
-    } catch (error) {
-      if (!(error instanceof CompactedError)) throw error;
+      await using source = this.#options.openHistory();
+      yield* source.changes({ ...ALL_KEYS, from, to, signal });
     } finally {
       this.#isReadingHistory = false;
     }
@@ -246,7 +288,7 @@ export class Follower {
     return (status?.dbSize ?? 0) >= FRAGMENTS.databaseBytesMin;
   }
 
-  #add(events: readonly Event[]): void {
+  #add({ events, timeMs = this.#options.clock.now(), wasBuffered = false }: Revision): void {
     const revision = events[0]!.kv!.modRevision;
     const known = revision < this.#revision ? this.#recent.at(revision - this.#revision - 1) : undefined;
     if (known && known.exact === digestOf(events, false)) return;
@@ -258,9 +300,8 @@ export class Follower {
       this.ending = `the cluster has another history at revision ${known?.revision ?? this.#revision}, as after a restore`;
       return;
     }
-    const timeMs = this.#options.clock.now();
     this.#content.addRevision(revision, timeMs);
-    this.#options.onRevision?.(events, timeMs);
+    this.#options.onRevision?.(events, timeMs, wasBuffered);
     for (const { type, kv } of events) {
       const isDeletion = type === EventType.Delete;
       this.#content.addChange({ isDeletion, stored: KeyValue.encode(isDeletion ? { key: kv!.key } : kv!) });
