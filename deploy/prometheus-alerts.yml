@@ -118,7 +118,11 @@ groups:
         annotations:
           { summary: "Old restore points are not removed, so the repository grows. See the log of the backup." }
       - alert: EtcdBackupGap
-        expr: increase(etcd_backup_gaps_total[1h]) > 0
+        # The second part is for a gap that the backup has found at its start, before the first scrape.
+        expr: >-
+          increase(etcd_backup_gaps_total[1h]) > 0
+          or last_over_time(etcd_backup_gaps_total[5m]) > 0
+          and time() - last_over_time(etcd_backup_start_time_seconds[5m]) < 3600
         labels: { severity: warning }
         annotations: { summary: "Some revisions cannot be restored. Run etcdctl backup list." }
       - alert: EtcdBackupObjectLost
@@ -131,6 +135,10 @@ groups:
         annotations:
           { summary: "Restore points were lost with an object of the repository. Run etcdctl backup verify." }
       - alert: EtcdMassDeletion
-        expr: increase(etcd_backup_mass_deletions_total[1h]) > 0
+        # The second part is for a deletion that the backup has found at its start, before the first scrape.
+        expr: >-
+          increase(etcd_backup_mass_deletions_total[1h]) > 0
+          or last_over_time(etcd_backup_mass_deletions_total[5m]) > 0
+          and time() - last_over_time(etcd_backup_start_time_seconds[5m]) < 3600
         labels: { severity: warning }
         annotations: { summary: "Many keys were deleted within a minute. Run etcdctl deletions." }

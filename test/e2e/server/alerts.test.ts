@@ -97,6 +97,8 @@ const FAULTS: [alerts: string[], changes: Record<string, string>, unit?: "m" | "
     },
   ],
   [["EtcdBackupGap"], { [backup("etcd_backup_gaps_total")]: "0x10 1x20" }],
+  [["EtcdBackupGap"], { [backup("etcd_backup_gaps_total")]: "1x30" }],
+  [["EtcdMassDeletion"], { [backup("etcd_backup_mass_deletions_total")]: "1x30" }],
   [["EtcdBackupObjectLost"], { [backup("etcd_backup_lost_objects_total")]: "1x30" }],
   [
     ["EtcdBackupObjectLost"],
