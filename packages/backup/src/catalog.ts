@@ -51,6 +51,10 @@ export interface WriterState extends Presence {
   readonly ages?: { readonly goodMs: number; readonly baseMs: number } | undefined;
   /** The last scheduled verification, and the time of the last one that found nothing. */
   readonly verified?: { readonly atMs: number; readonly cleanMs: number; readonly problem?: string } | undefined;
+  /** When users and roles were last seen to be those of the base with this name, and whether they have changed since. */
+  readonly auth?:
+    | { readonly base: string; readonly unchanged: NonNullable<Base["authUnchanged"]>; readonly hasChanged: boolean }
+    | undefined;
   readonly isStopped: boolean;
   /** The last frame. An idle cluster needs no new frame, so the coverage may go beyond the frame's own. */
   readonly head?: (Coverage & { readonly chain: number; readonly frame: number }) | undefined;

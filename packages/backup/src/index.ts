@@ -41,4 +41,4 @@ export { isFarFewer, replacedSpans } from "./replaced.ts";
 export { type Place, Repository } from "./repository.ts";
 export { hasRule } from "./retention.ts";
 export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
-export { DAY_MS, HOUR_MS, parseTime, timeText, zoneText } from "./time.ts";
+export { DAY_MS, HOUR_MS, parseTime, timeText, whenText, zoneText } from "./time.ts";

@@ -6,7 +6,7 @@ import { createGunzip, gunzipSync } from "node:zlib";
 import type { Pieces } from "@etcd-ts/cli";
 import { type Base, readCatalog, type Span } from "./catalog.ts";
 import { type Change, decodeContent, type Recorded } from "./content.ts";
-import { decodeFrames, type Frame } from "./frame.ts";
+import { decodeFrames, type Frame, type FrameHeader } from "./frame.ts";
 import { BUFFERED_BYTES_MAX } from "./limits.ts";
 import type { Segment } from "./names.ts";
 import { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
@@ -18,6 +18,9 @@ const READ_AHEAD_SEGMENTS = 4;
 const UNPACK_CHUNK_BYTES = 1024 * 1024;
 /** A frame that unpacks to no more than this needs no stream, which takes longer to set up. */
 const UNPACKED_AT_ONCE_BYTES = 1024 * 1024;
+
+/** The changes that arrive while the last frame of a period is put together are a little later than its end. */
+const AFTER_PERIOD_MS_MAX = 500;
 
 export const lastMomentText = (revision: number, timeMs: number): string =>
   `the last moment before it that can be restored is revision ${revision} (${timeText(timeMs)})`;
@@ -149,17 +152,41 @@ export interface ChangeBounds {
   readonly untilMs: number;
 }
 
+export interface DatedChange extends Change {
+  /** Set if the writer got the change late: it was made between this time and `timeMs`. */
+  readonly earliestMs: number | undefined;
+}
+
+/** Returns the end of the last period before a change, unless the writer has received the change when it was made. */
+function earliestMsOf(
+  periods: Span["periods"],
+  { frame, sinceMs }: FrameHeader,
+): (timeMs: number) => number | undefined {
+  const at = periods.findLastIndex(({ firstFrame }) => firstFrame <= frame);
+  const [before, own] = [periods[at - 1], periods[at]];
+  return (timeMs) => {
+    // The first frame of a period also has what arrived before it began. Earlier such frames end the period before.
+    if (before && timeMs <= sinceMs) return before.untilMs < timeMs ? before.untilMs : undefined;
+    return own && timeMs > own.untilMs + AFTER_PERIOD_MS_MAX ? own.untilMs : undefined;
+  };
+}
+
 /** Yields the changes of a span, oldest first and some at a time. Needs no base snapshot. */
-export async function* readChanges(repository: Repository, span: Span, bounds: ChangeBounds): AsyncGenerator<Change[]> {
+export async function* readChanges(
+  repository: Repository,
+  span: Span,
+  bounds: ChangeBounds,
+): AsyncGenerator<DatedChange[]> {
   const { from = 0, to, sinceMs, untilMs } = bounds;
   const { periods, segments, bases } = span;
   // After a clock was set back, any frame may have the time.
   const isInOrder = periods.every((period, i) => period.sinceMs >= (periods[i - 1]?.untilMs ?? 0));
-  if (periods.every((period) => period.sinceMs > untilMs) || (isInOrder && periods.at(-1)!.untilMs < sinceMs)) return;
-  // A segment's last changes may be later than the end of its coverage, but not later than that of the next one.
-  const isLateEnough = (at: number): boolean => !isInOrder || (segments[at + 1]?.untilMs ?? sinceMs) >= sinceMs;
+  if (periods.every((period) => period.sinceMs > untilMs)) return;
+  // A segment's changes may be later than the end of its coverage, but not later than the next end. All segments of a
+  // catch-up have the same one.
+  const lastEndMs = isInOrder ? (segments.findLast((each) => each.untilMs < sinceMs)?.untilMs ?? 0) : 0;
   const wanted = segments.filter(
-    (each, at) => each.lastRevision >= from && each.afterRevision < to && isLateEnough(at),
+    (each) => each.lastRevision >= from && each.afterRevision < to && each.untilMs >= lastEndMs,
   );
   const [first, base] = [wanted[0], bases[0]!];
   if (!first) return;
@@ -167,10 +194,11 @@ export async function* readChanges(repository: Repository, span: Span, bounds: C
   for await (const frame of readFrames(repository, rest, { ...base, frame: Math.max(base.frame, first.firstFrame) })) {
     const { lastRevision, afterRevision } = frame.header;
     if (lastRevision >= from && lastRevision > afterRevision) {
+      const earliestMs = earliestMsOf(periods, frame.header);
       for await (const records of readRecorded(repository, frame)) {
-        yield records.filter(
-          (each): each is Change => each.kind === "change" && from <= each.revision && each.revision <= to,
-        );
+        yield records
+          .filter((each): each is Change => each.kind === "change" && from <= each.revision && each.revision <= to)
+          .map((each) => ({ ...each, earliestMs: earliestMs(each.timeMs) }));
       }
     }
     if (lastRevision >= to || (isInOrder && frame.header.untilMs > untilMs)) return;

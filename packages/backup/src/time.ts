@@ -55,3 +55,7 @@ export const timeText = (ms: number): string => `${wallClock(ms + localOffsetMs(
 
 /** Returns the name of this machine's time zone. */
 export const zoneText = (): string => Intl.DateTimeFormat().resolvedOptions().timeZone ?? "local time";
+
+/** Says when a change was made. @param earliestMs set if that is known only to be between the two times */
+export const whenText = (timeMs: number, earliestMs: number | undefined): string =>
+  earliestMs === undefined ? `at ${timeText(timeMs)}` : `between ${timeText(earliestMs)} and ${timeText(timeMs)}`;

@@ -1,5 +1,5 @@
 // `history`: the changes of some keys, oldest first.
-import { timeText } from "@etcd-ts/backup";
+import { timeText, whenText } from "@etcd-ts/backup";
 import { diff, diffText, ERROR, ExitError, fromBytes, keyText, noColors, quote, terminalJson } from "@etcd-ts/cli";
 import { readEncryptionConfig, readKubernetes } from "@etcd-ts/kubernetes";
 import {
@@ -47,7 +47,7 @@ const hasFields = (value: Uint8Array): boolean =>
     typeof readKubernetes(value) === "object");
 
 function jsonLine(
-  { revision, timeMs, key, stored }: Change,
+  { revision, timeMs, earliestMs, key, stored }: Change,
   { chain }: About,
   open: Open,
   audit?: AuditLine | null,
@@ -59,7 +59,17 @@ function jsonLine(
     lease: String(stored.lease),
   };
   const time = timeMs === undefined ? undefined : new Date(timeMs);
-  const line = { time, chain, revision, type: stored ? "PUT" : "DELETE", key: base64(key), ...put, audit };
+  const earliestTime = earliestMs === undefined ? undefined : new Date(earliestMs);
+  const line = {
+    time,
+    earliestTime,
+    chain,
+    revision,
+    type: stored ? "PUT" : "DELETE",
+    key: base64(key),
+    ...put,
+    audit,
+  };
   return terminalJson(JSON.stringify(line));
 }
 
@@ -70,6 +80,10 @@ function simpleLine({ revision, timeMs, key, stored }: Change): string {
   const text = stored.value.length > SHOWN_VALUE_BYTES_MAX ? undefined : quote(stored.value);
   return `${start}  ${text === undefined || text.includes("\\x") ? `(${stored.value.length} bytes)` : text}`;
 }
+
+/** Follows the line, whose columns stay as they are for the programs that read them. */
+const lateText = ({ timeMs, earliestMs }: Change): string =>
+  timeMs === undefined || earliestMs === undefined ? "" : `  (made ${whenText(timeMs, earliestMs)})`;
 
 function changedFields({ key, stored, previous }: Change, open: Open): string {
   const value = stored && open(key, stored.value);
@@ -90,7 +104,7 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
   const textOf = (change: Change, about: About): string => {
     const line = authors?.of({ ...change, cluster: about.clusterId, isDeletion: !change.stored });
     if (format === "json") return `${jsonLine(change, about, open, authors && (line ?? null))}\n`;
-    return `${simpleLine(change)}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
+    return `${simpleLine(change)}${lateText(change)}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
   };
   await withSource(tool, selection, { scope: filter.span, use: "history" }, async (source) => {
     let count = 0;

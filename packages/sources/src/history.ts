@@ -17,17 +17,23 @@ export async function reversed(changes: AsyncIterable<Change>): Promise<AsyncGen
 /** Yields undefined once it has read everything. */
 async function* collectAndReverse(changes: AsyncIterable<Change>): AsyncGenerator<Change | undefined> {
   using spool = new Spool({ mayUseMemory: true });
-  const [positions, lengths, times]: [number[], number[], (number | undefined)[]] = [[], [], []];
-  for await (const { revision, key, stored, previous, timeMs } of changes) {
+  const [positions, lengths]: [number[], number[]] = [[], []];
+  const [times, earliest]: [(number | undefined)[], (number | undefined)[]] = [[], []];
+  for await (const { revision, key, stored, previous, timeMs, earliestMs } of changes) {
     const type = stored ? EventType.Put : EventType.Delete;
     const record = Event.encode({ type, kv: stored ?? { key, modRevision: revision }, prevKv: previous });
     positions.push(spool.add(record));
     lengths.push(record.length);
     times.push(timeMs);
+    earliest.push(earliestMs);
   }
   yield undefined;
   for (let at = positions.length - 1; at >= 0; at--) {
-    yield { ...changeOf(Event.decode(spool.read(positions[at]!, lengths[at]!))), timeMs: times[at] };
+    yield {
+      ...changeOf(Event.decode(spool.read(positions[at]!, lengths[at]!))),
+      timeMs: times[at],
+      earliestMs: earliest[at],
+    };
   }
 }
 

@@ -37,6 +37,8 @@ export interface Change {
   readonly previous?: StoredKey | undefined;
   /** When a backup received the change. Other sources have no times. */
   readonly timeMs?: number | undefined;
+  /** Set if the backup was stopped or behind: the change was made between this time and `timeMs`. */
+  readonly earliestMs?: number | undefined;
 }
 
 export interface ChangeRequest extends KeySpan {

@@ -78,8 +78,11 @@ export class WriterLock {
   #isIdle = false;
   /** Whether the writer before may still be running. */
   readonly wasContested: boolean;
+  /** Whether the writer before has not stopped in order. */
+  readonly wasInterrupted: boolean;
   /** This and the following fields are stored with each refresh. */
   verified: WriterState["verified"];
+  auth: WriterState["auth"];
   ages: WriterState["ages"];
   problem: string | undefined;
 
@@ -88,6 +91,8 @@ export class WriterLock {
     this.#name = name;
     this.#head = before?.head;
     this.verified = before?.verified;
+    this.auth = before?.auth;
+    this.wasInterrupted = !before?.isStopped;
     this.wasContested = before !== undefined && !before.isStopped && !hasExited(before);
   }
 
@@ -131,9 +136,9 @@ export class WriterLock {
   }
 
   #state(isStopped: boolean): Uint8Array {
-    const { head, verified, ages, problem } = this;
+    const { head, verified, auth, ages, problem } = this;
     const staleMs = this.#isIdle ? IDLE.staleMs : undefined;
-    const state = { ...ownPresence(), holder: this.#holder, isStopped, head, staleMs, verified, ages, problem };
+    const state = { ...ownPresence(), holder: this.#holder, isStopped, head, staleMs, verified, auth, ages, problem };
     return this.#repository.encodeJson(state satisfies WriterState);
   }
 

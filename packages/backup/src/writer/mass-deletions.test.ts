@@ -9,17 +9,18 @@ function observer() {
     hadLease: async (key) => fromBytes(key).startsWith("/old-leases/"),
   });
   let [modRevision, nowMs] = [1, 1];
-  const write = (keys: string[], fields: object) => {
+  const write = (keys: string[], fields: object, lateMs = 0) => {
     modRevision++;
     const type = "version" in fields ? EventType.Put : EventType.Delete;
     deletions.add(
       keys.map((key) => Event.create({ type, kv: { key: toBytes(key), modRevision, ...fields } })),
       nowMs,
+      nowMs - lateMs,
     );
   };
   return {
     create: (keys: string[], lease = 0n) => write(keys, { version: 1, lease }),
-    remove: (keys: string[]) => write(keys, {}),
+    remove: (keys: string[], lateMs = 0) => write(keys, {}, lateMs),
     pass(ms: number) {
       nowMs += ms;
     },
@@ -59,4 +60,18 @@ test("keys that come and go, expire, or are deleted slowly are no mass deletion"
     backup.pass(4_000);
     expect(await backup.take()).toBeUndefined();
   }
+});
+
+test("the deletions of an outage count one revision at a time, unless it was shorter than a minute", async () => {
+  const HOUR_MS = 3_600_000;
+  const { remove, pass, take } = observer();
+  pass(HOUR_MS);
+  for (const key of keys("/a/", 50)) remove([key], HOUR_MS);
+  expect(await take()).toBeUndefined();
+  remove(keys("/b/", 30), HOUR_MS);
+  remove(["/c"], HOUR_MS);
+  expect(await take()).toMatchObject({ keys: 30 });
+  pass(HOUR_MS);
+  for (const key of keys("/d/", 50)) remove([key], 10_000);
+  expect(await take()).toMatchObject({ keys: 50 });
 });

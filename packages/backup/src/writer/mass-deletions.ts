@@ -24,12 +24,23 @@ export interface MassDeletionOptions {
   hadLease(key: Uint8Array, revision: number): Promise<boolean>;
 }
 
+/** The deletions of one revision. */
+interface Loss {
+  readonly revision: number;
+  readonly timeMs: number;
+  readonly earliestMs: number;
+  readonly sample: Uint8Array;
+  keys: number;
+}
+
 export class MassDeletions {
   readonly #options: MassDeletionOptions;
   readonly #leased = new Set<string>();
   /** The revisions of the last minute whose deletions no new key has made up for, oldest first. */
-  #lost: { readonly revision: number; readonly timeMs: number; readonly sample: Uint8Array; keys: number }[] = [];
+  #lost: Loss[] = [];
   #lostKeys = 0;
+  /** The largest deletion of an outage. Nothing tells whether two of those were in one minute, so each counts alone. */
+  #untimed: Loss | undefined;
   /** Deletions up to this time belong to the one that was last reported. */
   #reportedUntilMs = 0;
 
@@ -37,8 +48,11 @@ export class MassDeletions {
     this.#options = options;
   }
 
-  /** @param events those of one revision */
-  add(events: readonly Event[], timeMs: number): void {
+  /**
+   * @param events those of one revision
+   * @param earliestMs the revision was made between this time and `timeMs`
+   */
+  add(events: readonly Event[], timeMs: number, earliestMs: number = timeMs): void {
     const deleted: Uint8Array[] = [];
     for (const { type, kv } of events) {
       if (!kv || this.#options.isRoutine(kv.key, kv.value)) continue;
@@ -56,13 +70,14 @@ export class MassDeletions {
       if (deleted.length > 1) this.#reportedUntilMs = timeMs + WINDOW_MS;
       return;
     }
-    while (this.#lost[0] && this.#lost[0].timeMs < timeMs - WINDOW_MS) this.#forget(this.#lost[0].keys);
-    this.#lost.push({
-      revision: events[0]?.kv?.modRevision ?? 0,
-      timeMs,
-      sample: Uint8Array.from(sample),
-      keys: deleted.length,
-    });
+    const revision = events[0]?.kv?.modRevision ?? 0;
+    const loss = { revision, timeMs, earliestMs, sample: Uint8Array.from(sample), keys: deleted.length };
+    if (earliestMs < timeMs - WINDOW_MS) {
+      if (loss.keys > (this.#untimed?.keys ?? 0)) this.#untimed = loss;
+      return;
+    }
+    while (this.#lost[0] && this.#lost[0].earliestMs < timeMs - WINDOW_MS) this.#forget(this.#lost[0].keys);
+    this.#lost.push(loss);
     this.#lostKeys += deleted.length;
   }
 
@@ -77,7 +92,10 @@ export class MassDeletions {
 
   /** Returns a mass deletion once. @param allKeys the number of keys in the cluster */
   async take(allKeys: number): Promise<MassDeletion | undefined> {
-    const [lost, keys] = [this.#lost, this.#lostKeys];
+    const untimed = this.#untimed;
+    this.#untimed = undefined;
+    const [lost, keys] =
+      untimed && untimed.keys > this.#lostKeys ? [[untimed], untimed.keys] : [this.#lost, this.#lostKeys];
     const threshold = Math.min(THRESHOLD.keysMax, Math.max(THRESHOLD.keysMin, THRESHOLD.share * allKeys));
     if (!lost[0] || keys < threshold) return undefined;
     [this.#lost, this.#lostKeys] = [[], 0];

@@ -19,7 +19,7 @@ import {
 } from "../index.ts";
 import { Appender } from "./appender.ts";
 import { Clock } from "./clock.ts";
-import { Follower } from "./follower.ts";
+import { Follower, type FollowerOptions } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
 import { LostObjects } from "./lost-objects.ts";
@@ -171,12 +171,19 @@ export class Recorder {
     const { client } = cluster;
     const { chain, clusterId, raftTerm, lastRevision, digest, alarms, compactRevision } = this.#appender.last!;
     const openHistory = () => cluster.openHistory(clusterId, (text) => this.#options.warn(new Error(text)));
-    const options = { client, openHistory, clock: this.#clock, hidesValues: repository.isEncrypted };
+    const options = {
+      client,
+      openHistory,
+      log: this.#options.log,
+      clock: this.#clock,
+      hidesValues: repository.isEncrypted,
+    };
     const deletions = new MassDeletions({
       isRoutine: cluster.isRoutine,
       hadLease: (key, revision) => hadLease(cluster, key, revision, { timeoutMs: this.#probeMs }),
     });
-    const onRevision = deletions.add.bind(deletions);
+    const onRevision: FollowerOptions["onRevision"] = (events, timeMs, wasBuffered) =>
+      deletions.add(events, timeMs, wasBuffered ? timeMs : Math.min(timeMs, this.#current?.coverage.untilMs ?? timeMs));
     const follower = new Follower({ ...options, onRevision }, { revision: lastRevision, digest });
     const leases = new LeaseTracker(client);
     const { sinceMs, untilMs } = this.#appender.coverage!;
@@ -192,13 +199,23 @@ export class Recorder {
       base,
       wantedBase: undefined,
       auth: undefined,
-      authUnchanged: { revision: lastRevision, timeMs: untilMs },
+      authUnchanged: (this.chainsBegun === 0 ? this.#lastAuthCheck(base) : undefined) ?? {
+        revision: lastRevision,
+        timeMs: untilMs,
+      },
       alarms,
       compactRevision,
       hashed: undefined,
       ...covered,
     };
     return this.#current;
+  }
+
+  /** A writer that was killed may have stored changes after it last saw the users and roles of the base. */
+  #lastAuthCheck(base: Base | undefined): Base["authUnchanged"] {
+    const { auth, wasInterrupted } = this.#options.lock;
+    if (auth && (!base || auth.base === base.name)) return auth.unchanged;
+    return base && (auth || wasInterrupted) ? { revision: base.earliestRevision, timeMs: base.timeMs } : undefined;
   }
 
   /** Returns whether the repository has every change made before the call. Throws if cluster or repository fail. */
@@ -381,7 +398,14 @@ export class Recorder {
       Promise.reject(this.#failure("cannot check users and roles", error)),
     );
     current.auth = { text, readMs: performance.now(), revision: seen.revision };
-    if (text === current.base?.auth) current.authUnchanged = seen;
+    const { base } = current;
+    if (!base) return;
+    const { lock } = this.#options;
+    const hasChanged = text !== base.auth;
+    if (!hasChanged) current.authUnchanged = seen;
+    const isNews = hasChanged && !(lock.auth?.base === base.name && lock.auth.hasChanged);
+    lock.auth = { base: base.name, unchanged: current.authUnchanged ?? seen, hasChanged };
+    if (isNews) await lock.refresh();
   }
 
   async #checkObjects(current: Current): Promise<void> {

@@ -65,7 +65,7 @@ export const history = () =>
         name,
         filter,
         authors,
-        timeText: times?.timeText,
+        whenText: times?.whenText,
         encryptionConfig: flags.string("encryption-config"),
       };
       if (selection) {
@@ -97,7 +97,7 @@ interface Job {
   readonly to: number;
   /** The ID of a live cluster. */
   readonly cluster?: string;
-  readonly timeText: ((ms: number) => string) | undefined;
+  readonly whenText: ((ms: number, earliestMs: number | undefined) => string) | undefined;
   readonly encryptionConfig: string;
 }
 
@@ -129,7 +129,7 @@ async function printHistory({ io }: CommandContext, printer: Printer, source: So
 
 /** Yields the selected changes of all parts of a source, newest first. */
 async function* eventsOf(source: Source, job: Job, warn: (text: string) => void): AsyncGenerator<Shown> {
-  const { filter, authors, timeText } = job;
+  const { filter, authors, whenText } = job;
   let oldest: Change | undefined;
   for await (const part of partsOf(source)) {
     if (isKeyHistory(filter) && oldest?.stored?.version === 1 && !filter.isWhole) break;
@@ -139,14 +139,17 @@ async function* eventsOf(source: Source, job: Job, warn: (text: string) => void)
     for await (const change of selectedChanges(part, filter, job.to)) {
       if (change.revision === repeated) continue;
       oldest = change;
-      const { key, revision, stored, previous, timeMs } = change;
+      const { key, revision, stored, previous, timeMs, earliestMs } = change;
       const cluster = job.cluster ?? part.about.clusterId;
       const line = authors?.of({ cluster, key, revision, timeMs, isDeletion: !stored });
       const type = stored ? EventType.Put : EventType.Delete;
       yield {
         ...Event.create({ type, kv: stored ?? { key, modRevision: revision }, prevKv: previous }),
         audit: authors && { line, text: authors.text(line) },
-        time: timeMs === undefined || !timeText ? undefined : { ms: timeMs, text: timeText(timeMs) },
+        time:
+          timeMs === undefined || !whenText
+            ? undefined
+            : { ms: timeMs, earliestMs, text: whenText(timeMs, earliestMs) },
         showsKey: filter.isPrefix,
       };
     }

@@ -59,7 +59,7 @@ export interface Answers {
   history: wire.Event & {
     readonly audit?: { readonly line: object | undefined; readonly text: string } | undefined;
     /** From a backup repository. */
-    readonly time?: { readonly ms: number; readonly text: string } | undefined;
+    readonly time?: { readonly ms: number; readonly earliestMs: number | undefined; readonly text: string } | undefined;
     /** The changes are those of several keys. */
     readonly showsKey?: boolean;
     readonly isCompacted?: boolean;

@@ -67,6 +67,7 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
   history: (event) => ({
     ...eventJson(event),
     ...(event.time && { time: new Date(event.time.ms).toISOString() }),
+    ...(event.time?.earliestMs !== undefined && { earliestTime: new Date(event.time.earliestMs).toISOString() }),
     ...(event.isCompacted && { compacted: true }),
     ...(event.isUncertain && { uncertain: true }),
     ...(event.audit && { audit: (event.audit.line as JsonObject | undefined) ?? null }),

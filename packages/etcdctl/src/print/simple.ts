@@ -52,7 +52,7 @@ export const simple: Format = {
   history(target, event) {
     const { kv, time, showsKey } = event;
     const key = showsKey && kv ? `, ${target.hex ? escaped(kv.key) : keyText(kv.key)}` : "";
-    printChange(target, `revision ${kv?.modRevision}${time ? ` at ${time.text}` : ""}${key}`, event, kv?.version === 1);
+    printChange(target, `revision ${kv?.modRevision}${time ? ` ${time.text}` : ""}${key}`, event, kv?.version === 1);
   },
   preview(target, event) {
     const key = event.kv?.key ?? new Uint8Array(0);

@@ -8,7 +8,7 @@ export function remarksOn(catalog: Catalog, moment: Moment, replayed: Reached, i
   return [
     isLatest && otherCluster(catalog),
     isLatest && fewerKeys(catalog, replayed),
-    unsureUsers(moment, replayed),
+    unsureUsers(catalog, moment, replayed),
     alarms &&
       `the cluster had the alarm ${alarms} at that restore point; a restored cluster has the alarm too, until you run \`etcdctl alarm disarm\``,
   ].filter((line): line is string => Boolean(line));
@@ -35,12 +35,21 @@ function fewerKeys({ spans }: Catalog, { keys }: Reached): string | undefined {
 }
 
 /** etcd does not tell when users change, so the backup knows only two times between which they did. */
-function unsureUsers({ span, bases, period, timeMs }: Moment, { revision }: Reached): string | undefined {
+function unsureUsers(
+  { writer }: Catalog,
+  { span, bases, period, timeMs }: Moment,
+  { revision }: Reached,
+): string | undefined {
   const base = bases[0]!;
   const next = span.bases[span.bases.indexOf(base) + 1];
-  const seen = next?.auth === base.auth ? undefined : next?.authUnchanged;
-  if (!next || !seen || revision < seen.revision || (period ? timeMs <= seen.timeMs : revision === seen.revision))
+  // The backup may have ended before it had saved the base for the change.
+  const pending = writer?.auth?.base === base.name && writer.auth.hasChanged ? writer.auth.unchanged : undefined;
+  const seen = next ? (next.auth === base.auth ? undefined : next.authUnchanged) : pending;
+  if (!seen || revision < seen.revision || (period ? timeMs <= seen.timeMs : revision === seen.revision))
     return undefined;
+  if (!next) {
+    return `users or roles changed after ${timeText(seen.timeMs)}, and this restore point has the earlier users and roles; the backup has not saved the new ones yet`;
+  }
   const times = `between ${timeText(seen.timeMs)} and ${timeText(next.timeMs)}`;
   return `users or roles changed ${times}, and this restore point has the earlier users and roles; the new ones begin at revision ${next.revision}`;
 }

@@ -214,14 +214,14 @@ export class RepositorySource implements Source {
       untilMs,
     })) {
       const changes: Change[] = [];
-      for (const { revision, timeMs, skipped, events } of recorded) {
-        const isInTime = sinceMs <= timeMs && timeMs <= untilMs;
+      for (const { revision, timeMs, earliestMs, skipped, events } of recorded) {
+        const isInTime = sinceMs <= timeMs && (earliestMs === undefined ? timeMs <= untilMs : earliestMs < untilMs);
         if (start === undefined && !isInTime) continue;
         for (const [at, { isDeletion, stored: bytes }] of events.entries()) {
           const key = keyOfKeyValue(bytes);
           if (!isInSpan(key, request)) continue;
           start ??= revision - 1;
-          const change = { revision, key, timeMs, stored: isDeletion ? undefined : readKeyValue(bytes) };
+          const change = { revision, key, timeMs, earliestMs, stored: isDeletion ? undefined : readKeyValue(bytes) };
           const isWanted = isInTime && change.stored?.version !== 1 && needsPrevious(request, change);
           const known = isWanted ? seen?.latest(key) : undefined;
           const previous = known && (known.isKnown ? known.stored : await this.#stateBefore(change, start));

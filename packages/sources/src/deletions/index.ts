@@ -25,6 +25,8 @@ export interface Deletion {
   readonly revision: number;
   readonly lastRevision: number;
   readonly timeMs: number | undefined;
+  /** Set if it began between this time and `timeMs`, while the backup was stopped or behind. */
+  readonly earliestMs?: number | undefined;
   /** Safe for a terminal. */
   readonly summary: string;
   readonly keys: readonly DeletedKey[];
@@ -193,7 +195,7 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
 }
 
 function draftOf(run: readonly Deleted[], isRoutine: boolean): Draft {
-  const [{ revision, timeMs }] = run as [Deleted];
+  const [{ revision }] = run as [Deleted];
   const summary = runSummary(
     run.map(({ key }) => key),
     (key) => keyText(toBytes(key)),
@@ -206,7 +208,7 @@ function draftOf(run: readonly Deleted[], isRoutine: boolean): Draft {
     stateRevision: Math.max(revision - 1, deleted.modRevision),
     isEssential: !hasLasting || deleted.lease === 0n,
   }));
-  return { revision, timeMs, summary, isRoutine, isCompacted: false, members };
+  return { revision, timeMs: undefined, summary, isRoutine, isCompacted: false, members };
 }
 
 /** What one request has deleted is one accident, whatever its keys are, as after `etcdctl del --prefix /registry/`. */
@@ -255,6 +257,7 @@ function entryOf({ members, timeMs, ...rest }: Draft, last: number): Omit<Deleti
     ...rest,
     lastRevision: members.reduce((end, { deleted }) => Math.max(end, Math.min(last, deleted.revision)), 0),
     timeMs: timeMs ?? earliest.timeMs,
+    earliestMs: timeMs === undefined ? earliest.earliestMs : undefined,
     etcdPrefix: members
       .flatMap(({ deleted }) => deleted.object?.place.prefix ?? [])
       .find((each) => each !== "/openshift.io"),

@@ -9,6 +9,7 @@ export interface Deleted {
   /** Infinite for a Kubernetes object that is still terminating. */
   readonly revision: number;
   readonly timeMs: number | undefined;
+  readonly earliestMs?: number | undefined;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly lease: bigint;
@@ -76,7 +77,7 @@ class Recorder {
     if (previous) this.#revision.push(await this.#record(key, change, previous));
   }
 
-  async #record(key: string, { revision, timeMs }: Change, state: StoredKey): Promise<Deleted> {
+  async #record(key: string, { revision, timeMs, earliestMs }: Change, state: StoredKey): Promise<Deleted> {
     const { createRevision, modRevision, lease, value } = state;
     const object = await this.#options.objects.factsOf(key, value);
     const identity = identityOf(value, object);
@@ -84,6 +85,7 @@ class Recorder {
       key,
       revision,
       timeMs,
+      earliestMs,
       createRevision,
       modRevision,
       lease,

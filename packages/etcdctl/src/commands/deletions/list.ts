@@ -1,5 +1,5 @@
 // Searches a source for deletions, and prints them.
-import { parseTime, timeText } from "@etcd-ts/backup";
+import { parseTime, timeText, whenText } from "@etcd-ts/backup";
 import { badArgs, fromBytes, isRepository, keyText, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
 import { prefixSpan, type Source } from "@etcd-ts/sources";
 import { type Deletion, type Deletions, encryptionWarning, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
@@ -96,14 +96,18 @@ function print(
     .slice(0, limit || undefined)
     .map((entry) => ({ entry, command: entry.isCompacted ? null : revertCommand(context, entry, search) }));
   const text = shown.map(({ entry, command }) => {
-    const { revision, timeMs, summary } = entry;
+    const { revision, timeMs, earliestMs, summary } = entry;
     const advice =
       command ?? "It began before this revision, which is the oldest one left: use --from with a backup or snapshot.";
-    return `revision ${revision}${timeMs === undefined ? "" : ` at ${timeText(timeMs)}`}: ${summary} (${stateText(entry)})\n  ${advice}\n`;
+    return `revision ${revision}${timeMs === undefined ? "" : ` ${whenText(timeMs, earliestMs)}`}: ${summary} (${stateText(entry)})\n  ${advice}\n`;
   });
   const json = shown.map(
-    ({ entry: { revision, lastRevision, timeMs, summary, missing, replaced, isRoutine, keys }, command }) => ({
+    ({
+      entry: { revision, lastRevision, timeMs, earliestMs, summary, missing, replaced, isRoutine, keys },
+      command,
+    }) => ({
       ...{ revision, lastRevision, time: timeMs === undefined ? null : new Date(timeMs).toISOString() },
+      ...(earliestMs !== undefined && { earliestTime: new Date(earliestMs).toISOString() }),
       ...{ summary, missing, replaced, routine: isRoutine, command },
       keys: keys.map(({ key, state }) => ({ key: keyText(key), state })),
     }),
