@@ -1,8 +1,9 @@
 // What a repository has, and which revisions and times can be restored from it. Reads no segment, and needs no key.
+import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import type { Alarm } from "./frame.ts";
 import { type Coverage, parseName, type Segment, segmentPattern, WRITERS, writerNames } from "./names.ts";
 import { hasExited, type Presence, silenceMs } from "./presence.ts";
-import { type StoredObject, UnusableObjectError } from "./store/object-store.ts";
+import { type Refusal, refusalOf, type StoredObject, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
 
 /** Description of a base snapshot. It is written last, so a snapshot without one is unfinished. */
@@ -117,18 +118,35 @@ export interface Catalog {
   readonly chains: readonly Chain[];
   readonly spans: readonly Span[];
   readonly writer: WriterState | undefined;
-  /** One line for each description that cannot be read. */
-  readonly problems: readonly string[];
+  /** The descriptions and states that cannot be read, by name. */
+  readonly problems: readonly Problem[];
+}
+
+export interface Problem {
+  readonly name: string;
+  readonly text: string;
+  /** Undefined if the object is damaged. */
+  readonly refusal: Refusal | undefined;
+}
+
+/** Returns a line for each damaged object, and one for each kind of refusal: a rule of a bucket archives many at once. */
+export function problemLines({ problems }: Catalog): string[] {
+  return problems.flatMap((problem) => {
+    const like = problem.refusal ? problems.filter(({ refusal }) => refusal === problem.refusal) : [problem];
+    if (problem !== like.at(-1)) return [];
+    return like.length === 1 ? problem.text : `${problem.text} (and ${like.length - 1} more like it)`;
+  });
 }
 
 export async function readCatalog(repository: Repository): Promise<Catalog> {
-  const problems: string[] = [];
+  const problems = new Map<string, Problem>();
+  const note = (name: string, error: unknown): undefined => {
+    if (!(error instanceof UnusableObjectError)) throw error;
+    problems.set(name, { name, text: error.message, refusal: refusalOf(error) });
+  };
+  if (repository.descriptionError) note(REPOSITORY_FILE, repository.descriptionError);
   const readJson = <T extends object>(name: string): Promise<T | undefined> =>
-    repository.readJson<T>(name).catch((error: unknown) => {
-      if (!(error instanceof UnusableObjectError)) throw error;
-      problems.push(error.message);
-      return undefined;
-    });
+    repository.readJson<T>(name).catch((error: unknown) => note(name, error));
   // The head is read first, so that the listing has every frame that it names.
   const newestWriter = writerNames(await repository.store.list(WRITERS)).at(-1);
   const writer = newestWriter === undefined ? undefined : await readJson<WriterState>(newestWriter);
@@ -139,7 +157,7 @@ export async function readCatalog(repository: Repository): Promise<Catalog> {
     chains = await readChains(repository, readJson);
     spans = chains.flatMap((chain) => spansOf(chain, writer));
   }
-  return { chains, spans, writer, problems: [...new Set(problems)].sort() };
+  return { chains, spans, writer, problems: [...problems.values()].sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
 async function readChains(repository: Repository, readBase: (name: string) => Promise<Base | undefined>) {

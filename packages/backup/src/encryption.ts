@@ -5,6 +5,7 @@ import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { readKeyFile } from "./key-file.ts";
 import { decryptNatively, type NativeKey, nativeKey } from "./native-age.ts";
+import { recipientProblem } from "./recipients.ts";
 import { RepositoryError } from "./store/object-store.ts";
 
 /** Encrypts or decrypts. */
@@ -22,6 +23,8 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
     try {
       encrypter.addRecipient(recipient);
     } catch (error) {
+      const problem = recipientProblem([recipient]);
+      if (problem) throw new RepositoryError(problem, { cause: error });
       // The text is not shown: it may be the secret key.
       throw new RepositoryError("--recipient takes an age public key, which starts with age1", { cause: error });
     }

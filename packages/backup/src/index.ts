@@ -10,6 +10,7 @@ export {
   CHANGES_OUTGREW,
   CLOCK_JUMPED,
   isAlive,
+  problemLines,
   readCatalog,
   type Span,
   STALE_MS,
@@ -19,7 +20,7 @@ export { type Change, ContentWriter, type LeaseRecord, type Recorded } from "./c
 export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
 export { KEY_ON_INPUT, pipedKey } from "./key-file.ts";
 export { JSON_BYTES_MAX } from "./limits.ts";
-export { latestProblem, newestChainProblem, snapshotProblem } from "./losses.ts";
+export { latestProblem, newestChainProblem, refusalProblem, snapshotProblem } from "./losses.ts";
 export { chooseMoment, endText, type Moment, timesOf, type Wanted, wantedMoment } from "./moment.ts";
 export {
   baseName,
@@ -40,5 +41,5 @@ export { lastMomentText, readBase, readChanges, readFrames, readRecorded } from 
 export { isFarFewer, replacedSpans } from "./replaced.ts";
 export { type Place, Repository } from "./repository.ts";
 export { hasRule } from "./retention.ts";
-export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
+export { isLost, RepositoryError, refusalOf, UnusableObjectError } from "./store/object-store.ts";
 export { DAY_MS, HOUR_MS, parseTime, timeText, whenText, zoneText } from "./time.ts";

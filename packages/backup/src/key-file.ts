@@ -13,7 +13,7 @@ export function readKeyFile(file: string): Buffer {
   const known = piped.get(file);
   if (known) return known;
   const isInput = file === KEY_ON_INPUT && !fs.existsSync(file);
-  const content = isInput ? fs.readFileSync(0) : readSmallFile(file, FILE_BYTES_MAX);
+  const content = readSmallFile(isInput ? 0 : file, FILE_BYTES_MAX);
   // Another process does not have our descriptors, even if one is a file.
   if (isInput || /^\/(dev|proc)\//.test(file) || !fs.statSync(file).isFile()) piped.set(file, content);
   return content;

@@ -1,13 +1,19 @@
-// Losses that a listing shows, beyond the missing segments that the spans name.
+// Losses that show without reading the data, beyond the missing segments that the spans name.
 import type { Base, Catalog } from "./catalog.ts";
 import { chainFolder } from "./names.ts";
 import type { Repository } from "./repository.ts";
+import { isLost } from "./store/object-store.ts";
 
 /** Says so if the writer has begun a chain after the last span: its base is unfinished, or lost. */
-export function newestChainProblem(repository: Repository, { chains, spans, writer }: Catalog): string | undefined {
+export function newestChainProblem(
+  repository: Repository,
+  { chains, spans, writer, problems }: Catalog,
+): string | undefined {
   const newest = Math.max(chains.at(-1)?.number ?? 0, writer?.head?.chain ?? 0);
   if (newest <= (spans.at(-1)?.chain ?? newest)) return undefined;
-  return `${repository.pathOf(chainFolder(newest))} has no complete base, so the newest changes cannot be restored`;
+  const refused = problems.findLast(({ name, refusal }) => refusal && name.startsWith(`${chainFolder(newest)}/`));
+  const problem = `${repository.pathOf(chainFolder(newest))} has no complete base, so the newest changes cannot be restored`;
+  return refused ? `${problem}: ${refused.text}` : problem;
 }
 
 /** Says why the newest changes cannot be restored; undefined if they can, as far as a listing shows. */
@@ -16,8 +22,19 @@ export function latestProblem(repository: Repository, catalog: Catalog): string 
   if (span?.missing !== undefined) return `${repository.pathOf(span.missing)} is missing`;
   const newest = catalog.chains.at(-1)?.bases.at(-1);
   const lost = newest && !span?.bases.includes(newest) ? snapshotProblem(repository, catalog, newest) : undefined;
-  const nothing = span ? undefined : (catalog.problems[0] ?? "no base snapshot has been completed");
+  const nothing = span ? undefined : (catalog.problems.at(-1)?.text ?? "no base snapshot has been completed");
   return lost ?? nothing ?? newestChainProblem(repository, catalog);
+}
+
+/** Says so if the store does not hand out the snapshot of a base. */
+export async function refusalProblem(repository: Repository, base: Base): Promise<string | undefined> {
+  try {
+    await repository.store.probe(base.snapshot.name);
+    return undefined;
+  } catch (error) {
+    if (!isLost(error)) throw error;
+    return error.message;
+  }
 }
 
 /** Says so if the snapshot of a base is missing or has another size. */

@@ -46,6 +46,13 @@ export const writerNames = (objects: readonly StoredObject[]): string[] =>
 export const baseName = (chain: number, startMs: number): string =>
   `${chainFolder(chain)}/base-${new Date(startMs).toISOString().replace(/[-:.]/g, "")}`;
 
+/** Returns when the writer began to save a base; undefined unless the name is that of a description. */
+export function timeOfBase(name: string): number | undefined {
+  const parts = /^chain-\d+\/base-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})Z\.json$/.exec(name);
+  const [year = 0, month = 1, ...rest] = parts?.slice(1).map(Number) ?? [];
+  return parts ? Date.UTC(year, month - 1, ...rest) : undefined;
+}
+
 /** Returns the name of the marker which says that the frames from `frame` on were removed on purpose. */
 export const prunedName = (chain: number, frame: number): string => `${chainFolder(chain)}/pruned-${padded(frame, 10)}`;
 

@@ -1,5 +1,5 @@
 // Applies a retention policy to a repository, beside a writer and readers.
-import { type Base, type Catalog, readCatalog, spansOf } from "./catalog.ts";
+import { type Base, type Catalog, problemLines, readCatalog, spansOf } from "./catalog.ts";
 import { snapshotProblem } from "./losses.ts";
 import { parseName } from "./names.ts";
 import { findReaders, type Presence } from "./presence.ts";
@@ -7,8 +7,9 @@ import { isIntact } from "./read.ts";
 import { type Removal, removalOf } from "./removal.ts";
 import type { Repository } from "./repository.ts";
 import { keptBases, type Policy } from "./retention.ts";
-import { RepositoryError } from "./store/object-store.ts";
+import { RepositoryError, refusalOf } from "./store/object-store.ts";
 import { DAY_MS, timeText } from "./time.ts";
+import { heldBases } from "./undescribed.ts";
 
 /** A time that may have been meant as months removes nothing older than this. */
 const AMBIGUOUS_AGE_MS_MAX = 3 * DAY_MS;
@@ -28,6 +29,8 @@ export interface Pruned {
   readonly bytes: number;
   /** The reader because of which the objects are still there. */
   readonly postponedFor: Presence | undefined;
+  /** About objects that cannot be read. */
+  readonly warnings: readonly string[];
   /** What can be restored afterwards. */
   readonly remaining: Catalog;
 }
@@ -36,37 +39,67 @@ export async function prune(repository: Repository, options: PruneOptions): Prom
   const catalog = await readCatalog(repository);
   const nowMs = Date.now();
   const kept = keptBases(catalog, options, nowMs);
-  const removal = removalOf(catalog, kept, nowMs);
-  const bases = catalog.chains
-    .flatMap((chain) => chain.bases)
-    .filter((base) => kept.has(base) || removal.descriptions.includes(base.name))
-    .map((base) => ({ base, keptAs: kept.get(base) ?? [] }));
+  const held = heldBases(catalog, options, nowMs);
+  const plan = (): { removal: Removal; bases: Pruned["bases"] } => {
+    const removal = removalOf(catalog, { kept, held }, nowMs);
+    const bases = catalog.chains
+      .flatMap((chain) => chain.bases)
+      .filter((base) => kept.has(base) || removal.descriptions.includes(base.name))
+      .map((base) => ({ base, keptAs: kept.get(base) ?? [] }));
+    return { removal, bases };
+  };
+  let { removal, bases } = plan();
   const removed = bases.flatMap(({ base }) => (kept.has(base) ? [] : base));
   const problem = obstacle(repository, catalog, options) ?? ambiguity(catalog, options, removed, nowMs);
   if (problem) throw new RepositoryError(problem);
-  for (const base of successors(bases)) {
-    if (await isIntact(repository, base, options.signal)) continue;
-    const damage = `${repository.pathOf(base.snapshot.name)} is damaged: its checksum does not match`;
-    throw new RepositoryError(`${damage}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+  const warnings = problemLines(catalog);
+  const all = bases.map(({ base }) => base);
+  let checked = successors(bases, removal);
+  // Newest first, because a base that stays for a later one has to be checked in turn.
+  for (const [at, base] of [...all.entries()].reverse()) {
+    if (!checked.includes(base)) continue;
+    const [isNewest, before] = [at === all.length - 1, all[at - 1]];
+    const damage = await damageOf(repository, base, { isNewest, signal: options.signal });
+    if (damage === undefined) continue;
+    if (isNewest || !before)
+      throw new RepositoryError(`${damage}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+    warnings.push(`${damage}; the base before it stays`);
+    kept.set(before, ["the next base cannot be read"]);
+    ({ removal, bases } = plan());
+    checked = successors(bases, removal);
   }
   const objects = removal.descriptions.length + removal.objects.length;
   const postponedFor = options.isDryRun ? undefined : await remove(repository, removal);
   const bytes = removal.objects.reduce((sum, object) => sum + object.bytes, 0);
-  return { bases, objects, bytes, postponedFor, remaining: catalogWithout(catalog, removal) };
+  return { bases, objects, bytes, postponedFor, warnings, remaining: catalogWithout(catalog, removal) };
+}
+
+/** An older snapshot in an archive cannot be checked, and is taken to be intact. */
+async function damageOf(
+  repository: Repository,
+  base: Base,
+  { isNewest, signal }: { readonly isNewest: boolean; readonly signal: AbortSignal | undefined },
+): Promise<string | undefined> {
+  try {
+    if (await isIntact(repository, base, signal)) return undefined;
+    return `${repository.pathOf(base.snapshot.name)} is damaged: its checksum does not match`;
+  } catch (error) {
+    const refusal = refusalOf(error);
+    if (!refusal || (isNewest && refusal === "failing")) throw error;
+    return refusal === "archived" && !isNewest ? undefined : (error as Error).message;
+  }
 }
 
 /** Returns the bases that must be good before others go: the newest, and each that loses the one it falls back on. */
-function successors(bases: Pruned["bases"]): Base[] {
+function successors(bases: Pruned["bases"], { descriptions }: Removal): Base[] {
   const goes = (at: number): boolean => bases[at]?.keptAs.length === 0;
-  if (!bases.some((_, at) => goes(at))) return [];
+  if (descriptions.length === 0) return [];
   const isChecked = (base: Base, at: number): boolean =>
     at === bases.length - 1 || (goes(at - 1) && bases[at - 1]!.base.chain === base.chain);
   return bases.flatMap(({ base }, at) => (!goes(at) && isChecked(base, at) ? base : []));
 }
 
 function obstacle(repository: Repository, catalog: Catalog, { droppedChains = [] }: Policy): string | undefined {
-  // An unreadable description may be that of a base which should stay.
-  if (catalog.problems[0]) return `${catalog.problems[0]}; nothing was removed: remove that object first`;
   const newest = catalog.chains.flatMap(({ bases }) => bases).at(-1);
   const loss = newest && snapshotProblem(repository, catalog, newest);
   if (loss) return `${loss}; nothing was removed: remove ${repository.pathOf(newest.name)} first`;
@@ -100,7 +133,8 @@ function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], now
 async function remove(repository: Repository, removal: Removal): Promise<Presence | undefined> {
   const { store } = repository;
   const { active, gone } = await findReaders(repository);
-  await store.remove(gone);
+  // A bucket may protect them, and they do no harm.
+  await store.remove(gone).catch(() => {});
   if (removal.descriptions.length + removal.objects.length === 0) return undefined;
   if (active) return active;
   const mark = async (): Promise<true> => {

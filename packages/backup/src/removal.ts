@@ -3,6 +3,7 @@ import { type Base, type Catalog, type Chain, hasSnapshot } from "./catalog.ts";
 import { baseName, endName, parseName, prunedName, replacedName } from "./names.ts";
 import { replacedSpans } from "./replaced.ts";
 import { DAY_MS } from "./time.ts";
+import { mayNeed, type Undescribed } from "./undescribed.ts";
 
 export interface Removal {
   /** Objects to write before segments are removed. They tell a gap made on purpose from a lost segment. */
@@ -12,14 +13,25 @@ export interface Removal {
   readonly objects: Chain["objects"];
 }
 
+/** The bases that stay. */
+export interface Staying {
+  readonly kept: ReadonlyMap<Base, unknown>;
+  readonly held: readonly Undescribed[];
+}
+
 /** Nothing from the newest kept base on is removed: the writer may be working there. */
-export function removalOf(catalog: Catalog, kept: ReadonlyMap<Base, unknown>, nowMs: number): Removal {
+export function removalOf(catalog: Catalog, { kept, held }: Staying, nowMs: number): Removal {
   const removal: Removal = { markers: [], descriptions: [], objects: [] };
   const newest = catalog.chains.flatMap(({ bases }) => bases).findLast((base) => kept.has(base));
   const replaced = replacedSpans(catalog).map(({ chain }) => chain);
   for (const chain of catalog.chains) {
     if (!newest || chain.number > newest.chain) break;
-    const needed = neededIn(chain, kept, newest, removal.markers);
+    const needed = neededIn(
+      chain,
+      { kept, held: held.filter((each) => each.chain === chain.number) },
+      newest,
+      removal.markers,
+    );
     if (needed.size > 0 && replaced.includes(chain.number)) {
       // The chain that shows it may be removed.
       const marker = replacedName(chain.number);
@@ -45,7 +57,7 @@ export function removalOf(catalog: Catalog, kept: ReadonlyMap<Base, unknown>, no
 }
 
 /** Returns the names that the kept bases need, and adds a marker for each gap that the rest will leave. */
-function neededIn(chain: Chain, kept: ReadonlyMap<Base, unknown>, newest: Base, markers: string[]): Set<string> {
+function neededIn(chain: Chain, { kept, held }: Staying, newest: Base, markers: string[]): Set<string> {
   const { bases } = chain;
   const needed = new Set<string>();
   // A base is complete in the frames up to the next base, or in those that reach the revision of either.
@@ -56,18 +68,24 @@ function neededIn(chain: Chain, kept: ReadonlyMap<Base, unknown>, newest: Base, 
     for (const each of bases.slice(at, next && bases.indexOf(next))) needed.add(each.name).add(each.snapshot.name);
     return [{ base, endFrame: next?.frame ?? Number.POSITIVE_INFINITY, endRevision: next?.revision ?? 0 }];
   });
+  for (const { name } of held)
+    for (const end of [".json", ".db.gz", ".db.gz.age"]) needed.add(name.replace(/\.json$/, end));
+  const heldNeeds = held.map((each) => mayNeed(chain, each));
   let lastNeeded: number | undefined;
-  for (const { name, firstFrame, lastFrame, afterRevision } of chain.segments) {
-    const isNeeded = ranges.some(
-      ({ base, endFrame, endRevision }) =>
-        lastFrame >= base.frame &&
-        (firstFrame <= endFrame || (lastNeeded !== undefined && afterRevision < endRevision)),
-    );
+  for (const segment of chain.segments) {
+    const { name, firstFrame, lastFrame, afterRevision } = segment;
+    const isNeeded =
+      heldNeeds.some((needs) => needs(segment)) ||
+      ranges.some(
+        ({ base, endFrame, endRevision }) =>
+          lastFrame >= base.frame &&
+          (firstFrame <= endFrame || (lastNeeded !== undefined && afterRevision < endRevision)),
+      );
     if (isNeeded) needed.add(name);
     else if (lastNeeded === firstFrame - 1) markers.push(prunedName(chain.number, firstFrame));
     lastNeeded = isNeeded ? lastFrame : undefined;
   }
-  const firstKeptFrame = ranges[0]?.base.frame ?? Number.POSITIVE_INFINITY;
+  const firstKeptFrame = held.length > 0 ? 0 : (ranges[0]?.base.frame ?? Number.POSITIVE_INFINITY);
   for (const frame of chain.pruned) if (frame > firstKeptFrame) needed.add(prunedName(chain.number, frame));
   return needed;
 }

@@ -3,7 +3,7 @@ import type { Catalog, Span } from "./catalog.ts";
 import { replacedName } from "./names.ts";
 
 /** The reasons for a new chain that say nothing against its being the same cluster. */
-const SAME_CLUSTER = /has compacted|was missing|is damaged|content of another segment/;
+const SAME_CLUSTER = /has compacted|was missing|is damaged|^cannot read |content of another segment/;
 const FEWER_KEYS_MIN = 10;
 
 export const isFarFewer = (keys: number, before: number): boolean =>

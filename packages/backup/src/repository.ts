@@ -5,7 +5,14 @@ import { DirectoryStore } from "./store/directory.ts";
 import type { Cipher } from "./encryption.ts";
 import { JSON_BYTES_MAX } from "./limits.ts";
 import { isLitter, parseName } from "./names.ts";
-import { type ObjectStore, RepositoryError, type StoredObject, UnusableObjectError } from "./store/object-store.ts";
+import { canDecryptFor, recipientProblem } from "./recipients.ts";
+import {
+  isLost,
+  type ObjectStore,
+  RepositoryError,
+  type StoredObject,
+  UnusableObjectError,
+} from "./store/object-store.ts";
 
 /** The format that this release writes, and the highest that it reads. */
 const FORMAT = 1;
@@ -44,7 +51,7 @@ async function storeAt({ location, s3Endpoint = "" }: Place): Promise<ObjectStor
 const checksumOf = (value: object): string => createHash("sha256").update(JSON.stringify(value)).digest("hex");
 
 function unlessUnusable(error: unknown): undefined {
-  if (!(error instanceof UnusableObjectError)) throw error;
+  if (!isLost(error)) throw error;
 }
 
 /** Without a description or a base, a lifecycle rule has left nothing but a writer's or a reader's state. */
@@ -56,6 +63,8 @@ export class Repository {
   #description: Description = { format: FORMAT, id: "", recipients: [] };
   /** The description is lost, and the bases, which are encrypted, do not name their recipients. */
   #hasUnknownKeys = false;
+  /** Why the description cannot be used, if a base stands in for it. */
+  descriptionError: UnusableObjectError | undefined;
   /** Encrypts after {@link openForWriting}, and decrypts after {@link unlock}. */
   cipher: Cipher = unchanged;
 
@@ -104,6 +113,8 @@ export class Repository {
       if (other) {
         throw new RepositoryError(`${this.location} is neither empty nor a backup repository: it has ${other.name}`);
       }
+      const problem = recipientProblem(recipients);
+      if (problem && !recipients.some(canDecryptFor)) throw new RepositoryError(problem);
       this.#description = { format: FORMAT, id: randomUUID(), recipients };
     } else if (this.#hasUnknownKeys) {
       const lost = `${this.pathOf(REPOSITORY_FILE)} is lost, and the bases are encrypted`;
@@ -136,7 +147,23 @@ export class Repository {
     return this.store.write(REPOSITORY_FILE, this.encodeJson({ format, id: this.id, recipients }));
   }
 
+  /** Returns false if there is none. */
   async #readDescription(): Promise<boolean> {
+    try {
+      return await this.#readOwnDescription();
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      const isRecovered = await this.store
+        .list()
+        .then((objects) => this.#recoverDescription(objects))
+        .catch(() => false);
+      if (!isRecovered || this.#hasUnknownKeys) throw error;
+      this.descriptionError = error;
+      return true;
+    }
+  }
+
+  async #readOwnDescription(): Promise<boolean> {
     const found = await this.#parse<Description>(REPOSITORY_FILE);
     if (found === undefined) return false;
     if (found.format > FORMAT) {
@@ -163,6 +190,17 @@ export class Repository {
 
   get isEncrypted(): boolean {
     return this.#hasUnknownKeys || this.recipients.length > 0;
+  }
+
+  /** Says so if these tools cannot restore with the private key of a recipient. */
+  get recipientWarning(): string | undefined {
+    const problem = recipientProblem(this.recipients);
+    return (
+      problem &&
+      (this.recipients.some(canDecryptFor)
+        ? problem
+        : `these tools can restore nothing from ${this.location}: ${problem}, and use a new repository`)
+    );
   }
 
   /** Makes the content readable. @param identityFile empty if none was given */
@@ -215,7 +253,9 @@ export class Repository {
   async #parse<T>(name: string): Promise<T | undefined> {
     // The writer may replace its state during a download that has to be continued.
     const read = () => this.readBytes(name, JSON_BYTES_MAX);
-    const bytes = await read().catch(read);
+    const bytes = await read().catch((error: unknown) =>
+      error instanceof UnusableObjectError ? Promise.reject(error) : read(),
+    );
     try {
       return bytes && Object(JSON.parse(bytes.toString()));
     } catch {

@@ -7,10 +7,27 @@ import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { isOwnFolder, WRITERS } from "../names.ts";
-import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
+import {
+  type Content,
+  NO_ROOM_ADVICE,
+  type ObjectStore,
+  type Refusal,
+  RepositoryError,
+  type StoredObject,
+  UnreadableObjectError,
+} from "./object-store.ts";
 
 const UNFINISHED = ".unfinished";
 const READ_BYTES = 1024 * 1024;
+
+/** Errors of reading that concern one file. */
+const REFUSALS: Readonly<Record<string, Refusal>> = {
+  EACCES: "refused",
+  EPERM: "refused",
+  EISDIR: "refused",
+  ELOOP: "refused",
+  EIO: "failing",
+};
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
@@ -73,6 +90,10 @@ export class DirectoryStore implements ObjectStore {
     const open = () => fs.open(path.join(this.#root, name)).catch(ignoring("ENOENT"));
     const handle = await this.#attempt("read", name, open);
     return handle && this.#pieces(name, handle);
+  }
+
+  async probe(name: string): Promise<void> {
+    for await (const _ of (await this.read(name)) ?? []) return;
   }
 
   async *#pieces(name: string, handle: fs.FileHandle): AsyncGenerator<Uint8Array> {
@@ -151,7 +172,11 @@ export class DirectoryStore implements ObjectStore {
       return await work();
     } catch (error) {
       if (!(error instanceof Error && "syscall" in error)) throw error;
-      throw new RepositoryError(`cannot ${verb} ${path.join(this.#root, name)}: ${errnoText(error)}`, { cause: error });
+      const [text, code = ""] = [`cannot ${verb} ${path.join(this.#root, name)}: ${errnoText(error)}`, codeOf(error)];
+      const refusal = verb === "read" ? REFUSALS[code] : undefined;
+      if (refusal) throw new UnreadableObjectError(text, refusal, { cause: error });
+      const isFull = code === "ENOSPC" || code === "EDQUOT";
+      throw new RepositoryError(isFull ? `${text}; ${NO_ROOM_ADVICE}` : text, { cause: error });
     }
   }
 }

@@ -17,8 +17,10 @@ export interface ObjectStore {
    * @param folder limits the result to one folder, such as `writers/`
    */
   list(folder?: string): Promise<StoredObject[]>;
-  /** Returns undefined if the object does not exist. */
+  /** Returns undefined if the object does not exist. @throws UnreadableObjectError, also from the stream */
   read(name: string): Promise<AsyncIterable<Uint8Array> | undefined>;
+  /** Reads the first byte, if the object exists. @throws UnreadableObjectError */
+  probe(name: string): Promise<void>;
   /** Creates or replaces an object. It appears whole or not at all, and is durable when the promise resolves. */
   write(name: string, content: Content): Promise<void>;
   /** Like `write`, but returns false and changes nothing if the object exists. Each caller needs content of its own. */
@@ -37,3 +39,27 @@ export class RepositoryError extends Error {
 export class UnusableObjectError extends RepositoryError {
   override readonly name = "UnusableObjectError";
 }
+
+/**
+ * Why a store that works does not hand out one object. `archived`: it is intact, in a storage class that must be
+ * restored first. `refused`: as for a retired key, or a bad sector. `failing`: the store's own error, which may pass.
+ */
+export type Refusal = "archived" | "refused" | "failing";
+
+export class UnreadableObjectError extends UnusableObjectError {
+  readonly refusal: Refusal;
+
+  constructor(message: string, refusal: Refusal, options?: ErrorOptions) {
+    super(message, options);
+    this.refusal = refusal;
+  }
+}
+
+export const refusalOf = (error: unknown): Refusal | undefined =>
+  error instanceof UnreadableObjectError ? error.refusal : undefined;
+
+/** Returns whether an object is of no use for good, so that a writer has to do without it. */
+export const isLost = (error: unknown): error is UnusableObjectError =>
+  error instanceof UnusableObjectError && refusalOf(error) !== "failing";
+
+export const NO_ROOM_ADVICE = "to make room, run etcdctl backup prune with a shorter --keep rule";

@@ -2,7 +2,13 @@
 import { setTimeout as delay } from "node:timers/promises";
 import * as s3 from "@aws-sdk/client-s3";
 import { READERS } from "../names.ts";
-import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
+import {
+  type Content,
+  type ObjectStore,
+  RepositoryError,
+  type StoredObject,
+  UnreadableObjectError,
+} from "./object-store.ts";
 import { ATTEMPTS_MAX, openClient, type S3Place } from "./s3-client.ts";
 import {
   configuredEncryption,
@@ -10,7 +16,7 @@ import {
   requiredEncryption,
   withEncryptionHeaders,
 } from "./s3-encryption.ts";
-import { reasonOf, statusOf } from "./s3-errors.ts";
+import { reasonOf, refusalIn, statusOf } from "./s3-errors.ts";
 
 const PART_BYTES = 8 * 2 ** 20;
 /** Some services need parts of equal size, but S3 takes at most 10,000. So they grow only beyond 70 GiB. */
@@ -62,6 +68,7 @@ export class S3Store implements ObjectStore {
     } catch (error) {
       const { name, message } = error as Error;
       const wantsHost = WANTS_VIRTUAL_HOST.test(`${name} ${message}`);
+      if (refusalIn(error) === "archived") throw error;
       if (!wantsHost && statusOf(error) !== 403 && !/Token|Credentials/.test(name)) throw error;
       this.#settings.needsVirtualHost ||= wantsHost;
       if (this.#client === used) this.#client = openClient(this.#settings);
@@ -77,12 +84,16 @@ export class S3Store implements ObjectStore {
     return this.#attempt("list", folder, async (client) => {
       const found: StoredObject[] = [];
       const request = { Bucket: this.#bucket, Prefix: this.#prefix + folder };
-      for await (const { Contents = [] } of s3.paginateListObjectsV2({ client }, request)) {
+      for (let ContinuationToken: string | undefined; ; ) {
+        const page = await client.send(new s3.ListObjectsV2Command({ ...request, ContinuationToken }));
+        const { Contents = [], IsTruncated, NextContinuationToken: next } = page;
         for (const { Key = "/", Size = 0 } of Contents) {
           if (!Key.endsWith("/")) found.push({ name: Key.substring(this.#prefix.length), bytes: Size });
         }
+        if (next && next !== ContinuationToken) ContinuationToken = next;
+        else if (IsTruncated) throw new Error("the service has cut off the listing, and gives no token to continue it");
+        else return found;
       }
-      return found;
     });
   }
 
@@ -92,6 +103,17 @@ export class S3Store implements ObjectStore {
     } catch (error) {
       if ((error as Error).name === "NoSuchKey") return undefined;
       throw this.#failure("read", name, error);
+    }
+  }
+
+  async probe(name: string): Promise<void> {
+    try {
+      const request = { ...this.#place(name), Range: "bytes=0-0" };
+      const { Body } = await this.#send((client) => client.send(new s3.GetObjectCommand(request)));
+      // A service may ignore the range.
+      for await (const _ of Body as AsyncIterable<Uint8Array>) return;
+    } catch (error) {
+      if ((error as Error).name !== "NoSuchKey") throw this.#failure("read", name, error);
     }
   }
 
@@ -314,10 +336,11 @@ export class S3Store implements ObjectStore {
 
   #failure(verb: string, name: string, error: unknown): RepositoryError {
     if (error instanceof RepositoryError) return error;
-    const reason = reasonOf(error, this.#settings);
-    return new RepositoryError(`cannot ${verb} s3://${this.#bucket}/${this.#prefix}${name}: ${reason}`, {
-      cause: error,
-    });
+    const text = `cannot ${verb} s3://${this.#bucket}/${this.#prefix}${name}: ${reasonOf(error, this.#settings)}`;
+    const refusal = verb === "read" ? refusalIn(error) : undefined;
+    return refusal
+      ? new UnreadableObjectError(text, refusal, { cause: error })
+      : new RepositoryError(text, { cause: error });
   }
 }
 

@@ -82,11 +82,14 @@ export class Housekeeper implements AsyncDisposable {
     const { repository, log } = this.#options;
     const pruned = { base, nextMs: performance.now() + PRUNE_RETRY_MS };
     this.#pruned = pruned;
-    const { bases, objects, bytes, postponedFor } = await prune(repository, retention).catch((error: Error) => {
-      this.hasPruneFailed = true;
-      throw new Error(`cannot prune: ${error.message}`, { cause: error });
-    });
+    const { bases, objects, bytes, postponedFor, warnings } = await prune(repository, retention).catch(
+      (error: Error) => {
+        this.hasPruneFailed = true;
+        throw new Error(`cannot prune: ${error.message}`, { cause: error });
+      },
+    );
     this.hasPruneFailed = false;
+    for (const line of warnings) log(`warning: ${line}`);
     if (!postponedFor) pruned.nextMs = performance.now() + PRUNE_INTERVAL_MS;
     const removed = bases.filter(({ keptAs }) => keptAs.length === 0).length;
     if (postponedFor) log(`not pruning while process ${postponedFor.pid} on ${postponedFor.host} reads the repository`);

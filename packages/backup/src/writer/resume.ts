@@ -5,10 +5,11 @@ import {
   type Checkpoint,
   decodeFrames,
   type Frame,
+  isLost,
   latestProblem,
-  UnusableObjectError,
   type Repository,
   readCatalog,
+  refusalProblem,
   snapshotProblem,
 } from "../index.ts";
 
@@ -56,7 +57,7 @@ export async function findResumption(repository: Repository): Promise<Resumption
       checkpoint = header.checkpoint ?? checkpoint;
     }
   } catch (error) {
-    if (!(error instanceof UnusableObjectError)) throw error;
+    if (!isLost(error)) throw error;
     return anew(error.message);
   }
   if (last?.header.id !== repository.id || last.header.frame !== segment.lastFrame) {
@@ -64,8 +65,10 @@ export async function findResumption(repository: Repository): Promise<Resumption
   }
   const span = spans.at(-1);
   const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
-  const base = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
-  const loss = base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog);
+  const listed = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
+  const refusal = listed && (await refusalProblem(repository, listed));
+  const base = refusal ? undefined : listed;
+  const loss = refusal ?? (base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog));
   const after = span?.segments.filter(({ lastFrame }) => base && lastFrame >= base.frame) ?? [];
   const changeBytes = after.reduce((sum, { bytes }) => sum + bytes, 0);
   const scheduleMs = span?.bases.findLast(({ reason }) => reason !== CHANGES_OUTGREW)?.timeMs;

@@ -15,10 +15,11 @@ const PIPE_READ_BYTES = 4096;
 
 /**
  * Reads a whole file, pipe or device, but never more than `bytesMax` and one byte.
+ * @param path or a descriptor, which stays open
  * @throws FileTooLargeError, or the error of `node:fs`
  */
-export function readSmallFile(path: string, bytesMax: number): Buffer {
-  const fd = openSync(path, "r");
+export function readSmallFile(path: string | number, bytesMax: number): Buffer {
+  const fd = typeof path === "number" ? path : openSync(path, "r");
   try {
     let buffer = Buffer.allocUnsafe(Math.min(fstatSync(fd).size || PIPE_READ_BYTES, bytesMax) + 1);
     let length = 0;
@@ -30,6 +31,6 @@ export function readSmallFile(path: string, bytesMax: number): Buffer {
       if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * length, bytesMax + 1));
     }
   } finally {
-    closeSync(fd);
+    if (fd !== path) closeSync(fd);
   }
 }

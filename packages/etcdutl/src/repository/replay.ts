@@ -152,7 +152,7 @@ async function unpackBase({ repository, base, job }: ReplayOptions, file: Tempor
     const doneBytes = file.append(piece) + piece.length;
     job.onProgress?.({ what: "reading the base", doneBytes, totalBytes: 0 });
   }).catch((error: unknown) => {
-    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : error;
+    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message, { cause: error }) : error;
   });
 }
 

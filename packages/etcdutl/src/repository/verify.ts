@@ -11,6 +11,7 @@ import {
   newestChainProblem,
   type Repository,
   readFrames,
+  refusalOf,
   type Span,
   snapshotProblem,
   timeText,
@@ -39,12 +40,15 @@ export function verifyRepository(context: CommandContext, location: string): Pro
     context,
     { ...placeOf(context, location), reportsProblems: true },
     async ({ repository, catalog }) => {
-      const problems = new Set(catalog.problems);
+      const [problems, archived] = [new Set<string>(), new Set<string>()];
+      for (const { text, refusal } of catalog.problems) (refusal === "archived" ? archived : problems).add(text);
       const checked: Checked[] = [];
       const { spans, chains } = catalog;
       for (const span of spans) {
         for (const base of span.bases) {
-          const found = await runJob(context, (job) => verifyBase(repository, span, base, job, problems));
+          // The latest restore point must not wait for an archive.
+          const findings = { problems, archived: base === spans.at(-1)?.bases.at(-1) ? problems : archived };
+          const found = await runJob(context, (job) => verifyBase(repository, span, base, job, findings));
           if (found) checked.push(found);
         }
         if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${endText(span)}`);
@@ -60,18 +64,24 @@ export function verifyRepository(context: CommandContext, location: string): Pro
       const end = spans.at(-1);
       if (later && end) problems.add(`${later}; ${endText(end)}`);
       for (const chain of chains) {
-        if ((later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain))) continue;
+        const isExplained = catalog.problems.some(
+          ({ name, refusal }) => refusal && name.startsWith(`${chainFolder(chain.number)}/`),
+        );
+        if (isExplained || (later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain)))
+          continue;
         const lost = chain.bases[0] ? `its revisions before ${chain.bases[0].revision}` : "its revisions";
         problems.add(`${repository.pathOf(chainFolder(chain.number))} has lost a base, so ${lost} cannot be restored`);
       }
       if (spans.length === 0) problems.add(`${location} has nothing to restore`);
       const verdict = problems.size === 0 ? "clean" : "lost";
-      if (isJson(context)) printJson(context, { verdict, bases: checked, problems: [...problems] });
+      if (isJson(context))
+        printJson(context, { verdict, bases: checked, problems: [...problems], archived: [...archived] });
       else {
         for (const { time, revision, hash } of checked) {
           const result = hash === null ? "the cluster's hash was not recorded" : `hashkv ${hash}, as the cluster had`;
           io.out.write(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}\n`);
         }
+        for (const line of archived) io.out.write(`not verified: ${terminalText(line)}\n`);
         for (const problem of problems) io.out.write(`lost: ${terminalText(problem)}\n`);
         const colors = await openColors("auto", io.out.isTerminal, io.env);
         io.out.write(`${colors[verdict === "clean" ? "good" : "bad"](verdict)}\n`);
@@ -104,10 +114,12 @@ async function verifyBase(
   span: Span,
   base: Base,
   job: JobOptions,
-  problems: Set<string>,
+  { problems, archived }: Readonly<Record<"problems" | "archived", Set<string>>>,
 ): Promise<Checked | undefined> {
   const note = (error: unknown): undefined => {
     if (!(error instanceof UnusableObjectError)) throw error;
+    if (refusalOf(error instanceof UnusableBaseError ? error.cause : error) === "archived")
+      return void archived.add(error.message);
     const earlier =
       span.bases[0] === base ? "no moment before the next base can be restored" : "a restore uses the base before it";
     problems.add(error instanceof UnusableBaseError ? `${error.message}; ${earlier}` : error.message);

@@ -5,6 +5,7 @@ import {
   type Coverage,
   isAlive,
   newestChainProblem,
+  problemLines,
   Repository,
   readCatalog,
   type Span,
@@ -42,11 +43,18 @@ export async function listBackup(context: CommandContext, location: string): Pro
   }
   const { spans, writer } = catalog;
   const bases = catalog.chains.flatMap((chain) => chain.bases);
-  const problems = [...catalog.problems, ...bases.flatMap((base) => snapshotProblem(repository, catalog, base) ?? [])];
-  for (const problem of problems) io.err.write(`Warning: ${terminalText(problem)}\n`);
+  const losses = bases.flatMap((base) => snapshotProblem(repository, catalog, base) ?? []);
+  const isDamaged = losses.length > 0 || catalog.problems.some(({ refusal }) => !refusal);
+  for (const problem of [...problemLines(catalog), ...losses]) io.err.write(`Warning: ${terminalText(problem)}\n`);
   // A running writer is still saving the base of its new chain.
   const lacksBase = newestChainProblem(repository, catalog) !== undefined && !(writer && isAlive(writer));
-  if (problems.length > 0 || lacksBase || spans.some(({ missing }) => missing)) throw exitSilently(ERROR);
+  if (
+    isDamaged ||
+    (spans.length === 0 && catalog.problems.length > 0) ||
+    lacksBase ||
+    spans.some(({ missing }) => missing)
+  )
+    throw exitSilently(ERROR);
 }
 
 function jsonOf(repository: Repository, catalog: Catalog): object {

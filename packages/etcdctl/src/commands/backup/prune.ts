@@ -43,6 +43,7 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
   }
   const wantsJson = isJson(context);
   const pruned = await prune(await Repository.open({ location, s3Endpoint: flags.string("s3-endpoint") }), options);
+  for (const line of pruned.warnings) io.err.write(`Warning: ${terminalText(line)}\n`);
   const reader = pruned.postponedFor;
   if (reader) {
     const who = `process ${reader.pid} on ${terminalText(reader.host)}`;

@@ -81,6 +81,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
   }
   const stop = io.catchSignals();
   const log = (line: string): void => io.err.write(`${timeText(Date.now())} ${terminalText(line)}\n`);
+  if (repository.recipientWarning) log(`warning: ${repository.recipientWarning}`);
   let logged = { text: "", atMs: 0 };
   const warn = (error: unknown): void => {
     figures.errors++;

@@ -4,8 +4,10 @@ import {
   isAlive,
   latestProblem,
   type Place,
+  problemLines,
   Repository,
   readCatalog,
+  refusalProblem,
   snapshotProblem,
   timeText,
 } from "@etcd-ts/backup";
@@ -23,12 +25,26 @@ export interface StatusOptions extends Place {
 const durationText = (ms: number): string => formatDuration(BigInt(Math.round(ms / 1000)) * 1_000_000_000n);
 
 /** The JSON has these fields even if nothing is known. */
-const UNKNOWN = { chain: null, revision: null, time: null, ageSeconds: null, lastVerified: null, writer: null };
+const UNKNOWN = {
+  warnings: [],
+  chain: null,
+  revision: null,
+  time: null,
+  ageSeconds: null,
+  lastVerified: null,
+  writer: null,
+};
 
-async function read(io: Io, options: StatusOptions): Promise<{ repository: Repository; catalog: Catalog }> {
+async function read(
+  io: Io,
+  options: StatusOptions,
+): Promise<{ repository: Repository; catalog: Catalog; refusal: string | undefined }> {
   try {
     const repository = await Repository.open(options);
-    return { repository, catalog: await readCatalog(repository) };
+    const catalog = await readCatalog(repository);
+    const base = catalog.spans.at(-1)?.bases.at(-1);
+    const isListed = base && snapshotProblem(repository, catalog, base) === undefined;
+    return { repository, catalog, refusal: isListed ? await refusalProblem(repository, base) : undefined };
   } catch (error) {
     if (options.isJson) io.out.write(`${JSON.stringify({ ok: false, problem: errorText(error), ...UNKNOWN })}\n`);
     throw error;
@@ -36,18 +52,21 @@ async function read(io: Io, options: StatusOptions): Promise<{ repository: Repos
 }
 
 export async function printStatus(io: Io, options: StatusOptions): Promise<void> {
-  const { repository, catalog } = await read(io, options);
+  const { repository, catalog, refusal } = await read(io, options);
   const { writer } = catalog;
   const span = catalog.spans.at(-1);
   const endMs = span?.periods.at(-1)?.untilMs;
   const ageMs = endMs === undefined ? undefined : Date.now() - endMs;
   const running = writer && isAlive(writer) ? writer : undefined;
-  const problem = lossOf(repository, catalog, running !== undefined) ?? ageProblem(ageMs, options.maxAgeMs);
+  const problem = lossOf(repository, catalog, running !== undefined) ?? refusal ?? ageProblem(ageMs, options.maxAgeMs);
+  const warnings = [repository.recipientWarning ?? [], problemLines(catalog).filter((line) => line !== problem)].flat();
+  for (const line of warnings) io.err.write(`Warning: ${terminalText(line)}\n`);
   if (options.isJson) {
     const cleanMs = writer?.verified?.cleanMs;
     const json = {
       ok: problem === undefined,
       problem: problem ?? null,
+      warnings,
       chain: span?.chain ?? null,
       revision: span?.lastRevision ?? null,
       time: endMs === undefined ? null : new Date(endMs),
@@ -76,7 +95,7 @@ function lossOf(repository: Repository, catalog: Catalog, isRunning: boolean): s
   return (
     (isBeginning ? undefined : latestProblem(repository, catalog)) ??
     (span && snapshotProblem(repository, catalog, span.bases.at(-1)!)) ??
-    catalog.problems[0] ??
+    catalog.problems.find(({ refusal }) => !refusal)?.text ??
     (failed && `the last verification has failed: ${failed}`)
   );
 }
