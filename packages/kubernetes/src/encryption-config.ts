@@ -7,6 +7,8 @@ import { isObject, type KubernetesJson, listAt, textAt } from "./values.ts";
 
 /** A configuration has a few hundred bytes. */
 const FILE_BYTES_MAX = 2 ** 20;
+/** The parser needs a kilobyte for each list, map and entry, before it can tell that the file is wrong. */
+const NODES_MAX = 20_000;
 
 /** @param file empty for no configuration @throws ExitError */
 export async function readEncryptionConfig(file: string): Promise<Encryption> {
@@ -25,11 +27,13 @@ export async function readEncryptionConfig(file: string): Promise<Encryption> {
 }
 
 async function parse(bytes: Buffer): Promise<KubernetesJson> {
-  if (bytes.length > FILE_BYTES_MAX) throw new Error("it is too large for an EncryptionConfiguration");
+  const text = bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8");
+  if (bytes.length > FILE_BYTES_MAX || text.split(/[[\]{},]|[-?:]\s/, NODES_MAX + 1).length > NODES_MAX) {
+    throw new Error("it is too large for an EncryptionConfiguration");
+  }
   const { parseAllDocuments } = await import("yaml");
-  const isUtf16 = bytes[0] === 0xff && bytes[1] === 0xfe;
   // With the failsafe schema, a key's name such as 2024 or 1.10 stays as it is written.
-  const [document] = parseAllDocuments(bytes.toString(isUtf16 ? "utf16le" : "utf8"), { schema: "failsafe" });
+  const [document] = parseAllDocuments(text, { schema: "failsafe" });
   const [error] = document?.errors ?? [];
   if (error) throw new Error(`line ${error.linePos?.[0].line ?? 1} is not valid YAML`);
   return (document?.toJS() ?? null) as KubernetesJson;

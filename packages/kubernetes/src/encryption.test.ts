@@ -69,6 +69,7 @@ test("a configuration may be saved as Windows does", async () => {
 
 test.for([
   ["", "not an EncryptionConfiguration"],
+  ["[".repeat(500_000), "too large"],
   ["kind: Config", "not an EncryptionConfiguration"],
   ["kind: EncryptionConfiguration", "lists no resources"],
   [`secret: ${secret(1)}: [`, "line 1 is not valid YAML"],

@@ -23,6 +23,20 @@ it("get prints values that exceed its buffer in key order, a piece at a time", a
   expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThan(2_000_000);
 });
 
+it("get escapes control characters on a terminal that reports no width", async () => {
+  const file = path.join(temporaryFolder(), "s.db");
+  writeChanges(file, [["k", "\x1b[2J"]]);
+  const shown: string[] = [];
+  const output = {
+    write: (piece: string | Uint8Array) => void shown.push(Buffer.from(piece).toString()),
+    isTerminal: false,
+    isTty: true,
+  };
+  const input = { isTerminal: false, pieces: async function* () {} };
+  await runCli({ argv: ["get", file, "k"], env: {}, input, out: output, err: output });
+  expect(shown.join("")).toBe("k\n\\x1b[2J\n");
+});
+
 it("get prints one JSON or YAML document for no key and for several", async () => {
   const file = path.join(temporaryFolder(), "s.db");
   writeChanges(file, [

@@ -9,6 +9,7 @@ import {
   objectOptions,
   quote,
   revisionFlag,
+  isTty,
   terminalText,
   toBytes,
 } from "@etcd-ts/cli";
@@ -122,7 +123,7 @@ async function layoutOf({ flags, io }: CommandContext, revision: number): Promis
     mod_revision: revision,
     ...(isKeysOnly ? {} : { value: encode(value) }),
   });
-  const { isTerminal } = io.out;
+  const isTerminal = isTty(io.out);
   if (format === "yaml") {
     const { readableBytes, valuesText, yamlText } = await import("@etcd-ts/kubernetes/yaml");
     const shown = (text: string) => (isTerminal ? terminalText(text, { keepsLines: true }) : text);

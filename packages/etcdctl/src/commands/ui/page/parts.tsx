@@ -27,12 +27,16 @@ export function secondsText(seconds: number): string {
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} days`;
 }
 
+/** Escapes the characters that reverse the text after them, as the names in a listing do. */
+const inOrder = (text: string): string =>
+  text.replace(/[\u202a-\u202e\u2066-\u2069]/g, (character) => `\\u${character.charCodeAt(0).toString(16)}`);
+
 /** A browser does not draw a carriage return. */
-export const visible = (text: string): string => text.replaceAll("\r", "␍");
+export const visible = (text: string): string => inOrder(text).replaceAll("\r", "␍");
 
 /** Marks the spaces that cannot be seen: at either end of a name, and several in a row. */
 export const nameText = (name: string): string =>
-  name.replace(/^ +| +$| {2,}| +(?=\/)/g, (spaces) => "␣".repeat(spaces.length));
+  inOrder(name).replace(/^ +| +$| {2,}| +(?=\/)/g, (spaces) => "␣".repeat(spaces.length));
 
 interface ButtonProps {
   readonly onClick: () => void;
