@@ -30,9 +30,22 @@ interface Job {
   /** Whether etcd's own etcdctl has the command. */
   readonly isInEtcd?: boolean;
   readonly code?: number;
+  /** Tells two jobs with the same line apart. */
+  readonly after?: string;
   /** Runs first, and is not counted. */
-  readonly prepare?: () => Promise<unknown>;
+  readonly prepare?: (client: Client) => Promise<unknown>;
+  /** The job asks again while it waits, so its requests depend on the speed of the machine, and are not compared. */
+  readonly isPolling?: boolean;
 }
+
+/** Writes revisions of five small keys each. */
+const writing = (revisions: number) => async (client: Client) => {
+  const success = (node: number) => Array.from({ length: 5 }, (_, i) => putOp(`/leases/node-${node}/${i}`, "beat"));
+  for (let done = 0; done < revisions; done += 100)
+    await Promise.all(
+      Array.from({ length: 100 }, (_, node) => client.call(KV.methods.txn, { success: success(node) })),
+    );
+};
 
 const isInEtcd = true;
 /** In the order in which they run. Those that change the cluster come last. */
@@ -72,9 +85,25 @@ const JOBS: readonly Job[] = [
   { user: "reader", line: "getAll().keys()", call: (client) => client.getAll("/app/").keys() },
   { user: "reader", line: "cache()", call: async (client) => (await client.cache("/app/")).close() },
   { user: "root", line: "put /app/color green", isInEtcd },
+  { user: "root", line: "backup run repository --once", isPolling: true },
+  {
+    user: "root",
+    line: "backup run repository --once",
+    after: "3,000 revisions",
+    prepare: writing(3_000),
+    isPolling: true,
+  },
+  {
+    user: "root",
+    line: "backup run repository --once",
+    after: "25,000 revisions",
+    prepare: writing(25_000),
+    isPolling: true,
+  },
 ];
 
-const nameOf = ({ user, line, call }: Job): string => `${user}: ${call ? "client." : "etcdctl "}${line}`;
+const nameOf = ({ user, line, call, after }: Job): string =>
+  `${user}: ${call ? "client." : "etcdctl "}${line}${after ? `, after ${after}` : ""}`;
 
 async function fill(client: Client): Promise<void> {
   await fillProduction(client, { bytes: 65e6 });
@@ -139,12 +168,21 @@ describe.skipIf(!realBin || process.platform !== "linux")("the cost beside a sto
     });
 
   it.each(JOBS.map((job) => [nameOf(job), job] as const))("%s", async (name, job) => {
-    await job.prepare?.();
+    if (job.prepare) {
+      await using client = await connect({
+        endpoints: [member.endpoint],
+        username: "root",
+        password: "secret",
+        dialTimeoutMs: 60_000,
+      });
+      await job.prepare(client);
+    }
     const ours = await count(job, ourBin);
     if (isRecording) expected.set(name, { ours, theirs: job.isInEtcd ? await count(job, realBin!) : undefined });
     const row: Row | undefined = expected.get(name);
     if (!row) throw new Error("expected.txt has no line for this job; record it with UPDATE_GOLDEN=1");
     for (const each of Object.keys(SLACK) as (keyof Cost)[])
-      expect.soft(ours[each], each).toBeLessThanOrEqual(GROWTH_MAX * row.ours[each] + SLACK[each]);
+      if (each !== "requests" || !job.isPolling)
+        expect.soft(ours[each], each).toBeLessThanOrEqual(GROWTH_MAX * row.ours[each] + SLACK[each]);
   });
 });
