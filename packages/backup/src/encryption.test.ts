@@ -1,9 +1,10 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { armor, Encrypter, generateIdentity, identityToRecipient } from "age-encryption";
+import { armor, Encrypter, generateHybridIdentity, generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, expect, it } from "vitest";
 import { decryptingWith } from "./encryption.ts";
+import { Repository } from "./repository.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "age-keys-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
@@ -31,4 +32,29 @@ it("a file without a usable private key is not called the wrong key", async () =
 
 it("a plugin's line beside the right private key is skipped", async () => {
   expect(await open(`${PLUGIN}\n${identity}\n`)).toHaveProperty("stream");
+});
+
+const TOKEN = "age1tag1qvx9exs0j998at8trlr5cez550wyyz0yadc8paqg0tde6qpcfv3uszrh9xs";
+const openFor = (name: string, recipients: string[]) =>
+  Repository.openForWriting({ location: path.join(folder, name) }, { recipients, identityFile: "" });
+
+it.each([TOKEN, "age1yubikey1qwt50d05nh5vutpdzmlg5wn80xq5negm4uj9ghv0snvdd3yysf5yw3rhl3t"])(
+  "a new repository refuses a plugin's key as its only recipient: %s",
+  async (recipient) => {
+    await expect(openFor("refused", [recipient])).rejects.toThrow("needs an age plugin");
+    expect(fs.existsSync(path.join(folder, "refused"))).toBe(false);
+  },
+);
+
+it("keys of age-keygen need no warning, and a token's key beside them gets one", async () => {
+  const [plain, hybrid] = await Promise.all([identity, await generateHybridIdentity()].map(identityToRecipient));
+  expect((await openFor("plain", [plain!])).recipientWarning).toBeUndefined();
+  expect((await openFor("hybrid", [hybrid!])).recipientWarning).toBeUndefined();
+  expect((await openFor("both", [plain!, TOKEN])).recipientWarning).toContain("the private key of another recipient");
+});
+
+it("an existing repository with only a token's key opens, with a warning", async () => {
+  const made = await openFor("existing", []);
+  await made.store.write("repository.json", made.encodeJson({ format: 1, recipients: [TOKEN] }));
+  expect((await openFor("existing", [TOKEN])).recipientWarning).toContain("these tools can restore nothing");
 });

@@ -46,9 +46,9 @@ export const writerNames = (objects: readonly StoredObject[]): string[] =>
 export const baseName = (chain: number, startMs: number): string =>
   `${chainFolder(chain)}/base-${new Date(startMs).toISOString().replace(/[-:.]/g, "")}`;
 
-/** Returns when the writer began to save a base; undefined unless the name is that of a description. */
+/** Returns when the writer began to save a base; undefined unless it has given this name to a description. */
 export function timeOfBase(name: string): number | undefined {
-  const parts = /^chain-\d+\/base-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})Z\.json$/.exec(name);
+  const parts = /^chain-\d+\/base-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)(\d{3})\d*Z\.json$/.exec(name);
   const [year = 0, month = 1, ...rest] = parts?.slice(1).map(Number) ?? [];
   return parts ? Date.UTC(year, month - 1, ...rest) : undefined;
 }

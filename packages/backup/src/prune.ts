@@ -7,7 +7,7 @@ import { isIntact } from "./read.ts";
 import { type Removal, removalOf } from "./removal.ts";
 import type { Repository } from "./repository.ts";
 import { keptBases, type Policy } from "./retention.ts";
-import { RepositoryError, refusalOf } from "./store/object-store.ts";
+import { type Refusal, RepositoryError, refusalOf } from "./store/object-store.ts";
 import { DAY_MS, timeText } from "./time.ts";
 import { heldBases } from "./undescribed.ts";
 
@@ -31,6 +31,8 @@ export interface Pruned {
   readonly postponedFor: Presence | undefined;
   /** About objects that cannot be read. */
   readonly warnings: readonly string[];
+  /** Whether a damaged base is left, which the rules could not be applied to. */
+  readonly hasDamage: boolean;
   /** What can be restored afterwards. */
   readonly remaining: Catalog;
 }
@@ -53,16 +55,20 @@ export async function prune(repository: Repository, options: PruneOptions): Prom
   const problem = obstacle(repository, catalog, options) ?? ambiguity(catalog, options, removed, nowMs);
   if (problem) throw new RepositoryError(problem);
   const warnings = problemLines(catalog);
+  let hasDamage = catalog.problems.some(({ name, refusal }) => !refusal && !removal.descriptions.includes(name));
   const all = bases.map(({ base }) => base);
   let checked = successors(bases, removal);
   // Newest first, because a base that stays for a later one has to be checked in turn.
   for (const [at, base] of [...all.entries()].reverse()) {
     if (!checked.includes(base)) continue;
     const [isNewest, before] = [at === all.length - 1, all[at - 1]];
-    const damage = await damageOf(repository, base, { isNewest, signal: options.signal });
-    if (damage === undefined) continue;
+    const { damage, refusal } = await check(repository, base, options.signal);
+    // An older snapshot in an archive cannot be checked, and is taken to be intact.
+    if (damage === undefined || (refusal === "archived" && !isNewest)) continue;
+    if (isNewest && refusal) throw new RepositoryError(`${damage}; nothing was removed, as that is the newest base`);
     if (isNewest || !before)
       throw new RepositoryError(`${damage}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+    hasDamage ||= !refusal;
     warnings.push(`${damage}; the base before it stays`);
     kept.set(before, ["the next base cannot be read"]);
     ({ removal, bases } = plan());
@@ -71,22 +77,22 @@ export async function prune(repository: Repository, options: PruneOptions): Prom
   const objects = removal.descriptions.length + removal.objects.length;
   const postponedFor = options.isDryRun ? undefined : await remove(repository, removal);
   const bytes = removal.objects.reduce((sum, object) => sum + object.bytes, 0);
-  return { bases, objects, bytes, postponedFor, warnings, remaining: catalogWithout(catalog, removal) };
+  return { bases, objects, bytes, postponedFor, warnings, hasDamage, remaining: catalogWithout(catalog, removal) };
 }
 
-/** An older snapshot in an archive cannot be checked, and is taken to be intact. */
-async function damageOf(
+/** Says why the snapshot of a base cannot be used, if it cannot. */
+async function check(
   repository: Repository,
   base: Base,
-  { isNewest, signal }: { readonly isNewest: boolean; readonly signal: AbortSignal | undefined },
-): Promise<string | undefined> {
+  signal: AbortSignal | undefined,
+): Promise<{ damage?: string; refusal?: Refusal }> {
   try {
-    if (await isIntact(repository, base, signal)) return undefined;
-    return `${repository.pathOf(base.snapshot.name)} is damaged: its checksum does not match`;
+    if (await isIntact(repository, base, signal)) return {};
+    return { damage: `${repository.pathOf(base.snapshot.name)} is damaged: its checksum does not match` };
   } catch (error) {
     const refusal = refusalOf(error);
-    if (!refusal || (isNewest && refusal === "failing")) throw error;
-    return refusal === "archived" && !isNewest ? undefined : (error as Error).message;
+    if (!refusal) throw error;
+    return { damage: (error as Error).message, refusal };
   }
 }
 

@@ -81,7 +81,6 @@ function simpleLine({ revision, timeMs, key, stored }: Change): string {
   return `${start}  ${text === undefined || text.includes("\\x") ? `(${stored.value.length} bytes)` : text}`;
 }
 
-/** Follows the line, whose columns stay as they are for the programs that read them. */
 const lateText = ({ timeMs, earliestMs }: Change): string =>
   timeMs === undefined || earliestMs === undefined ? "" : `  (made ${whenText(timeMs, earliestMs)})`;
 
@@ -104,16 +103,22 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
   const textOf = (change: Change, about: About): string => {
     const line = authors?.of({ ...change, cluster: about.clusterId, isDeletion: !change.stored });
     if (format === "json") return `${jsonLine(change, about, open, authors && (line ?? null))}\n`;
-    return `${simpleLine(change)}${lateText(change)}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
+    return `${simpleLine(change)}${io.out.isTerminal ? lateText(change) : ""}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
   };
   await withSource(tool, selection, { scope: filter.span, use: "history" }, async (source) => {
     let count = 0;
+    const late = { count: 0, earliestMs: Number.POSITIVE_INFINITY, timeMs: 0 };
     for (const { part, changes } of await selectParts(source, filter, withPrevious)) {
       let text = "";
       try {
         for await (const change of changes) {
           text += textOf(change, part.about);
           count++;
+          if (change.earliestMs !== undefined) {
+            late.count++;
+            late.earliestMs = Math.min(late.earliestMs, change.earliestMs);
+            late.timeMs = Math.max(late.timeMs, change.timeMs ?? 0);
+          }
           if (text.length < OUTPUT_CHARS && !io.out.isTerminal) continue;
           io.out.write(text);
           text = "";
@@ -122,6 +127,14 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
         io.out.write(text);
       }
       io.err.write(gapWarnings(part, filter));
+    }
+    // Programs read these lines up to their end, so nothing is added to them.
+    if (late.count > 0 && format !== "json" && !io.out.isTerminal) {
+      const changes = late.count === 1 ? "1 change was" : `${late.count} changes were`;
+      io.err.write(
+        `Warning: ${changes} made while the backup was stopped or behind, ${whenText(late.timeMs, late.earliestMs)}. ` +
+          "The printed time is when the backup caught up; -w json has the earliest time of each.\n",
+      );
     }
     if (count === 0) throw new ExitError(ERROR, `${source.about.name} has recorded no ${filter.text}`);
   });

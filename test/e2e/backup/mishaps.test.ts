@@ -96,7 +96,7 @@ it.each([1, 2])("prune --keep-last=%i removes nothing for a damaged base of the 
   fs.writeFileSync(damaged, fs.readFileSync(damaged).fill("harm", 100, 104));
   const { code, stderr } = await backup("prune", repository, `--keep-last=${count}`);
   expect([code, snapshots.every((each) => fs.existsSync(each))]).toEqual([1, true]);
-  expect(stderr).toContain(`${damaged} is damaged: its checksum does not match; nothing was removed`);
+  expect(stderr).toContain(`${damaged} is damaged: its checksum does not match; `);
   fs.rmSync(descriptionOf(damaged));
   expect((await backup("prune", repository, `--keep-last=${count}`)).code).toBe(0);
   expect(await exported([repository])).toEqual({ k: `base ${count}` });
@@ -157,4 +157,55 @@ it("a running backup says what it needs once authentication is on, and ends in o
   await running.logs("user name is empty; a backup needs a user with the role root");
   await other.kill();
   expect(await running.end("SIGTERM"), running.log).toBe(0);
+});
+
+it("a change from an outage has no exact time, and a query for that period finds it", async () => {
+  const [repository, clock] = [inFolder("outage"), new ShiftedClock(fs.mkdtempSync(inFolder("clock")))];
+  await client.put("outage/a", "before");
+  clock.step(-6 * 3_600_000);
+  await must("etcdctl", ["backup", "run", repository, "--once", "--endpoints", member.endpoint], {
+    bin: tools,
+    env: clock.env,
+  });
+  await client.put("outage/a", "meanwhile");
+  await client.delete("outage/a");
+  await runOnce(repository);
+  const during = ["outage/a", "--since=5h", "--until=1h"];
+  const ctl = (...args: string[]) => must("etcdctl", [...args, "--from", repository], { bin: tools });
+  const { stdout, stderr } = await utl("history", repository, ...during);
+  expect(stdout).toContain('"meanwhile"\n');
+  expect(stderr).toMatch(/2 changes were made while the backup was stopped or behind, between .* and /);
+  expect(await ctl("history", ...during)).toMatch(/^revision \d+ between .* and /);
+  expect(await ctl("deletions", "outage/")).toMatch(/^revision \d+ between .* and /);
+  const [line = ""] = (await utl("history", repository, ...during, "-w", "json")).stdout.split("\n");
+  const { time, earliestTime } = JSON.parse(line);
+  expect(Math.round((Date.parse(time) - Date.parse(earliestTime)) / 3_600_000)).toBe(6);
+  expect((await utl("history", repository, "outage/a", "--until=7h")).stdout).toBe("");
+});
+
+it("after a kill, the warning about changed users covers every revision since their last check", async () => {
+  const repository = inFolder("killed");
+  await runOnce(repository);
+  const lock = () => path.join(repository, "writers", fs.readdirSync(path.join(repository, "writers")).at(-1)!);
+  const state = fs.readFileSync(lock());
+  const between = await put("before the last frame");
+  await put("in the last frame");
+  await runOnce(repository);
+  // A writer that is killed leaves frames that are newer than its state.
+  fs.writeFileSync(lock(), state);
+  await client.auth.userAdd("after-kill", "password");
+  await runOnce(repository);
+  expect((await utl("export", repository, `--to-revision=${between}`)).stderr).toContain(
+    "users or roles changed between",
+  );
+});
+
+it("a damaged repository.json or old description stops neither the backup, nor prune, nor the latest restore", async () => {
+  const repository = inFolder("unreadable");
+  const [oldest] = await withBases(repository, 3);
+  for (const file of [descriptionOf(oldest!), path.join(repository, "repository.json")]) fs.writeFileSync(file, "{");
+  expect(await exported([repository])).toMatchObject({ k: "base 2" });
+  expect(await runOnce(repository, member, "--base-interval=1ms")).toContain("repository.json is damaged");
+  expect((await backup("prune", repository, "--keep-last=2")).code).toBe(0);
+  expect((await backup("verify", repository)).stdout).toMatch(/clean\n$/);
 });

@@ -26,11 +26,11 @@ afterEach(() => {
 
 it("a directory is a store, also on a share that cannot sync a folder", async () => {
   await checkStore(new DirectoryStore(inFolder("plain")));
-  await using handle = await fs.promises.open(folder.path);
-  vi.spyOn(Object.getPrototypeOf(handle), "sync").mockImplementation(async function (this: fs.promises.FileHandle) {
-    if ((await this.stat()).isDirectory()) throw Object.assign(new Error(), { code: "EINVAL", syscall: "fsync" });
+  const fsync = vi.spyOn(fs, "fsync").mockImplementation((fd, done) => {
+    done(fs.fstatSync(fd).isDirectory() ? Object.assign(new Error(), { code: "EINVAL", syscall: "fsync" }) : null);
   });
   await checkStore(new DirectoryStore(inFolder("share")));
+  expect(fsync).toHaveBeenCalled();
 });
 
 it("what root writes into another user's repository belongs to that user", async () => {
@@ -125,6 +125,44 @@ describe.skipIf(!hasMinio)("MinIO", () => {
   it.each([503, "lost"] as const)("is a store if every other request fails: %s", async (fault) => {
     let count = 0;
     await checkStore(storeAt(`s3://backups/${fault}`, () => (count++ % 2 === 0 ? fault : undefined)));
+  });
+
+  const refusal = (status: number, code: string, message: string): [number, string] => [
+    status,
+    `<Error><Code>${code}</Code><Message>${message}</Message></Error>`,
+  ];
+
+  it.each([
+    [
+      refusal(403, "InvalidObjectState", "Not valid for its storage class"),
+      "archived",
+      "storage class; the object is archived",
+    ],
+    [
+      refusal(400, "KMS.DisabledException", "Key is disabled"),
+      "refused",
+      "KMS.DisabledException: Key is disabled; check the KMS key",
+    ],
+    [refusal(403, "InvalidAccessKeyId", "No such key"), undefined, "check the credentials"],
+    [refusal(400, "AuthorizationHeaderMalformed", "The region 'a' is wrong"), undefined, "set AWS_REGION"],
+  ])("tells an unreadable object from a failing store: %j", async (answer, kind, text) => {
+    const store = storeAt("s3://backups/refusing", () => answer);
+    for (const read of [() => store.read("object"), () => store.probe("object")]) {
+      const error = await read().catch((thrown) => thrown);
+      expect([error.refusal, error.message]).toEqual([kind, expect.stringContaining(text)]);
+    }
+  });
+
+  it("names prune if the bucket is full", async () => {
+    const store = storeAt("s3://backups/full", () =>
+      refusal(400, "XMinioAdminBucketQuotaExceeded", "Bucket quota exceeded"),
+    );
+    await expect(store.write("object", Buffer.from("x"))).rejects.toThrow("backup prune with a shorter --keep rule");
+  });
+
+  it("refuses a listing that is cut off without a token", async () => {
+    const page = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
+    await expect(storeAt("s3://backups/cut", () => [200, page]).list()).rejects.toThrow("has cut off the listing");
   });
 
   it("is a store without conditional writes and bulk removal", async () => {

@@ -96,10 +96,10 @@ it("a setting of retention or encryption that has no effect gives a warning", as
 it("a prune that fails shows in the metrics", async () => {
   const repository = inFolder("prune-failed");
   await backup(["run", repository, ...flags(), "--once"]);
-  fs.writeFileSync(path.join(repository, "chain-0001/base-1T1Z.json"), "damaged");
+  fs.writeFileSync(path.join(repository, "chain-0001/base-29990101T000000000Z.json"), "damaged");
   const address = `127.0.0.1:${await freePort()}`;
   await using running = new Backup([repository, ...flags(), "--keep-last=1", `--listen-metrics=${address}`]);
-  await running.logs("cannot prune");
+  await running.logs("is damaged");
   await until("the metrics report it", async () =>
     (await httpGet(`http://${address}/metrics`)).includes("_prune_failed 1\n"),
   );

@@ -1,6 +1,6 @@
 // A repository in a directory. A file is written under a temporary name, synced, and then given its name.
 import { randomUUID } from "node:crypto";
-import { fsync } from "node:fs";
+import descriptors from "node:fs";
 import fs from "node:fs/promises";
 import path from "node:path";
 import { promisify } from "node:util";
@@ -39,7 +39,7 @@ const ignoring =
   };
 
 // The FileHandle of Yarn's Plug'n'Play cannot be synced or disposed, and its writeFile() takes no iterable.
-const sync = ({ fd }: fs.FileHandle): Promise<void> => promisify(fsync)(fd);
+const sync = ({ fd }: fs.FileHandle): Promise<void> => promisify(descriptors.fsync)(fd);
 const closing = (handle: fs.FileHandle): AsyncDisposable => ({ [Symbol.asyncDispose]: () => handle.close() });
 
 async function writeAll(handle: fs.FileHandle, content: Content): Promise<void> {

@@ -3,11 +3,14 @@ import { createHash } from "node:crypto";
 import type { Base } from "../catalog.ts";
 import { baseName, segmentName } from "../names.ts";
 import type { Repository } from "../repository.ts";
+import { type Refusal, UnreadableObjectError } from "../store/object-store.ts";
 
 const SNAPSHOT = Uint8Array.of(0);
 
 export class Timeline {
   readonly objects = new Map<string, object | undefined>();
+  /** The objects that the store does not hand out. */
+  readonly refusals = new Map<string, Refusal>();
   #chain = 0;
   #chainReason = "";
   #frame = 0;
@@ -59,8 +62,13 @@ export class Timeline {
 
   get repository(): Repository {
     const { objects } = this;
+    const readable = (name: string): string => {
+      const refusal = this.refusals.get(name);
+      if (refusal) throw new UnreadableObjectError(`cannot read ${name}`, refusal);
+      return name;
+    };
     const store = {
-      read: async () => [SNAPSHOT],
+      read: async (name: string) => readable(name) && [SNAPSHOT],
       list: async (folder = "") =>
         [...objects.keys()].flatMap((name) => (name.startsWith(folder) ? { name, bytes: 1 } : [])),
       write: async (name: string) => void objects.set(name, undefined),
@@ -68,7 +76,7 @@ export class Timeline {
         for (const name of names) objects.delete(name);
       },
     };
-    const readJson = async (name: string) => objects.get(name);
+    const readJson = async (name: string) => objects.get(readable(name));
     return {
       location: "repository",
       store,

@@ -82,13 +82,13 @@ export class Housekeeper implements AsyncDisposable {
     const { repository, log } = this.#options;
     const pruned = { base, nextMs: performance.now() + PRUNE_RETRY_MS };
     this.#pruned = pruned;
-    const { bases, objects, bytes, postponedFor, warnings } = await prune(repository, retention).catch(
+    const { bases, objects, bytes, postponedFor, warnings, hasDamage } = await prune(repository, retention).catch(
       (error: Error) => {
         this.hasPruneFailed = true;
         throw new Error(`cannot prune: ${error.message}`, { cause: error });
       },
     );
-    this.hasPruneFailed = false;
+    this.hasPruneFailed = hasDamage;
     for (const line of warnings) log(`warning: ${line}`);
     if (!postponedFor) pruned.nextMs = performance.now() + PRUNE_INTERVAL_MS;
     const removed = bases.filter(({ keptAs }) => keptAs.length === 0).length;

@@ -1,6 +1,6 @@
 // `backup prune`
 import { hasRule, type Pruned, type PruneOptions, prune, Repository, timeText } from "@etcd-ts/backup";
-import { badArgs, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
 import { CALENDAR, warnOfOverridden } from "./flags.ts";
 import { isJson } from "./format.ts";
@@ -50,6 +50,7 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
     io.err.write(`Warning: ${who} is reading the repository; its data stays until the next prune\n`);
   }
   io.out.write(wantsJson ? `${JSON.stringify(jsonOf(pruned, options.isDryRun))}\n` : textOf(pruned, options.isDryRun));
+  if (pruned.hasDamage) throw exitSilently(ERROR);
 }
 
 const keptRanges = ({ remaining }: Pruned) =>
