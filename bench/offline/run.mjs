@@ -64,6 +64,12 @@ const DATA_DIR = "member.etcd";
 const database = path.join(folder, DATA_DIR, "member", "snap", "db");
 const HASH_BYTES = 32;
 const restore = (...flags) => ["snapshot", "restore", snapshot, "--data-dir", DATA_DIR, ...flags];
+const PEERS = { a: "http://127.0.0.1:1", b: "http://127.0.0.1:2", c: "http://127.0.0.1:3" };
+const cluster = `--initial-cluster=${Object.entries(PEERS).map((member) => member.join("="))}`;
+const restoreEach = Object.entries(PEERS).map(([name, url]) => [
+  ...restore(cluster, `--data-dir=${DATA_DIR}/${name}`, `--name=${name}`, `--initial-advertise-peer-urls=${url}`),
+  ...["--bump-revision=1000000000", "--mark-compacted"],
+]);
 const defrag = ["defrag", "--data-dir", DATA_DIR];
 const migrate = (backend) => ["migrate", "--data-dir", DATA_DIR, "--to", backend];
 const status = ["snapshot", "status", snapshot];
@@ -92,6 +98,10 @@ const rows = {
     [nothing, restore("--backend", "lmdb")],
     [nothing, restore()],
   ],
+  "restore --all of three members": [
+    [nothing, restore("--all", cluster)],
+    [nothing, ...restoreEach],
+  ],
   "defrag (bbolt)": [
     [boltMember, defrag],
     [boltMember, defrag],
@@ -117,10 +127,17 @@ function databaseBytes() {
   return JSON.parse(execFileSync(real, ["snapshot", "status", database, "-w", "json"])).totalSize;
 }
 
-async function runOnce(program, [prepare, args]) {
+async function runOnce(program, [prepare, ...commands]) {
   fs.rmSync(path.join(folder, DATA_DIR), { recursive: true, force: true });
   prepare();
-  return { ...(await measure(program, args)), fileBytes: databaseBytes() };
+  const total = { seconds: 0, cpuSeconds: 0, peakBytes: 0 };
+  for (const args of commands) {
+    const { seconds, cpuSeconds, peakBytes } = await measure(program, args);
+    total.seconds += seconds;
+    total.cpuSeconds += cpuSeconds;
+    total.peakBytes = Math.max(total.peakBytes, peakBytes);
+  }
+  return { ...total, fileBytes: databaseBytes() };
 }
 
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];

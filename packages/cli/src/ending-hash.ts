@@ -12,10 +12,13 @@ export class EndingHash {
 
   update(piece: Uint8Array): void {
     this.size += piece.length;
-    const all = Buffer.concat([this.#tail, piece]);
+    const isLong = piece.length >= HASH_BYTES;
+    if (isLong) this.#hash.update(this.#tail);
+    const all = isLong ? piece : Buffer.concat([this.#tail, piece]);
     const end = Math.max(0, all.length - HASH_BYTES);
     this.#hash.update(all.subarray(0, end));
-    this.#tail = all.subarray(end);
+    // A copy, because the caller may use its buffer again.
+    this.#tail = Buffer.from(all.subarray(end));
   }
 
   /**

@@ -23,7 +23,7 @@ import {
 import { codeName } from "@etcd-ts/client/wire";
 import type { Finding } from "./diagnose.ts";
 import { errorText, isTransient, rpcCodeOf } from "../errors.ts";
-import { distributionHint } from "../contexts/distributions.ts";
+import { distributionHint } from "../contexts/kubernetes-nodes.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";
 

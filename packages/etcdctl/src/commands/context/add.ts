@@ -5,7 +5,7 @@ import { isWellFormed } from "../../connect/endpoint-form.ts";
 import { passwordFromFile } from "../../connect/passwords.ts";
 import { applyEnvironment, tlsFilesFromFlags } from "../../connect/settings.ts";
 import { command } from "../../context.ts";
-import { DISTRIBUTIONS } from "../../contexts/distributions.ts";
+import { DISTRIBUTIONS } from "../../contexts/kubernetes-nodes.ts";
 import { BOOL_FLAGS, PATH_FLAGS, type SavedContext } from "../../contexts/file.ts";
 
 const NAME = /^[\p{L}\p{N}][\p{L}\p{N}_.@-]{0,62}$/u;

@@ -12,7 +12,7 @@ import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { openObserver } from "../../cluster/observer.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
-import { distributionHint } from "../../contexts/distributions.ts";
+import { distributionHint } from "../../contexts/kubernetes-nodes.ts";
 import { checks } from "./checks/index.ts";
 import { examine } from "./examine.ts";
 import { bySeverity, type Finding } from "./finding.ts";

@@ -1,6 +1,3 @@
-import { randomUUID } from "node:crypto";
-import fs from "node:fs";
-import path from "node:path";
 import { pipeline } from "node:stream";
 import { constants, createGzip } from "node:zlib";
 import {
@@ -15,7 +12,6 @@ import {
   startProgress,
   writeLog,
 } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/formats/go/errno";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";
@@ -23,6 +19,7 @@ import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 import { Patience } from "./busy-member.ts";
 import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
+import { PartFile, refuseSpecialFile } from "./part-file.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
 /** Time without any data after which the command checks that the member answers at all. */
@@ -57,46 +54,17 @@ export const snapshotSave = () =>
         await save(context, source, (piece) => io.out.write(piece));
         return;
       }
-      const part = `${file}.part`;
       const start = io.now();
-      const opened = open(part);
-      const { ino } = fs.fstatSync(opened, { bigint: true });
-      const isOwn = (name: string): boolean => fs.statSync(name, { bigint: true, throwIfNoEntry: false })?.ino === ino;
-      try {
-        writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part });
-        const size = await save(context, source, (piece) => writeFully(opened, piece, part));
-        fs.fsyncSync(opened);
-        const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
-        writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
-        publish(part, file, isOwn);
-        syncFolder(path.dirname(file));
-        writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
-      } catch (error) {
-        if (isOwn(part)) fs.rmSync(part, { force: true });
-        throw error;
-      } finally {
-        // Last, so that no other file gets the same inode number meanwhile.
-        fs.closeSync(opened);
-      }
+      await using part = new PartFile(file);
+      writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part.path });
+      const size = await save(context, source, (piece) => part.write(piece));
+      await part.sync();
+      const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
+      writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
+      part.publish();
+      writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       io.out.write(`Snapshot saved at ${file}\n`);
     });
-
-/** Matches the target of a symbolic link to a process's stream, such as that of /dev/stdout. */
-const STREAM_LINK = /^(?:\/proc\/|\/dev\/|fd\/)/;
-
-/** Refuses devices, pipes and sockets, which the final rename would replace. A directory makes the rename fail. */
-function refuseSpecialFile(file: string): void {
-  try {
-    const target = fs.statSync(file);
-    // With redirected output, /dev/stdout leads to a regular file.
-    const isStream = fs.lstatSync(file).isSymbolicLink() && STREAM_LINK.test(fs.readlinkSync(file));
-    if (target.isDirectory() || (target.isFile() && !isStream)) return;
-  } catch {
-    // The file does not exist or is inaccessible. If it cannot be created, open() reports that.
-    return;
-  }
-  throw badArgs(`${file} is not a regular file: specify a new file, or - for standard output`);
-}
 
 type Source = Connected<CtlClient> & { readonly patience: Patience };
 
@@ -202,57 +170,4 @@ function ago(ms: number): string {
   const minutes = Math.floor(seconds / 60);
   const [count, unit] = minutes < 1 ? [seconds, "second"] : [minutes, "minute"];
   return `${count} ${unit}${count === 1 ? "" : "s"} ago`;
-}
-
-function open(part: string): number {
-  try {
-    // A file of that name may belong to a save that still runs, and must not get the bytes of both.
-    fs.rmSync(part, { force: true });
-    return fs.openSync(part, "wx", 0o600);
-  } catch (error) {
-    throw new ExitError(INTERRUPTED, `could not open ${part} (open ${part}: ${errnoText(error)})`, { cause: error });
-  }
-}
-
-function writeFully(opened: number, piece: Uint8Array, part: string): void {
-  try {
-    for (let done = 0; done < piece.length; ) done += fs.writeSync(opened, piece, done);
-  } catch (error) {
-    throw new ExitError(INTERRUPTED, `write ${part}: ${errnoText(error)}`, { cause: error });
-  }
-}
-
-/** Makes the new name outlast a power cut. */
-function syncFolder(folder: string): void {
-  let opened: number | undefined;
-  try {
-    opened = fs.openSync(folder, "r");
-    fs.fsyncSync(opened);
-  } catch (error) {
-    // Windows and some shares cannot sync a folder, and a user may write to one without reading it.
-    if ((error as NodeJS.ErrnoException).code !== "EIO") return;
-    throw new ExitError(INTERRUPTED, `sync ${folder}: ${errnoText(error)}`, { cause: error });
-  } finally {
-    if (opened !== undefined) fs.closeSync(opened);
-  }
-}
-
-/** Renames the part, unless a later save to the same name has replaced it. */
-function publish(from: string, to: string, isOwn: (name: string) => boolean): void {
-  const replaced = new ExitError(INTERRUPTED, `another snapshot save has replaced ${from}; this one saved nothing`);
-  if (!isOwn(from)) throw replaced;
-  // Under a name of its own, the file cannot be replaced between the check and the rename.
-  const checked = `${to}.${randomUUID().slice(0, 8)}`;
-  try {
-    fs.renameSync(from, checked);
-    if (!isOwn(checked)) throw replaced;
-    fs.renameSync(checked, to);
-  } catch (error) {
-    fs.rmSync(checked, { force: true });
-    if (error === replaced) throw error;
-    // Go reports a directory at the destination as EEXIST.
-    const reason = (error as NodeJS.ErrnoException).code === "EISDIR" ? "file exists" : errnoText(error);
-    const text = `could not rename ${from} to ${to} (rename ${from} ${to}: ${reason})`;
-    throw new ExitError(INTERRUPTED, text, { cause: error });
-  }
 }

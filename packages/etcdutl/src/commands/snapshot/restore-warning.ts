@@ -1,6 +1,6 @@
 // Warnings about the content of a restored database.
 import { DEFAULT_PEER_URL, fromBytes, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
+import { identifyDatabase, memberFromJson, openStore, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../../context.ts";
 import { restoreCommand } from "./restore-advice.ts";
 import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
@@ -62,9 +62,9 @@ function votersOf(file: string): { readonly name: string; readonly peerUrls: rea
     using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
     const voters = [];
     for (const rows = store.cursor("members"); rows.next(); ) {
-      const { name, peerURLs, isLearner } = JSON.parse(fromBytes(rows.value));
-      // A snapshot that is taken right after the start may lack the names. The key is the member's ID.
-      if (!isLearner) voters.push({ name: String(name || fromBytes(rows.key)), peerUrls: peerURLs.map(String) });
+      const { id, name, peerUrls, isLearner } = memberFromJson(fromBytes(rows.value));
+      // A snapshot that is taken right after the start may lack the names.
+      if (!isLearner) voters.push({ name: name || id.toString(16), peerUrls });
     }
     return voters;
   } catch {

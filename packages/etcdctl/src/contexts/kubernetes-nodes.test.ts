@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { distributionHint } from "./distributions.ts";
+import { distributionHint } from "./kubernetes-nodes.ts";
 
 test.for([
   ["/etc/kubernetes/pki/etcd", /context add k8s --from=kubeadm/],
