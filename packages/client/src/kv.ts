@@ -12,7 +12,6 @@
  * ```
  */
 import { type BytesLike, type KeyRange, keyAndEnd, toBytes } from "./bytes.ts";
-import { stoppable } from "./iterators.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { checked, withNumbers } from "./option-checks.ts";
 import type { CallOptions } from "./options.ts";
@@ -239,7 +238,8 @@ export class KvClient {
    * ```
    */
   getStream(key: BytesLike, options: GetOptions = {}): AsyncGenerator<RangeResponse, void> {
-    return stoppable(withNumbers(options), (own) => rangePages(this.#client, rangeRequest(key, own), own));
+    const own = withNumbers(options);
+    return rangePages(this.#client, rangeRequest(key, own), own);
   }
 
   /** Writes one key. Resolves when the write is durable on a quorum. */

@@ -3,10 +3,11 @@ import type { BytesLike } from "./bytes.ts";
 import { Mutex, type Session, type WaitOptions } from "./concurrency/index.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { checked } from "./option-checks.ts";
-import { orAborted } from "./retry.ts";
+import { orAborted, untilTimeout } from "./retry.ts";
 import type { Compare, Init } from "./wire/index.ts";
 
-export interface LockOptions {
+/** `signal` and `timeoutMs` apply to each `do` and `acquire` that has none of its own. */
+export interface LockOptions extends WaitOptions {
   /** How long the lock outlives a holder that crashes or loses its connection. Default: 60. */
   readonly ttlSeconds?: number | undefined;
   /** False: throw Locked if the lock is held, instead of waiting for it. */
@@ -27,7 +28,7 @@ export class Lock {
 
   /**
    * Runs `work` while holding the lock, and returns its result. Throws SessionExpired if the lock was lost before
-   * `work` ended, or if the cluster does not confirm within the TTL that it was held. The signal in `options` ends
+   * `work` ended, or if the cluster does not confirm within the TTL that it was held. The `options` limit
    * the wait for the lock, not the work.
    */
   async do<T>(work: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
@@ -39,6 +40,11 @@ export class Lock {
 
   /** Waits for the lock. The caller must release it, for example with `await using`. */
   async acquire(options: WaitOptions = {}): Promise<HeldLock> {
+    const { signal = this.#options.signal, timeoutMs = this.#options.timeoutMs } = checked(options);
+    return await untilTimeout({ ...options, signal, timeoutMs }, (own) => this.#acquire(own));
+  }
+
+  async #acquire(options: WaitOptions): Promise<HeldLock> {
     const { ttlSeconds, wait = true } = this.#options;
     const session = await this.#keyspace.session({ ttlSeconds, signal: options.signal });
     const mutex = new Mutex(session, this.#name);

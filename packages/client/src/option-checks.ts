@@ -45,6 +45,7 @@ const RULES: ReadonlyMap<string, Rule> = new Map(
     sortTarget: ["a value of SortTarget", Number.isInteger],
     lease: LEASE,
     leaseId: LEASE,
+    ifUnchanged: ["an entry or null (is `await` missing?)", (value) => !(value instanceof Promise)],
     endpoint: TEXT,
     serverName: TEXT,
     username: TEXT,

@@ -3,6 +3,7 @@
  * two pages. It uses only Range requests and works with every etcd server.
  */
 import type { Client } from "./client.ts";
+import { stoppable } from "./iterators.ts";
 import type { CallOptions } from "./options.ts";
 import { type KeyRequest, scanPages } from "./range-scan.ts";
 import {
@@ -33,10 +34,18 @@ export const hasRevisionFilter = (request: Init<RangeRequest>): boolean =>
  * meanwhile. A page has about 16 MB, unless values are suddenly much larger than those before. `timeoutMs` applies to
  * each page, and does not end one whose bytes still arrive.
  */
-export async function* rangePages(
+export function rangePages(
   client: Pick<Client, "call">,
   request: Init<RangeRequest>,
   options: CallOptions = {},
+): AsyncGenerator<RangeResponse, void> {
+  return stoppable(options, (own) => pagesOf(client, request, own));
+}
+
+async function* pagesOf(
+  client: Pick<Client, "call">,
+  request: Init<RangeRequest>,
+  options: CallOptions,
 ): AsyncGenerator<RangeResponse, void> {
   if (!canPage(request)) throw new RangeError("only a range in ascending key order can be read in pages");
   const keysMax = request.limit !== undefined && request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;

@@ -63,3 +63,26 @@ export function removeListenerLimit(signal: AbortSignal | undefined): void {
     // Other AbortSignal implementations, such as jsdom's, have no limit.
   }
 }
+
+/** Runs `work` with a signal that is also aborted at the timeout, for a wait that consists of many calls. */
+export async function untilTimeout<T, Options extends Pick<CallOptions, "signal" | "timeoutMs">>(
+  options: Options,
+  work: (options: Options) => Promise<T>,
+): Promise<T> {
+  const { signal, timeoutMs } = options;
+  if (timeoutMs === undefined || timeoutMs > TIMER_MS_MAX) return work(options);
+  const expired = new AbortController();
+  const timer = setTimeout(
+    () => expired.abort(new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT)),
+    Math.max(0, timeoutMs),
+  );
+  try {
+    return await work({
+      ...options,
+      timeoutMs: undefined,
+      signal: signal ? AbortSignal.any([signal, expired.signal]) : expired.signal,
+    });
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -8,7 +8,7 @@ import { type Client, connect, Election, Mutex, putOp, type Session } from "@etc
 import fc from "fast-check";
 import { rolldown } from "rolldown";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
+import { httpGet, Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
 
 const SEED = Number(process.env["ETCD_TS_SEED"] ?? 1);
 const folder = temporaryFolder("lost-locks");
@@ -65,6 +65,34 @@ describe.each(Object.entries(LOSSES))("if %s", (name, lose) => {
     await expect(job).rejects.toMatchObject({ kind: "SessionExpired" });
     expect(await client.get("guarded")).toBeNull();
   });
+});
+
+it("a holder that first looks at its signal after a loss sees it", async () => {
+  await using session = await client.session();
+  const watchers = async () =>
+    Number(/^etcd_debugging_mvcc_watcher_total (\d+)/m.exec(await httpGet(`${member.clientUrl}/metrics`))?.[1]);
+  await until("no watch is left", async () => (await watchers()) === 0);
+  const mutex = new Mutex(session, "late");
+  await mutex.lock();
+  await until("the key is watched", async () => (await watchers()) === 1);
+  await client.delete(mutex.key ?? "");
+  await until("the watch has ended", async () => (await watchers()) === 0);
+  expect(mutex.signal.aborted).toBe(true);
+});
+
+it("timeoutMs ends the wait for a lock or an election, and removes the key", async () => {
+  await using _held = await client.lock("taken").acquire();
+  await using session = await client.session();
+  const options = { timeoutMs: 200 };
+  for (const wait of [
+    () => client.lock("taken", options).do(() => {}),
+    () => client.lock("taken").acquire(options),
+    () => new Mutex(session, "taken").lock(options),
+    () => new Election(session, "taken").campaign("me", options),
+  ])
+    await expect(wait()).rejects.toThrow("context deadline exceeded");
+  await session.close();
+  await until("only the holder has a key", async () => (await client.getAll("taken/").count()) === 1);
 });
 
 it("do() throws if another process has held the lock while the job blocked the event loop", async () => {

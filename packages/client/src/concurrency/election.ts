@@ -21,6 +21,7 @@ import { compare, getOp, putOp } from "../kv.ts";
 import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, persist, prefixOf, withdraw } from "../queue-keys.ts";
+import { untilTimeout } from "../retry.ts";
 import { type WatchInit, watchInit } from "../watch.ts";
 import { EtcdError, EventType, type KeyValue, KV, type RangeResponse, type ResponseHeader } from "../wire/index.ts";
 import {
@@ -93,6 +94,10 @@ export class Election {
    * resigns and the signal's reason is thrown.
    */
   async campaign(value: BytesLike, options: WaitOptions = {}): Promise<void> {
+    await untilTimeout(checked(options), (own) => this.#campaign(value, own));
+  }
+
+  async #campaign(value: BytesLike, options: WaitOptions): Promise<void> {
     const { client, leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
     const bytes = toBytes(value);
@@ -163,7 +168,7 @@ export class Election {
    * Yields the current leader, then every new leader and every new value. Waits while there is no leader. A leader that
    * was replaced between two reads may be skipped; the order is always preserved.
    */
-  observe(options: WaitOptions = {}): AsyncGenerator<Leadership, void, void> {
+  observe(options: Pick<WaitOptions, "signal"> = {}): AsyncGenerator<Leadership, void, void> {
     return stoppable(checked(options), (own) => this.#observe(own));
   }
 

@@ -57,6 +57,8 @@ export interface Holder {
 export interface WaitOptions {
   /** Ends the wait: the contender's key is deleted and the signal's reason is thrown. */
   readonly signal?: AbortSignal | undefined;
+  /** Ends the wait in the same way, with the RpcError of a call that has timed out. Absent: no limit. */
+  readonly timeoutMs?: number | undefined;
 }
 
 /** Creates a request for the oldest key under the prefix. */

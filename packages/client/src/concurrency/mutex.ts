@@ -14,8 +14,10 @@
 
 import { type BytesLike, toBytes } from "../bytes.ts";
 import { compare, getOp, putOp } from "../kv.ts";
+import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, prefixOf, withdraw } from "../queue-keys.ts";
+import { untilTimeout } from "../retry.ts";
 import { type Compare, EtcdError, type Init, type ResponseHeader } from "../wire/index.ts";
 import { enqueue, type Holder, oldestKeyRequest, rangeResultAt, type WaitOptions, waitForTurn } from "./holder.ts";
 import { Tenure } from "./tenure.ts";
@@ -73,6 +75,10 @@ export class Mutex {
    * deletes the key and throws the signal's reason. Locking twice with the same lease acquires the same lock.
    */
   async lock(options: WaitOptions = {}): Promise<void> {
+    await untilTimeout(checked(options), (own) => this.#lock(own));
+  }
+
+  async #lock(options: WaitOptions): Promise<void> {
     if (await this.#tryAcquire(options)) return;
     const own = { prefix: this.#prefix, key: this.#key as Uint8Array, createRevision: this.#createRevision };
     try {

@@ -12,6 +12,9 @@ import type { Holder, RecipeClient } from "./holder.ts";
 /** The default of etcd's client. */
 export const DEFAULT_SESSION_TTL_SECONDS = 60;
 
+/** What etcd grants for any shorter TTL, with its default election timeout. */
+const TTL_SECONDS_MIN = 2;
+
 /** A client that can also keep leases alive; `Client` satisfies it. */
 export interface SessionClient extends RecipeClient {
   readonly lease: {
@@ -115,7 +118,7 @@ export class Session implements Holder, AsyncDisposable {
   async close(options: Pick<CallOptions, "signal"> = {}): Promise<void> {
     await this.orphan();
     try {
-      const timeoutMs = this.ttlSeconds * 1000;
+      const timeoutMs = Math.max(this.ttlSeconds, TTL_SECONDS_MIN) * 1000;
       await this.client.call(Lease.methods.leaseRevoke, { id: this.leaseId }, { ...options, timeoutMs });
     } catch (error) {
       if (!hasKind(error, "LeaseNotFound")) throw error;

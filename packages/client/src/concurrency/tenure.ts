@@ -6,6 +6,8 @@ import { type Holder, waitDelete } from "./holder.ts";
 
 /** Interval at which the key is read while the server refuses to watch it. */
 const POLL_MS = 1_000;
+/** The key is watched after this time at the latest, so that a late first look at the signal sees a loss. */
+const UNWATCHED_MS = 100;
 
 interface OwnKey {
   readonly key: Uint8Array;
@@ -13,8 +15,8 @@ interface OwnKey {
 }
 
 /**
- * Ends when the key is deleted, the session is lost, or the owner gives the key up. The key is watched only from the
- * first use of {@link signal} on, so an owner that does not listen costs the member no watch.
+ * Ends when the key is deleted, the session is lost, or the owner gives the key up. A short tenure whose
+ * {@link signal} is not used costs the member no watch.
  */
 export class Tenure {
   readonly #holder: Holder;
@@ -22,6 +24,7 @@ export class Tenure {
   readonly #lostKind: ErrorKind;
   readonly #over = new AbortController();
   readonly #onSessionLost = (): void => this.end();
+  readonly #timer: NodeJS.Timeout | undefined;
   #isWatched = false;
 
   /** `lostKind` is the kind of the error with which the signal is aborted. */
@@ -30,6 +33,8 @@ export class Tenure {
     this.#own = own;
     this.#lostKind = lostKind;
     removeListenerLimit(this.#over.signal);
+    // Without a session, nothing might end the watch, which would keep the process running.
+    if (holder.lostSignal) this.#timer = setTimeout(() => this.#listen(), UNWATCHED_MS);
   }
 
   /** Returns the tenure of a key: `current` if it has the same key and has not ended, or else a new one. */
@@ -40,12 +45,15 @@ export class Tenure {
   }
 
   get signal(): AbortSignal {
-    if (!this.#isWatched) {
-      this.#isWatched = true;
-      this.#followSession();
-      void this.#watch();
-    }
+    this.#listen();
     return this.#over.signal;
+  }
+
+  #listen(): void {
+    if (this.#isWatched) return;
+    this.#isWatched = true;
+    this.#followSession();
+    void this.#watch();
   }
 
   /**
@@ -60,6 +68,7 @@ export class Tenure {
 
   end(cause?: unknown): void {
     if (this.#over.signal.aborted) return;
+    clearTimeout(this.#timer);
     this.#holder.lostSignal?.removeEventListener("abort", this.#onSessionLost);
     this.#over.abort(Object.assign(new EtcdError(this.#lostKind), cause === undefined ? {} : { cause }));
   }
