@@ -33,8 +33,6 @@ const PENDING_BYTES_MAX = 8 * 2 ** 20;
  * because a member may need long for one response, and each new watch makes it start over.
  */
 const STALL_MS = 30_000;
-/** A snapshot must arrive whole before its first change does. */
-const HISTORY_STALL_FACTOR = 20;
 /** A compaction may have removed all changes of the known revision, so the wait for them ends. */
 const RECOGNITION_WAIT_MS = 2_000;
 /** A watch fails when a member stops, is a learner, or has forgotten the token. The next one usually works. */
@@ -112,6 +110,11 @@ export class Follower {
     return this.#watch !== undefined;
   }
 
+  /** Whether the hole of a catch-up is being read. */
+  get isReadingHistory(): boolean {
+    return this.#isReadingHistory;
+  }
+
   get isFull(): boolean {
     return this.#content.bytes >= PENDING_BYTES_MAX;
   }
@@ -119,9 +122,10 @@ export class Follower {
   /** Watches, and waits until a revision has arrived. Returns false after `waitMs`; throws if the watch has failed. */
   async reach(revision: number, waitMs: number): Promise<boolean> {
     this.#target = revision;
-    if (this.isFull) this.#waitingMs = undefined;
+    // A snapshot must arrive whole before its first change does. The history ends by itself if its member is silent.
+    if (this.isFull || this.#isReadingHistory) this.#waitingMs = undefined;
     this.#waitingMs ??= performance.now();
-    if (performance.now() - this.#waitingMs > this.#stallMs * (this.#isReadingHistory ? HISTORY_STALL_FACTOR : 1)) {
+    if (performance.now() - this.#waitingMs > this.#stallMs) {
       this.stop();
       this.#stallMs *= 2;
     }
@@ -215,8 +219,7 @@ export class Follower {
   ): AsyncGenerator<readonly Event[]> {
     const onResponse = ({ fragment, events }: WatchResponse): boolean => {
       this.#isAnswered = true;
-      // A busy cluster must not hide that the history has stalled.
-      if (!this.#isReadingHistory) this.#waitingMs = undefined;
+      this.#waitingMs = undefined;
       if (!fragment || events.length <= FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
       this.#fragments = "costly";
       return false;

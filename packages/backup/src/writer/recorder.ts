@@ -266,7 +266,11 @@ export class Recorder {
     const knownRevision = this.#current?.follower.revision ?? 0;
     const askedMs = this.#clock.now();
     const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : this.#probeMs;
-    const header = await cluster.readHeader({ timeoutMs });
+    const header = await cluster.readHeader({ timeoutMs }).catch((error: unknown) => {
+      // A snapshot may fill the link. A failure would end a single run, or make a standby take over and start again.
+      if (!this.#current?.follower.isReadingHistory) throw error;
+    });
+    if (!header) return false;
     this.clusterRevision = header.revision;
     const current = this.#current ?? this.#beginChain(header);
     const { follower, coverage } = current;
