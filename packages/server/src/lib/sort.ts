@@ -59,3 +59,14 @@ function* merge<T>(a: T[], b: T[], compare: Comparator<T>, weightOf: (item: T) =
   }
   return merged;
 }
+
+/** Returns how many numbers of an ascending list are at most `limit`. */
+export function countUpTo(ascending: ArrayLike<number>, limit: number): number {
+  let [low, high] = [0, ascending.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ascending[middle] as number) <= limit) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

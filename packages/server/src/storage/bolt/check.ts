@@ -12,7 +12,16 @@ import {
   PAGE_HEADER_BYTES,
 } from "./format.ts";
 import type { DatabaseSummary } from "./hash.ts";
-import { BoltPages, branchElement, bucketRoot, DEPTH_MAX, leafElement, type Page, PageSet } from "./pages.ts";
+import {
+  BoltPages,
+  branchElement,
+  bucketRoot,
+  DEPTH_MAX,
+  leafElement,
+  type Page,
+  PageSet,
+  quotedName,
+} from "./pages.ts";
 import { bucketRoots, LeafWalk } from "./walk.ts";
 
 export interface BoltSummary extends DatabaseSummary {
@@ -162,7 +171,7 @@ export function listProblems(pages: BoltPages): string[] {
   };
 
   const checkOrder = (page: Page, key: Buffer, previous?: Buffer, low?: Buffer, high?: Buffer): void => {
-    const name = () => JSON.stringify(keyString(key).slice(0, 40));
+    const name = () => quotedName(keyString(key));
     if (previous && compareBytes(previous, key) >= 0) report(`page ${page.number}: key ${name()} is out of order`);
     if (low && compareBytes(key, low) < 0) report(`page ${page.number}: key ${name()} is below its parent's key`);
     if (high && compareBytes(key, high) >= 0)

@@ -11,6 +11,7 @@ import {
   ELEMENT_BYTES,
   ELEMENT_IS_BUCKET,
   FLAG_BRANCH,
+  FLAG_FREELIST,
   FLAG_LEAF,
   type LeafElement,
   META_BYTES,
@@ -19,6 +20,8 @@ import {
 } from "./format.ts";
 
 const DEFAULT_PAGE_BYTES = 4096;
+/** The overflow count of a larger page is compared with its content first, because the page is read into memory. */
+const UNCHECKED_BYTES_MAX = 16 * 2 ** 20;
 /** Maximum depth of a tree; ends the descent if pages form a cycle. */
 export const DEPTH_MAX = 64;
 
@@ -39,9 +42,7 @@ function readMeta(fd: number): Meta {
   const fileBytes = fs.fstatSync(fd).size;
   if (fileBytes < DEFAULT_PAGE_BYTES) throw new BoltError("invalid database");
   const pageSizeBytes = findPageSize(fd);
-  if (pageSizeBytes < 512 || pageSizeBytes > 2 ** 24 || (pageSizeBytes & (pageSizeBytes - 1)) !== 0) {
-    throw new BoltError("invalid database");
-  }
+  if (!isPageSize(pageSizeBytes)) throw new BoltError("invalid database");
   const [first, second] = [metaAt(fd, 0), metaAt(fd, pageSizeBytes)];
   const isSecond = !("refusal" in second) && ("refusal" in first || second.transactionId > first.transactionId);
   const meta = isSecond ? second : first;
@@ -51,6 +52,17 @@ function readMeta(fd: number): Meta {
   if (sizeBytes > fileBytes) throw new BoltError(`file is truncated: ${fileBytes} bytes of ${sizeBytes}`);
   // The two meta pages may disagree; only this page size has been checked.
   return { ...meta, pageSizeBytes };
+}
+
+const isPageSize = (bytes: number): boolean => bytes >= 512 && bytes <= 2 ** 24 && (bytes & (bytes - 1)) === 0;
+
+/** Returns the valid meta pages, the newer one first. The file may be too short for them. */
+export function validMetas(fd: number): Meta[] {
+  const pageSizeBytes = findPageSize(fd);
+  if (!isPageSize(pageSizeBytes)) return [];
+  return [metaAt(fd, 0), metaAt(fd, pageSizeBytes)]
+    .flatMap((meta) => ("refusal" in meta ? [] : [{ ...meta, pageSizeBytes }]))
+    .sort((a, b) => Number(b.transactionId - a.transactionId));
 }
 
 /** Reads the page size from meta page 0. If that is damaged, looks for meta page 1 at every possible offset. */
@@ -67,6 +79,12 @@ function metaAt(fd: number, position: number): ReturnType<typeof decodeMeta> {
   return decodeMeta(record.subarray(0, readFully(fd, record, 0, META_BYTES, position + PAGE_HEADER_BYTES)));
 }
 
+export interface PagesOptions {
+  readonly refusesRevisits?: boolean;
+  /** Replaces the meta pages of the file. */
+  readonly meta?: Meta;
+}
+
 export class BoltPages {
   readonly file: PageFile;
   readonly meta: Meta;
@@ -79,10 +97,10 @@ export class BoltPages {
   flags = 0;
   count = 0;
 
-  constructor(path: string, { refusesRevisits = false } = {}) {
+  constructor(path: string, { refusesRevisits = false, meta }: PagesOptions = {}) {
     const fd = fs.openSync(path, "r");
     try {
-      this.meta = readMeta(fd);
+      this.meta = meta ?? readMeta(fd);
       this.file = new PageFile(fd);
       this.#reached = refusesRevisits ? new PageSet(this.meta.highWater) : undefined;
     } catch (error) {
@@ -104,16 +122,16 @@ export class BoltPages {
     if (number + overflow >= meta.highWater) {
       throw new BoltError(`page ${number}: ${overflow} overflow pages reach beyond the file`);
     }
+    if (!hasNumber(buffer, at, number)) {
+      throw new BoltError(`page ${number}: its header has page number ${buffer.readBigUInt64LE(at)}`);
+    }
     this.bytes = (overflow + 1) * meta.pageSizeBytes;
+    if (this.bytes > UNCHECKED_BYTES_MAX && this.bytes > 2 * this.#usedBytes(position, buffer, at)) {
+      throw new BoltError(`page ${number}: ${overflow} overflow pages are more than its content needs`);
+    }
     if (overflow > 0) {
       if (!file.locate(position, this.bytes)) throw new BoltError(`page ${number}: the file ends inside it`);
       ({ buffer, at } = file);
-    }
-    if (
-      buffer.readUInt32LE(at) !== number % 0x1_0000_0000 ||
-      buffer.readUInt32LE(at + 4) !== Math.floor(number / 0x1_0000_0000)
-    ) {
-      throw new BoltError(`page ${number}: its header has page number ${readUint64(buffer, at)}`);
     }
     this.buffer = buffer;
     this.at = at;
@@ -122,6 +140,17 @@ export class BoltPages {
     for (let n = number; this.#reached && n <= number + overflow; n++) {
       if (!this.#reached.add(n)) throw new BoltError(`page ${n}: multiple references`);
     }
+  }
+
+  /** Returns where the last element of a page ends, without reading the page; infinite for a freelist. */
+  #usedBytes(position: number, buffer: Buffer, at: number): number {
+    const [flags, count] = [buffer.readUInt16LE(at + 8), buffer.readUInt16LE(at + 10)];
+    if (flags === FLAG_FREELIST) return Number.POSITIVE_INFINITY;
+    const last = PAGE_HEADER_BYTES + (count - 1) * ELEMENT_BYTES;
+    const element = count > 0 ? this.file.peek(position + last, ELEMENT_BYTES) : undefined;
+    if (!element) return 0;
+    const sizes = flags === FLAG_LEAF ? [4, 8, 12] : [0, 4];
+    return sizes.reduce((sum, offset) => sum + element.readUInt32LE(offset), last);
   }
 
   /** Returns the number of pages of a tree. Reads only the headers of its leaves. */
@@ -152,6 +181,11 @@ export class BoltPages {
     this.file.close();
   }
 }
+
+/** Returns whether the page header at `at` has this page number. */
+export const hasNumber = (buffer: Buffer, at: number, number: number): boolean =>
+  buffer.readUInt32LE(at) === number % 0x1_0000_0000 &&
+  buffer.readUInt32LE(at + 4) === Math.floor(number / 0x1_0000_0000);
 
 /** Set of page numbers, one bit per page of the file. */
 export class PageSet {
@@ -202,13 +236,17 @@ export function branchElement(page: Page, index: number): { key: Buffer; child: 
   };
 }
 
+/** Quotes a name from a file that may be damaged, in printable ASCII. */
+export const quotedName = (name: string): string =>
+  JSON.stringify(name.slice(0, 40)).replace(/[^ -~]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
 export function bucketRoot(value: Buffer, name: string): Root {
-  if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket "${name}": its header is truncated`);
+  if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket ${quotedName(name)}: its header is truncated`);
   const root = readUint64(value, 0);
   if (root !== 0) return root;
   const bytes = value.subarray(BUCKET_HEADER_BYTES);
   if (bytes.length < PAGE_HEADER_BYTES || bytes.readUInt16LE(8) !== FLAG_LEAF) {
-    throw new BoltError(`bucket "${name}": its inline page is not a leaf`);
+    throw new BoltError(`bucket ${quotedName(name)}: its inline page is not a leaf`);
   }
   return { number: 0, flags: FLAG_LEAF, count: bytes.readUInt16LE(10), bytes };
 }

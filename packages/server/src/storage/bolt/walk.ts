@@ -3,7 +3,7 @@ import { utf8Text } from "../../lib/bytes.ts";
 import { compareRanges, viewOf } from "../pages/page-file.ts";
 import { RowCursor } from "../pages/rows.ts";
 import { BoltError, ELEMENT_BYTES, ELEMENT_IS_BUCKET, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_BYTES } from "./format.ts";
-import { type BoltPages, beyondPage, bucketRoot, DEPTH_MAX, leafElement, type Root } from "./pages.ts";
+import { type BoltPages, beyondPage, bucketRoot, DEPTH_MAX, leafElement, quotedName, type Root } from "./pages.ts";
 
 interface Branch {
   readonly page: Buffer;
@@ -23,13 +23,21 @@ interface Bound {
 
 const UNBOUNDED: Bound = { page: undefined, at: 0, end: 0 };
 
-/** Cursor over the leaves of one tree, left to right. */
+export interface WalkOptions {
+  /** Begins with the leaf that would hold this key, instead of the first. */
+  readonly start?: Uint8Array | undefined;
+  /** Refuses a branch whose first key is above its parent's key. bbolt reads such a branch, but never writes one. */
+  readonly isStrict?: boolean;
+}
+
+/** Cursor over the leaves of one tree, left to right. After a {@link BoltError}, it continues after the damaged page. */
 export class LeafWalk {
   readonly pages: BoltPages;
   readonly #root: Root;
   /** Key to search for; undefined once the first leaf is found. */
   #start: Uint8Array | undefined;
   readonly #branches: Branch[] = [];
+  readonly #isStrict: boolean;
   #isStarted = false;
   // Current leaf, and the bounds that its parents set.
   buffer: Buffer = Buffer.alloc(0);
@@ -40,8 +48,8 @@ export class LeafWalk {
   low: Bound = UNBOUNDED;
   high: Bound = UNBOUNDED;
 
-  /** Begins with the leaf that would hold `start`, by default the first. */
-  constructor(pages: BoltPages, root: Root, start?: Uint8Array) {
+  constructor(pages: BoltPages, root: Root, { start, isStrict = false }: WalkOptions = {}) {
+    this.#isStrict = isStrict;
     this.pages = pages;
     this.#root = root;
     this.#start = start;
@@ -106,8 +114,9 @@ export class LeafWalk {
     const page = Buffer.from(pages.buffer.subarray(pages.at, pages.at + pages.bytes));
     const branch: Branch = { page, number, count: pages.count, next: 0, high };
     const first = branchKey(branch, 0);
-    if (low.page && compareRanges(page, first.at, first.end, low.page, low.at, low.end) < 0) {
-      throw new BoltError(`page ${number}: its first key is below its parent's key`);
+    const order = low.page ? compareRanges(page, first.at, first.end, low.page, low.at, low.end) : 0;
+    if (order < 0 || (order > 0 && this.#isStrict)) {
+      throw new BoltError(`page ${number}: its first key is ${order < 0 ? "below" : "above"} its parent's key`);
     }
     for (const start = this.#start; start && branch.next + 1 < branch.count; branch.next++) {
       const { at, end } = branchKey(branch, branch.next + 1);
@@ -131,15 +140,15 @@ function branchKey({ page, number }: Branch, i: number): Bound {
 }
 
 /** Returns the buckets of a file in order. */
-export function bucketRoots(pages: BoltPages): [name: string, root: Root][] {
+export function bucketRoots(pages: BoltPages, root = pages.meta.root): [name: string, root: Root][] {
   const roots: [string, Root][] = [];
-  for (const walk = new LeafWalk(pages, pages.meta.root); walk.next(); ) {
+  for (const walk = new LeafWalk(pages, root); walk.next(); ) {
     const { number, count, buffer, at, bytes } = walk;
     const page = { number, flags: FLAG_LEAF, count, bytes: Buffer.from(buffer.subarray(at, at + bytes)) };
     for (let i = 0; i < count; i++) {
       const { key, value, isBucket } = leafElement(page, i);
       const name = utf8Text(key);
-      if (!isBucket) throw new BoltError(`"${name}" is not a bucket`);
+      if (!isBucket) throw new BoltError(`page ${number}: ${quotedName(name)} is not a bucket`);
       roots.push([name, bucketRoot(value, name)]);
     }
   }
@@ -168,7 +177,7 @@ export class BoltCursor extends RowCursor {
   constructor(pages: BoltPages, root: Root, { start, allowsNested = false }: CursorOptions = {}) {
     super();
     this.#allowsNested = allowsNested;
-    this.#walk = new LeafWalk(pages, root, start);
+    this.#walk = new LeafWalk(pages, root, { start });
     while (start && this.next()) {
       if (compareRanges(this.keyIn, this.keyAt, this.keyEnd, start, 0, start.length) < 0) continue;
       this.#next--;

@@ -12,7 +12,7 @@ import { ChainCursor, copyRows, ListCursor, type Row, type RowCursor, sortedCurs
 import { metaKeys } from "../schema/meta.ts";
 import { nameKey } from "../schema/names.ts";
 import { mainOfRevisionKey } from "../schema/revision.ts";
-import { OfflineError, offlineErrorText } from "./errors.ts";
+import { OfflineError, offlineErrorText, UnknownFormatError } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
 
 export interface Store extends BucketReader, Disposable {
@@ -63,12 +63,15 @@ export function isDamage(error: unknown): error is Error {
   return error instanceof BoltError || error instanceof LmdbFileError || error instanceof RangeError;
 }
 
+/** Returns whether a command has failed because a database has damaged pages. */
+export const isAboutDamage = (error: unknown): boolean =>
+  error instanceof UnknownFormatError || isDamage(error) || (error instanceof OfflineError && isDamage(error.cause));
+
 /** Converts an error about damage to one that ends the command; returns other errors unchanged. */
 export function damageAsError(path: string, error: unknown): unknown {
   if (!isDamage(error)) return error;
-  return new OfflineError(`${path} is damaged: ${error.message}; run "etcdutl verify" to see what is lost`, {
-    cause: error,
-  });
+  const advice = 'run "etcdutl verify" to see what is lost, and "etcdutl salvage" to save the rest';
+  return new OfflineError(`${path} is damaged: ${error.message}; ${advice}`, { cause: error });
 }
 
 /** Refuses a damaged list of buckets at once, before the command changes anything. */

@@ -100,13 +100,13 @@ export class LmdbFile implements RowStore {
   readonly indexMarker: Buffer | undefined;
   readonly #ownsDescriptor: boolean;
 
-  /** `descriptor`: the file, open for reading; the caller closes it. */
-  constructor(path: string, descriptor?: number) {
+  /** `descriptor`: the file, open for reading; the caller closes it. `metas` replaces the meta pages of the file. */
+  constructor(path: string, descriptor?: number, metas?: Metas) {
     this.#ownsDescriptor = descriptor === undefined;
     const fd = descriptor ?? fs.openSync(path, "r");
     try {
       // Read the meta pages before the file length, so that the length covers every page that they refer to.
-      this.metas = readMetas(path, fd);
+      this.metas = metas ?? readMetas(path, fd);
       this.pages = new PageFile(fd);
       this.meta = this.metas.newest;
       this.pageBytes = this.metas.pageBytes;
@@ -304,6 +304,18 @@ export class TreeCursor extends RowCursor {
     }
     this.#row();
     return true;
+  }
+
+  /** Lets the cursor continue after an error, with the next leaf. */
+  skipLeaf(): void {
+    this.#next = this.#count;
+  }
+
+  /** Offset of the current value in the file. */
+  get valuePosition(): number {
+    const { pageBytes } = this.#file;
+    if (this.longPage !== undefined) return this.longPage * pageBytes + PAGE_HEADER_BYTES;
+    return this.page * pageBytes + this.valueAt - this.#at;
   }
 
   #child(branch: Branch): void {

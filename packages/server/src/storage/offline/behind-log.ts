@@ -34,10 +34,13 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
   if (!log || log.last <= index) return;
   const { isIndexExact, isOnlyMember } = factsOf(database.path);
   if (isIndexExact && (isOnlyMember || log.committed > index)) {
+    const bySalvage = "`etcdutl salvage` on the data directory writes a snapshot with all writes";
+    const advice =
+      index < log.snapshotIndex
+        ? `the member may not start on this database, but ${bySalvage}`
+        : `start and stop the member to get its last writes, with --force-new-cluster if its cluster is lost. Or ${bySalvage}`;
     throw new OfflineError(
-      `${database.name} is at index ${index}, but the log in ${walDir.name} is newer, at index ${log.last}: start and ` +
-        "stop the member to get its last writes, with --force-new-cluster if its cluster is lost. " +
-        "To do without them, use a copy of the database file alone",
+      `${database.name} is at index ${index}, but the log in ${walDir.name} is newer, at index ${log.last}: ${advice}`,
     );
   }
   logger.warn("the log is newer than this database, which may lack the last writes", {
@@ -54,13 +57,17 @@ export async function isBehindLog(database: string, walDir: string): Promise<boo
   return log !== undefined && log.last > (indexOfDatabase(database) ?? 0);
 }
 
-/** Returns the index of the last request, and of the last one that is known to be committed. */
-async function lastRequests(walDir: string): Promise<{ readonly last: number; readonly committed: number }> {
+/** Returns the index of the last request, of the last one that is known to be committed, and of the last snapshot. */
+async function lastRequests(walDir: string): Promise<Record<"last" | "committed" | "snapshotIndex", number>> {
   const start = (await validSnapshots(walDir)).at(-1) ?? { index: 0, term: 0 };
   const { entries, hardState } = await readWal(walDir, start);
   const lastUpTo = (limit: number): number =>
     entries.findLast((entry) => entry.index <= limit && isRequest(entry))?.index ?? start.index;
-  return { last: lastUpTo(Number.POSITIVE_INFINITY), committed: lastUpTo(hardState.commit) };
+  return {
+    last: lastUpTo(Number.POSITIVE_INFINITY),
+    committed: lastUpTo(hardState.commit),
+    snapshotIndex: start.index,
+  };
 }
 
 function factsOf(file: string): { readonly isIndexExact: boolean; readonly isOnlyMember: boolean } {

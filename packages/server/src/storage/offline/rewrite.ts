@@ -26,7 +26,7 @@ export interface RewriteOptions extends JobOptions {
   readonly path: string;
 }
 
-class IteratorCursor extends RowCursor {
+export class IteratorCursor extends RowCursor {
   readonly #rows: Iterator<Row>;
 
   constructor(rows: Iterable<Row>) {

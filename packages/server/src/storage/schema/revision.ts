@@ -39,7 +39,7 @@ function readUint32(bytes: Uint8Array, at: number): number {
 export function readCounter(bytes: Uint8Array, offset: number): number {
   const high = readUint32(bytes, offset);
   const low = readUint32(bytes, offset + 4);
-  if (high > 0x1f_ffff) throw new RangeError("counter is not a safe integer");
+  if (high > 0x1f_ffff) throw new RangeError("a revision is out of range");
   return high * 0x1_0000_0000 + low;
 }
 

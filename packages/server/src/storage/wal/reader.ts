@@ -17,10 +17,28 @@ const SECTOR_BYTES = 512;
 /** First byte of every record. */
 const TYPE_TAG = 0x08;
 const CHUNK_BYTES = 1024 * 1024;
+/** Enough for a frame's header, and the type, CRC and data length of its record. */
+const FRAME_START_BYTES = 32;
+
+let zeroChunk: Buffer | undefined;
+
+function zeros(bytes: number): Buffer {
+  zeroChunk ??= Buffer.alloc(CHUNK_BYTES);
+  return zeroChunk.subarray(0, bytes);
+}
 
 export interface SegmentFile {
   readonly file: OpenFile;
   readonly size: number;
+}
+
+/** A record whose own CRC could not be verified. */
+export interface UnverifiedRecord {
+  readonly record: Record;
+  /** Offset of its frame. */
+  readonly offset: number;
+  /** Whether it has a sector of zeros, as a partly written record does. */
+  readonly isTorn: boolean;
 }
 
 export class RecordReader {
@@ -52,6 +70,48 @@ export class RecordReader {
     const length = this.#frameLength();
     if (length !== undefined && this.#chunk.length - this.#at >= length) return this.#take(length);
     return this.#nextSlow();
+  }
+
+  /**
+   * Continues after an error or the end of the records, in a reader of one segment. Returns the first frame from here
+   * on that has the form of a record, which may be the damaged one. Its CRC is trusted, so that the next record can be
+   * verified. If there is none, returns whether the rest of the file is `empty` or has `garbage`.
+   */
+  async skipDamage(): Promise<UnverifiedRecord | "empty" | "garbage"> {
+    this.#current = 0;
+    const [segment] = this.#segments as [SegmentFile];
+    let isEmpty = true;
+    for (;;) {
+      const available = await this.#fill(segment, FRAME_START_BYTES);
+      if (available === 0) return isEmpty ? "empty" : "garbage";
+      const chunk = this.#chunk;
+      if (this.#at === 0 && available % 8 === 0 && Buffer.compare(chunk, zeros(available)) === 0) {
+        this.#advance(available);
+        continue;
+      }
+      const end = available < FRAME_START_BYTES ? chunk.length : chunk.length - FRAME_START_BYTES + 1;
+      while (this.#at < end) {
+        const length = this.#frameLength() ?? 0;
+        const recordBytes = uint32At(chunk, this.#at);
+        isEmpty &&= recordBytes === 0 && uint32At(chunk, this.#at + 4) === 0;
+        const offset = this.#validOffset;
+        const fits = length > 0 && length % 8 === 0 && offset + length <= segment.size;
+        if (fits && plainRecord(chunk.subarray(this.#at + FRAME_HEADER_BYTES), recordBytes)) {
+          await this.#fill(segment, length);
+          const record = plainRecord(this.#chunk.subarray(this.#at + FRAME_HEADER_BYTES), recordBytes) as Record;
+          this.#crc = record.crc;
+          const isTorn = this.#hasZeroSector(this.#chunk.subarray(this.#at + FRAME_HEADER_BYTES, this.#at + length));
+          this.#advance(length);
+          return { record, offset, isTorn };
+        }
+        this.#advance(Math.min(8, chunk.length - this.#at));
+      }
+    }
+  }
+
+  #advance(bytes: number): void {
+    this.#at += bytes;
+    this.#validOffset += bytes;
   }
 
   /** Returns the length of the frame at #at, including its header; undefined if unusual or not completely loaded. */
@@ -106,7 +166,7 @@ export class RecordReader {
   /** Loads at least `wanted` bytes of the file into the chunk, if it has that many; returns the number available. */
   async #fill(segment: SegmentFile, wanted: number): Promise<number> {
     const have = this.#chunk.length - this.#at;
-    if (have >= wanted) return have;
+    if (have >= wanted || have === segment.size - this.#validOffset) return have;
     const chunkBytes = Math.min(Math.max(CHUNK_BYTES, wanted), segment.size - this.#validOffset);
     const chunk = Buffer.allocUnsafeSlow(Math.max(chunkBytes, have));
     chunk.set(this.#chunk.subarray(this.#at), 0);
@@ -145,8 +205,7 @@ export class RecordReader {
     }
     // With the wrong padding, the next length would be read from the wrong place.
     if (length % 8 !== 0 && this.#chunk[this.#at + FRAME_HEADER_BYTES - 1] !== 0) throw this.#wrongLength();
-    this.#at += length;
-    this.#validOffset += length;
+    this.#advance(length);
     return record;
   }
 

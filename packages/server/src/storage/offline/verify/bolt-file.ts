@@ -1,4 +1,7 @@
 /** Verifies etcd's own `db`: structure and row encoding. Without checksums, a wrong value may go unnoticed. */
+import { asBuffer } from "../../../lib/bytes.ts";
+import type { RowCursor } from "../../pages/rows.ts";
+import { openBoltRemains } from "../../remains/bolt.ts";
 import { openBolt, summarize } from "../../bolt/index.ts";
 import { describeRow } from "../../schema/describe-row.ts";
 import { isDamage } from "../../convert/store.ts";
@@ -11,6 +14,8 @@ export interface DatabaseContent {
   readonly sizeBytes: number;
   /** Hash as printed by `snapshot status`; undefined if the file cannot be read completely. */
   readonly hash: number | undefined;
+  /** Whether `facts` are only those of the pages that could be read. */
+  readonly isPartial?: boolean;
 }
 
 const CONSEQUENCE = `all rows below the damaged page are ${LOST}`;
@@ -33,7 +38,7 @@ export function verifyBoltFile(
           report.repairable(problem, "`etcdutl defrag` and `snapshot restore` rebuild the freelist");
         else report.lost(problem, CONSEQUENCE);
       }
-      if (!problems.every(isOfFreelist)) return undefined;
+      if (!problems.every(isOfFreelist)) return intactContent(file);
     }
     for (const bucket of bolt.buckets) {
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
@@ -47,6 +52,21 @@ export function verifyBoltFile(
   } catch (error) {
     if (!isDamage(error)) throw error;
     report.lost(error.message, CONSEQUENCE);
-    return undefined;
+    return intactContent(file);
   }
+}
+
+/** Returns the facts of the rows that the tree still reaches; undefined if its root is damaged. */
+function intactContent(file: string): DatabaseContent | undefined {
+  using remains = openBoltRemains(file);
+  const tree = remains?.trees[0];
+  if (!remains || !tree) return undefined;
+  const facts = new RowFacts();
+  for (const [bucket, rows] of tree.tables) {
+    for (const [key, value] of rows) checkRow(bucket, asBuffer(key), asBuffer(value), facts);
+  }
+  const ignore = (): void => {};
+  const row = ({ key, value }: RowCursor): void => void checkRow("key", key, value, facts);
+  for (const _ of tree.walk({ row, endLeaf: ignore, damage: ignore }));
+  return { facts, sizeBytes: remains.sizeBytes, hash: undefined, isPartial: true };
 }

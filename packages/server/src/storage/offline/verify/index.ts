@@ -28,7 +28,9 @@ import {
   type Finding,
   LOST,
   LOST_UNTIL_REBUILD,
+  LOST_UNTIL_SALVAGE,
   LOST_UNTIL_START,
+  RESTORE_OR_REMOVE,
   Report,
   type Verdict,
   withAdvice,
@@ -178,7 +180,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     const onNewer = report.on(newer.path);
     const lastIndex = log?.lastIndex ?? 0;
     if (newer.index > lastIndex) {
-      const advice = `the log ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then restore a snapshot, or remove the member and add it again`;
+      const advice = `the log ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then ${RESTORE_OR_REMOVE}`;
       onNewer.lost(problem, advice);
     } else if (!snap || index >= snap.index) {
       onNewer.note(problem, "the next start of this server applies the missing entries from the log");
@@ -186,7 +188,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       const advice = `do not remove it: only this file has the latest data. Move ${database} away, so that this one is used`;
       onNewer.repairable(problem, advice);
     } else {
-      const advice = `both databases are behind the snapshot at index ${snap.index}, so neither is complete. Keep a copy of both; then restore a snapshot, or remove the member and add it again`;
+      const advice = `both databases are behind the snapshot at index ${snap.index}, so neither is complete. Keep a copy of both; then ${RESTORE_OR_REMOVE}`;
       onNewer.lost(problem, advice);
     }
   }
@@ -196,7 +198,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     if (fs.existsSync(received)) onDatabase.repairable(problem, `the next start replaces it with ${received}`);
     else onDatabase.lost(problem, `the changes between the two are ${LOST}`);
   }
-  if (content && log && (snap || log.firstIndex === 1)) {
+  if (content && !content.isPartial && log && (snap || log.firstIndex === 1)) {
     const expected = membersAt(index, snap, log);
     const { memberIds } = content.facts;
     const add = (problem: string) =>
@@ -210,6 +212,11 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       report.on(paths.walDir).note(problem, "it was removed from the cluster");
     }
   }
+  const isKnownFromLog = log !== undefined && (snap !== undefined || log.firstIndex === 1);
+  const isOnlyVoter = isKnownFromLog
+    ? !hasOtherVoters(snap, log)
+    : (content?.facts.memberIds.size ?? snap?.voters.length ?? 0) <= 1;
+  if (isOnlyVoter) report.replaceAdvice(LOST_UNTIL_SALVAGE);
   return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);
 }
 

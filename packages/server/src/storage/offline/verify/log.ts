@@ -172,6 +172,20 @@ function hasOnlyFields(data: Uint8Array, tags: readonly number[]): boolean {
   return at === data.length;
 }
 
+const TAGS_BY_TYPE: ReadonlyMap<number, readonly number[]> = new Map([
+  [RecordType.crc, []],
+  [RecordType.metadata, METADATA_TAGS],
+  [RecordType.state, HARD_STATE_TAGS],
+  [RecordType.snapshot, SNAPSHOT_TAGS],
+  [RecordType.entry, ENTRY_TAGS],
+]);
+
+/** Returns whether a record has the fields of its type. */
+export function fitsItsType({ type, data = new Uint8Array(0) }: Record): boolean {
+  const tags = TAGS_BY_TYPE.get(type);
+  return tags !== undefined && hasOnlyFields(data, tags);
+}
+
 /** Checks that a record's position and data fit its type. The CRC covers only the data, not the type. */
 function checkRecord(record: Record, count: number, state: State, isFirstSegment: boolean): string | undefined {
   const data = record.data ?? new Uint8Array(0);

@@ -16,8 +16,10 @@ export interface Finding {
   readonly consequence: string;
 }
 
+export const RESTORE_OR_REMOVE = "restore a snapshot, or remove the member and add it again";
+
 /** Suffix for `consequence` texts that report lost data. */
-export const LOST = "lost on this member: restore a snapshot, or remove the member and add it again";
+export const LOST = `lost on this member: ${RESTORE_OR_REMOVE}`;
 
 /** Replaces {@link LOST} for the database of a member that has a sound log and other voters. */
 export const LOST_UNTIL_START =
@@ -26,6 +28,9 @@ export const LOST_UNTIL_START =
 /** Replaces {@link LOST} for the database of an only voter whose log still has every entry. */
 export const LOST_UNTIL_REBUILD =
   "lost in this file: rename it to db.lmdb.damaged, and start the member, which rebuilds it from its log";
+
+/** Replaces {@link LOST} for the only voter, which can neither be removed nor get the data from another member. */
+export const LOST_UNTIL_SALVAGE = "lost in this file: `etcdutl salvage` rebuilds what the rest of the files still have";
 
 /** Maximum number of findings listed per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
@@ -56,6 +61,14 @@ export class Report {
     const listed = this.findings.filter((finding) => finding.path === path).length;
     if (listed < FINDINGS_PER_FILE_MAX) this.findings.push({ severity, path, problem, consequence });
     else this.omitted.set(path, (this.omitted.get(path) ?? 0) + 1);
+  }
+
+  /** Gives other advice in place of {@link LOST} in all findings so far. */
+  replaceAdvice(advice: string): void {
+    for (const [i, finding] of this.findings.entries()) {
+      const consequence = finding.consequence.replace(LOST, advice).replace(RESTORE_OR_REMOVE, "run `etcdutl salvage`");
+      this.findings[i] = { ...finding, consequence };
+    }
   }
 
   /** Returns whether there is data loss in a file, or in any file of a directory. */

@@ -2,7 +2,7 @@
 import { EMPTY_BYTES, equalBytes, hexId, keyString, utf8Text } from "../../../lib/bytes.ts";
 import { isJsonObject, parseJson } from "../../../lib/json.ts";
 import { Role, User } from "../../../pb/authpb.ts";
-import { AlarmMember } from "@etcd-ts/client/wire";
+import { AlarmMember, AlarmType, type KeyValue } from "@etcd-ts/client/wire";
 import { Lease } from "../../../pb/leasepb.ts";
 import { memberFromJson } from "../../schema/index.ts";
 import { readKeyValue } from "../../schema/key-value.ts";
@@ -16,12 +16,12 @@ export class RowFacts {
   readonly leases = new Set<bigint>();
   /** Leases that keys refer to, each with one of the keys. */
   readonly usedLeases = new Map<bigint, string>();
+  readonly alarms = new Set<number>();
   readonly memberIds = new Set<bigint>();
 }
 
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
-/** Describes a row: `revision 12 of key "a"`; a damaged row is described as far as it can be read. */
 /** Records the facts of a row; returns what is wrong with it, if anything. */
 export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   facts.rows++;
@@ -36,7 +36,7 @@ export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowF
         return Number(ttl) > 0 ? undefined : `invalid TTL ${ttl}`;
       }
       case "alarm":
-        AlarmMember.decode(key);
+        facts.alarms.add(AlarmMember.decode(key).alarm);
         return value.length === 0 ? undefined : "an alarm must not have a value";
       case "authUsers":
         return equalBytes(User.decode(value).name ?? EMPTY_BYTES, key) ? undefined : "the key is not the user name";
@@ -80,6 +80,15 @@ function checkKeyRow(key: Buffer, value: Buffer, facts: RowFacts): string | unde
   facts.revision = main;
   if (value.length === 0) return isTombstone ? "the tombstone has no key" : undefined;
   const stored = readKeyValue(value);
+  const problem = keyValueProblem(stored, main, isTombstone);
+  if (problem === undefined && stored.lease !== 0n && !facts.usedLeases.has(stored.lease)) {
+    facts.usedLeases.set(stored.lease, text(stored.key));
+  }
+  return problem;
+}
+
+/** Returns what is wrong with the record of revision `main`, if anything. */
+export function keyValueProblem(stored: KeyValue, main: number, isTombstone: boolean): string | undefined {
   if (stored.key.length === 0) return "the record has no key";
   if (isTombstone) {
     const isBare = stored.modRevision === 0 && stored.createRevision === 0 && stored.version === 0;
@@ -90,7 +99,6 @@ function checkKeyRow(key: Buffer, value: Buffer, facts: RowFacts): string | unde
     return `invalid create revision ${stored.createRevision}`;
   if (stored.version < 1 || stored.version > main - stored.createRevision + 1)
     return `invalid version ${stored.version}`;
-  if (stored.lease !== 0n && !facts.usedLeases.has(stored.lease)) facts.usedLeases.set(stored.lease, text(stored.key));
   return undefined;
 }
 
@@ -117,8 +125,17 @@ function checkMetaRow(key: string, value: Buffer, facts: RowFacts): string | und
   }
 }
 
-/** Checks references between buckets. */
+/** Checks references between buckets, and reports alarms. */
 export function verifyFacts(facts: RowFacts, report: FileReport): void {
+  if (facts.alarms.has(AlarmType.NoSpace)) {
+    report.note("the alarm NOSPACE is raised", "the member refuses writes: start it, and run `etcdctl space recover`");
+  }
+  if (facts.alarms.has(AlarmType.Corrupt)) {
+    report.note(
+      "the alarm CORRUPT is raised",
+      "the cluster refuses requests: start the member, and run `etcdctl doctor`",
+    );
+  }
   for (const [lease, key] of facts.usedLeases) {
     if (facts.leases.has(lease)) continue;
     report.note(

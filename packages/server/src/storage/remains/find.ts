@@ -1,0 +1,160 @@
+/** Opens all files of a damaged member, or one damaged database, for reading. Modifies nothing. */
+import fs from "node:fs";
+import path from "node:path";
+import type { Snapshot } from "../../pb/raftpb.ts";
+import { OfflineError, withPathInError } from "../convert/errors.ts";
+import type { Job } from "../convert/job.ts";
+import { dataDirPaths, IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
+import { refuseIfDatabaseInUse, refuseIfInUse } from "../data-dir/lock.ts";
+import { realPath } from "../file-system.ts";
+import { hasRightHashMeanwhile } from "../offline/database-file.ts";
+import { DATABASE_HEAD_BYTES, databaseHead, notADatabase } from "../offline/identify.ts";
+import { readFully } from "../pages/page-file.ts";
+import { decodeV2Store } from "../schema/index.ts";
+import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
+import { openBoltRemains } from "./bolt.ts";
+import { LmdbRemains } from "./lmdb.ts";
+import { LogRemains } from "./log.ts";
+import type { DatabaseRemains } from "./types.ts";
+
+const HASH_BYTES = 32;
+/** A `.snap` file has only the member list, unless the v2 API was used. */
+const SNAP_BYTES_MAX = 256 * 2 ** 20;
+
+export interface Remains extends Disposable {
+  /** Undefined if the source is a file of no member. */
+  readonly dataDir: string | undefined;
+  /** The database in use first, then those that it has replaced or that were about to replace it. */
+  readonly databases: readonly DatabaseRemains[];
+  /** Whether the member's own database has no page at all. */
+  readonly isDatabaseLost: boolean;
+  /** The result of comparing a snapshot's sha256; undefined if there is none. */
+  readonly hasRightHash: boolean | undefined;
+  readonly log: LogRemains;
+  /** The newest intact `.snap` file. */
+  readonly snap: Snapshot | undefined;
+  /** The highest index in the name of a `.snap` file. */
+  readonly snapIndex: number;
+  /** Damage that is not within a database or the log. */
+  readonly problems: readonly string[];
+}
+
+function headOf(file: string): Buffer {
+  const fd = withPathInError({ path: file }, () => fs.openSync(file, "r"));
+  try {
+    const buffer = Buffer.alloc(DATABASE_HEAD_BYTES);
+    return buffer.subarray(0, readFully(fd, buffer, 0, buffer.length, 0));
+  } finally {
+    fs.closeSync(fd);
+  }
+}
+
+/** Returns undefined if the file has no page of either format. */
+function openDatabase(file: string): DatabaseRemains | undefined {
+  const kind = databaseHead(headOf(file))?.kind;
+  const bolt = kind === "lmdb" ? undefined : openBoltRemains(file);
+  if (bolt) return bolt;
+  const lmdb = new LmdbRemains(file);
+  if (kind === "lmdb" || lmdb.searchTrees(Number.POSITIVE_INFINITY).length > 0) return lmdb;
+  lmdb[Symbol.dispose]();
+  return undefined;
+}
+
+/** A member's database stands for the whole member, because its log may have later writes. So does its folder. */
+function dataDirOf(source: string, isDirectory: boolean): string | undefined {
+  if (isDirectory && fs.existsSync(path.join(source, "member"))) return source;
+  const inner = isDirectory ? /^(.*)[\\/]member$/ : /^(.*)[\\/]member[\\/]snap[\\/]db(?:\.lmdb)?$/;
+  const dataDir = inner.exec(realPath(source))?.[1];
+  return dataDir === undefined ? (isDirectory ? source : undefined) : dataDir || path.sep;
+}
+
+/** Throws if the source does not exist, is in use, or is nothing that etcd has written. */
+export async function findRemains(source: string, walDir: string | undefined, job: Job): Promise<Remains> {
+  const stat = withPathInError({ call: "stat", path: source }, () => fs.statSync(source));
+  const opened: Disposable[] = [];
+  const dispose = (): void => {
+    for (const each of opened.splice(0)) each[Symbol.dispose]();
+  };
+  try {
+    const dataDir = dataDirOf(source, stat.isDirectory());
+    if (dataDir === undefined && walDir)
+      throw new OfflineError(`--wal-dir needs a data directory, but ${source} is a file`);
+    const found =
+      dataDir === undefined ? await ofFile(source, job, opened) : await ofMember(dataDir, walDir, job, opened);
+    return { ...found, [Symbol.dispose]: dispose };
+  } catch (error) {
+    dispose();
+    throw error;
+  }
+}
+
+type Found = Omit<Remains, typeof Symbol.dispose>;
+
+async function ofFile(file: string, job: Job, opened: Disposable[]): Promise<Found> {
+  if (!fs.statSync(file).isFile()) throw new OfflineError(`${file} is not a regular file`);
+  await refuseIfDatabaseInUse(file);
+  const database = openDatabase(file);
+  if (!database) throw notADatabase(file, headOf(file));
+  opened.push(database);
+  // Any other size than whole sectors is that of a snapshot, whose end may be missing.
+  const rest = database.sizeBytes % 512;
+  const hasRightHash = rest === 0 ? undefined : rest === HASH_BYTES && (await hasRightHashMeanwhile(file));
+  const log = await LogRemains.read(undefined, job);
+  const none = { snap: undefined, snapIndex: 0, problems: [], isDatabaseLost: false };
+  return { ...none, dataDir: undefined, databases: [database], hasRightHash, log };
+}
+
+async function ofMember(dataDir: string, walDir: string | undefined, job: Job, opened: Disposable[]): Promise<Found> {
+  const paths = dataDirPaths(dataDir, walDir);
+  if (!fs.existsSync(paths.memberDir)) {
+    throw new OfflineError(`${dataDir} is not a data directory: it has no folder "member"`);
+  }
+  if (walDir) withPathInError({ call: "stat", path: walDir }, () => fs.statSync(walDir));
+  await refuseIfInUse(paths);
+  const names = fs.existsSync(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
+  const problems: string[] = [];
+  const inSnapDir = (name: string): string => path.join(paths.snapDir, name);
+  const own = fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile;
+  const others = names.filter(
+    (name) => name === "db" || name.endsWith(".snap.db") || name.startsWith(IMPORTED_DATABASE),
+  );
+  const seen = new Set<string>();
+  const databases = [own, ...others.map(inSnapDir)].flatMap((file) => {
+    const isFile = fs.statSync(file, { throwIfNoEntry: false })?.isFile();
+    if (isFile && seen.has(realPath(file))) return [];
+    seen.add(realPath(file));
+    const database = isFile ? openDatabase(file) : undefined;
+    if (database) opened.push(database);
+    else if (file === own && !problems.length)
+      problems.push(`${file}: ${isFile ? "it has no intact page" : "it is missing"}`);
+    return database ?? [];
+  });
+  const log = await LogRemains.read(paths.walDir, job);
+  opened.push(log);
+  if (log.indexes.length === 0) {
+    if (databases.length === 0) throw new OfflineError(`${dataDir} has neither a database nor a log that can be read`);
+    problems.push(`${paths.walDir}: it has no entries`);
+  }
+  const snapNames = names.filter(isSnapFile);
+  let snap: Snapshot | undefined;
+  for (const file of snapNames.map(inSnapDir)) {
+    snap = readSnap(file);
+    if (snap) break;
+    problems.push(`${file}: it is damaged`);
+  }
+  const indexes = snapNames.map((name) => Number.parseInt(/-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? "0", 16));
+  const snapIndex = Math.max(0, ...indexes.filter(Number.isSafeInteger));
+  const isDatabaseLost = databases[0]?.path !== own;
+  return { dataDir, databases, isDatabaseLost, hasRightHash: undefined, log, snap, snapIndex, problems };
+}
+
+function readSnap(file: string): Snapshot | undefined {
+  try {
+    if (fs.statSync(file).size > SNAP_BYTES_MAX) return undefined;
+    const snapshot = decodeSnapFile(fs.readFileSync(file));
+    decodeV2Store(snapshot.data ?? new Uint8Array(0));
+    return snapshot;
+  } catch {
+    return undefined;
+  }
+}

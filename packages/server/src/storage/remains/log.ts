@@ -1,0 +1,226 @@
+/**
+ * Reads what is left of a log: every entry that can be decoded, also after damage. Only the places of the entries are
+ * kept in memory.
+ */
+import fs from "node:fs";
+import path from "node:path";
+import { countUpTo } from "../../lib/sort.ts";
+import { Metadata } from "../../pb/etcdserverpb.ts";
+import { Entry, HardState } from "../../pb/raftpb.ts";
+import { Record, Snapshot } from "../../pb/walpb.ts";
+import type { Job } from "../convert/job.ts";
+import { hasCode, systemFiles } from "../file-system.ts";
+import { fitsItsType } from "../offline/verify/log.ts";
+import { readFully } from "../pages/page-file.ts";
+import { parseSegmentName } from "../wal/names.ts";
+import { RecordReader } from "../wal/reader.ts";
+import { FRAME_HEADER_BYTES, RecordType } from "../wal/record-buffer.ts";
+import { WalError } from "../wal/types.ts";
+
+const PROBLEMS_MAX = 5;
+/** A frame is larger than this, so that damaged bytes bound the number of entries that they had. */
+const FRAME_BYTES_MIN = 16;
+
+function segmentsIn(dir: string): string[] {
+  try {
+    return fs.readdirSync(dir).filter(parseSegmentName).sort();
+  } catch (error) {
+    if (hasCode(error, "ENOENT")) return [];
+    throw error;
+  }
+}
+
+export class LogRemains implements Disposable {
+  readonly problems: string[] = [];
+  /** The indexes of the entries, ascending. */
+  readonly indexes: number[] = [];
+  memberId: bigint | undefined;
+  /** The highest index that is known to have been committed. */
+  commit = 0;
+  /** Whether damage after the last entry may have had further entries: `one`, or `any` number. */
+  lostAtEnd: "none" | "one" | "any" = "none";
+  /** Whether the log begins with an empty database, and not with a restored one. */
+  isFromEmpty = false;
+  readonly #terms: number[] = [];
+  readonly #segments: number[] = [];
+  readonly #offsets: number[] = [];
+  readonly #lengths: number[] = [];
+  readonly #descriptors: number[] = [];
+  /** Indexes of the entries that directly follow damage, which has taken the start of their CRC with it. */
+  #unverified: number[] = [];
+  #mayBeRestored = false;
+  #damagedBytes = 0;
+  #bytes: number | undefined;
+
+  /** A missing directory is a log without entries. */
+  static async read(dir: string | undefined, job: Job): Promise<LogRemains> {
+    const log = new LogRemains();
+    if (dir === undefined) return log;
+    try {
+      const files = segmentsIn(dir).map((name) => path.join(dir, name));
+      const totalBytes = files.reduce((sum, file) => sum + fs.statSync(file).size, 0);
+      let doneBytes = 0;
+      for (const file of files) {
+        doneBytes += await log.#readSegment(file, (offset) => {
+          job.signal?.throwIfAborted();
+          job.progress("reading the log", doneBytes + offset, totalBytes);
+        });
+      }
+      log.isFromEmpty = log.indexes[0] === 1 && !log.#mayBeRestored;
+      return log;
+    } catch (error) {
+      log[Symbol.dispose]();
+      throw error;
+    }
+  }
+
+  get lastIndex(): number {
+    return this.indexes.at(-1) ?? 0;
+  }
+
+  /** Returns the number of entries up to an index, which is the position in {@link indexes} of the next one. */
+  countUpTo(index: number): number {
+    return countUpTo(this.indexes, index);
+  }
+
+  /** Returns whether the log has each entry after `after` and up to `last`, with a verified CRC. */
+  isUnbroken(after: number, last: number): boolean {
+    if (last <= after) return true;
+    if (countUpTo(this.#unverified, last) > countUpTo(this.#unverified, after)) return false;
+    return this.countUpTo(last) - this.countUpTo(after) === last - after;
+  }
+
+  /** Size of the entries, for progress. */
+  get bytes(): number {
+    this.#bytes ??= this.#lengths.reduce((sum, length) => sum + length, 0);
+    return this.#bytes;
+  }
+
+  /** Estimates the size of the entries before a position, for progress. */
+  bytesUpTo(at: number): number {
+    return Math.round((this.bytes * at) / this.indexes.length);
+  }
+
+  termOf(index: number): number | undefined {
+    const at = this.countUpTo(index) - 1;
+    return this.indexes[at] === index ? this.#terms[at] : undefined;
+  }
+
+  /** Reads the entry at a position of {@link indexes}. */
+  entryAt(at: number): Entry {
+    const frame = Buffer.allocUnsafe(this.#lengths[at] as number);
+    readFully(
+      this.#descriptors[this.#segments[at] as number] as number,
+      frame,
+      0,
+      frame.length,
+      this.#offsets[at] as number,
+    );
+    const record = Record.decode(frame.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + frame.readUInt32LE(0)));
+    return Entry.decode(record.data ?? new Uint8Array(0));
+  }
+
+  /** Returns the size of the segment. */
+  async #readSegment(name: string, onProgress: (offset: number) => void): Promise<number> {
+    this.#descriptors.push(fs.openSync(name, "r"));
+    const file = await systemFiles.open(name, "read");
+    try {
+      const size = await file.size();
+      const reader = new RecordReader([{ file, size }]);
+      const lose = (from: number, to: number, count: "one" | "any"): void => {
+        if (this.problems.length <= PROBLEMS_MAX && this.#damagedBytes === 0) {
+          this.problems.push(`${name}: the record at byte ${from} is damaged`);
+        }
+        if (this.problems.length === PROBLEMS_MAX + 1)
+          this.problems[PROBLEMS_MAX] = `${name}: more records are damaged`;
+        this.#damagedBytes += Math.max(1, to - from);
+        this.lostAtEnd = this.lostAtEnd === "none" ? count : "any";
+        // A restore marks the log with a snapshot record, before the first entry of an elected leader.
+        if ((this.#terms.at(-1) ?? 0) < 2) this.#mayBeRestored = true;
+      };
+      for (;;) {
+        const at = reader.offset;
+        onProgress(at);
+        let record: Record | undefined;
+        try {
+          const next = reader.next();
+          record = next instanceof Promise ? await next : next;
+        } catch (error) {
+          if (!(error instanceof WalError)) throw error;
+        }
+        if (record) {
+          if (!this.#add(record, at, reader.offset, true)) lose(at, reader.offset, "one");
+          continue;
+        }
+        const found = await reader.skipDamage();
+        if (found === "empty") {
+          if (at === 0) lose(0, size, "any");
+          return size;
+        }
+        if (found === "garbage") {
+          lose(at, size, "any");
+          return size;
+        }
+        if (found.offset > at) lose(at, found.offset, "any");
+        const isEntry = found.record.type !== RecordType.state || !fitsItsType(found.record);
+        const isUsed =
+          found.offset > at && !found.isTorn && this.#add(found.record, found.offset, reader.offset, false);
+        if (!isUsed && isEntry) lose(found.offset, reader.offset, "one");
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Returns false for a record that is not valid. */
+  #add(record: Record, from: number, to: number, isVerified: boolean): boolean {
+    const data = record.data ?? new Uint8Array(0);
+    if (!fitsItsType(record) || (!isVerified && record.type !== RecordType.entry)) return false;
+    try {
+      if (record.type === RecordType.entry) return this.#addEntry(Entry.decode(data), from, to, isVerified);
+      if (record.type === RecordType.metadata) this.memberId = Metadata.decode(data).nodeId;
+      else if (record.type === RecordType.state) this.commit = Math.max(this.commit, HardState.decode(data).commit);
+      else if (record.type === RecordType.snapshot) {
+        const { index, term } = Snapshot.decode(data);
+        if (index > 0 && term === 1) this.#mayBeRestored = true;
+        // A snapshot from the leader replaces the entries that were not committed.
+        if (index > 0 && this.termOf(index) !== term)
+          this.#dropAfter(Math.max(this.commit, index > this.lastIndex ? 0 : index));
+        this.commit = Math.max(this.commit, index);
+      }
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  #addEntry({ index, term }: Entry, from: number, to: number, isVerified: boolean): boolean {
+    const [lastIndex, lastTerm] = [this.lastIndex, this.#terms.at(-1) ?? 0];
+    if (index === 0 || (index <= this.commit && index <= lastIndex)) return false;
+    if (!isVerified && (index <= lastIndex || index > lastIndex + 1 + this.#damagedBytes / FRAME_BYTES_MIN))
+      return false;
+    // Among the lost records, a new leader may have replaced entries that were not committed.
+    const mayBeReplaced = this.#damagedBytes > 0 && term > lastTerm && isVerified;
+    this.#dropAfter(mayBeReplaced ? Math.min(this.commit, index - 1) : index - 1);
+    this.indexes.push(index);
+    this.#terms.push(term);
+    this.#segments.push(this.#descriptors.length - 1);
+    this.#offsets.push(from);
+    this.#lengths.push(to - from);
+    if (isVerified) this.#damagedBytes = 0;
+    else this.#unverified.push(index);
+    this.lostAtEnd = "none";
+    return true;
+  }
+
+  #dropAfter(index: number): void {
+    if (index >= this.lastIndex) return;
+    const count = this.countUpTo(index);
+    for (const list of [this.indexes, this.#terms, this.#segments, this.#offsets, this.#lengths]) list.length = count;
+    this.#unverified = this.#unverified.filter((each) => each <= index);
+  }
+
+  [Symbol.dispose](): void {
+    for (const descriptor of this.#descriptors.splice(0)) fs.closeSync(descriptor);
+  }
+}

@@ -1,0 +1,54 @@
+/** What can still be read of a damaged database, in either format. No method throws because of damage. */
+import type { Row, RowCursor } from "../pages/rows.ts";
+
+/** Receives the rows of the bucket `key`, leaf by leaf. They have not been decoded, and may be anything. */
+export interface RowSink {
+  /**
+   * @param position offset of the value in the file; undefined if the row must be copied
+   * @param isSuspect the value contains what a lost write leaves: a sector of zeros, or the header of another page
+   */
+  row(row: RowCursor, position: number | undefined, isSuspect: boolean): void;
+  /** The next row is not from the same leaf, or not the next one in it. */
+  endLeaf(): void;
+  /** Rows are missing between the previous row and the next one. */
+  damage(problem: string): void;
+}
+
+/** One version of the database: the pages below one root. */
+export interface Tree {
+  /** Where the root comes from: the `newest` or `older` meta page, or a `search` of all pages. */
+  readonly origin: "newest" | "older" | "search";
+  /** The intact rows of all buckets but `key`. */
+  readonly tables: ReadonlyMap<string, readonly Row[]>;
+  /** The first problem of each bucket that may lack rows. */
+  readonly damagedTables: ReadonlyMap<string, string>;
+  /** Reads the bucket `key` in order. Returns the pages that it has accepted. */
+  walk(sink: RowSink): Generator<void, PageFilter>;
+}
+
+export interface PageFilter {
+  has(page: number): boolean;
+}
+
+export interface DatabaseRemains extends Disposable {
+  readonly path: string;
+  readonly sizeBytes: number;
+  readonly bytesRead: number;
+  /** Whether a checksum has confirmed each row that a sink gets. */
+  readonly hasRowSums: boolean;
+  /** Damage of the meta pages, the roots, and the size of the file. */
+  readonly problems: readonly string[];
+  /** The trees of the meta pages that have a readable root, the newest first. */
+  readonly trees: readonly Tree[];
+  /** Searches all pages for roots. Returns the newest few whose consistent index is at most `indexMax`. */
+  searchTrees(indexMax: number): Tree[];
+  /** Reads every leaf that is not in `skipped`. Such a page is free, so it has rows of an unknown earlier time. */
+  scan(sink: RowSink, skipped: PageFilter): Generator<void>;
+  /** Returns bytes of the file, valid until the next read. */
+  read(position: number, length: number): Buffer;
+}
+
+/** A walk or scan yields after this many pages, so that its caller can show progress and notice a signal. */
+export const SLICE_PAGES = 1024;
+/** Number of roots that a search returns. */
+export const SEARCHED_TREES_MAX = 3;
