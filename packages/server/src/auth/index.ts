@@ -7,6 +7,7 @@
  * roles invalidates earlier authorization decisions at once.
  */
 export { Auth } from "./auth.ts";
-export type { AuthStore } from "./auth-store.ts";
+export { AuthStore } from "./auth-store.ts";
+export { noTokens } from "./open-tokens.ts";
 export { checkNewName, isNameTooLong } from "./rows.ts";
 export type { Caller, Credentials } from "./types.ts";

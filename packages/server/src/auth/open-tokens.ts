@@ -37,7 +37,7 @@ export async function openTokenProvider(options: TokenOptions): Promise<TokenPro
 }
 
 /** Provider for `--auth-token=`: users can only be identified by their certificates. */
-const noTokens: TokenProvider = {
+export const noTokens: TokenProvider = {
   callerOf: () => undefined,
   newPrefix: () => "",
   assign: () => "",

@@ -19,7 +19,7 @@ export type { WatchHub } from "./watch/hub.ts";
 export type { WatchDelivery, WatchStream } from "./watch/stream.ts";
 export { storeFamilies } from "./metrics.ts";
 export { READ_ATTEMPTS_MAX } from "./limits.ts";
-export { countsKeys } from "./txn.ts";
+export { countsKeys, holdsForPair } from "./txn.ts";
 export { encodeDeletion, hasManyPreviousPairs } from "./previous-pairs.ts";
 export { isFiltered } from "./range/pairs.ts";
 export type { Memory } from "./range/read.ts";

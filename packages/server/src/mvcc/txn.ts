@@ -7,6 +7,7 @@ import {
   CompareResult,
   CompareTarget,
   EtcdError,
+  type KeyValue,
   type RequestOp,
   ResponseHeader,
   type ResponseOp,
@@ -133,6 +134,7 @@ function keysLeftAfterOperations(state: StoreState, operations: readonly Request
 }
 
 const NO_KEY: LiveRow = { main: 0, sub: 0, createRevision: 0, version: 0, lease: 0n };
+const NO_VALUES = { read: (): Uint8Array => EMPTY_BYTES };
 
 /**
  * Returns whether a condition holds for every key of its interval. If the interval has no key, revisions, version and
@@ -150,10 +152,16 @@ function holds(view: CompareView, values: ComparedValues, compare: Compare): boo
       return result;
     });
   }
-  return result ?? (compare.target !== CompareTarget.Value && holdsFor(values, compare, NO_KEY));
+  return result ?? holdsForPair(compare, undefined);
 }
 
-function holdsFor(values: ComparedValues, compare: Compare, row: LiveRow): boolean {
+/** Returns whether a condition holds for a pair, or for a missing key. */
+export function holdsForPair(compare: Compare, pair: KeyValue | undefined): boolean {
+  if (!pair) return compare.target !== CompareTarget.Value && holdsFor(NO_VALUES, compare, NO_KEY);
+  return holdsFor({ read: () => pair.value }, compare, { ...pair, main: pair.modRevision, sub: 0 });
+}
+
+function holdsFor(values: Pick<ComparedValues, "read">, compare: Compare, row: LiveRow): boolean {
   const order = compareWith(values, compare, row);
   switch (compare.result) {
     case CompareResult.Equal:
@@ -170,7 +178,7 @@ function holdsFor(values: ComparedValues, compare: Compare, row: LiveRow): boole
 }
 
 /** Compares only the union member that the target selects; if another one or none is set, it counts as zero. */
-function compareWith(values: ComparedValues, compare: Compare, row: LiveRow): number {
+function compareWith(values: Pick<ComparedValues, "read">, compare: Compare, row: LiveRow): number {
   const { target, targetUnion: wanted } = compare;
   switch (target) {
     case CompareTarget.Value:

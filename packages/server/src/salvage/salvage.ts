@@ -1,0 +1,181 @@
+/** Tries the trees that are left, the most promising first, and writes the best result. */
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { AlarmType } from "@etcd-ts/client/wire";
+import { alarmName } from "../etcdserver/internal.ts";
+import { compareBytes } from "../lib/bytes.ts";
+import { type JobOptions, type Member, OfflineError } from "../storage/index.ts";
+import { findRemains, type Job, jobOf, type Remains, requireSnapshotPath, writeSnapshot } from "../storage/internal.ts";
+import { type Attempt, appliedOf, attempt, type Candidate } from "./attempt.ts";
+import { contentOf } from "./content.ts";
+import type { KeyDoubt } from "./doubts.ts";
+import type { Evidence } from "./evidence.ts";
+import { Keys } from "./keys.ts";
+import { findMembers } from "./members.ts";
+import { Pace } from "./pace.ts";
+import { Requests } from "./requests.ts";
+import type { Span } from "./timeline.ts";
+
+export interface SalvageOptions extends JobOptions {
+  /** A data directory, a snapshot or a database. */
+  readonly source: string;
+  readonly walDir?: string | undefined;
+  /** The new snapshot. Without it, only the report is made. */
+  readonly output?: string | undefined;
+}
+
+export interface Salvaged {
+  /** Whether the result is provably all that the files held. If not, `doubts` says why. */
+  readonly isComplete: boolean;
+  /** Undefined if the source is a file of no member. */
+  readonly dataDir: string | undefined;
+  /** The database that was used, and where the root of its tree comes from. */
+  readonly database: { readonly path: string; readonly root: "newest" | "older" | "search" | "none" } | undefined;
+  /** The entries that were applied. */
+  readonly replayed: Span | undefined;
+  /** The damage that was found, whether it has caused a loss or not. */
+  readonly damage: readonly string[];
+  readonly doubts: readonly string[];
+  readonly lostRevisions: readonly Span[];
+  readonly lostEntries: readonly Span[];
+  /** In the order of the keys. */
+  readonly doubtfulKeys: readonly { readonly key: Uint8Array; readonly doubt: KeyDoubt }[];
+  readonly revision: number;
+  /** 0 if the whole history is there. */
+  readonly compactRevision: number;
+  readonly index: number;
+  readonly keys: number;
+  readonly leases: number;
+  readonly users: number;
+  readonly roles: number;
+  /** `unknown`: the setting could not be read, and is off in the snapshot. */
+  readonly auth: "on" | "off" | "unknown";
+  readonly alarms: readonly string[];
+  readonly members: readonly Member[];
+  /** The member whose files these are, if that is known. */
+  readonly member: Member | undefined;
+  readonly hasOtherVoters: boolean;
+  /** Size of the snapshot, if one was written. */
+  readonly sizeBytes: number | undefined;
+}
+
+/** Never writes to the source. Throws if nothing can be read, and leaves no file then. */
+export async function salvage(options: SalvageOptions): Promise<Salvaged> {
+  const { source, walDir, output } = options;
+  const job = jobOf(options);
+  if (output !== undefined) requireSnapshotPath(output, walDir ? [source, walDir] : [source]);
+  using remains = await findRemains(source, walDir, job);
+  if (output !== undefined && remains.dataDir !== undefined) requireSnapshotPath(output, [remains.dataDir]);
+  const folder = fs.mkdtempSync(path.join(output === undefined ? os.tmpdir() : path.dirname(output), ".etcd-salvage-"));
+  try {
+    return await salvageRemains(remains, options, { job, folder });
+  } finally {
+    fs.rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+async function salvageRemains(
+  remains: Remains,
+  { source, output }: SalvageOptions,
+  { job, folder }: { readonly job: Job; readonly folder: string },
+): Promise<Salvaged> {
+  const { log, databases } = remains;
+  const [keys, pace] = [new Keys(), new Pace(job)];
+  const requests = await Requests.read(log, keys, pace);
+  const members = findMembers(remains, requests);
+  const member = members.find(({ id }) => id === log.memberId) ?? (members.length === 1 ? members[0] : undefined);
+  const hasOtherVoters = members.some((other) => other !== member && !other.isLearner);
+  const applied = databases.flatMap(({ trees }) => trees.map((tree) => appliedOf(tree).index));
+  const knownIndex = Math.max(log.commit, remains.snapIndex, ...applied);
+  const lastIndex = hasOtherVoters ? (log.indexes[log.countUpTo(knownIndex) - 1] ?? 0) : log.lastIndex;
+  await using best = await bestAttempt({ remains, requests, keys, pace, lastIndex, knownIndex, folder });
+  const { candidate, base } = best;
+  const { doubts, scratch } = base;
+  const content = contentOf(best, members);
+  if (content.keys === 0 && !doubts.isEmpty) throw new OfflineError(`no key of ${source} can be read`);
+  const temporary = path.join(folder, "snapshot");
+  const sizeBytes = output === undefined ? undefined : await writeSnapshot(content, { file: output, temporary }, job);
+  const { database, tree, isLogAlone } = candidate;
+  const isAuthRead = isLogAlone || (tree !== undefined && !tree.damagedTables.has("auth"));
+  const firstReplayed = log.indexes[log.countUpTo(Math.min(base.keysIndex, base.tablesIndex))] ?? lastIndex + 1;
+  const countOf = (table: string): number => content.tables.get(table)?.length ?? 0;
+  return {
+    isComplete: doubts.isEmpty,
+    dataDir: remains.dataDir,
+    database: database && !isLogAlone ? { path: database.path, root: tree?.origin ?? "none" } : undefined,
+    replayed: firstReplayed <= lastIndex ? { from: firstReplayed, to: lastIndex } : undefined,
+    damage: [...new Set([...remains.problems, ...best.damage, ...log.problems])],
+    doubts: [...doubts.reasons],
+    lostRevisions: doubts.revisions,
+    lostEntries: doubts.entries,
+    doubtfulKeys: [...doubts.keys]
+      .map(([keyId, doubt]) => ({ key: keys.keyOf(keyId), doubt }))
+      .sort((a, b) => compareBytes(a.key, b.key)),
+    revision: content.revision,
+    compactRevision: content.compactRevision,
+    index: content.index,
+    keys: content.keys,
+    leases: countOf("lease"),
+    users: countOf("authUsers"),
+    roles: countOf("authRoles"),
+    auth: scratch.auth.isEnabled ? "on" : isAuthRead ? "off" : "unknown",
+    alarms: [...new Set(scratch.alarms.get(AlarmType.None).map(({ alarm }) => alarmName(alarm)))],
+    members,
+    member,
+    hasOtherVoters,
+    sizeBytes,
+  };
+}
+
+function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
+  const candidates = databases.flatMap((database) => database.trees.map((tree) => ({ database, tree })));
+  // The root of the newest meta page may be a stale one.
+  yield* candidates.sort((a, b) => appliedOf(b.tree).index - appliedOf(a.tree).index);
+  const [database] = databases;
+  if (log.isFromEmpty) yield { database, tree: undefined, isLogAlone: true };
+  let count = candidates.length;
+  if (database && database.trees.length < 2) {
+    // A restore leaves the roots of the old cluster in free pages, and their indexes may be higher than any of the log.
+    const trees = database.searchTrees(log.lastIndex);
+    for (const tree of trees.length > 0 ? trees : database.searchTrees(Number.POSITIVE_INFINITY)) {
+      count++;
+      yield { database, tree };
+    }
+  }
+  if (count === 0) yield { database, tree: undefined };
+}
+
+/** Returns the first attempt without doubts, or else the one with the fewest. */
+async function bestAttempt(evidence: Evidence): Promise<Attempt & { readonly damage: readonly string[] }> {
+  const { remains } = evidence;
+  const [own] = remains.databases;
+  const damage = own?.problems.map((problem) => `${own.path}: ${problem}`) ?? [];
+  let best: Attempt | undefined;
+  try {
+    for (const candidate of candidatesOf(remains)) {
+      const next = await attempt(evidence, candidate);
+      if (!best) damage.push(...damageOf(next));
+      const isBetter = !best || next.base.doubts.weight < best.base.doubts.weight;
+      await (isBetter ? best : next)?.[Symbol.asyncDispose]();
+      if (isBetter) best = next;
+      if (next.base.doubts.isEmpty) break;
+    }
+  } catch (error) {
+    await best?.[Symbol.asyncDispose]();
+    throw error;
+  }
+  return { ...(best as Attempt), damage };
+}
+
+function damageOf({ candidate: { database, tree }, base }: Attempt): string[] {
+  const { snapIndex, log } = base.evidence.remains;
+  const { tablesIndex } = base;
+  const problems = [...base.history.problems, ...(tree?.damagedTables.values() ?? [])];
+  if (tree && tablesIndex < snapIndex)
+    problems.push(`it is at index ${tablesIndex}, behind the snapshot at index ${snapIndex}`);
+  if (log.indexes.length > 0 && log.lastIndex < tablesIndex) {
+    problems.push(`it is at index ${tablesIndex}, but the log ends at index ${log.lastIndex}`);
+  }
+  return problems.map((problem) => `${database?.path}: ${problem}`);
+}
