@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { isRepository } from "./repository-flags.ts";
 import { shellCommand } from "./shell.ts";
 
-const ONLY_ON_FILES = ["diff", "hashkv", "inspect", "migrate", "verify"];
+const ONLY_ON_FILES = ["diff", "hashkv", "inspect", "migrate", "salvage", "verify"];
 const ONLY_ON_CLUSTERS = [
   ...[
     "alarm",

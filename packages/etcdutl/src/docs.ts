@@ -11,12 +11,12 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 | exit code | when |
 | --- | --- |
-| 0 | success; \`verify\`: clean |
+| 0 | success; \`verify\`: clean; \`salvage\`: the snapshot has all that the files held |
 | 1 | an error, or an unknown or missing flag; nothing was changed |
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |
 | 10 | \`verify\`: damaged, but can be repaired without loss |
-| 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable, though each holds a member |
+| 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable, though each holds a member; \`salvage\`: the snapshot was written, but something is in doubt |
 | 128 | wrong arguments, or a flag with an unusable value |
 | 130, 143 | interrupted by SIGINT or SIGTERM; partial output was removed |
 
@@ -51,7 +51,7 @@ The reading commands keep the names of the selected keys in memory, and 32 bytes
 
 A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
-in a directory or an archive: start and stop the member, or use a copy of the database file alone, which lacks those writes.
+in a directory or an archive: start and stop the member, or get a snapshot with those writes from \`salvage\`.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

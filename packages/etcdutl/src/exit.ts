@@ -4,5 +4,5 @@
 export const NO_DATABASE = 2;
 /** `verify` found damage that can be repaired without data loss. */
 export const REPAIRABLE = 10;
-/** `verify` found that this member has lost data, or `inspect` found no usable data directory. */
+/** `verify` found that this member has lost data, `inspect` found no usable data directory, or `salvage` has doubts. */
 export const LOST = 20;

@@ -4,7 +4,10 @@ import type { CommandContext, ToolIo } from "./context.ts";
 
 const groups: readonly CommandGroup[] = [
   { title: "Snapshots and backups", names: ["snapshot", "ls", "get", "history", "export", "hashkv", "diff", "backup"] },
-  { title: "Files of a stopped member", names: ["inspect", "verify", "space", "defrag", "migrate", "check"] },
+  {
+    title: "Files of a stopped member",
+    names: ["inspect", "verify", "salvage", "space", "defrag", "migrate", "check"],
+  },
 ];
 
 export const ending = {

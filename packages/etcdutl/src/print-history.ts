@@ -105,7 +105,7 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
     if (format === "json") return `${jsonLine(change, about, open, authors && (line ?? null))}\n`;
     return `${simpleLine(change)}${io.out.isTerminal ? lateText(change) : ""}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
   };
-  await withSource(tool, selection, { scope: filter.span, use: "history" }, async (source) => {
+  await withSource(tool, selection, { scope: filter.span, use: "history", acceptsDamage: true }, async (source) => {
     let count = 0;
     const late = { count: 0, earliestMs: Number.POSITIVE_INFINITY, timeMs: 0 };
     for (const { part, changes } of await selectParts(source, filter, withPrevious)) {

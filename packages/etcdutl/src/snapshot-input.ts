@@ -124,6 +124,13 @@ async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {
   }
 }
 
+/** Returns whether a source is a directory or a file that can be read as it is, or does not exist. */
+export function isPlainSource(source: string): boolean {
+  if (source === "-") return false;
+  const stat = fs.statSync(source, { throwIfNoEntry: false });
+  return !stat || stat.isDirectory() || (stat.isFile() && !isPackedFile(source));
+}
+
 function isPackedFile(file: string): boolean {
   const head = Buffer.alloc(MAGIC_BYTES);
   try {

@@ -25,6 +25,8 @@ export interface Needs {
   readonly use: "state" | "history" | "browsing";
   /** The sizes of the values are enough. */
   readonly omitsValues?: boolean;
+  /** The command only prints, so it may read what is left of a damaged file. It fails afterwards. */
+  readonly acceptsDamage?: boolean;
 }
 
 /** The source as messages name it. */

@@ -133,6 +133,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdutl hashkv": [{ args: "s.db" }],
   "etcdutl inspect": [{ args: "data", has: ['"MEMBER"'] }],
   "etcdutl verify": [{ args: "s.db" }, { args: "--data-dir=data" }],
+  "etcdutl salvage": [{ args: "data --output=salvaged.db", has: ['"MEMBER"'] }, { args: "s.db --dry-run" }],
   "etcdutl snapshot status": [{ args: "s.db" }],
   "etcdutl snapshot save": [{ args: "offline.db --data-dir=data" }],
   "etcdutl snapshot restore": [

@@ -47,7 +47,7 @@ describe("a member without peers", () => {
     await fill(first);
     await first.stop();
     expect(damage(first)).toBe(true);
-    expect((await verify(first)).stdout).toContain("lost in this file: rename it to db.lmdb.damaged");
+    expect((await verify(first)).stdout).toContain("nothing is lost: rename it to db.lmdb.damaged");
     await using member = await Member.launch({ dataDir });
     await until("the member serves", async () => (await ctl(member, "get", "c")).stdout === "c\nx\n");
     expect(member.log).toContain('revision 2 of key \\"account\\" is damaged');

@@ -60,7 +60,7 @@ export const exportKeys = () =>
       const incomplete = (error: unknown, advice = ""): unknown =>
         count === 0 ? error : withConsequence(error, `the output is incomplete, with ${keyCountText(count)}${advice}`);
       if (selection) {
-        await using stored = await openStored(io, selection, { scope: range, use: "state" });
+        await using stored = await openStored(io, selection, { scope: range, use: "state", acceptsDamage: true });
         return io.err.write(
           await write(stored, 0, io.out).catch((error: unknown) => Promise.reject(incomplete(error))),
         );

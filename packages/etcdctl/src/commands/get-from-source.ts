@@ -98,7 +98,12 @@ export async function getFromSource(
     const printer = checked(await context.printer());
     const scope = { key: request.key, rangeEnd: request.rangeEnd };
     const omitsValues = keysOnly && request.sortTarget !== SortTarget.Value && !filter.needsValues;
-    await using source = await openStored(context.io, selection, { scope, use: "state", omitsValues });
+    await using source = await openStored(context.io, selection, {
+      scope,
+      use: "state",
+      acceptsDamage: true,
+      omitsValues,
+    });
     const { clusterId = "0" } = source.about;
     const header = ResponseHeader.create({
       revision: (await source.revisions()).last,

@@ -71,7 +71,11 @@ export const history = () =>
       if (selection) {
         const printer = await context.printer();
         printer.require("history");
-        await using source = await openStored(io, selection, { scope: filter.span, use: "history" });
+        await using source = await openStored(io, selection, {
+          scope: filter.span,
+          use: "history",
+          acceptsDamage: true,
+        });
         return await printHistory(context, printer, source, { ...job, to: 0 });
       }
       // A Compacted error is the expected end of the search, so failed attempts are not logged.

@@ -36,7 +36,12 @@ export const ls = () =>
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       if (selection) {
         const scope = prefixRange(options.prefix);
-        await using stored = await openStored(io, selection, { scope, use: "state", omitsValues: true });
+        await using stored = await openStored(io, selection, {
+          scope,
+          use: "state",
+          acceptsDamage: true,
+          omitsValues: true,
+        });
         return await printListing(stored, options, io, colors);
       }
       // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.

@@ -1,9 +1,10 @@
 // A snapshot, a data directory or a backup repository as a source. A process of etcdutl reads it.
 import { pipeline } from "node:stream/promises";
-import { type Io, openChild } from "@etcd-ts/cli";
+import { ERROR, ExitError, type Io, openChild } from "@etcd-ts/cli";
 import { type Needs, remoteSource, SERVE_ARGUMENT, type Selection, type Source } from "@etcd-ts/sources";
 
 /**
+ * Closing the source throws if it was read past damage.
  * @param input the content of the location `-`, in place of standard input
  * @throws ExitError, or the error of `input`
  */
@@ -21,7 +22,11 @@ export async function openStored(
     const feeding =
       input && pipeline(input, child.input!).catch((error) => isBrokenPipe(error) || Promise.reject(error));
     const [source] = await Promise.all([remoteSource(child, selection, needs), feeding]);
-    return { ...source, [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
+    const close = async (): Promise<void> => {
+      await child[Symbol.asyncDispose]();
+      if (source.about.damage !== undefined) throw new ExitError(ERROR, source.about.damage);
+    };
+    return { ...source, [Symbol.asyncDispose]: close };
   } catch (error) {
     await child[Symbol.asyncDispose]();
     throw error;

@@ -28,19 +28,24 @@ export const exportKeys = () =>
         throw badArgs("export requires a source, and takes at most one key");
       const scope = (flags.bool("prefix") || name === "" ? prefixSpan : onlyKey)(toBytes(name));
       const path = flags.string("output");
-      await withSource(context, selectionOf(flags, location), { scope, use: "state" }, async (source) => {
-        const descriptor = path === "" ? undefined : withPathInError({ path }, () => fs.openSync(path, "wx", 0o600));
-        try {
-          const write = (text: string): void =>
-            descriptor === undefined
-              ? io.out.write(text)
-              : withPathInError({ path }, () => fs.writeFileSync(descriptor, text));
-          for await (const { keys } of leasedKeys(source, scope, 0)) writeExportLines(keys, write);
-        } catch (error) {
-          if (descriptor !== undefined) fs.rmSync(path);
-          throw error;
-        } finally {
-          if (descriptor !== undefined) fs.closeSync(descriptor);
-        }
-      });
+      await withSource(
+        context,
+        selectionOf(flags, location),
+        { scope, use: "state", acceptsDamage: true },
+        async (source) => {
+          const descriptor = path === "" ? undefined : withPathInError({ path }, () => fs.openSync(path, "wx", 0o600));
+          try {
+            const write = (text: string): void =>
+              descriptor === undefined
+                ? io.out.write(text)
+                : withPathInError({ path }, () => fs.writeFileSync(descriptor, text));
+            for await (const { keys } of leasedKeys(source, scope, 0)) writeExportLines(keys, write);
+          } catch (error) {
+            if (descriptor !== undefined) fs.rmSync(path);
+            throw error;
+          } finally {
+            if (descriptor !== undefined) fs.closeSync(descriptor);
+          }
+        },
+      );
     });

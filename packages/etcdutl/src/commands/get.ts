@@ -69,7 +69,7 @@ export const get = () =>
       const read = options && (await (await import("@etcd-ts/kubernetes")).openValueReader(options));
       const filter = await openFilter(patterns);
       const scope = (isPrefix ? prefixSpan : onlyKey)(toBytes(name));
-      const needs = { scope, use: "state", omitsValues: keysOnly && !filter.needsValues } as const;
+      const needs = { scope, use: "state", acceptsDamage: true, omitsValues: keysOnly && !filter.needsValues } as const;
       await withSource(context, selectionOf(flags, location), needs, async (source) => {
         const { last: revision } = await source.revisions();
         const layout = await layoutOf(context, revision);

@@ -11,6 +11,7 @@ export { history } from "./history.ts";
 export { inspect } from "./inspect.ts";
 export { ls } from "./ls.ts";
 export { migrate } from "./migrate.ts";
+export { salvage } from "./salvage/index.ts";
 export { snapshot } from "./snapshot/index.ts";
 export { space } from "./space.ts";
 export { verify } from "./verify.ts";

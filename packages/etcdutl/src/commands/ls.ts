@@ -22,6 +22,11 @@ export const ls = () =>
       }
       const options = lsOptions(flags, prefix);
       const colors = await openColors("auto", io.out.isTerminal, io.env);
-      const needs = { scope: prefixSpan(options.prefix), use: "state", omitsValues: true } as const;
+      const needs = {
+        scope: prefixSpan(options.prefix),
+        use: "state",
+        acceptsDamage: true,
+        omitsValues: true,
+      } as const;
       await withSource(context, selectionOf(flags, file), needs, (source) => printListing(source, options, io, colors));
     });

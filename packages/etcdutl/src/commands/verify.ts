@@ -14,7 +14,9 @@ import { type CommandContext, command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
 import { printAnswer, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
+import { runJob } from "../run-job.ts";
 import { sourceName, withDatabase } from "../snapshot-input.ts";
+import { withLosses } from "../verify-losses.ts";
 
 async function verifySource(context: CommandContext, args: readonly string[]): Promise<Verified> {
   const { flags, io } = context;
@@ -23,12 +25,14 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
   const stat = source === "-" ? undefined : fs.statSync(source, { throwIfNoEntry: false });
   if (source !== "-" && (stat ? stat.isDirectory() : flags.changed("data-dir"))) {
     const dirs = { dataDir: source, walDir: flags.string("wal-dir") };
-    return withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress }));
+    const verified = await withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress }));
+    return runJob(context, (job) => withLosses(verified, { source, name: source, walDir: dirs.walDir }, job));
   }
   try {
-    const found = await withDatabase(context, source, { wrongHash: "ignore" }, (file) =>
-      withProgress(io, (onProgress) => verifyDatabaseFile(file, { onProgress })),
-    );
+    const found = await withDatabase(context, source, { wrongHash: "ignore" }, async (file) => {
+      const verified = await withProgress(io, (onProgress) => verifyDatabaseFile(file, { onProgress }));
+      return runJob(context, (job) => withLosses(verified, { source: file, name: source }, job));
+    });
     const path = sourceName(source);
     return {
       ...found,
@@ -37,7 +41,9 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
       omitted: new Map([...found.omitted.values()].map((count) => [path, count])),
     };
   } catch (error) {
-    throw error instanceof DamagedFileError ? new ExitError(LOST, error.message, { cause: error }) : error;
+    if (!(error instanceof DamagedFileError)) throw error;
+    const advice = error.message.includes(" is truncated ") ? "; `etcdutl salvage` reads the part that is left" : "";
+    throw new ExitError(LOST, `${error.message}${advice}`, { cause: error });
   }
 }
 

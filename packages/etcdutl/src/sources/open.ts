@@ -2,7 +2,7 @@
 import { isRepository } from "@etcd-ts/cli";
 import type { Needs, Selection, Source } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
-import { withFileSource } from "./file.ts";
+import { withFileOrItsRemains } from "./damaged.ts";
 
 /** Calls `use` with the source. For a state of a repository, says on standard error which one that is. */
 export async function withSource<T>(
@@ -11,7 +11,7 @@ export async function withSource<T>(
   needs: Needs,
   use: (source: Source) => Promise<T>,
 ): Promise<T> {
-  if (!isRepository(selection.location)) return await withFileSource(tool, selection, needs, use);
+  if (!isRepository(selection.location)) return await withFileOrItsRemains(tool, selection, needs, use);
   const [{ parseTime }, { withRepository }, { Bases, RepositorySource }] = [
     await import("@etcd-ts/backup"),
     await import("../repository/open.ts"),

@@ -1,0 +1,69 @@
+import { badArgs, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
+import type { Salvaged } from "@etcd-ts/server/salvage";
+import { type CommandContext, command } from "../../context.ts";
+import { LOST } from "../../exit.ts";
+import { isJson, printJson, requireFormat } from "../../print.ts";
+import { runJob } from "../../run-job.ts";
+import { isPlainSource, sourceName, withFile } from "../../snapshot-input.ts";
+
+const FORMATS = new Set(["simple", "json"]);
+
+interface Request {
+  readonly source: string;
+  readonly walDir: string | undefined;
+  readonly output: string | undefined;
+}
+
+async function salvageSource(context: CommandContext, request: Request): Promise<Salvaged> {
+  const { salvage } = await import("@etcd-ts/server/salvage");
+  const run = (source: string) => runJob(context, (job) => salvage({ ...job, ...request, source }));
+  const { source } = request;
+  if (isPlainSource(source)) return run(source);
+  return withFile(context, source, { wrongHash: "ignore" }, async (file) => {
+    const found = await run(file);
+    const path = sourceName(source);
+    const damage = found.damage.map((line) => line.replace(file, () => path));
+    return { ...found, damage, database: found.database && { ...found.database, path } };
+  });
+}
+
+export const salvage = () =>
+  command("salvage", "<data dir or filename>")
+    .summary("Writes a snapshot from the damaged files of a member that will not start")
+    .description(
+      "Reads what is left of the database and the log of a stopped member, or of a damaged snapshot, and writes a snapshot\n" +
+        "that any etcd can restore. It never changes its source. It prints what is damaged, and the commands to run next.\n" +
+        "Exits with 0 if the snapshot has all that the files held. Exits with 20 if it has written a snapshot but something\n" +
+        "is in doubt, and names the revisions and keys in question. Exits with 1, and writes nothing, on any other failure.",
+    )
+    .examples("etcdutl salvage /var/lib/etcd --output salvaged.db", "etcdutl salvage damaged.db --dry-run -w json")
+    .flags(
+      flag.string("output", "write the snapshot to this new file", { isPath: true }),
+      flag.bool("dry-run", "only report what can be salvaged"),
+      flag.string("data-dir", "data directory, in place of the argument", { isPath: true }),
+      flag.string("wal-dir", "separate WAL directory", { isPath: true }),
+    )
+    .completes("file")
+    .extra()
+    .run(async (context, args) => {
+      const { flags, io } = context;
+      const [source, ...surplus] = flags.changed("data-dir") ? [flags.string("data-dir"), ...args] : args;
+      if (!source || surplus.length > 0) throw badArgs("salvage requires one data directory or snapshot");
+      if (isRepository(source)) throw badArgs(`${source} is a backup repository: use \`etcdctl backup restore\``);
+      const [named, isDryRun] = [flags.string("output") || undefined, flags.bool("dry-run")];
+      if (named === undefined && !isDryRun) throw badArgs("salvage requires --output FILE or --dry-run");
+      if (named === "-") throw badArgs("--output names a file: salvage cannot write to standard output");
+      requireFormat(context, FORMATS);
+      const request = { source, walDir: flags.string("wal-dir") || undefined, output: isDryRun ? undefined : named };
+      const found = await salvageSource(context, request);
+      const { nextSteps } = await import("./next-steps.ts");
+      const { reportJson, reportText } = await import("./report.ts");
+      const report = {
+        found,
+        output: request.output,
+        steps: nextSteps(found, { ...request, output: named, isDryRun }),
+      };
+      if (isJson(context)) printJson(context, reportJson(report));
+      else io.out.write(reportText(report, await openColors("auto", io.out.isTerminal, io.env)));
+      if (!found.isComplete) throw exitSilently(LOST);
+    });

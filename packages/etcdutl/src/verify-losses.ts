@@ -1,0 +1,67 @@
+// Finds out what the damage that `verify` has found really costs, with a dry run of `salvage`.
+import { shellCommand, terminalText } from "@etcd-ts/cli";
+import type { Salvaged } from "@etcd-ts/server/salvage";
+import type { JobOptions, Verified } from "@etcd-ts/server/storage";
+import { asOperand } from "./print.ts";
+
+export interface Checked {
+  /** The file or data directory to read. */
+  readonly source: string;
+  /** As the user has named it. */
+  readonly name: string;
+  readonly walDir?: string | undefined;
+}
+
+type Finding = Verified["findings"][number];
+
+const NAMED_KEYS_MAX = 5;
+
+function lossText({ keys, doubtfulKeys, lostRevisions, lostEntries, doubts }: Salvaged): string {
+  const names = doubtfulKeys.slice(0, NAMED_KEYS_MAX).map(({ key }) => terminalText(key.subarray(0, 200)));
+  const more = doubtfulKeys.length > names.length ? ` and ${doubtfulKeys.length - names.length} more` : "";
+  const range = (spans: Salvaged["lostRevisions"]): string => `between ${spans[0]?.from} and ${spans.at(-1)?.to}`;
+  const losses = [
+    ...(names.length > 0 ? [`the keys ${names.join(", ")}${more}`] : []),
+    ...(lostRevisions.length > 0 ? [`the keys of revisions ${range(lostRevisions)}`] : []),
+    ...(lostEntries.length > 0 ? [`the writes of log entries ${range(lostEntries)}`] : []),
+  ];
+  return `${keys} keys can be salvaged; in doubt: ${losses.length > 0 ? losses.join("; ") : doubts[0]}`;
+}
+
+/** Adds which keys are affected. If the files of the only voter still have everything, nothing is lost. */
+export async function withLosses(
+  verified: Verified,
+  { source, name, walDir }: Checked,
+  job: JobOptions,
+): Promise<Verified> {
+  if (verified.verdict !== "lost") return verified;
+  const { salvage } = await import("@etcd-ts/server/salvage");
+  // The findings stand without it, for example if there is no room for its temporary files.
+  const found = await salvage({ ...job, source, walDir: walDir || undefined }).catch(() => undefined);
+  job.signal?.throwIfAborted();
+  if (!found) return verified;
+  const walFlag = walDir ? ["--wal-dir", walDir] : [];
+  const command = shellCommand([
+    "etcdutl",
+    "salvage",
+    name === "-" ? name : asOperand(name),
+    ...walFlag,
+    "--output",
+    "salvaged.db",
+  ]);
+  const isOnlyVoter = found.dataDir !== undefined && !found.hasOtherVoters;
+  const hasOtherCopies = found.dataDir !== undefined && found.hasOtherVoters;
+  const summary: Finding = {
+    severity: "note",
+    path: name,
+    problem: found.isComplete ? `all ${found.keys} keys can be salvaged` : lossText(found),
+    consequence: `${hasOtherCopies ? "if no other member is intact, " : ""}to write a snapshot of them, run: ${command}`,
+  };
+  if (!isOnlyVoter || !found.isComplete) return { ...verified, findings: [...verified.findings, summary] };
+  const repairable = (finding: Finding): Finding => {
+    const rebuild = /rename it to .*/.exec(finding.consequence)?.[0];
+    const consequence = `nothing is lost: ${rebuild ?? "`etcdutl salvage` rebuilds the data from the rest of the files"}`;
+    return finding.severity === "lost" ? { ...finding, severity: "repairable", consequence } : finding;
+  };
+  return { ...verified, verdict: "repairable", findings: [...verified.findings.map(repairable), summary] };
+}
