@@ -6,6 +6,7 @@
 //   npm run power -- member cluster [--cuts N]    only these scenarios, with N cuts each
 //   npm run power -- --list                       prints the scenarios
 //   npm run power -- faults faults-of-three       only I/O errors and full disks
+//   npm run power -- salvage --cuts 200           a stock etcd whose disk ignores syncs; needs ETCD_REAL_BIN
 //   npm run power -- --seed N                     the same cuts on new recordings
 //   npm run power -- member --seed N --cut N --recording DIR    one cut of a recording kept after a failure
 //   npm run power -- --unsafe-no-fsync            members that do not sync; must lose writes

@@ -33,7 +33,7 @@ export interface CutFailure {
  * Chooses the cuts. Each one depends only on the seed and its number. About half of them are near a directory
  * change, a directory sync or a truncation; the others can be anywhere.
  */
-function chooseCuts(recording: Recording, log: Buffer, seed: number, numbers: readonly number[]): Cut[] {
+export function chooseCuts(recording: Recording, log: Buffer, seed: number, numbers: readonly number[]): Cut[] {
   const moments: number[] = [];
   const nameChanges: number[] = [];
   let record = 0;
@@ -56,7 +56,7 @@ function chooseCuts(recording: Recording, log: Buffer, seed: number, numbers: re
 }
 
 /** Reads a file that may be larger than 2 GiB, the limit of `readFileSync`. */
-function readLarge(file: string): Buffer {
+export function readLarge(file: string): Buffer {
   const opened = fs.openSync(file, "r");
   try {
     const bytes = Buffer.allocUnsafe(fs.fstatSync(opened).size);

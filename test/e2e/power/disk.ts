@@ -150,7 +150,7 @@ class File {
     const changes = this.unsynced;
     if (changes.length === 0) return this.durable;
     const content = this.durable.copy();
-    if (how !== "torn") {
+    if (how !== "torn" && how !== "pages") {
       const kept = { nothing: 0, everything: changes.length, prefix: random.below(changes.length + 1) }[how];
       for (const change of changes.slice(0, kept)) apply(content, change);
       return content;
@@ -158,6 +158,7 @@ class File {
     // The file size and each sector independently keep a random prefix of the changes, often none or all of them.
     const moment = () => [0, changes.length, random.below(changes.length + 1)][random.below(3)] as number;
     const resized = moment();
+    const unitBytes = how === "pages" ? PAGE_BYTES : SECTOR_BYTES;
     const sectors = new Map<number, number>();
     for (const [i, { offset, data }] of changes.entries()) {
       if (!data) {
@@ -166,8 +167,8 @@ class File {
       }
       const { size } = content;
       for (let done = 0; done < data.length; ) {
-        const sector = Math.floor((offset + done) / SECTOR_BYTES);
-        const length = Math.min((sector + 1) * SECTOR_BYTES - offset - done, data.length - done);
+        const sector = Math.floor((offset + done) / unitBytes);
+        const length = Math.min((sector + 1) * unitBytes - offset - done, data.length - done);
         const keptUntil = sectors.get(sector) ?? moment();
         sectors.set(sector, keptUntil);
         if (i < keptUntil) content.write(data.subarray(done, done + length), offset + done);
@@ -198,7 +199,8 @@ interface NameChange {
   isJournaled: boolean;
 }
 
-export type ContentLoss = "nothing" | "everything" | "prefix" | "torn";
+/** `pages` is like `torn`, for a disk whose sectors have 4 KiB. */
+export type ContentLoss = "nothing" | "everything" | "prefix" | "torn" | "pages";
 export type NameLoss = "journal" | "posix";
 
 class Disk {
@@ -236,6 +238,7 @@ class Disk {
       everything: () => true,
       prefix: () => random.below(2) === 0,
       torn: () => random.below(2) === 0,
+      pages: () => random.below(2) === 0,
     }[how.content];
     let kept: readonly NameChange[];
     if (how.names === "posix") {
@@ -286,12 +289,22 @@ export class Disks {
   readonly #disks = new Map<string, Disk>();
   readonly #files = new Map<bigint, { readonly file: File; readonly disk: Disk }>();
   #records = 0;
+  readonly #syncDelayNs: number;
+  readonly #delayed: { readonly dueNs: number; sync(): void }[] = [];
+
+  /** @param options.syncDelayNs how long after a sync its data is really safe */
+  constructor({ syncDelayNs = 0 } = {}) {
+    this.#syncDelayNs = syncDelayNs;
+  }
 
   get names(): string[] {
     return [...this.#disks.keys()];
   }
 
-  step({ operation, inode, position, path: file, target, data }: LogRecord): void {
+  step({ nanoseconds, operation, inode, position, path: file, target, data }: LogRecord): void {
+    while (this.#delayed[0] && this.#delayed[0].dueNs <= nanoseconds) this.#delayed.shift()?.sync();
+    const delay = (sync: () => void): void =>
+      this.#syncDelayNs === 0 ? sync() : void this.#delayed.push({ dueNs: nanoseconds + this.#syncDelayNs, sync });
     const record = this.#records++;
     const at = (of: string) => {
       const [, top, ...names] = of.split("/") as [string, string, ...string[]];
@@ -335,18 +348,19 @@ export class Disks {
           ?.file.unsynced.push({ record, offset: position, data: operation === "w" ? data : undefined });
         return;
       case "s":
-        this.#files.get(inode)?.disk.synced(position);
-        this.#files.get(inode)?.file.synced(position);
+      case "a": {
+        const synced = this.#files.get(inode);
+        if (operation === "s") delay(() => synced?.disk.synced(position));
+        delay(() => synced?.file.synced(position));
         return;
-      case "a":
-        this.#files.get(inode)?.file.synced(position);
-        return;
+      }
       case "f":
         this.#files.get(inode)?.file.syncFailed(position);
         return;
       case "d": {
         const { disk, names, name } = at(file);
-        disk?.synced(position, disk.find(name === undefined ? [] : [...names, name]));
+        const directory = disk?.find(name === undefined ? [] : [...names, name]);
+        delay(() => disk?.synced(position, directory));
         return;
       }
       default:

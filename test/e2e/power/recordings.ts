@@ -27,6 +27,8 @@ export interface RecordingOptions {
   readonly seed: number;
   /** Additional flags of the recorded members. */
   readonly flags?: readonly string[] | undefined;
+  /** The folder of their program, if it is not ours. */
+  readonly bin?: string | undefined;
 }
 
 /** Causes frequent snapshots, new files and database commits. */
@@ -75,7 +77,14 @@ export class Session implements AsyncDisposable {
       const name = `m${i}`;
       fs.mkdirSync(path.join(mount.path, name));
       const dataDir = path.join(mount.path, name, "data");
-      configs.push({ name, peerPort, clientPort, peerUrl: `http://127.0.0.1:${peerPort}`, dataDir, bin: ourBin });
+      configs.push({
+        name,
+        peerPort,
+        clientPort,
+        peerUrl: `http://127.0.0.1:${peerPort}`,
+        dataDir,
+        bin: options.bin ?? ourBin,
+      });
     }
     return new Session(folder, mount, configs, options);
   }

@@ -1,10 +1,12 @@
 /** The scenarios of `scripts/suites/power.mjs`: power cuts and disk faults. */
 import fs from "node:fs";
 import os from "node:os";
+import { realBin } from "../harness/processes.ts";
 import { cutPower } from "./cuts.ts";
 import { faultKinds, runWithFault } from "./faults.ts";
 import { keepFolder, mountUnsupportedReason } from "./mount.ts";
 import { readRecording, recordings } from "./recordings.ts";
+import { salvageAfterCuts } from "./salvage.ts";
 
 export interface PowerOptions {
   /** Number of cuts per scenario. */
@@ -76,6 +78,12 @@ async function runFaults(members: number, { seed, flags, print }: PowerOptions) 
 
 export const scenarios: Readonly<Record<string, Scenario>> = {
   ...Object.fromEntries(Object.entries(recordings).map(([name, { about }]) => [name, { about, run: runCuts }])),
+  ...(realBin !== undefined && {
+    salvage: {
+      about: "etcdutl salvage after power cuts of the etcd in ETCD_REAL_BIN, whose disk ignores syncs",
+      run: (_: string, options: PowerOptions) => salvageAfterCuts({ ...options, bin: realBin as string }),
+    },
+  }),
   faults: {
     about: "I/O errors and a full disk in a single-member cluster",
     run: (_, options) => runFaults(1, options),

@@ -14,7 +14,7 @@ export interface Write {
   revision?: number;
 }
 
-const valueText = ({ label, valueBytes }: Write) => label?.padEnd(valueBytes, "v");
+export const valueText = ({ label, valueBytes }: Write) => label?.padEnd(valueBytes, "v");
 
 /** Returns CLOCK_MONOTONIC in nanoseconds, as in the log of the disk. */
 export const nowNs = (): number => Number(process.hrtime.bigint());

@@ -1,0 +1,115 @@
+/** The ways in which a power cut or a failing disk damages the files of a member. */
+import fs from "node:fs";
+import path from "node:path";
+import type { Random } from "../harness/traffic.ts";
+import { type AgedMember, recordOffsets } from "./aged-member.ts";
+
+const PAGE_BYTES = 4096;
+const SECTOR_BYTES = 512;
+
+export interface Target {
+  readonly aged: AgedMember;
+  /** A copy of its data directory. */
+  readonly dataDir: string;
+  readonly random: Random;
+}
+
+/** Does nothing if an earlier damage has removed the file. */
+function change(file: string | undefined, edit: (bytes: Buffer) => Buffer | undefined): void {
+  if (file === undefined || !fs.existsSync(file)) return;
+  const bytes = fs.readFileSync(file);
+  fs.writeFileSync(file, edit(bytes) ?? bytes);
+}
+
+const databaseOf = ({ aged, dataDir }: Target): string => path.join(dataDir, aged.database);
+
+function filesOf({ dataDir }: Target, folder: string, ending: string): string[] {
+  const dir = path.join(dataDir, "member", folder);
+  return fs
+    .readdirSync(dir)
+    .filter((name) => name.endsWith(ending))
+    .map((name) => path.join(dir, name));
+}
+
+/** Returns an earlier image, mostly a recent one. */
+const imageOf = ({ aged: { images }, random }: Target): Buffer =>
+  images.at(-2 - random.below(Math.min(images.length - 1, random.pick([1, 4, 12, 1000])))) as Buffer;
+
+function partOf(image: Buffer, at: number, bytes: number): Buffer {
+  return Buffer.concat([image.subarray(at, at + bytes)], bytes);
+}
+
+/** Gives some of the parts that were written after an image their earlier content. */
+function loseWrites(target: Target, partBytes: number, choose: (offsets: number[]) => number[]): void {
+  const image = imageOf(target);
+  change(databaseOf(target), (bytes) => {
+    const written: number[] = [];
+    for (let at = 2 * PAGE_BYTES; at + partBytes <= bytes.length; at += partBytes) {
+      if (!partOf(image, at, partBytes).equals(bytes.subarray(at, at + partBytes))) written.push(at);
+    }
+    for (const at of written.length > 0 ? choose(written) : []) partOf(image, at, partBytes).copy(bytes, at);
+    return bytes;
+  });
+}
+
+const usedPages = (bytes: Buffer): number => Math.ceil((bytes.findLastIndex((byte) => byte !== 0) + 1) / PAGE_BYTES);
+
+function fill(bytes: Buffer, at: number, length: number, byte: () => number): undefined {
+  for (let i = at; i < Math.min(at + length, bytes.length); i++) bytes[i] = byte();
+}
+
+/** Damages the log at a record, mostly at one of the last. */
+function changeLog(target: Target, edit: (bytes: Buffer, at: number) => Buffer | undefined): void {
+  const { random } = target;
+  change(filesOf(target, "wal", ".wal").at(-1), (bytes) => {
+    const offsets = recordOffsets(bytes);
+    return edit(bytes, offsets.at(-2 - random.below(Math.min(offsets.length, random.pick([4, 40, 10_000])))) ?? 0);
+  });
+}
+
+export const DAMAGES = {
+  "a stale page": (target) => loseWrites(target, PAGE_BYTES, (all) => [target.random.pick(all)]),
+  "many stale pages": (target) => loseWrites(target, PAGE_BYTES, (all) => all.filter(() => target.random.below(2))),
+  "a few stale pages": (target) => loseWrites(target, PAGE_BYTES, (all) => all.filter(() => !target.random.below(8))),
+  "stale sectors": (target) => loseWrites(target, SECTOR_BYTES, (all) => all.filter(() => !target.random.below(8))),
+  "pages of zeros": (target) =>
+    change(databaseOf(target), (bytes) => {
+      const { random } = target;
+      return fill(bytes, random.below(usedPages(bytes) + 1) * PAGE_BYTES, random.pick([1, 1, 8]) * PAGE_BYTES, () => 0);
+    }),
+  "a garbled page header": (target) =>
+    change(databaseOf(target), (bytes) => {
+      const { random } = target;
+      const page = random.below(usedPages(bytes) + 1);
+      const hasHeader = (page + 1) * PAGE_BYTES <= bytes.length && bytes.readUInt32LE(page * PAGE_BYTES) === page;
+      return fill(bytes, page * PAGE_BYTES + random.below(28), hasHeader ? 4 : 0, () => random.below(256));
+    }),
+  "a meta page of zeros": (target) =>
+    change(databaseOf(target), (bytes) => fill(bytes, target.random.below(2) * PAGE_BYTES, PAGE_BYTES, () => 0)),
+  "both meta pages of zeros": (target) =>
+    change(databaseOf(target), (bytes) => fill(bytes, 0, 2 * PAGE_BYTES, () => 0)),
+  "stale meta pages": (target) =>
+    change(databaseOf(target), (bytes) => void imageOf(target).copy(bytes, 0, 0, 2 * PAGE_BYTES)),
+  "a truncated database": (target) =>
+    change(databaseOf(target), (bytes) => bytes.subarray(0, target.random.below(usedPages(bytes) * PAGE_BYTES + 1))),
+  "an old database": (target) => change(databaseOf(target), () => imageOf(target)),
+  "no database": (target) => fs.rmSync(databaseOf(target), { force: true }),
+  "a garbled record": (target) =>
+    changeLog(target, (bytes, at) => fill(bytes, at + target.random.below(40), 3, () => target.random.below(256))),
+  "zeros in the log": (target) =>
+    changeLog(target, (bytes, at) => fill(bytes, at - (at % SECTOR_BYTES), target.random.pick([512, 4096]), () => 0)),
+  "a log without its end": (target) => changeLog(target, (bytes, at) => fill(bytes, at, bytes.length, () => 0)),
+  "a truncated log": (target) => changeLog(target, (bytes, at) => bytes.subarray(0, at + target.random.below(64))),
+  "a garbled .snap file": (target) =>
+    change(filesOf(target, "snap", ".snap").at(-1), (bytes) =>
+      bytes.subarray(0, target.random.below(bytes.length + 1)),
+    ),
+  "no .snap files": (target) => {
+    for (const file of filesOf(target, "snap", ".snap")) fs.rmSync(file);
+  },
+} satisfies Record<string, (target: Target) => void>;
+
+export type Damage = keyof typeof DAMAGES;
+
+/** These can erase the last writes without a trace, so that the files are those of an earlier time. */
+export const ERASES_END: readonly Damage[] = ["a log without its end", "a truncated log", "zeros in the log"];

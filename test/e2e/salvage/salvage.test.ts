@@ -1,0 +1,233 @@
+/** `etcdutl salvage`, and what `verify` and the reading commands say about the same damage. */
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { gzipSync } from "node:zlib";
+import { connect } from "@etcd-ts/client";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { allocateMembers, ctl, launchAt, type MemberConfig, tryCtl } from "../harness/cluster.ts";
+import { type Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+
+const PAGE_BYTES = 4096;
+const ROOT = "--user=root:secret";
+const bin34 = process.env["ETCD_REAL_34_BIN"];
+
+async function start(config: MemberConfig, flags: readonly string[] = []): Promise<Member> {
+  const member = await launchAt(config, [config], flags);
+  await member.ready();
+  return member;
+}
+
+const databaseOf = (dataDir: string): string =>
+  ["db.lmdb", "db"].map((name) => path.join(dataDir, "member", "snap", name)).find(fs.existsSync) as string;
+
+function edit(file: string, change: (bytes: Buffer) => unknown): void {
+  const bytes = fs.readFileSync(file);
+  change(bytes);
+  fs.writeFileSync(file, bytes);
+}
+
+function zeroPagesWith(bytes: Buffer, text: string): void {
+  expect(bytes.includes(text)).toBe(true);
+  for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text)) {
+    bytes.fill(0, at - (at % PAGE_BYTES), at - (at % PAGE_BYTES) + PAGE_BYTES);
+  }
+}
+
+async function salvage(...args: string[]) {
+  const { code, stdout, stderr } = await run("etcdutl", ["salvage", ...args, "-w", "json"]);
+  expect(stderr).toBe("");
+  return { code, ...JSON.parse(stdout) };
+}
+
+/** Runs the printed commands in a shell, with the etcdutl in `bin`. */
+function paste(report: { next: { commands: string[] }[] }, bin: string): void {
+  const script = report.next.flatMap(({ commands }) => commands).join("\n");
+  execFileSync("sh", ["-ec", script], { env: { PATH: `${bin}:${process.env["PATH"]}` }, stdio: "pipe" });
+}
+
+it.for([
+  ["etcd 3.5", realBin],
+  ["etcd 3.4", bin34],
+  ["etcd-ts", ourBin],
+] as const)(
+  "the printed commands bring back the keys, users and leases of %s from an old database",
+  async ([, bin], { skip }) => {
+    if (bin === undefined) return skip();
+    using folder = temporaryFolder("salvage");
+    const [config] = (await allocateMembers(folder.path, [bin])) as [MemberConfig];
+    const flags = ["--snapshot-count=5", "--bcrypt-cost=4"];
+    await using first = await start(config, flags);
+    await ctl(first, "put", "/old", "1");
+    await first.stop();
+    const old = fs.readFileSync(databaseOf(config.dataDir));
+    await using second = await start(config, flags);
+    for (const words of ["user add root:secret", "user grant-role root root", "user add app:pw", "role add app"]) {
+      if (words.includes("grant")) await ctl(second, "role", "add", "root");
+      await ctl(second, ...words.split(" "));
+    }
+    await ctl(second, "role", "grant-permission", "app", "readwrite", "/app/", "--prefix");
+    await ctl(second, "user", "grant-role", "app", "app");
+    await ctl(second, "auth", "enable");
+    const lease = /lease (\w+)/.exec(await ctl(second, ROOT, "lease", "grant", "3000"))?.[1] as string;
+    await ctl(second, "--user=app:pw", "put", "/app/a", "2", `--lease=${lease}`);
+    expect((await tryCtl(second, "--user=app:pw", "put", "/old", "refused")).code).toBe(1);
+    await second.stop();
+    const intact = await salvage(config.dataDir, "--dry-run");
+    expect(intact).toMatchObject({ code: 0, damage: [], keys: 2 });
+    fs.writeFileSync(databaseOf(config.dataDir), old);
+
+    const exported = await run("etcdutl", ["export", config.dataDir]);
+    expect(exported.stderr).toMatch(
+      bin === bin34 ? /the log is newer/ : /may not start on this database, but `etcdutl salvage`/,
+    );
+    const verified = await run("etcdutl", ["verify", config.dataDir]);
+    expect([verified.code, verified.stdout]).toEqual([10, expect.stringContaining("all 2 keys can be salvaged")]);
+    expect(verified.stdout).not.toContain("remove the member");
+
+    const report = await salvage(config.dataDir, "--output", path.join(folder.path, "out.db"));
+    expect(report).toMatchObject({ code: 0, verdict: "complete", keys: 2, leases: 1, users: 2, roles: 2, auth: "on" });
+    expect(report.members).toMatchObject([{ name: config.name, peerUrls: [config.peerUrl] }]);
+    const restoringBin = realBin ?? ourBin;
+    paste(report, restoringBin);
+    await using third = await start({ ...config, bin: restoringBin });
+    expect(await ctl(third, ROOT, "get", "/", "--prefix")).toBe("/app/a\n2\n/old\n1\n");
+    expect(await ctl(third, ROOT, "lease", "timetolive", lease, "--keys")).toMatch(/TTL\(3000s\).*\/app\/a/);
+    expect((await tryCtl(third, "--user=app:pw", "get", "/old")).stderr).toContain("permission denied");
+    expect(
+      JSON.parse(await ctl(third, "--user=app:pw", "put", "/app/b", "3", "-w=json")).header.revision,
+    ).toBeGreaterThan(1e9);
+  },
+);
+
+it("a member with other voters is first told the better ways, and its damage stays a loss", async () => {
+  using folder = temporaryFolder("salvage");
+  const configs = await allocateMembers(folder.path, [ourBin, ourBin]);
+  const { dataDir } = configs[0] as MemberConfig;
+  await using a = await launchAt(configs[0] as MemberConfig, configs);
+  await using b = await launchAt(configs[1] as MemberConfig, configs);
+  await Promise.all([a.ready(), b.ready()]);
+  await ctl(a, "put", "key", "the value");
+  await Promise.all([a.stop(), b.stop()]);
+  edit(databaseOf(dataDir), (bytes) => zeroPagesWith(bytes, "the value"));
+  const { code, stdout } = await run("etcdutl", ["salvage", dataDir, "--dry-run"]);
+  expect([code, stdout]).toEqual([
+    0,
+    expect.stringMatching(/^This cluster has other voters.*member replace m0\n.*etcdutl inspect /s),
+  ]);
+  expect((await run("etcdutl", ["verify", dataDir])).code).toBe(20);
+});
+
+describe("a damaged snapshot", () => {
+  const KEYS = 200;
+  const keyOf = (i: number): string => `/registry/pods/shop/p${String(i).padStart(3, "0")}`;
+  let folder: ReturnType<typeof temporaryFolder>;
+  let member: Member;
+  let whole: Buffer;
+  const inFolder = (name: string): string => path.join(folder.path, name);
+
+  function damaged(name: string, change: (bytes: Buffer) => unknown): string {
+    fs.writeFileSync(inFolder(name), whole);
+    edit(inFolder(name), change);
+    return inFolder(name);
+  }
+
+  beforeAll(async () => {
+    folder = temporaryFolder("salvage");
+    member = await start((await allocateMembers(folder.path, [ourBin]))[0] as MemberConfig);
+    await using client = await connect({ endpoints: [member.endpoint] });
+    for (let i = 0; i < KEYS; i++) await client.kv.put(keyOf(i), `value-${i}-`.padEnd(500, "x"));
+    await client.kv.put("/registry/secrets/shop/\x1b[2J", `${"y".repeat(9000)}large${"y".repeat(9000)}`);
+    await ctl(member, "snapshot", "save", inFolder("whole.db"));
+    whole = fs.readFileSync(inFolder("whole.db"));
+  });
+
+  afterAll(async () => {
+    await member?.kill();
+    folder?.[Symbol.dispose]();
+  });
+
+  it("with a lost page has exactly the keys of the lost revisions missing", async () => {
+    const file = damaged("page.db", (bytes) => zeroPagesWith(bytes, "value-100-"));
+    const report = await salvage(file, "--output", inFolder("rest.db"));
+    expect(report).toMatchObject({ code: 20, verdict: "doubtful", lostRevisions: [expect.anything()] });
+    const [{ from, to }] = report.lostRevisions;
+    const kept = Array.from({ length: KEYS }, (_, i) => i).filter((i) => i + 2 < from || i + 2 > to);
+    expect(kept.length).toBeGreaterThan(KEYS - 10);
+    const names = await must("etcdutl", ["get", inFolder("rest.db"), "/registry/pods/", "--prefix", "--keys-only"]);
+    expect(names.split("\n").filter(Boolean)).toEqual(kept.map(keyOf));
+    const verified = await run("etcdutl", ["verify", file]);
+    expect(verified.stdout).toContain(`the keys of revisions between ${from} and ${to}`);
+    expect(verified.stdout).toContain(`revision ${KEYS + 2},`);
+  });
+
+  it("is read by the commands that print keys, which then fail, and refused by revert", async () => {
+    const file = damaged("read.db", (bytes) => zeroPagesWith(bytes, "value-100-"));
+    for (const [program, ...args] of [
+      ["etcdutl", "export", file],
+      ["etcdutl", "get", file, keyOf(150)],
+      ["etcdutl", "ls", file, "/registry/pods/shop/"],
+      ["etcdutl", "history", file, keyOf(150)],
+      ["etcdctl", "get", keyOf(150), "--from", file],
+      ["etcdctl", "export", "--prefix", "/", "--from", file],
+    ] as const) {
+      const { code, stdout, stderr } = await run(program, args);
+      expect([code, stdout], args.join(" ")).toEqual([1, expect.stringContaining("p150")]);
+      expect(stderr).toMatch(/Error: .*read\.db is damaged, so keys may be missing or outdated; .*etcdutl salvage/);
+    }
+    const reverted = await tryCtl(member, "revert", "--prefix", "/", "--from", file, "--yes");
+    expect([reverted.code, reverted.stderr]).toEqual([1, expect.stringContaining("is damaged")]);
+    expect(await ctl(member, "get", keyOf(100))).toContain("value-100-");
+  });
+
+  it("with zeros inside a value has that key named by kind and namespace, and escaped", async () => {
+    const file = damaged("value.db", (bytes) => zeroPagesWith(bytes, "large"));
+    const { code, stdout } = await run("etcdutl", ["salvage", file, "--dry-run"]);
+    expect([code, stdout]).toEqual([20, expect.stringContaining("may be damaged   /registry/secrets/shop/\\x1b[2J\n")]);
+    expect(stdout).toMatch(/\n {2}secrets +shop +0 +0 +0 +1\n/);
+  });
+
+  it("without any root page says that authentication is off in the result, also from a packed file", async () => {
+    const file = damaged("root.db", (bytes) => zeroPagesWith(bytes, "members_removed"));
+    fs.writeFileSync(`${file}.gz`, gzipSync(fs.readFileSync(file)));
+    expect(await salvage(`${file}.gz`, "--dry-run")).toMatchObject({ code: 20, keys: KEYS + 1, auth: "unknown" });
+    expect((await run("etcdutl", ["salvage", file, "--dry-run"])).stdout).toContain(
+      "authentication is OFF in the result",
+    );
+  });
+
+  it("whose root is a leaf of keys is refused by a restore in printable words", async () => {
+    const file = damaged("stale.db", (bytes) => {
+      const [root, leaf] = [bytes.readUInt32LE(32), Math.floor(bytes.indexOf("value-100-") / PAGE_BYTES)];
+      bytes.copy(bytes, root * PAGE_BYTES + 8, leaf * PAGE_BYTES + 8, (leaf + 1) * PAGE_BYTES);
+    });
+    const restored = await run("etcdutl", [
+      "snapshot",
+      "restore",
+      file,
+      "--skip-hash-check",
+      "--data-dir",
+      inFolder("d"),
+    ]);
+    expect(restored.stderr).toMatch(/\nError: [ -~]*page \d+: [ -~]* is not a bucket[ -~]*\n$/);
+  });
+
+  it("is not salvaged over a file, into its source, from a running member, or from something else", async () => {
+    fs.writeFileSync(inFolder("text"), "<html>".padEnd(20_000));
+    const before = fs.readdirSync(folder.path);
+    for (const [source, output, message] of [
+      [inFolder("whole.db"), inFolder("whole.db"), "exists"],
+      [member.dataDir, path.join(member.dataDir, "out.db"), "is inside"],
+      [member.dataDir, inFolder("out.db"), "in use"],
+      [databaseOf(member.dataDir), inFolder("out.db"), "in use"],
+      [inFolder("text"), inFolder("out.db"), "HTML page"],
+      [inFolder("none"), inFolder("out.db"), "no such file"],
+      [inFolder("whole.db"), inFolder("none/out.db"), "no such file"],
+    ] as const) {
+      const { code, stdout, stderr } = await run("etcdutl", ["salvage", source, "--output", output]);
+      expect([code, stdout, stderr]).toEqual([1, "", expect.stringContaining(message)]);
+    }
+    expect(fs.readdirSync(folder.path)).toEqual(before);
+    expect(fs.readFileSync(inFolder("whole.db")).equals(whole)).toBe(true);
+  });
+});
