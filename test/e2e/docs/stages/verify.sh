@@ -18,5 +18,5 @@ etcdutl verify --data-dir row.etcd || true
 #> "rename it to db.lmdb.damaged, and start the member"
 #> "/var/lib/etcd/member/snap/db.lmdb (lmdb): 11 rows, revision 6, index "
 #> "\nclean\n"
-#> "exit code 20"
+#> "exit code 10"
 #> "saved snapshot"
