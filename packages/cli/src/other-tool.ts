@@ -1,6 +1,7 @@
 // Recognizes a command line that was typed into the wrong one of the two tools.
 import fs from "node:fs";
 import { isRepository } from "./repository-flags.ts";
+import { restoreFlags } from "./restore-flags.ts";
 import { shellCommand } from "./shell.ts";
 
 const ONLY_ON_FILES = ["diff", "hashkv", "inspect", "migrate", "salvage", "verify"];
@@ -50,6 +51,9 @@ export const withoutPasswords = (words: readonly string[]): string[] =>
 
 function forEtcdctl(before: readonly string[], name: string, rest: readonly string[]): readonly string[] | undefined {
   if (ONLY_ON_FILES.includes(name)) return ["etcdutl", name, ...before, ...rest];
+  const isAdded = (word: string): boolean =>
+    restoreFlags().some(({ isExtra, long }) => isExtra && long === word.split("=")[0]);
+  if (name === "snapshot" && rest.some(isAdded)) return ["etcdutl", name, ...rest];
   if (name !== "restore") return undefined;
   return [...(rest.some(isRepository) ? ["etcdctl", "backup"] : ["etcdutl", "snapshot"]), name, ...before, ...rest];
 }

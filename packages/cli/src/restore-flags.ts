@@ -51,7 +51,10 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
   ),
   ...inGroup(
     "Revision and size",
-    flag.uint64("bump-revision", "increase the latest revision by this much; requires --mark-compacted or --all"),
+    flag.uint64(
+      "bump-revision",
+      "increase the latest revision by this much; for one member, requires --mark-compacted",
+    ),
     flag.bool("mark-compacted", "mark revisions before the bumped revision as compacted; requires --bump-revision"),
     compactFlag(),
     quotaFlag(),

@@ -34,6 +34,8 @@ const ADVICE: readonly (readonly [text: string, advice: string])[] = [
   ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
   ["etcdserver: user name is empty", "--user NAME, because the cluster requires authentication"],
   ["etcdserver: permission denied", "another --user, or let root grant a role: etcdctl help role grant-permission"],
+  ["auth: permission denied", "a --user with the root role"],
+  ["rpc not supported for learner", "--endpoints with a voter"],
   ["etcdserver: member not found", "etcdctl member list"],
   ["unsupported output format", "-w simple, json, fields, table, protobuf, jsonl or yaml"],
   ["not supported as output format", "-w simple or -w json"],
@@ -72,7 +74,10 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   const colors = await openColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
   const isUsageError = error instanceof UnknownCommandError || error instanceof FlagError;
-  const other = error instanceof UnknownCommandError ? otherToolAdvice("ctl", io.argv, error.typed) : "";
+  const isOfRestore =
+    error instanceof FlagError && error.command.parent?.name() === "snapshot" && error.command.name() === "restore";
+  const word = error instanceof UnknownCommandError ? error.typed : isOfRestore ? "snapshot" : undefined;
+  const other = otherToolAdvice("ctl", io.argv, word);
   if (isUsageError && isPerson(io)) {
     io.err.write(`${label} ${mistakeText(error, command, other)}`);
     return exitCode;

@@ -67,7 +67,9 @@ export async function examine(
     }
     if (own && expected && own !== expected) {
       const problem = `it belongs to another cluster, ${hexId(own)}; the others are cluster ${hexId(expected)}`;
-      const advice = member ? "it has lost its data, and has founded a cluster of its own" : "check --endpoints";
+      const advice = member
+        ? "if another etcd has taken its address, stop that one and start the member. If the member has lost its data, and has founded a cluster of its own, replace it"
+        : "check --endpoints";
       return { ...identity, peerUrls, outage: { step: "cluster", problem, advice }, ...nothing };
     }
     if (endpoint !== undefined && !after.metrics) {

@@ -90,7 +90,7 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
     io.err.write(warning);
     return;
   }
-  if (shouldConfirm(context)) io.err.write(text + warning);
+  io.err.write(shouldConfirm(context) ? text + warning : warning);
   await cluster.confirm(`Replace ${terminalText(shortTitle(old))}?`);
   await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
   if (isLearner && !old.isLearner)

@@ -101,3 +101,8 @@ test("on a terminal, several endpoints get the command with a follower", async (
   const { err } = await etcdctl(["snapshot", "save", "s.db"], { ...options, env });
   expect(err).toContain("try: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= snapshot save s.db\n");
 });
+
+test("on a terminal, snapshot restore with a flag of etcdutl names that tool", async () => {
+  const { err } = await etcdctl(["snapshot", "restore", "s.db", "--all"], { isTerminal: true });
+  expect(err).toContain("Run this instead: etcdutl snapshot restore s.db --all\n");
+});

@@ -112,3 +112,11 @@ test("space recover does not let etcd enlarge a tight database, and says if disa
   expect([exit, changes(calls)]).toEqual([0, ["Compact", "Alarm"]]);
   expect(err).toContain("`etcdctl alarm disarm` is enough");
 });
+
+test("space recover names a learner that raises the alarm again, and no voter", async () => {
+  const members = urls.map((url, i) => ({ id: BigInt(i + 1), name: `m${i}`, clientUrls: [url], isLearner: i === 1 }));
+  const Txn = () => Promise.reject(etcdError("etcdserver: mvcc: database space exceeded", "NoSpace"));
+  const answers = withStatus({ dbSizeQuota: 0 }, { Txn, MemberList: () => ({ members }) });
+  const { exit, err } = await etcdctl(["space", "recover"], { answers });
+  expect([exit, err]).toEqual([1, expect.stringContaining("Error: member 2 (m1) has raised the alarm again. Stop it")]);
+});

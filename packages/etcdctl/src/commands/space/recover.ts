@@ -137,7 +137,7 @@ async function recover(context: CommandContext): Promise<void> {
     title: "disarming the alarm",
     ifStopped: () =>
       `the history is compacted${done.size === found.voters.length ? " and the members are defragmented" : ""}`,
-    async run({ voters }) {
+    async run({ voters, learners }) {
       for (const voter of voters) {
         const quota = quotaOf(voter);
         if (quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
@@ -149,8 +149,18 @@ async function recover(context: CommandContext): Promise<void> {
         await disarm(connected, alarm);
         disarmed++;
       }
+      // Even the test request would make a full learner raise the alarm again.
+      if (warnings.length > 0) return;
       for (const voter of voters) {
-        if (!(await acceptsWrites(connected, voter.endpoint))) throw stillFull(voter, "and refuses writes");
+        if (await acceptsWrites(connected, voter.endpoint)) continue;
+        const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
+        const learner = learners.find(({ member }) => owners.includes(member.id));
+        if (learner)
+          throw new ExitError(
+            ERROR,
+            `${titleOf(learner.member)} has raised the alarm again. ${learnerAdvice(learner)}`,
+          );
+        throw stillFull(voters.find(({ member }) => owners.includes(member.id)) ?? voter, "and refuses writes");
       }
     },
   };
@@ -218,8 +228,9 @@ const fullLearnerWarnings = (
     const room = (quotaOf(learner) ?? Number.POSITIVE_INFINITY) - status.dbSize;
     if (room > WRITE_BYTES_MAX) return [];
     const write = room > 0 ? `a write of more than ${humanBytes(room)}` : "the next write";
-    return (
-      `${titleOf(member)} is full too, so it raises the alarm again at ${write}. Stop it, run \`etcdutl defrag\` and ` +
-      `start it, or run \`etcdctl member remove ${hexId(member.id)}\`; then disarm the alarm if it is back.`
-    );
+    return `${titleOf(member)} is full too, so it raises the alarm again at ${write}. ${learnerAdvice(learner)}`;
   });
+
+const learnerAdvice = ({ member }: Answering): string =>
+  `Stop it, run \`etcdutl defrag\` and start it, or run \`etcdctl member remove ${hexId(member.id)}\`; ` +
+  "then disarm the alarm if it is back.";

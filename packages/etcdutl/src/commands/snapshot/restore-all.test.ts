@@ -71,6 +71,14 @@ it("restore --print-commands says if it cannot read the snapshot's revision", as
   expect(err).toContain("its revision is unknown");
 });
 
+it("restore --print-commands prints no commands that would fail", async () => {
+  const { file, words } = snapshot();
+  const print = (...more: string[]) => run([...restore, file, ...words, "--print-commands", ...more]);
+  expect(await print("--initial-cluster=a=http://h:1,b=http://h:1")).toMatchObject({ code: 1, out: "" });
+  fs.truncateSync(file, 10_000);
+  expect(await print()).toMatchObject({ code: 1, out: "" });
+});
+
 it("restore --print-commands prints commands that create the same cluster on separate machines", async () => {
   const { folder, file, words } = snapshot();
   const printed = await run([...restore, file, ...words, "--print-commands", "-w", "json"]);

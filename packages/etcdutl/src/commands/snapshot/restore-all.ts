@@ -1,7 +1,9 @@
 // `snapshot restore --all`: restores a whole cluster, or prints the command for each machine.
 import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
 import { alignColumns, badArgs, isRepository, shellCommand, terminalText } from "@etcd-ts/cli";
-import { type JobOptions, parseInitialCluster, restoreCluster } from "@etcd-ts/server/storage";
+import { type JobOptions, parseInitialCluster, restoreCluster, restoreSnapshot } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../../backend-flag.ts";
 import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
@@ -97,7 +99,8 @@ function chosenBump({ flags }: CommandContext, source: RestoreSource): Bump {
   }
   const { amount, aheadUntilMs } = newRevisionFor(source);
   if (aheadUntilMs === undefined) {
-    const reason = "The revision follows the clock,\nso that each restore with --all starts above the earlier ones.";
+    const reason =
+      "The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.";
     return { amount, reason: `${amount} above the snapshot. ${reason}` };
   }
   // A date has at most four digits for the year.
@@ -115,19 +118,36 @@ function chosenBump({ flags }: CommandContext, source: RestoreSource): Bump {
 
 /** Reads the source for --print-commands. A snapshot file need not be on the machine that prints them. */
 async function examine(context: CommandContext, name: string): Promise<{ bump: Bump; chosen: Chosen | undefined }> {
+  const { flags, io, logger } = context;
   const found = (file?: string, chosen?: Chosen) => ({ bump: chosenBump(context, { name, file, chosen }), chosen });
   if (!isRepository(name)) {
     refuseMomentFlags(context, name);
-    if (context.flags.changed("bump-revision")) return found();
     if (!fs.statSync(name, { throwIfNoEntry: false })?.isFile()) {
-      context.io.err.write(
-        `Warning: ${terminalText(name)} is not a file here, so its revision is unknown. If it comes from a restored ` +
-          "cluster, these commands start too far ahead for a later restore: print them where the snapshot is.\n",
-      );
+      const risk = flags.changed("bump-revision")
+        ? "."
+        : ", and its revision is unknown. If it comes from a restored cluster, these commands start too far ahead for a later restore: print them where the snapshot is.";
+      io.err.write(`Warning: ${terminalText(name)} is not a file here, so nothing is checked${risk}\n`);
       return found();
     }
   }
-  return withDatabase(context, name, { wrongHash: "ignore" }, found);
+  const skipHashCheck = flags.bool("skip-hash-check");
+  return withDatabase(context, name, { wrongHash: skipHashCheck ? "ignore" : "caller" }, async (file, chosen) => {
+    const result = found(file, chosen);
+    const initialCluster = flags.string("initial-cluster");
+    const [[member, peerUrls] = ["", []]] = parseInitialCluster(initialCluster);
+    // The directories and disks are those of other machines, so the dry run checks only the snapshot and the members.
+    await restoreSnapshot({
+      ...{ snapshotPath: file, snapshotName: name, skipHashCheck, isDryRun: true, logger },
+      ...{
+        dataDir: path.join(os.tmpdir(), crypto.randomUUID()),
+        walDir: "",
+        freeBytes: () => Number.POSITIVE_INFINITY,
+      },
+      ...{ name: member, initialCluster, initialClusterToken: "", initialAdvertisePeerUrls: peerUrls.join(",") },
+      ...{ bumpRevision: 0n, markCompacted: false, initialMemoryMapSize: 0n, backend: chosenBackend(context) },
+    });
+    return result;
+  });
 }
 
 /**

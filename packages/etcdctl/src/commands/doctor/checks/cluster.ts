@@ -187,7 +187,8 @@ export function checkLag({ members, intervalMs }: Examination): readonly Finding
       const next = { next: "journalctl -u etcd -n 50", nextOn: name };
       return [{ ...finding, severity: applied > missing ? "notice" : "problem", text, ...next }];
     }
-    if (!isLearner || id === undefined) return [];
+    // An alarm comes first: the learner may be the member that is full.
+    if (!isLearner || id === undefined || status.last.errors.length > 0) return [];
     const text = "the learner has caught up, but does not vote yet";
     return [{ ...finding, severity: "notice", text, next: `etcdctl member promote ${hexId(id)}` }];
   });
