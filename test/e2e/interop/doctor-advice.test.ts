@@ -46,7 +46,11 @@ const finding = (at: string, text: RegExp, ...flags: string[]): Promise<Finding>
   });
 
 async function shell(line: string, cwd?: string): Promise<string> {
-  const env = cleanEnvironment({ PATH: `${ourBin}:${process.env["PATH"]}` });
+  const env = cleanEnvironment({
+    PATH: `${ourBin}:${process.env["PATH"]}`,
+    ETCDCTL_COMMAND_TIMEOUT: "20s",
+    ETCDCTL_DIAL_TIMEOUT: "20s",
+  });
   const { stdout, stderr } = await promisify(execFile)("bash", ["-c", line], { env, cwd });
   return stdout + stderr;
 }

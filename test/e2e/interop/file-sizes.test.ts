@@ -136,7 +136,7 @@ it("a restore warns of a database above the quota, and --compact makes it fit", 
       ...flags,
     ]);
   expect((await restore("fits")).stderr).not.toContain("Warning");
-  for (const flags of [["--dry-run"], ["--all", "--initial-cluster=a=http://127.0.0.1:1"], []]) {
+  for (const flags of [["--dry-run"], ["--all", "--initial-cluster=a=http://127.0.0.1:1", "--bump-revision=0"], []]) {
     const { code, stderr } = await restore(`large${flags.length}`, quota, ...flags);
     expect([code, stderr]).toEqual([0, expect.stringMatching(/more than the quota of 7.0 MB\. .* Add --compact/)]);
   }

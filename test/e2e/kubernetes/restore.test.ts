@@ -70,7 +70,7 @@ it.skipIf(!hasKubernetes || !realBin)(
     await deploy("saved");
 
     const [defragmented] = await Promise.all([
-      ctl("defrag", "--cluster", "--pause=1ms"),
+      ctl("defrag", "--cluster", "--pause=1ms", "--command-timeout=60s"),
       ctl("snapshot", "save", at("s.db")),
     ]);
     expect(defragmented).toContain("on 3 of 3 members");
