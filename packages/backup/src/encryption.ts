@@ -25,6 +25,10 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
     } catch (error) {
       const problem = recipientProblem([recipient]);
       if (problem) throw new RepositoryError(problem, { cause: error });
+      if (recipient.startsWith("age1"))
+        throw new RepositoryError("--recipient is mistyped or cut off: copy the age public key again", {
+          cause: error,
+        });
       // The text is not shown: it may be the secret key.
       throw new RepositoryError("--recipient takes an age public key, which starts with age1", { cause: error });
     }

@@ -20,7 +20,7 @@ export { type Change, ContentWriter, type LeaseRecord, type Recorded } from "./c
 export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
 export { KEY_ON_INPUT, pipedKey } from "./key-file.ts";
 export { JSON_BYTES_MAX } from "./limits.ts";
-export { latestProblem, newestChainProblem, refusalProblem, snapshotProblem } from "./losses.ts";
+export { latestProblem, newestChainProblem, quickProblem, snapshotProblem } from "./losses.ts";
 export { chooseMoment, endText, type Moment, timesOf, type Wanted, wantedMoment } from "./moment.ts";
 export {
   baseName,

@@ -1,5 +1,5 @@
 // Losses that show without reading the data, beyond the missing segments that the spans name.
-import type { Base, Catalog } from "./catalog.ts";
+import type { Base, Catalog, Span } from "./catalog.ts";
 import { chainFolder } from "./names.ts";
 import type { Repository } from "./repository.ts";
 import { isLost } from "./store/object-store.ts";
@@ -26,8 +26,14 @@ export function latestProblem(repository: Repository, catalog: Catalog): string 
   return lost ?? nothing ?? newestChainProblem(repository, catalog);
 }
 
-/** Says so if the store does not hand out the snapshot of a base. */
-export async function refusalProblem(repository: Repository, base: Base): Promise<string | undefined> {
+/** Says so if a segment after a base is empty, or if the store does not hand out its snapshot. */
+export async function quickProblem(
+  repository: Repository,
+  { segments }: Span,
+  base: Base,
+): Promise<string | undefined> {
+  const empty = segments.find(({ lastFrame, bytes }) => lastFrame >= base.frame && bytes === 0);
+  if (empty) return `${repository.pathOf(empty.name)} is damaged: it is empty`;
   try {
     await repository.store.probe(base.snapshot.name);
     return undefined;

@@ -4,7 +4,7 @@ import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { freePort, Member, must, run, temporaryFolder } from "../harness/processes.ts";
-import { Backup, exported, rangesOf, ShiftedClock, tools } from "./harness.ts";
+import { Backup, exported, rangesOf, ShiftedClock, segmentsOf, tools } from "./harness.ts";
 
 const folder = temporaryFolder("backup-mishaps");
 const inFolder = (name: string) => path.join(folder.path, name);
@@ -208,4 +208,31 @@ it("a damaged repository.json or old description stops neither the backup, nor p
   expect(await runOnce(repository, member, "--base-interval=1ms")).toContain("repository.json is damaged");
   expect((await backup("prune", repository, "--keep-last=2")).code).toBe(0);
   expect((await backup("verify", repository)).stdout).toMatch(/clean\n$/);
+});
+
+it("an empty segment after the newest base fails the status, until the next run has saved a base", async () => {
+  const repository = inFolder("empty-segment");
+  await runOnce(repository);
+  for (const value of ["one", "two"]) {
+    await put(value);
+    await runOnce(repository);
+  }
+  fs.truncateSync(segmentsOf(repository).at(-2)!);
+  expect((await backup("status", repository)).stdout).toMatch(/^FAILED: .* it is empty/);
+  expect(await runOnce(repository)).toContain("it is empty; saving a new base");
+  expect((await backup("status", repository)).stdout).toMatch(/^OK/);
+});
+
+it("a scheduled verification that finds a damaged segment after the newest base causes a new base", async () => {
+  const repository = inFolder("flipped-segment");
+  await runOnce(repository);
+  for (const value of ["one", "two"]) {
+    await put(value);
+    await runOnce(repository);
+  }
+  const damaged = segmentsOf(repository).at(-2)!;
+  fs.writeFileSync(damaged, fs.readFileSync(damaged).fill("harm", 100, 104));
+  await using running = new Backup([repository, "--endpoints", member.endpoint, "--verify-interval=1h"]);
+  await running.logs("saved the base");
+  expect(await exported([repository])).toMatchObject({ k: "two" });
 });

@@ -10,7 +10,7 @@ const PRUNE_INTERVAL_MS = 6 * HOUR_MS;
 const PRUNE_RETRY_MS = 10 * 60_000;
 
 export interface Verdict {
-  /** The snapshots that were restored. */
+  /** The snapshots that were restored, and whose changes are all intact. */
   readonly restored: readonly string[];
   readonly problems: readonly string[];
 }
@@ -27,7 +27,7 @@ export class Housekeeper implements AsyncDisposable {
   readonly #lock: WriterLock;
   readonly #task = new Task<() => void>();
   #pruned: { readonly base: Base; nextMs: number } | undefined;
-  /** A base that verification could not restore. */
+  /** A base that verification could not restore with all its changes. */
   damaged: Base | undefined;
   /** Whether the last attempt to prune has failed. */
   hasPruneFailed = false;

@@ -8,8 +8,8 @@ import {
   isLost,
   latestProblem,
   type Repository,
+  quickProblem,
   readCatalog,
-  refusalProblem,
   snapshotProblem,
 } from "../index.ts";
 
@@ -66,9 +66,9 @@ export async function findResumption(repository: Repository): Promise<Resumption
   const span = spans.at(-1);
   const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
   const listed = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
-  const refusal = listed && (await refusalProblem(repository, listed));
-  const base = refusal ? undefined : listed;
-  const loss = refusal ?? (base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog));
+  const problem = span && listed && (await quickProblem(repository, span, listed));
+  const base = problem ? undefined : listed;
+  const loss = problem ?? (base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog));
   const after = span?.segments.filter(({ lastFrame }) => base && lastFrame >= base.frame) ?? [];
   const changeBytes = after.reduce((sum, { bytes }) => sum + bytes, 0);
   const scheduleMs = span?.bases.findLast(({ reason }) => reason !== CHANGES_OUTGREW)?.timeMs;

@@ -32,6 +32,8 @@ interface Checked {
   readonly revision: number;
   /** Null if the cluster's hash was not recorded after this base. */
   readonly hash: number | null;
+  /** Set if some of the changes after the base cannot be read. */
+  readonly incomplete?: true;
 }
 
 export function verifyRepository(context: CommandContext, location: string): Promise<void> {
@@ -126,6 +128,7 @@ async function verifyBase(
   };
   const endFrame = span.bases[span.bases.indexOf(base) + 1]?.frame ?? Number.POSITIVE_INFINITY;
   let checkpoint: Checkpoint | undefined;
+  let incomplete = false;
   try {
     for await (const { header } of readFrames(repository, span, base)) {
       job.signal?.throwIfAborted();
@@ -134,6 +137,7 @@ async function verifyBase(
     }
   } catch (error) {
     note(error);
+    incomplete = true;
   }
   const { revision, compactRevision = -1 } = checkpoint ?? { revision: base.revision };
   const moment = { span, revision, timeMs: Number.POSITIVE_INFINITY, compactRevision };
@@ -142,7 +146,7 @@ async function verifyBase(
   using file = replayed.file;
   const hash = checkpoint ? snapshotHashKv(file.path, revision).hash : null;
   if (hash === (checkpoint?.hash ?? null))
-    return { base: base.snapshot.name, time: new Date(base.timeMs), revision, hash };
+    return { base: base.snapshot.name, time: new Date(base.timeMs), revision, hash, ...(incomplete && { incomplete }) };
   const hashes = `hashkv ${hash} at revision ${revision}, but the cluster had ${checkpoint?.hash}`;
   problems.add(`${repository.pathOf(base.snapshot.name)} and its changes give ${hashes}; the members may differ`);
   return undefined;

@@ -5,9 +5,9 @@ import {
   latestProblem,
   type Place,
   problemLines,
+  quickProblem,
   Repository,
   readCatalog,
-  refusalProblem,
   snapshotProblem,
   timeText,
 } from "@etcd-ts/backup";
@@ -38,13 +38,14 @@ const UNKNOWN = {
 async function read(
   io: Io,
   options: StatusOptions,
-): Promise<{ repository: Repository; catalog: Catalog; refusal: string | undefined }> {
+): Promise<{ repository: Repository; catalog: Catalog; unusable: string | undefined }> {
   try {
     const repository = await Repository.open(options);
     const catalog = await readCatalog(repository);
-    const base = catalog.spans.at(-1)?.bases.at(-1);
-    const isListed = base && snapshotProblem(repository, catalog, base) === undefined;
-    return { repository, catalog, refusal: isListed ? await refusalProblem(repository, base) : undefined };
+    const span = catalog.spans.at(-1);
+    const base = span?.bases.at(-1);
+    const isListed = span && base && snapshotProblem(repository, catalog, base) === undefined;
+    return { repository, catalog, unusable: isListed ? await quickProblem(repository, span, base) : undefined };
   } catch (error) {
     if (options.isJson) io.out.write(`${JSON.stringify({ ok: false, problem: errorText(error), ...UNKNOWN })}\n`);
     throw error;
@@ -52,13 +53,13 @@ async function read(
 }
 
 export async function printStatus(io: Io, options: StatusOptions): Promise<void> {
-  const { repository, catalog, refusal } = await read(io, options);
+  const { repository, catalog, unusable } = await read(io, options);
   const { writer } = catalog;
   const span = catalog.spans.at(-1);
   const endMs = span?.periods.at(-1)?.untilMs;
   const ageMs = endMs === undefined ? undefined : Date.now() - endMs;
   const running = writer && isAlive(writer) ? writer : undefined;
-  const problem = lossOf(repository, catalog, running !== undefined) ?? refusal ?? ageProblem(ageMs, options.maxAgeMs);
+  const problem = lossOf(repository, catalog, running !== undefined) ?? unusable ?? ageProblem(ageMs, options.maxAgeMs);
   const warnings = [repository.recipientWarning ?? [], problemLines(catalog).filter((line) => line !== problem)].flat();
   for (const line of warnings) io.err.write(`Warning: ${terminalText(line)}\n`);
   if (options.isJson) {
@@ -78,7 +79,7 @@ export async function printStatus(io: Io, options: StatusOptions): Promise<void>
   } else {
     const parts = [
       problem,
-      span && `revision ${span.lastRevision} can be restored, as of ${timeText(endMs!)}`,
+      span && !unusable && `revision ${span.lastRevision} can be restored, as of ${timeText(endMs!)}`,
       running ? `the backup is running on ${running.host}` : "the backup is not running",
       running?.problem,
     ];

@@ -16,8 +16,9 @@ export function verifyInChild(
   return new Promise((resolve, reject) => {
     const child = execFile(program!, words, { signal, maxBuffer: OUTPUT_BYTES_MAX }, (error, stdout, stderr) => {
       try {
-        const { bases, problems }: { bases: { base: string }[]; problems: string[] } = JSON.parse(stdout);
-        resolve({ restored: bases.map(({ base }) => base), problems });
+        const { bases, problems }: { bases: { base: string; incomplete?: true }[]; problems: string[] } =
+          JSON.parse(stdout);
+        resolve({ restored: bases.flatMap(({ base, incomplete }) => (incomplete ? [] : base)), problems });
       } catch {
         const said = stderr
           .trim()
