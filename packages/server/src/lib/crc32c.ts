@@ -147,10 +147,32 @@ const TABLES_BYTES = SLICES * 1024;
 let common: CrcMemory | undefined;
 let module: WebAssembly.Module | undefined;
 
+function plainMemory(length: number): CrcMemory {
+  const bytes = new Uint8Array(length);
+  return {
+    bytes,
+    crc: (offset, count, previous) => shortCrc(bytes.subarray(offset, offset + count), previous),
+    copy: (to, from, count) => void bytes.copyWithin(to, from, from + count),
+    fold: (to, from, count) => {
+      for (let i = 0; i < count; i++) {
+        let byte = bytes[to + i] as number;
+        for (const distance of FOLD_DISTANCES) byte ^= bytes[from + REST_BYTES + i - distance] as number;
+        bytes[to + i] = byte;
+      }
+    },
+  };
+}
+
 export function crcMemory(bytes: number): CrcMemory {
   module ??= new WebAssembly.Module(program());
   const pages = Math.ceil((TABLES_BYTES + bytes) / WASM_PAGE_BYTES);
-  const memory = new WebAssembly.Memory({ initial: pages, maximum: pages });
+  let memory: WebAssembly.Memory;
+  try {
+    memory = new WebAssembly.Memory({ initial: pages, maximum: pages });
+  } catch {
+    // V8 reserves up to 10 GiB of address space for each memory, which `ulimit -v` may not allow.
+    return plainMemory(bytes);
+  }
   const { exports } = new WebAssembly.Instance(module, { m: { m: memory } });
   const update = exports["c"] as (at: number, length: number, previous: number) => number;
   const move = exports["m"] as (to: number, from: number, length: number) => void;

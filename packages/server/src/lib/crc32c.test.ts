@@ -1,0 +1,17 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { crc32c } from "./crc32c.ts";
+
+test("crc32c() gives the same sums if there is no address space for WebAssembly", async () => {
+  const bytes = Uint8Array.from({ length: 120_000 }, (_, i) => (i * i + (i >> 7)) & 0xff);
+  const lengths = [64, 1000, 1696, 1711, 5000, 49_152, 120_000];
+  const sums = (sum: typeof crc32c) => lengths.map((length) => sum(bytes.subarray(0, length), length));
+  const expected = sums(crc32c);
+  const Memory = vi.fn(function Memory() {
+    throw new RangeError("WebAssembly.Memory(): could not allocate memory");
+  });
+  vi.stubGlobal("WebAssembly", { Module: class {}, Memory });
+  onTestFinished(() => void vi.unstubAllGlobals());
+  vi.resetModules();
+  expect(sums((await import("./crc32c.ts")).crc32c)).toEqual(expected);
+  expect(Memory).toHaveBeenCalled();
+});
