@@ -127,7 +127,7 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: str
     text:
       `The usable directories are not a quorum ${ofCluster}.\nRecover the cluster from directory 1, the newest.\n` +
       (uncertain > 0
-        ? `This drops the end of its log (${entries(uncertain)}), which is not known to be committed.\n`
+        ? `The end of its log (${entries(uncertain)}) is not known to be committed: etcd-ts keeps it, and etcd drops it.\n`
         : "") +
       "Make a backup, then start the member once with its usual flags and --force-new-cluster:",
     commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],

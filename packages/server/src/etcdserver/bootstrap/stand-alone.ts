@@ -50,9 +50,17 @@ export async function replaceLog(
   return { snapshot, hardState: state };
 }
 
+function isRemovalOf(id: bigint, { type, data }: Entry): boolean {
+  const change = type === EntryType.EntryConfChange && data ? ConfChange.decode(data) : undefined;
+  return change?.type === ConfChangeType.ConfChangeRemoveNode && change.nodeId === id;
+}
+
 /**
- * Drops uncommitted entries, and appends committed changes that remove all other members. This member then continues
- * alone, with its data and IDs.
+ * Commits the log, and appends committed changes that remove all other members. This member then continues alone, with
+ * its data and IDs.
+ *
+ * etcd drops the entries after the commit index. But that index is not synced before a write is acknowledged, so it
+ * does not tell which writes were. The callers of the other entries got no result, and must expect either.
  */
 export async function standAlone(
   deps: StandAloneDeps,
@@ -68,8 +76,11 @@ export async function standAlone(
 ): Promise<{ hardState: HardState; entries: Entry[] }> {
   const { logger } = deps;
   const { hardState, snapshot, nodeId } = from;
-  const commit = Math.max(hardState.commit, from.consistentIndex);
-  const entries = from.entries.filter((entry) => entry.index <= commit);
+  const knownCommit = Math.max(hardState.commit, from.consistentIndex);
+  // The member must outlast its own removal, after which it has acknowledged nothing.
+  const removal = from.entries.findIndex((entry) => entry.index > knownCommit && isRemovalOf(nodeId, entry));
+  const entries = removal < 0 ? from.entries : from.entries.slice(0, removal);
+  const commit = Math.max(knownCommit, entries.at(-1)?.index ?? snapshot?.metadata.index ?? 0);
   const dropped = from.entries.length - entries.length;
   if (dropped > 0) {
     logger.info("discarding uncommitted WAL entries", {
