@@ -1,7 +1,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
-import type { FileSizes } from "./backend/environment.ts";
+import type { FileSizes } from "./backend/counted-size.ts";
 
 /** Logs the start of a defragmentation, with etcd's messages; the returned function logs its end. */
 export function logDefragmentation(

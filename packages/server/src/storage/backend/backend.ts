@@ -15,7 +15,8 @@
  * - Batches become durable in order.
  * - A written row is visible to every later read: its layer is dropped only after the commit, once the main thread has
  *   renewed its read transaction.
- * - A failed commit is reported once to `onFatal`; nothing is reported as durable afterwards.
+ * - A failed commit is reported once to `onFatal`; nothing is reported as durable afterwards. After
+ *   `waitForDiskUntil`, a commit that meets a full disk is repeated instead.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -27,11 +28,20 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
 import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
-import { InlineCommitter, WorkerCommitter } from "./committer.ts";
-import { countedInUse, countedRowBytes, countedSize } from "./counted-size.ts";
-import { DatabaseFile, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
+import { type Committed, InlineCommitter, WorkerCommitter } from "./committer.ts";
+import {
+  countedInUse,
+  countedRowBytes,
+  countedSize,
+  type FileSizes,
+  fileBytesOfRow,
+  freshBytesOf,
+  reportedSize,
+  type Sizes,
+} from "./counted-size.ts";
+import { DatabaseFile, NO_SPACE, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
 import { defragment, type Replay } from "./defragment.ts";
-import { Environment, type FileSizes, type Sizes } from "./environment.ts";
+import { Environment } from "./environment.ts";
 import { KeyFilter } from "./key-filter.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
 import { createDatabaseAtomically, prepareEnvironmentFiles } from "./prepare.ts";
@@ -41,6 +51,7 @@ import type {
   BackendOptions,
   BackendSnapshot,
   BackendTxn,
+  BackendUsage,
   Defragmented,
   RowSpace,
   ScanOptions,
@@ -65,6 +76,7 @@ const UNPAUSED_OPERATIONS_MIN = 90_000;
 const UNPAUSED_BYTES_MIN = budgetBytes(24 * 1024 * 1024);
 /** Limit for data waiting to be written to the new file of a defragmentation. */
 const REPLAY_BYTES_MAX = budgetBytes(128 * 1024 * 1024);
+const FULL_DISK_RETRY_MS = 1000;
 const OPEN_SNAPSHOTS_MAX = 512;
 const LIVE = indexOf("live");
 const KEY = indexOf("key");
@@ -118,6 +130,13 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   /** Counted size of the keys and leases in the open layer, and in the one that is being committed. */
   #openRowBytes = 0;
   #committingRowBytes = 0;
+  /** What those rows will take in the file. */
+  #openFileBytes = 0;
+  #committingFileBytes = 0;
+  /** The last commit has enlarged the file. */
+  #hasGrown = false;
+  #waitsForDiskUntil: AbortSignal | undefined;
+  #isWaitingForDisk = false;
   #defragmenting: Promise<Defragmented> | undefined;
   #defragmentations = 0;
   /** Resolves when the last queued replacement of the file has succeeded or failed. */
@@ -236,6 +255,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#open.reserve(index, keyBytes, valueBytes, this.#space);
     if ((index === KEY || index === LEASE) && valueBytes !== undefined) {
       this.#openRowBytes += countedRowBytes(keyBytes, valueBytes);
+      this.#openFileBytes += fileBytesOfRow(keyBytes, valueBytes, this.#file.environment.pageBytes);
     }
     return this.#space;
   }
@@ -281,19 +301,23 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     failpoint("commitAfterPreCommitHook");
     this.#committing = layer;
     this.#committingRowBytes = this.#openRowBytes;
+    this.#committingFileBytes = this.#openFileBytes;
     this.#openRowBytes = 0;
+    this.#openFileBytes = 0;
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open, layer];
     const replayed = this.#replay?.commit(layer);
     this.#options.observer?.committing?.();
-    this.#lastCommit = this.#file.committer.commit(layer).then(
+    this.#lastCommit = this.#commit(layer).then(
       ({ sizes, durationMs }) => {
         this.#options.observer?.committed?.({ operations: layer.operations, durationMs });
         // From now on, reads of these rows go to LMDB, so they must see the worker's commit.
         this.#file.environment.renew();
         this.readFrom(this.#file.environment.stores);
+        this.#hasGrown = sizes.fileBytes > this.#sizes.fileBytes;
         this.#sizes = sizes;
         this.#committingRowBytes = 0;
+        this.#committingFileBytes = 0;
         this.#durable = number;
         this.#liveKeys.add(layer.hashes(LIVE));
         this.#committing = undefined;
@@ -308,6 +332,29 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
           new Error(`failed to commit to ${this.path}: ${writeFailureReason(error, this.path)}`, { cause: error }),
         ),
     );
+  }
+
+  waitForDiskUntil(stop: AbortSignal): void {
+    this.#waitsForDiskUntil = stop;
+  }
+
+  /** A transaction that does not fit changes nothing, and its rows stay readable in their layer. */
+  async #commit(layer: Layer): Promise<Committed> {
+    const { clock, logger } = this.#options;
+    for (;;) {
+      try {
+        const committed = await this.#file.committer.commit(layer);
+        this.#isWaitingForDisk = false;
+        return committed;
+      } catch (error) {
+        const stop = this.#waitsForDiskUntil;
+        if (!stop || stop.aborted || writeFailureReason(error as Error, this.path) !== NO_SPACE) throw error;
+        if (!this.#isWaitingForDisk)
+          logger.error("waiting for free space to commit", { path: this.path, error: NO_SPACE });
+        this.#isWaitingForDisk = true;
+        await clock.sleep(FULL_DISK_RETRY_MS, stop).catch(() => {});
+      }
+    }
   }
 
   #continueCommits(): void {
@@ -441,6 +488,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 
   /** Copies the current file. Commits must be paused during the call, but may resume before its promise resolves. */
   copyTo(fresh: DatabaseFile): Promise<unknown> {
+    fresh.environment.requireSpace(freshBytesOf(this.#sizes));
     return fresh.committer.copyFrom(this.path, this.#file.environment).catch((error: unknown) => {
       if (error instanceof DamageError) this.reportDamage(error);
       throw error;
@@ -508,6 +556,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#liveKeys.reset();
     this.#open.release();
     this.#openRowBytes = 0;
+    this.#openFileBytes = 0;
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open];
     this.#timer?.cancel();
@@ -522,16 +571,28 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   // ---- sizes, close
 
   sizeBytes(): number {
-    return Math.max(countedSize(this.#sizes.peakBytes, this.#sizes.fileBytes), this.sizeInUseBytes());
+    return Math.max(reportedSize(this.#sizes), this.sizeInUseBytes());
   }
 
   sizeInUseBytes(): number {
     return countedInUse(this.#sizes.rowBytes + this.#openRowBytes + this.#committingRowBytes);
   }
 
+  get usage(): BackendUsage {
+    const sizes = this.#sizes;
+    // A file that grows beside a snapshot has no free pages left but those that the snapshot holds.
+    const takenBytes = this.#openSnapshots > 0 && this.#hasGrown ? sizes.fileBytes : sizes.inUseBytes;
+    return {
+      countedBytes: Math.max(countedSize(sizes), this.sizeInUseBytes()),
+      neededBytes: takenBytes + this.#openFileBytes + this.#committingFileBytes,
+      isDefragmenting: this.#defragmenting !== undefined,
+      isWaitingForDisk: this.#isWaitingForDisk,
+    };
+  }
+
   fileSizes(): FileSizes {
-    const { fileBytes, inUseBytes } = this.#sizes;
-    return { fileBytes, inUseBytes: inUseBytes + this.#open.bytes + (this.#committing?.bytes ?? 0) };
+    const { fileBytes } = this.#sizes;
+    return { fileBytes, inUseBytes: freshBytesOf(this.#sizes) + this.#open.bytes + (this.#committing?.bytes ?? 0) };
   }
 
   close(): Promise<void> {

@@ -7,7 +7,8 @@ import { assert } from "../../lib/assert.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { copyRows } from "./copy.ts";
-import type { Environment, Sizes } from "./environment.ts";
+import type { Sizes } from "./counted-size.ts";
+import type { Environment } from "./environment.ts";
 import type { Layer } from "./layer.ts";
 import { TABLE_LIST } from "./types.ts";
 

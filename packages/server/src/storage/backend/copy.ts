@@ -2,7 +2,6 @@
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { describeRow } from "../schema/describe-row.ts";
-import { countedRowBytes } from "./counted-size.ts";
 import type { Environment, Store } from "./environment.ts";
 import { hasRightSum, isBucket, withSum } from "./sums.ts";
 import { TABLES } from "./types.ts";
@@ -13,7 +12,6 @@ const BATCH_BYTES_MAX = 32 * 1024 * 1024;
 
 /** Copies a consistent state of `source` to the empty `target`. Synchronous. Throws DamageError. */
 export function copyRows(source: Environment, target: Environment): void {
-  target.requireSpace(source.fileSizes().inUseBytes);
   const transaction = source.root.useReadTransaction();
   try {
     failpoint("defragdbFail");
@@ -23,7 +21,7 @@ export function copyRows(source: Environment, target: Environment): void {
       const addsSums = to.sumBytes > 0 && from.sumBytes === 0;
       const rows = from.getRange({ transaction })[Symbol.iterator]();
       for (let more = true; more; ) {
-        target.transact(() => {
+        target.transact((tally) => {
           let bytes = 0;
           for (let count = 0; count < BATCH_ROWS_MAX && bytes < BATCH_BYTES_MAX; count++) {
             const next = rows.next();
@@ -34,12 +32,17 @@ export function copyRows(source: Environment, target: Environment): void {
               throw new DamageError(`${describeRow(name, key, value)} is damaged: its checksum is wrong`);
             }
             to.putSync(key, addsSums ? withSum(key, value) : value, APPEND);
-            bytes += countedRowBytes(key.length, value.length - from.sumBytes);
+            bytes += key.length + value.length;
+            if (isBucket(name)) tally.add(key.length, value.length - from.sumBytes);
           }
-          return isBucket(name) ? bytes : 0;
         });
       }
     }
+    // The leaves are as full as they can be, so their size replaces the estimate.
+    const { bucketLeafBytes, leafBytes } = target.sizes();
+    target.transact((tally) => {
+      tally.leafBytes = bucketLeafBytes - leafBytes;
+    });
   } finally {
     transaction.done();
   }

@@ -10,6 +10,8 @@ import type { BackendOptions, BackendSnapshot } from "./types.ts";
 /** If less disk space than this is left, a failed write is attributed to a full disk. */
 const FULL_DISK_BYTES = 1024 * 1024;
 
+export const NO_SPACE = "no space left on device";
+
 interface SnapshotListener {
   closed(): void;
   damaged(damage: DamageError): void;
@@ -85,7 +87,7 @@ export async function openDatabaseFile(file: string, options: BackendOptions): P
 export function writeFailureReason(error: Error, file: string): string {
   try {
     const { bavail, bsize } = fs.statfsSync(path.dirname(file));
-    if (bavail * bsize < FULL_DISK_BYTES) return "no space left on device";
+    if (bavail * bsize < FULL_DISK_BYTES) return NO_SPACE;
   } catch {
     // The disk may be unavailable.
   }

@@ -8,7 +8,7 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import type { LmdbBackend } from "./backend.ts";
 import type { Committer } from "./committer.ts";
-import { type DatabaseFile, openDatabaseFile, writeFailureReason } from "./database-file.ts";
+import { type DatabaseFile, NO_SPACE, openDatabaseFile, writeFailureReason } from "./database-file.ts";
 import type { Layer } from "./layer.ts";
 import { prepareEnvironmentFiles } from "./prepare.ts";
 import type { BackendOptions, Defragmented } from "./types.ts";
@@ -64,6 +64,7 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
   let fresh: DatabaseFile | undefined;
   observer?.defragmenting?.(true);
   try {
+    if (backend.usage.isWaitingForDisk) throw new Error(NO_SPACE);
     failpoint("defragOpenFileError");
     prepareEnvironmentFiles(temporary);
     failpoint("defragBeforeCopy");

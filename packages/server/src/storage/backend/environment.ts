@@ -10,7 +10,19 @@ import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { PAGE_BYTES_MAX } from "../lmdb/format.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { COUNTS_KEY, countedRowBytes, decodeCounts, encodeCounts, type RowCounts } from "./counted-size.ts";
+import {
+  COUNTS_KEY,
+  type CountsRow,
+  countedInUse,
+  decodeCounts,
+  encodeCounts,
+  overheadOf,
+  PAGES_KEY,
+  type PageSizes,
+  type RowCounts,
+  RowTally,
+  type Sizes,
+} from "./counted-size.ts";
 import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
 import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf, withSum } from "./sums.ts";
 import { BUCKETS, TABLES, type Table } from "./types.ts";
@@ -43,14 +55,6 @@ export interface EnvironmentOptions {
   readonly mapSizeBytes?: number | undefined;
 }
 
-/** File sizes after the last commit, in whole pages. */
-export interface FileSizes {
-  readonly fileBytes: number;
-  readonly inUseBytes: number;
-}
-
-export type Sizes = FileSizes & RowCounts;
-
 /** Appends after the last row of the table; returns false if the key is not greater than it. */
 const APPEND = { append: true } as const;
 
@@ -58,6 +62,10 @@ const DEFAULT_MAP_SIZE_BYTES = 2 ** 38;
 /** Maximum number of concurrent read transactions; each needs 64 bytes in the lock file. */
 const READERS_MAX = 1024;
 const META_PAGES = 2;
+/** A commit that frees more than this share of the file is followed by an empty one. */
+const LARGE_RELEASE_SHARE = 1 / 16;
+/** The transaction of a file that lmdb/writer.ts has written, whose leaves are full. */
+const FIRST_TRANSACTION = 1;
 
 /** Keys and values up to this size are copied in a loop, which is faster than a function call. */
 const COPIED_BYTES_MAX = 48;
@@ -107,8 +115,9 @@ export class Environment {
   readonly hasSums: boolean;
   /** Descriptor of the file, valid after a rename; for reading pages that a read transaction pins. */
   readonly descriptor: number;
+  readonly pageBytes: number;
   readonly #path: string;
-  /** The table with the row of counts; undefined in a file without checksums. */
+  /** The table with the rows of counts; undefined in a file without checksums. */
   readonly #countsTable: Database<Uint8Array, Uint8Array> | undefined;
   #counts: RowCounts | undefined;
 
@@ -128,6 +137,7 @@ export class Environment {
       permissionsMode: 0o600,
     } as Parameters<typeof open>[0]) as RootDatabase<Uint8Array, Uint8Array>;
     this.descriptor = fs.openSync(options.path, "r");
+    this.pageBytes = (this.root.getStats() as DbStats).pageSize;
     // Create all tables in one transaction: in a new file, each would need its own sync otherwise.
     const openStore = (name: string) =>
       this.root.openDB<Uint8Array, Uint8Array>({ name, encoding: "binary", keyEncoding: "binary" });
@@ -178,48 +188,67 @@ export class Environment {
 
   /** No other thread may commit meanwhile. */
   sizes(): Sizes {
-    return { ...this.fileSizes(), ...this.#currentCounts() };
-  }
-
-  #currentCounts(): RowCounts {
+    const file = this.fileSizes();
     const transaction = (this.root.getStats() as EnvironmentStats).lastTxnId;
-    if (this.#counts?.transaction === transaction) return this.#counts;
+    if (this.#counts?.transaction !== transaction) this.#counts = this.#readCounts(transaction, file);
+    const sizes = { ...file, ...this.#counts };
+    return { ...sizes, overheadBytes: Math.max(sizes.overheadBytes, overheadOf(sizes)) };
+  }
+
+  #readCounts(transaction: number, file: PageSizes): RowCounts {
     this.renew();
-    const stored = decodeCounts(this.#countsTable?.getBinary(COUNTS_KEY));
-    this.#counts = stored?.transaction === transaction ? stored : this.#recount(transaction, stored?.peakBytes);
-    return this.#counts;
+    const [rows, pages] = [COUNTS_KEY, PAGES_KEY].map((key) => decodeCounts(key, this.#countsTable?.getBinary(key)));
+    if (rows?.[0] === transaction && pages?.[0] === transaction)
+      return { transaction, rowBytes: rows[1], peakBytes: rows[2], leafBytes: pages[1], overheadBytes: pages[2] };
+    const isFresh = rows?.[0] === transaction && transaction === FIRST_TRANSACTION;
+    const { rowBytes, leafBytes } = isFresh
+      ? { rowBytes: rows[1], leafBytes: file.bucketLeafBytes }
+      : this.#tally(file);
+    // The quota goes on counting what the release that wrote the file has counted: the peak, or else the free pages.
+    const freeBytes = rowBytes === 0 ? 0 : file.fileBytes - file.inUseBytes;
+    const peakBytes = Math.max(rowBytes, rows?.[2] ?? rowBytes + freeBytes);
+    return { transaction, rowBytes, peakBytes, leafBytes, overheadBytes: file.fileBytes - countedInUse(peakBytes) };
   }
 
-  /** Without a recorded peak, the free pages count as they are. */
-  #recount(transaction: number, peakBytes: number | undefined): RowCounts {
+  #tally({ bucketLeafBytes }: PageSizes): RowTally {
+    const tally = new RowTally(this.pageBytes);
+    if (bucketLeafBytes === 0) return tally;
     const file = new LmdbFile(this.#path, this.descriptor);
-    let rowBytes = 0;
-    const add = (keyBytes: number, valueBytes: number): void => {
-      rowBytes += countedRowBytes(keyBytes, valueBytes);
-    };
-    for (const bucket of BUCKETS) file.eachSize(bucket, add);
-    const freeBytes = rowBytes === 0 ? 0 : file.sizeBytes - file.inUseBytes;
-    return { transaction, rowBytes, peakBytes: Math.max(rowBytes, peakBytes ?? rowBytes + freeBytes) };
+    for (const bucket of BUCKETS) file.eachSize(bucket, (keyBytes, valueBytes) => tally.add(keyBytes, valueBytes));
+    return tally;
   }
 
-  /** Runs `write` in one durable transaction. It returns by how much it has changed the size that the quota counts. */
-  transact(write: () => number): void {
-    const before = this.#currentCounts();
+  /** Runs `write` in one durable transaction. It must enter the rows that it changes in the buckets into the tally. */
+  transact(write: (tally: RowTally) => void): void {
+    const before = this.sizes();
+    const tally = new RowTally(this.pageBytes);
+    const put = (key: Uint8Array, row: CountsRow) => this.#countsTable?.putSync(key, withSum(key, encodeCounts(row)));
     this.#counts = this.root.transactionSync(() => {
-      const rowBytes = before.rowBytes + write();
-      const counts = { transaction: before.transaction + 1, rowBytes, peakBytes: Math.max(before.peakBytes, rowBytes) };
-      this.#countsTable?.putSync(COUNTS_KEY, withSum(COUNTS_KEY, encodeCounts(counts)));
-      return counts;
+      write(tally);
+      const transaction = before.transaction + 1;
+      const rowBytes = before.rowBytes + tally.rowBytes;
+      const peakBytes = Math.max(before.peakBytes, rowBytes);
+      const leafBytes = before.leafBytes + tally.leafBytes;
+      put(COUNTS_KEY, [transaction, rowBytes, peakBytes]);
+      put(PAGES_KEY, [transaction, leafBytes, before.overheadBytes]);
+      return { transaction, rowBytes, peakBytes, leafBytes, overheadBytes: before.overheadBytes };
     }, 2);
   }
 
-  fileSizes(): FileSizes {
+  fileSizes(): PageSizes {
     const tables = this.stores.map((store) => store.getStats() as EnvironmentStats);
     const { root, free, lastPageNumber, pageSize } = tables.at(-1) as EnvironmentStats;
     const others = [root, free, ...(this.#countsTable ? [this.#countsTable.getStats() as DbStats] : [])];
-    const pages = [...tables, ...others].reduce((sum, stats) => sum + pagesOf(stats), META_PAGES);
-    const filePages = lastPageNumber + 1;
-    return { fileBytes: filePages * pageSize, inUseBytes: Math.min(pages, filePages) * pageSize };
+    const bytesOf = (trees: readonly DbStats[], pages = pagesOf): number =>
+      trees.reduce((sum, stats) => sum + pages(stats) * pageSize, 0);
+    const buckets = tables.filter((_stats, at) => isBucket(TABLES[at] as Table));
+    const fileBytes = (lastPageNumber + 1) * pageSize;
+    return {
+      fileBytes,
+      inUseBytes: Math.min(fileBytes, META_PAGES * pageSize + bytesOf([...tables, ...others])),
+      bucketLeafBytes: bytesOf(buckets, (stats) => stats.treeLeafPageCount),
+      indexBytes: bytesOf(tables) - bytesOf(buckets),
+    };
   }
 
   /**
@@ -239,17 +268,18 @@ export class Environment {
    */
   commit(chunks: readonly Uint8Array[], used: readonly number[]): void {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
+    const { fileBytes, inUseBytes } = this.fileSizes();
     failpoint("beforeStartDBTxn");
-    this.transact(() => {
+    this.transact((tally) => {
       failpoint("afterStartDBTxn");
-      let growthBytes = 0;
       for (const batch of splitIntoParts(chunks, used)) {
-        for (const [table, store] of this.stores.entries()) growthBytes += writeTable(store, batch, table);
+        for (const [table, store] of this.stores.entries()) writeTable(store, batch, table, tally);
       }
       failpoint("beforeCommit");
-      return growthBytes;
     });
     failpoint("afterCommit");
+    // LMDB reuses a page only after the next commit, which would otherwise enlarge the file by its whole batch.
+    if (inUseBytes - this.fileSizes().inUseBytes > fileBytes * LARGE_RELEASE_SHARE) this.transact(() => {});
   }
 
   /** Closes the descriptor last, in another thread: freeing the disk space of a large deleted file takes long. */
@@ -275,24 +305,20 @@ interface EnvironmentStats extends DbStats {
 
 const pagesOf = (stats: DbStats): number => stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
 
-/**
- * Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number.
- * Returns the change of the size that the quota counts.
- */
-function writeTable(store: Store, batch: BatchRows, table: number): number {
+/** Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number. */
+function writeTable(store: Store, batch: BatchRows, table: number, tally: RowTally): void {
   const rows = batch.inOrder(table);
-  if (rows.length === 0) return 0;
+  if (rows.length === 0) return;
   const { keyAt, keyBytes, valueBytes } = batch;
   const bytes: PartOfBuffer = batch.bytes;
   // lmdb interprets `start` and `end` relative to the underlying memory.
   assert(bytes.byteOffset === 0, "a batch must start at the beginning of its buffer");
   const keyed = store as unknown as { writeKey: WriteKey; putSync: PutSync; lastSize: number };
   const isCounted = isBucket(TABLES[table] as Table);
-  const storedBytes = (row: number): number =>
-    isCounted && store.getBinaryFast(row as unknown as Uint8Array)
-      ? countedRowBytes(keyBytes[row] as number, keyed.lastSize - store.sumBytes)
-      : 0;
-  let growthBytes = 0;
+  const subtractStored = (row: number): void => {
+    if (isCounted && store.getBinaryFast(row as unknown as Uint8Array))
+      tally.add(keyBytes[row] as number, keyed.lastSize - store.sumBytes, -1);
+  };
   const { writeKey } = keyed;
   keyed.writeKey = (key, target, at) => {
     const row = key as number;
@@ -308,7 +334,7 @@ function writeTable(store: Store, batch: BatchRows, table: number): number {
     for (const row of rows) {
       const length = valueBytes[row] as number;
       if (length === NO_VALUE) {
-        growthBytes -= storedBytes(row);
+        subtractStored(row);
         store.removeSync(row as unknown as Uint8Array);
         continue;
       }
@@ -322,12 +348,11 @@ function writeTable(store: Store, batch: BatchRows, table: number): number {
       bytes.start = start;
       bytes.end = end;
       isAtEnd = isAtEnd && keyed.putSync(row, bytes, APPEND);
-      if (isCounted) growthBytes += countedRowBytes(keyBytes[row] as number, length);
+      if (isCounted) tally.add(keyBytes[row] as number, length);
       if (isAtEnd) continue;
-      growthBytes -= storedBytes(row);
+      subtractStored(row);
       if (!keyed.putSync(row, bytes)) throw new Error("LMDB refused to store a row");
     }
-    return growthBytes;
   } finally {
     keyed.writeKey = writeKey;
   }

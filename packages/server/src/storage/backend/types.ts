@@ -161,12 +161,15 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * Rejects, without any change, if the file cannot be opened or renamed.
    */
   replaceWith(file: string): Promise<void>;
-  /** Returns the size that the quota counts (counted-size.ts), including buffered writes; reported as `dbSize`. */
+  /** Returns `dbSize` (counted-size.ts), including buffered writes. */
   sizeBytes(): number;
   /** Returns `sizeBytes()` without what a defragmentation frees; reported as `dbSizeInUse`. */
   sizeInUseBytes(): number;
-  /** Returns the sizes on the disk. The part in use includes buffered writes. */
+  /** Returns the sizes on the disk. The part in use is what a copy would take, with the buffered writes. */
   fileSizes(): { readonly fileBytes: number; readonly inUseBytes: number };
+  readonly usage: BackendUsage;
+  /** Until `stop`, a commit that meets a full disk waits for free space instead of failing. */
+  waitForDiskUntil(stop: AbortSignal): void;
   /** Flushes, then stops the worker and closes the file. Open snapshots remain readable until they are closed. */
   close(): Promise<void>;
 }
@@ -210,4 +213,14 @@ export interface BackendOptions {
   /** Address space for the file, 256 GiB by default. Takes no disk space; LMDB maps more if the file outgrows it. */
   readonly mapSizeBytes?: number | undefined;
   readonly observer?: BackendObserver | undefined;
+}
+
+/** What decides whether there is room for a write. The sizes include buffered writes. */
+export interface BackendUsage {
+  /** The size that the quota counts. */
+  readonly countedBytes: number;
+  /** The part of the file that new rows cannot use. */
+  readonly neededBytes: number;
+  readonly isDefragmenting: boolean;
+  readonly isWaitingForDisk: boolean;
 }

@@ -87,7 +87,7 @@ export class LmdbWriter {
   async finish(): Promise<number> {
     const { rowBytes } = this;
     const counts = new TableWriter(this.output, SUM_BYTES, 0);
-    counts.put(COUNTS_KEY, encodeCounts({ transaction: PAGE_TRANSACTION, rowBytes, peakBytes: rowBytes }));
+    counts.put(COUNTS_KEY, encodeCounts([PAGE_TRANSACTION, rowBytes, rowBytes]));
     counts.finish();
     this.#tables.set(SUMS_MARK, counts);
     const root = new TableWriter(this.output, 0, NODE_TREE);

@@ -7,7 +7,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { FileSizes } from "../backend/environment.ts";
+import type { FileSizes } from "../backend/counted-size.ts";
 import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
