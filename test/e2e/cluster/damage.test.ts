@@ -3,7 +3,15 @@ import fs from "node:fs";
 import path from "node:path";
 import { Code } from "@etcd-ts/client/wire";
 import { describe, expect, test } from "vitest";
-import { damageRounds, damageValue as damage, SECOND_FAULTS, tightDiskEnv, tightDiskFile } from "../harness/damage.ts";
+import {
+  damageRounds,
+  damageValue as damage,
+  diverge,
+  markUnverified,
+  SECOND_FAULTS,
+  tightDiskEnv,
+  tightDiskFile,
+} from "../harness/damage.ts";
 import { byteFlips, databaseOf } from "../harness/flips.ts";
 import {
   httpGet,
@@ -245,24 +253,28 @@ describe("a member with peers", () => {
     expect(alone.log).toMatch(/"fatal".*this cluster was restored from a snapshot/);
   }, 240_000);
 
-  test("compares what it has rebuilt with the others before it serves, and replaces it if it differs", async () => {
+  test("compares what it has rebuilt with the others before it serves, and replaces it if a majority differs", async () => {
     await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });
-    const [a, b] = cluster.slots as [Slot, Slot];
+    const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
     await fill(a);
     await cluster.settledHash();
     await b.member?.stop();
-    // The database of etcd has no checksums, so the changed value gets a valid one on the way back.
-    await must("etcdutl", ["migrate", "--data-dir", b.dataDir, "--to", "bbolt"]);
-    const bolt = path.join(b.dataDir, "member/snap/db");
-    fs.writeFileSync(bolt, fs.readFileSync(bolt, "latin1").replaceAll("balance=1000", "balance=9000"), "latin1");
-    await must("etcdutl", ["migrate", "--data-dir", b.dataDir, "--to", "lmdb"]);
-    // As if it had been killed between a rebuild and the comparison.
+    await diverge(b);
+    markUnverified(b);
     const marker = `${databaseOf(b)}.unverified`;
-    fs.writeFileSync(marker, "");
+    // One member against another is no majority.
+    await c.member?.stop();
     await cluster.launch(b);
+    const reason = await until("the member reports the disagreement", async () => {
+      const health = await httpGet(`http://${b.endpoint}/health`);
+      return health.includes("no majority has the same keys") && health;
+    });
+    expect(reason).not.toContain("damaged");
+    expect(fs.existsSync(`${databaseOf(b)}.damaged`)).toBe(false);
+    await cluster.launch(c);
     await expectRepaired(cluster, b);
     expect(b.member?.log.split("ready to serve client requests")[0]).toMatch(
-      /keys differ from the cluster's.*has the hash/,
+      /keys differ from the cluster's.*with the hash/,
     );
     expect(fs.existsSync(marker)).toBe(false);
 
@@ -275,7 +287,7 @@ describe("a member with peers", () => {
       `${(await cluster.settledHash()).revision}`,
     ]);
     await b.member?.stop();
-    fs.writeFileSync(marker, "");
+    markUnverified(b);
     await cluster.restart(b);
     expect(b.member?.log).toMatch(/verified the database against other members.*ready to serve client requests/s);
   }, 240_000);

@@ -10,7 +10,7 @@ import type { Client } from "@etcd-ts/client";
 import { CompareTarget, KV } from "@etcd-ts/client/wire";
 import { type Random, SeededRandom } from "../../../packages/server/src/lib/random.ts";
 import { databaseOf, flipByte } from "./flips.ts";
-import { httpGet, ourBin, repoRoot, until } from "./processes.ts";
+import { httpGet, must, ourBin, repoRoot, until } from "./processes.ts";
 import { firstBins, STARTS, type Start, startAs } from "./starts.ts";
 import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
 
@@ -41,6 +41,17 @@ export function damageValue(member: Pick<Slot, "dataDir">): boolean {
   fs.closeSync(descriptor);
   return content.includes(BALANCE);
 }
+
+/** Changes the value in a stopped member of ours so that its checksum is right: etcd's database has none. */
+export async function diverge({ dataDir }: Slot): Promise<void> {
+  await must("etcdutl", ["migrate", "--data-dir", dataDir, "--to", "bbolt"]);
+  const bolt = path.join(dataDir, "member/snap/db");
+  fs.writeFileSync(bolt, fs.readFileSync(bolt, "latin1").replaceAll(BALANCE, "balance=9000"), "latin1");
+  await must("etcdutl", ["migrate", "--data-dir", dataDir, "--to", "lmdb"]);
+}
+
+/** Makes a stopped member compare its hash, as if it had been killed after a rebuild. */
+export const markUnverified = (slot: Slot): void => fs.writeFileSync(`${databaseOf(slot)}.unverified`, "");
 
 /** While this file exists, a member with {@link tightDiskEnv} sees only 1 MB of free space. */
 export const tightDiskFile = ({ dataDir }: Slot): string => `${dataDir}.tight`;
@@ -234,6 +245,28 @@ const secondFaults = {
     await round.damage(victim, a);
     if (b.bin === ourBin) await round.damage(b, a);
     await round.write(a);
+  },
+  /** Neither of the other two is a majority, whichever leads. The diverged one is repaired once both others run. */
+  async "a diverged member"(round: Round) {
+    const { cluster, victim, a, b, random } = round;
+    const [odd, sound] = a.bin === ourBin ? [a, b] : [b, a];
+    if (odd.bin !== ourBin) return round.damage(victim, a);
+    await odd.member?.stop();
+    await diverge(odd);
+    await cluster.restart(odd);
+    await victim.member?.stop();
+    await cluster.moveLeader(random.below(3) > 0 ? odd : sound);
+    if (!damageValue(victim)) throw new Error("the value is not in the file");
+    await cluster.launch(victim);
+    await until("the member names the disagreement", async () =>
+      (await httpGet(`http://${victim.endpoint}/health`)).includes("the other members disagree"),
+    );
+    await round.write(sound);
+    await odd.member?.stop();
+    await victim.member?.ready();
+    await cluster.moveLeader(victim);
+    markUnverified(odd);
+    await cluster.launch(odd);
   },
   async "a kill during the repair"(round: Round) {
     const { cluster, victim, a, random } = round;

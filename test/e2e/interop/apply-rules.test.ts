@@ -211,29 +211,16 @@ describe.each([
   );
 
   test.runIf(bin)(
-    "our member says why it does not serve when two members of etcd disagree, until the operator decides",
+    "when two members of etcd disagree, our member gives the result that the client got, and names the other",
     async () => {
       await using cluster = await start([bin, bin, ourBin]);
       const [etcd, other, ours] = cluster.slots as [Slot, Slot, Slot];
       await cluster.moveLeader(other);
       await enableAuth(etcd);
       await as("sensor", etcd, "kv/txn", withRange("sensor", "in/read")[2]);
-      await untilSays(ours, "the other members disagree");
-      await untilSays(ours, `they have diverged, so replace those that differ from the leader`);
-      await untilSays(ours, `--apply-rules-of=${release}`);
-      await untilSays(ours, "it has no snapshot to send");
-      expect([await has(etcd, "in/read"), await has(other, "in/read")]).toEqual([false, true]);
-      await ours.member?.stop();
-      await until("the same member leads again", async () => {
-        const { header, leader } = await as("root", other, "maintenance/status", {});
-        if (leader !== header.member_id)
-          await as("root", etcd, "maintenance/transfer-leadership", { targetID: header.member_id });
-        return leader === header.member_id;
-      });
-      ours.flags = [...ours.flags, `--apply-rules-of=${release}`];
-      await cluster.restart(ours);
-      expect(await has(ours, "in/read")).toBe(true);
-      expect(ours.member?.log).toContain("the keys of another member differ from the leader's");
+      await until("the member compares", () => ours.member?.log.includes("another member differ from the majority's"));
+      expect(await Promise.all([etcd, other, ours].map((slot) => has(slot, "in/read")))).toEqual([false, true, false]);
+      expect(ours.member?.log).not.toMatch(/damage|repair/);
     },
     240_000,
   );
@@ -256,17 +243,72 @@ test.runIf(recordedBin)(
   240_000,
 );
 
-test.runIf(realBin && recordedBin)(
-  "between etcd 3.5.16 and 3.5.30, which disagree, our member takes the leader's snapshot",
+test.runIf(recordedBin)(
+  "beside a silent etcd, a member moves while disputed requests go on, and stores them in batches",
   async () => {
-    await using cluster = await start([recordedBin as string, realBin as string, ourBin], "--snapshot-count=5");
-    const [lenient, , ours] = cluster.slots as [Slot, Slot, Slot];
-    await cluster.moveLeader(lenient);
-    await enableAuth(lenient);
-    await as("sensor", lenient, "kv/txn", withPrevious("in/previous")[2]);
-    await until("the member is repaired", () => ours.member?.log.includes("renamed the damaged database"));
-    expect(ours.member?.log).toMatch(/the other members disagree: .*\(3\.5\.16\) applies it/);
-    expect(await has(ours, "leased")).toBe(true);
+    await using cluster = await start(
+      [0, 1, 2].map(() => recordedBin as string),
+      "--unsafe-no-fsync",
+    );
+    const [etcd, silent, moved] = cluster.slots as [Slot, Slot, Slot];
+    await cluster.moveLeader(etcd);
+    await enableAuth(etcd);
+    const { token } = await call(etcd, "auth/authenticate", { name: "sensor", password: "pw" });
+    const send = (key: string) => call(etcd, "kv/txn", withPrevious(key)[2], token);
+    let isMoving = true;
+    const application = (async () => {
+      while (isMoving) await send("in/again").catch(() => {});
+    })();
+    await moved.member?.stop();
+    silent.member?.process.kill("SIGSTOP");
+    moved.bin = ourBin;
+    await cluster.restart(moved).finally(() => {
+      isMoving = false;
+    });
+    await application;
+    const commits = async () =>
+      Number(
+        /^etcd_disk_backend_commit_duration_seconds_count (\d+)/m.exec(
+          await httpGet(`http://${moved.endpoint}/metrics`),
+        )?.[1],
+      );
+    const before = await commits();
+    for (let i = 0; i < 10; i++) await Promise.allSettled(Array.from({ length: 20 }, (_, j) => send(`in/${i}/${j}`)));
+    await until("the last write succeeds", async () => (await send("in/last")).header);
+    expect(await has(moved, "in/last")).toBe(true);
+    expect((await commits()) - before).toBeLessThan(50);
+    expect(moved.member?.log.split("applying a request that this server would refuse").length).toBeLessThan(6);
+    expect(moved.member?.log).not.toContain("damage");
+  },
+  240_000,
+);
+
+test.runIf(realBin)(
+  "two members that agree keep their keys when the third, which has diverged, sends a disputed request",
+  async () => {
+    await using cluster = await start(
+      [0, 1, 2].map(() => realBin as string),
+      "--snapshot-count=5",
+    );
+    const [odd, a, b] = cluster.slots as [Slot, Slot, Slot];
+    await enableAuth(odd);
+    await as("sensor", odd, "kv/txn", withRange("sensor", "in/first")[2]);
+    for (const slot of [a, b]) {
+      expect(await has(slot, "in/first")).toBe(true);
+      await slot.member?.stop();
+      slot.bin = ourBin;
+      await cluster.restart(slot);
+    }
+    await until("one of the two leads", async () => {
+      const { header, leader } = await as("root", a, "maintenance/status", {});
+      if (leader !== `${odd.id}`) return leader;
+      await as("root", odd, "maintenance/transfer-leadership", { targetID: header.member_id });
+    });
+    await as("sensor", odd, "kv/txn", withRange("sensor", "in/second")[2]);
+    for (const slot of [a, b]) {
+      await until("the member compares", () => slot.member?.log.includes("another member differ from the majority's"));
+      expect(await has(slot, "in/first")).toBe(true);
+    }
   },
   240_000,
 );

@@ -71,8 +71,10 @@ interface Status {
   readonly details: string;
 }
 
-/** Returns whether a member of etcd-ts has met damage in its own database. The others can serve the request. */
-const isDamage = ({ details }: Status): boolean => details === "etcdserver: the database of this member is damaged";
+/** Returns whether a member of etcd-ts cannot rely on its own database. The others can serve the request. */
+const isDamage = ({ details }: Status): boolean =>
+  details === "etcdserver: the database of this member is damaged" ||
+  details === "etcdserver: the data of this member may differ from the cluster's";
 
 /** Decides when and where a call is sent again. */
 export const retryPolicy = {

@@ -9,7 +9,7 @@ import {
   familiesDuringRepair,
   mapBytesFor,
 } from "../etcdserver/index.ts";
-import { DAMAGE_TEXT, type DamageError } from "../lib/damage.ts";
+import { DAMAGE_TEXT, type DamageError, DivergenceError } from "../lib/damage.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { HttpTransport } from "../transport/index.ts";
@@ -103,7 +103,7 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
     earlierEntries: checked.earlierEntries,
     adoptDatabase: async (snaps, snapshotIndex) => {
       await checkBackendIsCurrent(paths, snaps, snapshotIndex);
-      await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
+      await backend.replaceWith(await new ReceivedDatabases(snaps, clock, isInline).take(snapshotIndex));
     },
     discover: async () => (await discover(config, start)).config,
     remote: peerClient(start),
@@ -111,15 +111,16 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   });
   start.onClose(() => booted.wal.close());
   await retireBoltFile(paths, booted.storage.lastIndex(), logger);
-  const received = new ReceivedDatabases(booted.snaps, isInline);
+  const received = new ReceivedDatabases(booted.snaps, clock, isInline);
   return { backend, booted, received, markers, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
 }
 
-/** Lets the member's probes and metrics say what its repair is doing. */
-export function reportRepair({ config, onRepair }: Start, text: string): void {
+/** Lets the member's probes and metrics say why it does not serve yet. */
+export function reportRepair({ config, onRepair }: Start, text: string, isDamaged: boolean): void {
+  const state = isDamaged ? `${DAMAGE_TEXT} and is being repaired` : "etcdserver: this member does not serve yet";
   onRepair?.({
-    reason: `${DAMAGE_TEXT} and is being repaired: ${text}`,
-    families: familiesDuringRepair(repairs.get(config.dataDir) ?? 0),
+    reason: `${state}: ${text}`,
+    families: familiesDuringRepair(repairs.get(config.dataDir) ?? 0, isDamaged),
   });
 }
 
@@ -138,7 +139,7 @@ function checkAndRepair(
     walOptions,
     knownDamage: start.knownDamage,
     isInline: start.backendCommits === "inline",
-    onStatus: (text) => reportRepair(start, text),
+    onStatus: (text) => reportRepair(start, text, !(start.knownDamage instanceof DivergenceError)),
     peers: {
       remote: peerClient(start),
       connect: ({ cluster, sink, saveDatabase }) => {

@@ -117,6 +117,7 @@ async function createServer(
       reportSnapshot: (id, ok) => server.reportSnapshot(id, ok),
       isRemoved: (id) => cluster.isRemoved(id),
       heartbeatSent: (id) => server.heartbeatSent(id),
+      heardRelease: (id, release) => server.releases.heard(id, release),
       onRemoved: () => server.abort(new MemberRemovedError()),
     },
     ...linkOptions(start),
@@ -127,7 +128,7 @@ async function createServer(
   const auth = await openAuth(start, backend, store, (index, signal) => server.waitUntilApplied(index, signal));
   const observer = {
     ...serverMetrics(metrics, cluster, config),
-    ...repairMetrics(metrics, () => server.damage.found !== undefined, files.repairCount),
+    ...repairMetrics(metrics, () => server.damage.text !== undefined, files.repairCount),
     proposed: () => pace.recordRequest(),
   };
   const audit = await startAudit(start, booted, store);
@@ -139,7 +140,7 @@ async function createServer(
     exportImage: (options) => exportBolt(backend, { ...options, isInline }),
     received,
     markers: files.markers,
-    onRepairStatus: (text) => reportRepair(start, text),
+    onStartStatus: (text) => reportRepair(start, text, false),
     transport,
   });
   answerPeers(transport, server, cluster, store);

@@ -19,6 +19,13 @@ export const APPLY_CHUNK_ENTRIES = 512;
 /** Time after which other work gets a turn even if fewer entries were applied. Not from etcd. */
 export const APPLY_CHUNK_MS = 10;
 
+/**
+ * A turn of the event loop can take in more than ten chunks of entries. So while more than this many wait, apply goes on
+ * for up to this much CPU time. The wall clock would stop a member that gets little of the processor. Not from etcd.
+ */
+export const APPLY_OVERRUN_LAG = APPLY_LAG_MAX / 2;
+export const APPLY_OVERRUN_CPU_MS = 250;
+
 /** Entries that share one backend write, and thus one consistent index. Not from etcd. */
 export const APPLY_GROUP_ENTRIES = 64;
 
@@ -84,6 +91,12 @@ export const PUBLISH_RETRY_MS = 500;
 /** Pause before a member that has rebuilt its database asks the others for their hashes again. Not from etcd. */
 export const VERIFICATION_RETRY_MS = 500;
 
+/** Minimum time between the comparisons of a member that serves. Not from etcd. */
+export const VERIFICATION_PAUSE_MS = 60_000;
+
+/** Minimum interval of log lines about entries that are applied by etcd's rules. Not from etcd. */
+export const FOLLOWED_ENTRIES_LOG_MS = 60_000;
+
 /** A member that catches up may apply this share of its database's size, or this many bytes, ahead of a compaction. */
 export const CATCH_UP_GROWTH = 1 / 8;
 export const CATCH_UP_BYTES_MIN = 256 * 1024;
@@ -112,6 +125,9 @@ export const SNAPSHOT_CATCH_UP_MS = 30_000;
 /** A warning is logged when reading a snapshot takes longer than both size / this rate and SNAPSHOT_WARNING_MS. */
 export const SNAPSHOT_BYTES_PER_SECOND = 100 * 1024 * 1024;
 export const SNAPSHOT_WARNING_MS = 30_000;
+
+/** Time between checks whether a snapshot download is filling the disk. Not from etcd. */
+export const DOWNLOAD_CHECK_MS = 250;
 
 /** Total length of the peer URLs in a request, which are parsed before the permission check. Not from etcd. */
 export const PEER_URLS_CHARS_MAX = 4096;

@@ -3,6 +3,7 @@
  * leader changes. Its dependencies are opened by bootstrap.ts and boot.ts.
  */
 import { setMaxListeners } from "node:events";
+import path from "node:path";
 import { type AlarmMember, AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
 import { DamageError, DivergenceError } from "../lib/damage.ts";
@@ -12,15 +13,17 @@ import type { WatchHub } from "../mvcc/index.ts";
 import type { Member } from "../membership/index.ts";
 import { type Message, MessageType } from "../pb/raftpb.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
-import { type BoltExport, type ExportOptions, scrub } from "../storage/index.ts";
-import type { Markers } from "../storage/internal.ts";
+import { type BoltExport, dataDirPaths, type ExportOptions, scrub } from "../storage/index.ts";
+import { type Markers, PEER_RELEASES } from "../storage/internal.ts";
 import { Access } from "./access.ts";
 import type { RaftView, SnapshotStream } from "./api-types.ts";
-import { disputedRefusal } from "./apply/admission.ts";
+import { refusalBeforeLog } from "./apply/admission.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
 import { CatchUp } from "./apply/catch-up.ts";
+import { DiskRoom } from "./apply/disk-room.ts";
 import { Disputes } from "./apply/disputes.ts";
+import { PeerReleases } from "./apply/peer-releases.ts";
 import { createQuota } from "./apply/quota.ts";
 import { Headers } from "./headers.ts";
 import { HeartbeatWatch } from "./consensus/heartbeat-watch.ts";
@@ -68,8 +71,8 @@ export interface ServerDeps {
   exportImage(options: ExportOptions): Promise<BoltExport>;
   readonly received: Pick<ReceivedDatabases, "take" | "release">;
   readonly markers: Markers;
-  /** Gets what a starting member waits for after a repair, for the operator. */
-  onRepairStatus(text: string): void;
+  /** Gets what keeps a starting member from serving, for the operator. */
+  onStartStatus(text: string): void;
 }
 
 /** Components that the server creates once. */
@@ -105,6 +108,7 @@ export class Server {
   readonly observer: ServerObserver | undefined;
   readonly audit: Environment["audit"];
   readonly damage: Damage;
+  readonly releases: PeerReleases;
 
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
@@ -144,7 +148,9 @@ export class Server {
       raftTerm: () => this.#loop.term,
     });
     const alarms = new AlarmStore(backend);
-    const quota = createQuota(config.quotaBackendBytes, () => backend.sizeBytes(), logger);
+    const { snapDir, walDir } = dataDirPaths(config.dataDir, config.walDir);
+    const disk = new DiskRoom(backend, walDir, env);
+    const quota = createQuota(config.quotaBackendBytes, () => backend.usage.countedBytes, disk, logger);
     const state = { ...deps.state, alarms, quota };
     const readIndex = new ReadIndex({
       ...env,
@@ -186,7 +192,7 @@ export class Server {
         isCatchingUp: () => catchUp.running !== undefined,
         screen: {
           alarms,
-          disputedRefusal: (request) => disputedRefusal({ alarms, auth: auth.store }, request),
+          refusal: (request) => refusalBeforeLog({ alarms, auth: auth.store }, request),
           linearizable: (ctx) => this.reads.linearizable(ctx),
         },
       },
@@ -207,24 +213,29 @@ export class Server {
       transport,
       stop,
       marker: markers.unverified,
-      leaderId: () => this.#loop.leaderId,
       untilCurrent: () => readIndex.wait(),
+      onDisagreement: (text) => {
+        this.damage.reportDisagreement(text);
+        if (text && !this.#isReady) deps.onStartStatus(text);
+      },
     });
+    const releases = new PeerReleases(path.join(snapDir, PEER_RELEASES), logger);
+    this.releases = releases;
     const disputes = new Disputes({
       env,
       markers,
-      transport,
+      releases,
+      verification: this.#verification,
       stop,
       state: { alarms, auth: auth.store, store },
       startIndex: start.lastIndex,
       otherMembers: () => this.#witnesses(),
       hasOtherVoters: () => this.damage.hasPeers || ![0n, memberId].includes(this.#loop.leaderId),
-      leaderId: () => this.#loop.leaderId,
       phase: () => (!this.#isReady ? "starting" : catchUp.running ? "behind" : "current"),
-      verify: () => this.#verifySoon(),
     });
     const apply: ApplyLoop = new ApplyLoop({
       disputes,
+      releases,
       env,
       state,
       start,
@@ -233,8 +244,9 @@ export class Server {
       proposals,
       transport,
       catchUp,
+      dueIndex: () => this.#loop.dueIndex,
       installSnapshot: (snapshot) =>
-        installSnapshot(snapshot, { env, state, applied, apply, disputes, received, snapshotter, transport }),
+        installSnapshot(snapshot, { env, state, applied, apply, received, releases, snapshotter, transport }),
       listener: {
         firstCommitInTerm: () => this.#firstCommitInTerm(),
         appliedTo: (index, confState, bytes) => {
@@ -306,6 +318,7 @@ export class Server {
       "cluster-version": shortClusterVersion(cluster.version()) ?? "to_be_decided",
     });
     addPeers(cluster, transport);
+    state.backend.waitForDiskUntil(stop);
     void this.#catchUp.begin(this.ready);
     this.#loop.run().then(
       () => this.#fail(undefined),
@@ -351,6 +364,7 @@ export class Server {
     if (this.damage.isHalted) return;
     const { proposals, readIndex, state } = this.#deps;
     this.damage.halt(damage);
+    if (!this.#isReady && damage instanceof DivergenceError) this.#deps.onStartStatus(damage.detail);
     state.backend.refuseCommits(damage);
     this.#apply.stop();
     readIndex.stop(damage);
@@ -398,7 +412,8 @@ export class Server {
     await Promise.all(this.#jobs);
     // Prefer the error of a failed commit: reads then fail too and may be reported first, with a less useful message.
     if (this.#failure) await backend.flush().catch(() => {});
-    const failure = this.#failure instanceof RepairNeededError ? this.#failure : (backend.failure ?? this.#failure);
+    const isExplained = this.#failure instanceof RepairNeededError || this.#failure instanceof StartError;
+    const failure = isExplained ? this.#failure : (backend.failure ?? this.#failure);
     this.#stoppedResult.resolve(this.#failure && failure);
   }
 
@@ -409,16 +424,12 @@ export class Server {
     if (markers.etcdLog.isSet) await state.backend.flush();
     await markers.etcdLog.clear();
     if (this.#verification.isNeeded && this.damage.hasPeers)
-      this.#deps.onRepairStatus("it is comparing its hash with the other members, one of which must answer");
-    while (this.#verification.isNeeded) await this.#verification.run();
+      this.#deps.onStartStatus("it is comparing its hash with the other members, one of which must answer");
+    if (this.#verification.isNeeded) await this.#verification.run();
     this.#isReady = true;
     this.#readyResult.resolve();
-  }
-
-  /** A member that is starting verifies before it becomes ready; one that serves, in the background. */
-  async #verifySoon(): Promise<void> {
-    await this.#verification.require();
-    if (this.#isReady) this.#verification.run().catch((error) => this.#fail(error));
+    this.#job(this.#verification.watch());
+    this.#job(this.releases.store(() => this.#witnesses(), state.backend, this.#stop.signal));
   }
 
   /** While the member replays its log, returns the members at its end: the earlier ones may be gone. */
@@ -428,7 +439,7 @@ export class Server {
     return members.filter(({ id }) => id !== this.member.id);
   }
 
-  /** Returns the members that can be asked about an entry. A new member may not have applied the leader's addition. */
+  /** Returns the members whose releases decide a disputed entry. A new member may not have applied the leader's addition. */
   #witnesses(): bigint[] {
     const ids = new Set([...this.#otherMembers().map(({ id }) => id), this.#loop.leaderId]);
     return [...ids].filter((id) => id !== 0n && id !== this.member.id);
@@ -550,6 +561,11 @@ export class Server {
   /** Quota in bytes; 0: no quota. */
   get quotaBytes(): number {
     return this.#deps.state.quota.limitBytes;
+  }
+
+  /** Free space on the disk of the database. */
+  get diskFreeBytes(): number {
+    return this.#deps.state.quota.disk.freeBytes;
   }
 
   get watch(): WatchHub {

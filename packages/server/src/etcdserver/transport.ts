@@ -11,10 +11,14 @@ export interface PeerVersion {
   readonly cluster: string;
   readonly isDamaged?: true;
   readonly defragTurn?: string;
-  /** It runs some release of this server. */
-  readonly isEtcdTs?: true;
-  /** It applies disputed entries as the other members do (apply/disputes.ts). */
-  readonly followsPeers?: true;
+}
+
+/** What a connection tells about the program at its other end. */
+export interface PeerRelease {
+  readonly version: string;
+  readonly isEtcd: boolean;
+  /** Only the version is known, and `isEtcd` follows from it. */
+  readonly isPresumed?: true;
 }
 
 export interface Transport {
@@ -72,6 +76,8 @@ export interface TransportSink {
   isRemoved(id: bigint): boolean;
   /** Called when a peer reports that this member was removed: the member must stop. */
   onRemoved(): void;
+  /** Called for each connection or request of a peer, before its messages. */
+  heardRelease?(from: bigint, release: PeerRelease): void;
   /** A heartbeat was sent to a follower. */
   heartbeatSent?(to: bigint): void;
 }

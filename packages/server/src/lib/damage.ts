@@ -1,4 +1,5 @@
 export const DAMAGE_TEXT = "etcdserver: the database of this member is damaged";
+export const DIVERGENCE_TEXT = "etcdserver: the data of this member may differ from the cluster's";
 
 /**
  * Damage in the database file of this member. Clients get the message, so it names no key: they may lack the right to
@@ -18,7 +19,16 @@ export class DamageError extends Error {
 }
 
 /**
- * The member's keys differ from the cluster's, or would with the next entry. Applying the log again would end the same
- * way, so only the leader's snapshot repairs it. The detail names no key.
+ * The member's keys differ from the cluster's, or may with the next entry. Its file is intact, but it serves as little as
+ * a damaged one. The detail names no key.
  */
-export class DivergenceError extends DamageError {}
+export class DivergenceError extends DamageError {
+  /** A majority has other keys. Only then is the database replaced, and never from the log, which would end the same way. */
+  readonly isProven: boolean;
+
+  constructor(detail: string, { isProven = false } = {}) {
+    super(detail);
+    this.message = DIVERGENCE_TEXT;
+    this.isProven = isProven;
+  }
+}

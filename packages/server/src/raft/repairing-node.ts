@@ -19,8 +19,8 @@ import { NONE, type NodeId, type RaftConfig, type RaftError, type Ready } from "
 export type LeaderState = { readonly snapshot: Snapshot } | { readonly entries: readonly Entry[] };
 
 export interface RepairListener {
-  /** Returns whether the leader's state could be stored now. */
-  mayAsk(): boolean;
+  /** Returns whether the state of this leader is wanted, and could be stored now. */
+  mayAsk(leader: NodeId): boolean;
   /** The leader has no snapshot, and offers its log from the first entry on. Returns whether that will do. */
   acceptsEntries(): boolean;
   received(state: LeaderState): void;
@@ -77,9 +77,9 @@ export class RepairingNode extends RawNode {
     return this.#electionTicks * 2 ** Math.min(this.#doublings, DOUBLINGS_MAX);
   }
 
-  #wantsState(): boolean {
+  #wantsState(leader: NodeId): boolean {
     const isBusy = this.#asksUntil !== undefined || this.#transfers > 0;
-    return !isBusy && this.#ticks >= this.#asksAgainAt && this.#listener.mayAsk();
+    return !isBusy && this.#ticks >= this.#asksAgainAt && this.#listener.mayAsk(leader);
   }
 
   override tick(): void {
@@ -96,7 +96,7 @@ export class RepairingNode extends RawNode {
       this.#silentUntil = 0;
     }
     for (const { proposal } of this.#held.splice(0)) super.step(proposal);
-    if (this.term > this.#knownTerm || this.#ticks < this.#endsTermAt || !this.#wantsState()) return;
+    if (this.term > this.#knownTerm || this.#ticks < this.#endsTermAt || !this.#wantsState(this.lead)) return;
     this.#endsTermAt = this.#ticks + this.#electionTicks;
     // The later term makes the leader a follower, which then campaigns at once, with the longest log.
     this.#outbox.push({ ...newMessage(MessageType.MsgTimeoutNow, this.lead), from: this.#id, term: this.term + 1 });
@@ -119,7 +119,7 @@ export class RepairingNode extends RawNode {
         return undefined;
       case MessageType.MsgApp:
         if (m.term < this.term) break;
-        if (m.term > this.#knownTerm && (this.#asksUntil !== undefined || this.#wantsState())) {
+        if (m.term > this.#knownTerm && (this.#asksUntil !== undefined || this.#wantsState(m.from))) {
           this.#collect(m);
           return undefined;
         }

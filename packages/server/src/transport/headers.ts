@@ -70,5 +70,5 @@ export const DAMAGED_HEADER = "x-etcd-ts-damaged";
 /** In the answer to `/version`: whether the member is defragmenting, or about to (etcdserver/defrag/turn.ts). */
 export const DEFRAG_HEADER = "x-etcd-ts-defrag";
 
-/** In the answer to `/version`: the member applies disputed entries as the others do (etcdserver/apply/disputes.ts). */
+/** In the answer to `/version`: tells release 0.3.0 that the member applies disputed entries as the others do. */
 export const FOLLOWS_HEADER = "x-etcd-ts-follows-peers";

@@ -16,7 +16,7 @@ import { dialErrorText } from "../lib/go-errors.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
-import { DAMAGED_HEADER, DEFRAG_HEADER, FOLLOWS_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
+import { DAMAGED_HEADER, DEFRAG_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
 import { type PeerPool, type PeerResponse, request } from "./http-client.ts";
 import type { TransportDeps } from "./types.ts";
 
@@ -161,9 +161,6 @@ export class PeerClient {
       server,
       cluster,
       ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }),
-      // Earlier releases have no header of their own. But all send this answer in chunks, which etcd never does.
-      ...(answer?.headers["transfer-encoding"] === "chunked" && { isEtcdTs: true }),
-      ...(answer?.headers[FOLLOWS_HEADER] !== undefined && { followsPeers: true }),
       ...(typeof defragTurn === "string" && { defragTurn }),
     };
   }

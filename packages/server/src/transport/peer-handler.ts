@@ -161,10 +161,16 @@ export class PeerHandler {
 
   /** Returns whether the sender is compatible; otherwise responds with an error. */
   #requireCompatible(request: IncomingMessage, response: ServerResponse): boolean {
-    const { identity, logger } = this.#deps;
+    const { identity, logger, sink } = this.#deps;
     const error = versionProblem(request.headers, identity);
     const clusterId = headerText(request.headers, "x-etcd-cluster-id");
-    if (!error && clusterId === hexId(identity.clusterId)) return true;
+    if (!error && clusterId === hexId(identity.clusterId)) {
+      const from = parseHexId(headerText(request.headers, "x-server-from"));
+      // Go names itself in each request, and no release of this server does.
+      const isEtcd = headerText(request.headers, "user-agent").startsWith("Go-http-client/");
+      if (from) sink.heardRelease?.(from, { version: headerText(request.headers, "x-server-version"), isEtcd });
+      return true;
+    }
     const fields = {
       ...this.#ids(),
       "local-member-cluster-id": hexId(identity.clusterId),

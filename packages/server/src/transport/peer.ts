@@ -13,6 +13,7 @@
  */
 import type http from "node:http";
 import { hexId } from "../lib/bytes.ts";
+import { RELEASES } from "../lib/releases.ts";
 import { parseTimeMs } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
@@ -369,7 +370,12 @@ export class Peer {
       const dialled = startRequest(this.#request("GET", url, path, { "X-Raft-To": hexId(this.id) }));
       dialled.end();
       const response = await responseOf(dialled);
-      if (response.statusCode === 200) return response;
+      if (response.statusCode === 200) {
+        const version = headerText(response.headers, "x-server-version");
+        const isEtcd = !RELEASES.some(({ serverVersion }) => serverVersion === version);
+        sink.heardRelease?.(this.id, { version, isEtcd, isPresumed: true });
+        return response;
+      }
       const text = (await readBody(response, BODY_BYTES_MAX)).toString("utf8").replace(/\n$/, "");
       switch (response.statusCode) {
         case 410:

@@ -562,8 +562,6 @@ describe("the peer port", () => {
     expect(await client.versions(urls)).toEqual({
       server: "3.5.16",
       cluster: "3.5.0",
-      isEtcdTs: true,
-      followsPeers: true,
     });
     expect(await client.isDowngradeEnabled(urls)).toBe(true);
     const hashKv = (at: string, revision: number, clusterId: string) =>

@@ -87,6 +87,12 @@ export function disputedRefusal(deps: AdmissionDeps, request: InternalRaftReques
   return isDisputed ? refusal : undefined;
 }
 
+/** Returns the refusal of a request that must not reach the log: it is disputed, or would only fill a full disk. */
+export function refusalBeforeLog(deps: AdmissionDeps, request: InternalRaftRequest): EtcdError | undefined {
+  const refusal = deps.alarms.isAnyActive ? refusalBy(deps, request, OWN_RULES) : undefined;
+  return refusal?.kind === "NoSpace" ? refusal : disputedRefusal(deps, request);
+}
+
 const CHANGES_NOTHING = ["range", "authStatus", "authUserGet", "authUserList", "authRoleGet", "authRoleList"] as const;
 
 export function addsLongName({ authUserAdd, authRoleAdd }: InternalRaftRequest): boolean {

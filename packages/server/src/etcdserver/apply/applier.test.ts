@@ -35,7 +35,7 @@ async function applied(request: InternalRaftRequest, isAwaited: boolean) {
       store,
       cluster: {},
       alarms: { has: () => false },
-      quota: createQuota(0, () => 0, silentLogger),
+      quota: createQuota(0, () => 0, { allows: () => true, freeBytes: 2 ** 40 }, silentLogger),
       auth: { isEnabled: false },
       logger: silentLogger,
     } as unknown as ApplyDeps;

@@ -19,7 +19,13 @@ import { InternalRaftRequest, type Request } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import type { RawNode } from "../../raft/index.ts";
 import { type BackendTxn, writeConsistentIndex } from "../../storage/index.ts";
-import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
+import {
+  APPLY_CHUNK_ENTRIES,
+  APPLY_CHUNK_MS,
+  APPLY_GROUP_ENTRIES,
+  APPLY_OVERRUN_CPU_MS,
+  APPLY_OVERRUN_LAG,
+} from "../limits.ts";
 import type { Proposals } from "../consensus/proposals.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
@@ -30,6 +36,7 @@ import { applyConfChange } from "./conf-change.ts";
 import type { MemberDisk } from "../consensus/member-disk.ts";
 import type { Disputes } from "./disputes.ts";
 import { applyErrorText } from "./error-text.ts";
+import type { PeerReleases } from "./peer-releases.ts";
 import { raftRequestText, requestKind } from "./request-text.ts";
 import { applyV2Request, asV2Request } from "./v2-request.ts";
 import type { Environment, ServerObserver } from "../environment.ts";
@@ -61,8 +68,11 @@ export interface ApplyLoopDeps {
   readonly node: Pick<RawNode, "applyConfChange">;
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
   readonly catchUp: CatchUp;
-  readonly disputes: Pick<Disputes, "memberStarted" | "settle">;
+  readonly disputes: Pick<Disputes, "settle">;
+  readonly releases: Pick<PeerReleases, "changed">;
   readonly listener: ApplyListener;
+  /** Returns the index up to which entries are ready to be applied. */
+  dueIndex(): number;
   installSnapshot(snapshot: Snapshot): Promise<void>;
 }
 
@@ -98,15 +108,16 @@ export class ApplyLoop {
   #results: { readonly requestNumber: number; readonly result: Applied }[] = [];
   /** Milliseconds used in this turn of the event loop. Runs shorter than 1 ms are not counted. */
   #spentMs = 0;
+  /** CPU time at which this turn began to apply more than a chunk. */
+  #overrunSince: NodeJS.CpuUsage | undefined;
   /** Start time of the next request: the end of the previous one, or the start of the group. */
   #lapMs = 0;
   /** Actions to run after the group, because they affect other modules. */
   #after: (() => void)[] = [];
   /** Runs the next slice of the first queued entry, if that is partly applied. */
   #resume: (() => void) | undefined;
-  /** The first queued entry, if it waits for a decision whether to apply it. */
-  #disputed: { readonly index: number; readonly request: InternalRaftRequest } | undefined;
-  #settled: { readonly index: number; readonly isApplied: boolean } | undefined;
+  /** What the first queued entry waits for, if it is disputed. */
+  #unsettled: Promise<void> | undefined;
 
   constructor(deps: ApplyLoopDeps) {
     this.#deps = deps;
@@ -192,15 +203,25 @@ export class ApplyLoop {
     this.#spentMs += ms;
   }
 
+  #mayOverrun(): boolean {
+    if (this.#deps.dueIndex() - this.#appliedIndex <= APPLY_OVERRUN_LAG) return false;
+    if (!this.#overrunSince) {
+      this.#overrunSince = process.cpuUsage();
+      setImmediate(() => {
+        this.#overrunSince = undefined;
+      });
+    }
+    const { user, system } = process.cpuUsage(this.#overrunSince);
+    return (user + system) / 1000 < APPLY_OVERRUN_CPU_MS;
+  }
+
   /** Applies one chunk. Returns a promise to await before the next one, or undefined if nothing is left. */
   #applySome(untilMs: number): Promise<void> | undefined {
     const deps = this.#deps;
     let budget = APPLY_CHUNK_ENTRIES;
     while (!this.#isStopped) {
-      if (this.#hasAdmittedLast()) return this.#saveAdmitted();
       const work = this.#queue[0];
       if (!work) return undefined;
-      if (this.#disputed) return this.#settle(this.#disputed.index, this.#disputed.request);
       const isResumed = this.#resume !== undefined;
       const pressure = isResumed
         ? undefined
@@ -211,7 +232,10 @@ export class ApplyLoop {
         return deps.installSnapshot(work.snapshot);
       }
       if (!isResumed && deps.catchUp.mustWait) return deps.state.store.finishCompactions();
-      if (budget <= 0 || deps.env.clock.monotonicMs() > untilMs) return yieldToEventLoop();
+      if (budget <= 0 || deps.env.clock.monotonicMs() > untilMs) {
+        if (isResumed || !this.#mayOverrun()) return yieldToEventLoop();
+        budget = APPLY_GROUP_ENTRIES;
+      }
       const end = Math.min(work.entries.length, work.at + (isResumed ? 1 : Math.min(APPLY_GROUP_ENTRIES, budget)));
       const next = this.#applyGroup(work.entries, work.at, end);
       budget -= next - work.at;
@@ -222,26 +246,13 @@ export class ApplyLoop {
         deps.listener.appliedTo(this.#appliedIndex, this.#confState, bytes);
         work.done();
       }
+      const unsettled = this.#unsettled;
+      this.#unsettled = undefined;
+      if (unsettled) return unsettled;
       // Give the waiting reads a turn between two long writes.
       if (isResumed && !this.#resume) return yieldToEventLoop();
     }
     return undefined;
-  }
-
-  async #settle(index: number, request: InternalRaftRequest): Promise<void> {
-    this.#settled = { index, isApplied: await this.#deps.disputes.settle(index, request) };
-    this.#disputed = undefined;
-  }
-
-  /** Returns whether the last applied entry is one that this server's own rules would have refused. */
-  #hasAdmittedLast(): boolean {
-    return this.#settled?.isApplied === true && this.#settled.index === this.#appliedIndex;
-  }
-
-  /** After a crash, the etcd whose rules have admitted the entry may be gone. */
-  #saveAdmitted(): Promise<void> {
-    this.#settled = undefined;
-    return this.#deps.state.backend.flush();
   }
 
   /** Applies entries until `to`, or until APPLY_CHUNK_MS have passed. Returns the position of the next entry. */
@@ -253,7 +264,7 @@ export class ApplyLoop {
     let i = from;
     backend.write((tx) => {
       let last: Entry | undefined;
-      for (let endAt = to; i < endAt && this.#lapMs <= endMs && (i === from || !this.#deps.catchUp.mustWait); i++) {
+      for (; i < to && this.#lapMs <= endMs && (i === from || !this.#deps.catchUp.mustWait); i++) {
         const entry = entries[i] as Entry; // from <= i < to <= length
         assert(
           entry.index === this.#appliedIndex + 1,
@@ -266,10 +277,9 @@ export class ApplyLoop {
         }
         if (this.#resume) this.#resume();
         else this.#applyEntry(isReplayed ? undefined : tx, entry);
-        if (this.#resume || this.#disputed) break;
+        if (this.#resume || this.#unsettled) break;
         this.#appliedIndex = entry.index;
         if (!isReplayed) last = entry;
-        if (this.#hasAdmittedLast()) endAt = i + 1;
       }
       if (last) {
         writeConsistentIndex(tx, last);
@@ -332,7 +342,7 @@ export class ApplyLoop {
 
   #applyV2(tx: BackendTxn | undefined, request: Request): void {
     const change = applyV2Request(this.#deps.state.cluster, tx, request);
-    if (tx && change?.kind === "attributes") this.#deps.disputes.memberStarted(change.memberId);
+    if (tx && change?.kind === "attributes") this.#deps.state.alarms.startedSinceChange.add(change.memberId);
   }
 
   #applyV3(
@@ -349,18 +359,20 @@ export class ApplyLoop {
     this.#deps.catchUp.applying(entry.data?.length ?? 0, request.compaction !== undefined);
     this.#deps.env.audit?.applying(request);
     const { index } = entry;
-    const settled = this.#settled?.index === index ? this.#settled : undefined;
-    const isAdmitted = settled?.isApplied === true;
-    // The caller may not see the response, nor be told of a refusal. Its timeout says that the outcome is unknown.
-    const answered = isAdmitted ? undefined : requestNumber;
-    const run = isAdmitted && request.txn ? { ...request, txn: withoutRanges(request.txn) } : request;
-    const result = applyRequest(deps, tx, run, { index, isAwaited: answered !== undefined, isAdmitted });
-    if (result.error && !result.response && !result.resume && !settled && disputedRefusal(deps, request)) {
-      this.#disputed = { index, request };
-      return;
+    const result = applyRequest(deps, tx, request, { index, isAwaited: requestNumber !== undefined });
+    const isDisputed = result.error && !result.response && !result.resume && disputedRefusal(deps, request);
+    const verdict = isDisputed ? this.#deps.disputes.settle(index, request) : false;
+    if (verdict instanceof Promise) {
+      this.#unsettled = verdict;
+    } else if (verdict) {
+      // The caller may not see the response, nor be told of a refusal. Its timeout says that the outcome is unknown.
+      const run = request.txn ? { ...request, txn: withoutRanges(request.txn) } : request;
+      const admitted = applyRequest(deps, tx, run, { index, isAwaited: false, isAdmitted: true });
+      this.#afterSlice({ request: run, entry, requestNumber: undefined, startMs: this.#lapMs }, admitted);
+    } else {
+      if (request.clusterMemberAttrSet) deps.alarms.startedSinceChange.add(request.clusterMemberAttrSet.memberId);
+      this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
     }
-    if (request.clusterMemberAttrSet) this.#deps.disputes.memberStarted(request.clusterMemberAttrSet.memberId);
-    this.#afterSlice({ request: run, entry, requestNumber: answered, startMs: this.#lapMs }, result);
   }
 
   /** A separate method, so that single-slice entries do not allocate the closure's context. */
@@ -473,6 +485,7 @@ export class ApplyLoop {
     const learnersMax = tx ? deps.env.config.maxLearners : this.#learnersMaxForReplay(change.nodeId);
     const { confState, error } = applyConfChange({ ...deps, cluster }, tx, change, learnersMax);
     this.#confState = confState;
+    if (tx) this.#after.push(() => deps.releases.changed());
     if (tx) deps.env.audit?.appliedChange(entry, change, error);
     if (error) logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
     else if (change.type === ConfChangeType.ConfChangeRemoveNode && change.nodeId === cluster.localId)

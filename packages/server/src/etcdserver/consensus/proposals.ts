@@ -15,6 +15,7 @@ import type { ConfChange } from "../../pb/raftpb.ts";
 import { putSize } from "../../pb/text.ts";
 import { RaftError } from "../../raft/index.ts";
 import type { Answer, RequestContext } from "../api-types.ts";
+import type { AlarmStore } from "../apply/alarms.ts";
 import type { Applied } from "../apply/apply-loop.ts";
 import { requestKind } from "../apply/request-text.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
@@ -59,10 +60,10 @@ class LocalRequest {
 }
 Object.assign(LocalRequest.prototype, InternalRaftRequest.create());
 
-/** Keeps requests out of the log on whose result the releases of etcd disagree (apply/admission.ts). */
+/** Keeps requests out of the log that NOSPACE refuses, or on whose result the releases of etcd disagree. */
 interface Screen {
-  readonly alarms: { readonly isAnyActive: boolean };
-  disputedRefusal(request: InternalRaftRequest): Error | undefined;
+  readonly alarms: Pick<AlarmStore, "isAnyActive" | "get">;
+  refusal(request: InternalRaftRequest): Error | undefined;
   linearizable(ctx: RequestContext): Promise<void>;
 }
 
@@ -160,7 +161,7 @@ export class Proposals {
   #screen(body: Body, caller: Caller | undefined): Error | undefined {
     const { screen } = this.#deps;
     if (!screen || !(body.txn || screen.alarms.isAnyActive)) return undefined;
-    return screen.disputedRefusal(LocalRequest.of(headerOf(0n, caller), body));
+    return screen.refusal(LocalRequest.of(headerOf(0n, caller), body));
   }
 
   /** Like {@link ask}, but returns the complete result of apply. */
@@ -237,7 +238,10 @@ export class Proposals {
 
   /** Refuses a write that exceeds the quota, after raising the alarm, unless the member may shrink again. */
   async refuseForSpace(): Promise<never> {
-    if (!this.#deps.isCatchingUp?.()) await this.raiseNoSpace();
+    const { isCatchingUp, memberId, screen } = this.#deps;
+    // An entry for each refusal would let clients that retry fill the disk.
+    const isRaised = screen?.alarms.get(AlarmType.NoSpace).some((alarm) => alarm.memberId === memberId);
+    if (!isRaised && !isCatchingUp?.()) await this.raiseNoSpace();
     throw new EtcdError("NoSpace");
   }
 

@@ -1,6 +1,7 @@
 // Publishes the name and client URLs of this member to the cluster.
 
 import { hexId } from "../../lib/bytes.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration } from "../../lib/go-format.ts";
 import { attributesToJson } from "../../membership/index.ts";
@@ -24,7 +25,7 @@ interface PublishDeps {
   readonly transport: Transport;
 }
 
-/** Retries until it succeeds; resolves with false if `stop` is aborted first. */
+/** Retries until it succeeds; resolves with false if the member stops or halts first. */
 export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promise<boolean> {
   const { applied, leadership, proposals } = deps;
   const { clock, config, logger } = deps.env;
@@ -53,7 +54,7 @@ export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promi
       logger.info("published local member to cluster through raft", fields);
       return true;
     } catch (error) {
-      if (stop.aborted) {
+      if (stop.aborted || error instanceof DamageError) {
         logger.warn("stopped publish because server is stopped", { ...fields, error });
         return false;
       }

@@ -2,10 +2,11 @@
  * State of a running member whose database is damaged. It reports the damage, and serves on what does not depend on it.
  * If an entry needs a damaged row, it halts: it applies nothing more, and fails all reads. A member with other voters
  * stops, so that its next start repairs the database (repair.ts): when the repair can succeed without
- * a pause of the cluster's writes, or when the member is of no more use.
+ * a pause of the cluster's writes, or when the member is of no more use. A member whose data may differ from the
+ * cluster's halts too, but keeps its database unless a majority has other keys.
  */
 import { hexId } from "../../lib/bytes.ts";
-import { type DamageError, DivergenceError } from "../../lib/damage.ts";
+import { type DamageError, DIVERGENCE_TEXT, DivergenceError } from "../../lib/damage.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
 import type { Cluster, Member } from "../../membership/index.ts";
@@ -22,7 +23,7 @@ export class RepairNeededError extends Error {
   readonly damage: DamageError;
 
   constructor(damage: DamageError) {
-    super(`the database is damaged, and the next start repairs it: ${damage.detail}`);
+    super(`the next start repairs the database: ${damage.detail}`);
     this.damage = damage;
   }
 }
@@ -54,6 +55,7 @@ export class Damage {
   /** The first damage that was found. */
   found: DamageError | undefined;
   isHalted = false;
+  #disagreement: string | undefined;
 
   constructor(deps: DamageDeps) {
     this.#deps = deps;
@@ -61,8 +63,15 @@ export class Damage {
 
   /** Text for `/health` and Status; undefined without damage. It names no key. */
   get text(): string | undefined {
-    const cause = this.found instanceof DivergenceError ? `: ${this.found.detail}` : "";
-    return this.found && `${this.found.message}${cause}; ${this.#advice()}`;
+    const detail = this.found instanceof DivergenceError ? this.found.detail : this.#disagreement;
+    if (this.found && !(this.found instanceof DivergenceError)) return `${this.found.message}; ${this.#advice()}`;
+    return detail && `${DIVERGENCE_TEXT}: ${detail}`;
+  }
+
+  reportDisagreement(text: string | undefined): void {
+    if (text && !this.#disagreement)
+      this.#deps.env.logger.error("keeping the database although its keys differ", { reason: text });
+    this.#disagreement = text;
   }
 
   #advice(): string {
@@ -98,16 +107,17 @@ export class Damage {
     damage.hasPeers = this.hasPeers;
     if (this.found) return;
     this.found = damage;
-    this.#deps.env.logger.error("found damage in the database", { damage: damage.detail, repair: this.#advice() });
+    if (!(damage instanceof DivergenceError))
+      this.#deps.env.logger.error("found damage in the database", { damage: damage.detail, repair: this.#advice() });
     this.#first.resolve(damage);
   }
 
   halt(damage: DamageError): void {
     this.report(damage);
     this.isHalted = true;
-    this.#deps.env.logger.error("stopped applying entries because of damage in the database", {
-      damage: damage.detail,
-    });
+    const { logger } = this.#deps.env;
+    if (damage instanceof DivergenceError) logger.error("stopped applying entries", { reason: damage.detail });
+    else logger.error("stopped applying entries because of damage in the database", { damage: damage.detail });
   }
 
   /** Resolves when there is damage, and the member should stop for its repair. */
@@ -118,6 +128,7 @@ export class Damage {
       await env.clock.sleep(env.config.tickMs, stop);
       if (!this.hasPeers) continue;
       const owesSnapshot = leadership.isLocal && (await this.#handOver()) === "owes a snapshot";
+      if (damage instanceof DivergenceError && !damage.isProven) continue;
       // It cannot send one, but during its repair it sends the entries that are only in its files.
       if (this.isHalted || owesSnapshot) return damage;
       if (this.#shortage() !== undefined || this.#standsInForVoter) continue;

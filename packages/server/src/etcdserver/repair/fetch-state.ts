@@ -8,7 +8,6 @@ import { Cluster, type Member } from "../../membership/index.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { ConfChange, type Entry, EntryType, type HardState } from "../../pb/raftpb.ts";
 import { type LeaderState, MemoryStorage, RepairingNode } from "../../raft/index.ts";
-import type { SnapStore } from "../../storage/index.ts";
 import { readEntriesUpTo } from "../../storage/internal.ts";
 import { applyConfChange } from "../apply/conf-change.ts";
 import type { JoinDeps } from "../bootstrap/join.ts";
@@ -17,12 +16,13 @@ import { raftSettings } from "../consensus/local-raft.ts";
 import type { MemberDisk } from "../consensus/member-disk.ts";
 import { RaftLoop } from "../consensus/raft-loop.ts";
 import type { Environment } from "../environment.ts";
+import { VERIFICATION_PAUSE_MS } from "../limits.ts";
 import { lostLogError } from "../lost-log.ts";
 import { MemberRemovedError } from "../member-removed.ts";
 import { addPeers } from "../snapshots/install-snapshot.ts";
 import type { ReceivedDatabases } from "../snapshots/received-databases.ts";
 import type { Transport, TransportSink } from "../transport.ts";
-import { whileSpaceLasts } from "./space.ts";
+import { groupsText, Survey } from "./survey.ts";
 
 export interface RepairPeers {
   readonly remote: Pick<JoinDeps["remote"], "members">;
@@ -42,7 +42,6 @@ export interface FetchDeps {
   /** Damage that the member found while it last ran in this process. */
   readonly knownDamage: DamageError | undefined;
   readonly walDir: string;
-  readonly snaps: SnapStore;
   readonly disk: MemberDisk;
   readonly received: ReceivedDatabases;
   /** The other members according to the log. */
@@ -52,6 +51,9 @@ export interface FetchDeps {
   /** Gets what the repair is waiting for, again and again. */
   onStatus(text: string): void;
 }
+
+/** After this many election timeouts without a leader, the status says what to do about it. */
+const LEADERLESS_TIMEOUTS_MAX = 5;
 
 const ignore = (): void => {};
 
@@ -65,6 +67,12 @@ class StateFetch {
   readonly #result = deferred<LeaderState>();
   readonly #stop = new AbortController();
   #shortage: string | undefined;
+  #others: readonly Member[];
+  /** Members whose keys are those of most others that run, so that their snapshot is acceptable. */
+  #sources: readonly bigint[] = [];
+  /** Why the leader is none of them. */
+  #disagreement: string | undefined;
+  #leaderlessTimeouts = 0;
   #transfers = 0;
   /** Why the last transfer failed, and whether its sender has reported damage since. */
   #failure: { readonly leaderId: bigint; readonly reason: string; isDamaged?: boolean } | undefined;
@@ -81,6 +89,7 @@ class StateFetch {
     const cluster = new Cluster({ logger: env.logger, emulatedVersion: env.config.emulatedVersion });
     this.#deps = deps;
     this.#cluster = cluster;
+    this.#others = deps.others;
     this.#shortage = deps.shortage();
     cluster.setId(memberId, clusterId);
     cluster.recover(snapshot?.data, undefined);
@@ -91,7 +100,7 @@ class StateFetch {
     const node = new RepairingNode(
       { ...raftSettings(env), id: memberId, storage, applied: snapshotIndex, random },
       {
-        mayAsk: () => this.#shortage === undefined && !this.#leaderFailure()?.isDamaged,
+        mayAsk: (id) => this.#shortage === undefined && this.#sources.includes(id) && !this.#leaderFailure()?.isDamaged,
         acceptsEntries: () => this.#acceptsEntries(),
         received: (state) => this.#result.resolve(state),
         lacksEntriesFor: (id) => this.#readEarlierEntries(id),
@@ -131,7 +140,13 @@ class StateFetch {
   async run(): Promise<{ state: LeaderState; hardState: HardState }> {
     addPeers(this.#cluster, this.#transport);
     for (const { id, peerUrls } of this.#deps.others) this.#transport.addPeer(id, peerUrls);
-    const jobs = [this.#loop.run(), this.#watch(), this.#followMembers(), this.#followFailedLeader()];
+    const jobs = [
+      this.#loop.run(),
+      this.#watch(),
+      this.#followMembers(),
+      this.#followFailedLeader(),
+      this.#findSources(),
+    ];
     for (const job of jobs) job.catch(this.#result.reject);
     let state: LeaderState;
     try {
@@ -173,7 +188,7 @@ class StateFetch {
   }
 
   async #saveDatabase(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
-    const { received, snaps } = this.#deps;
+    const { env, received } = this.#deps;
     const { leaderId } = this.#loop;
     this.#transfers++;
     this.#failure = undefined;
@@ -181,9 +196,11 @@ class StateFetch {
     let isSaved = false;
     try {
       if (this.#shortage !== undefined) throw new Error(this.#shortage);
+      while (!this.#isLeaderASource && !this.#disagreement) await env.clock.sleep(env.config.tickMs, this.#stop.signal);
+      if (!this.#sources.includes(leaderId)) throw new Error(this.#disagreement ?? "the leader has changed");
       if (index < (this.#deps.start.snapshot?.metadata.index ?? 0))
         throw new Error("the leader has not yet applied the entries before this member's log");
-      const bytes = await received.save(whileSpaceLasts(snaps.dir, source), index);
+      const bytes = await received.save(source, index);
       isSaved = true;
       return bytes;
     } catch (error) {
@@ -215,11 +232,43 @@ class StateFetch {
     const advice = "start the other members; if none of them has an intact database, restore a snapshot";
     if (isLeader && this.#strandedId !== undefined)
       return `it has the longest log, and member ${hexId(this.#strandedId)} is too far behind to take it over; ${advice}`;
-    if (isLeader || leaderId === 0n) return `it is waiting for a leader; ${advice}`;
+    if (isLeader || leaderId === 0n)
+      return `it is waiting for a leader${this.#leaderlessTimeouts > LEADERLESS_TIMEOUTS_MAX ? `; ${advice}` : ""}`;
+    if (!this.#isLeaderASource) return this.#disagreement ?? "it is comparing the hashes of the other members";
     const failure = this.#leaderFailure();
     if (failure?.isDamaged) return `the database of the leader, member ${hexId(leaderId)}, is damaged too; ${advice}`;
     const attempt = failure ? `; the last attempt failed: ${failure.reason}` : "";
     return `it is waiting for the database of member ${hexId(leaderId)}${attempt}`;
+  }
+
+  get #isLeaderASource(): boolean {
+    return this.#sources.includes(this.#loop.leaderId);
+  }
+
+  /** Leading proves nothing: a member that has diverged is elected like any other. */
+  async #findSources(): Promise<void> {
+    const { env } = this.#deps;
+    const stop = this.#stop.signal;
+    const survey = new Survey({ env, transport: this.#transport, stop });
+    for (let disagreements = 0; ; ) {
+      await env.clock.sleep(env.config.tickMs, stop);
+      const { isLeader, leaderId } = this.#loop;
+      if (isLeader || leaderId === 0n || this.#isLeaderASource || this.#shortage !== undefined) continue;
+      const voters = this.#others.filter(({ id, isLearner }) => !isLearner || id === leaderId);
+      const answers = await Promise.all(voters.map(({ id }) => this.#transport.memberVersion(id)));
+      const sound = voters.filter((_, at) => answers[at] && !answers[at].isDamaged);
+      const groups = sound.length < 2 ? [] : await survey.groupsOf(sound.map((voter) => survey.witnessOf(voter)));
+      if (!groups) continue;
+      const [largest = [], ...rest] = groups.map(({ ids }) => ids);
+      if (rest.length === 0) this.#sources = [leaderId, ...largest];
+      else this.#sources = largest.length > rest.flat().length ? largest : [];
+      this.#disagreement = undefined;
+      if (this.#sources.includes(leaderId)) continue;
+      this.#disagreement =
+        `the other members disagree: ${groupsText(groups)}; stop the member whose keys are wrong, ` +
+        "and later run `etcdctl member replace` for it";
+      await env.clock.sleep(Math.min(env.config.tickMs * 2 ** ++disagreements, VERIFICATION_PAUSE_MS), stop);
+    }
   }
 
   #leaderFailure() {
@@ -242,6 +291,7 @@ class StateFetch {
     for (;;) {
       onStatus(cause + this.#status());
       this.#strandedId = undefined;
+      this.#leaderlessTimeouts = this.#loop.isLeader || this.#loop.leaderId === 0n ? this.#leaderlessTimeouts + 1 : 0;
       await env.clock.sleep(electionTimeoutMs(env.config), this.#stop.signal);
       // A transfer uses the space that it needs.
       if (this.#transfers === 0) this.#shortage = shortage();
@@ -263,14 +313,13 @@ class StateFetch {
   /** The leader may have joined or moved after the end of the log. */
   async #followMembers(): Promise<void> {
     const { env, peers } = this.#deps;
-    let { others } = this.#deps;
     for (;;) {
       await env.clock.sleep(requestTimeoutMs(env.config), this.#stop.signal);
       env.logger.warn("the database is not repaired yet", { reason: this.#status() });
-      const current = await peers.remote.members(others.flatMap(({ peerUrls }) => peerUrls));
+      const current = await peers.remote.members(this.#others.flatMap(({ peerUrls }) => peerUrls));
       if (this.#stop.signal.aborted || current?.clusterId !== this.#cluster.id) continue;
-      others = current.members.filter(({ id }) => id !== this.#cluster.localId);
-      for (const { id, peerUrls } of others) {
+      this.#others = current.members.filter(({ id }) => id !== this.#cluster.localId);
+      for (const { id, peerUrls } of this.#others) {
         this.#transport.addPeer(id, peerUrls);
         this.#transport.updatePeer(id, peerUrls);
       }

@@ -16,8 +16,8 @@ const families = (state: { isDamaged: boolean; isRepairing: boolean; repairs: nu
   ),
 ];
 
-export const familiesDuringRepair = (repairs: number): Family[] =>
-  families({ isDamaged: true, isRepairing: true, repairs });
+export const familiesDuringRepair = (repairs: number, isDamaged: boolean): Family[] =>
+  families({ isDamaged, isRepairing: true, repairs });
 
 /** A repair is part of a start, and each start has its own registry, so the caller counts `repairs`. */
 export function repairMetrics(registry: Registry, isDamaged: () => boolean, repairs: number): ServerObserver {

@@ -2,7 +2,7 @@
  * Checks the database before LMDB opens it, and repairs it from the first source that applies:
  *
  *   its own keys            if only rows of the index are damaged
- *   the leader's snapshot   if the member has other voters (fetch-state.ts)
+ *   the leader's snapshot   if the member has other voters, and most of them agree with the leader (fetch-state.ts)
  *   the log                 if no other voter can send a snapshot, and the log is known to have everything
  *
  * What a member rebuilds itself, it compares with the others before it serves (verification.ts). A member without peers
@@ -12,7 +12,7 @@
  * After a crash at any step, the database is still damaged, missing or behind the log, and the repair runs again.
  */
 import fs from "node:fs";
-import { DamageError } from "../../lib/damage.ts";
+import { DamageError, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import type { Entry } from "../../pb/raftpb.ts";
@@ -147,19 +147,22 @@ async function repair(
   const { nodeId: memberId } = Metadata.decode(start.opened.metadata);
   const others = membersOfLog(start.snapshot, start.opened.entries).filter(({ id }) => id !== memberId);
   if (others.every(({ isLearner }) => isLearner)) return undefined;
-  env.logger.error("found damage in the database; repairing it from the leader", {
-    path: paths.backendFile,
-    damage: problem,
-  });
+  const path = paths.backendFile;
+  if (deps.knownDamage instanceof DivergenceError)
+    env.logger.error("the database differs from the majority's; repairing it from the leader", {
+      path,
+      reason: problem,
+    });
+  else env.logger.error("found damage in the database; repairing it from the leader", { path, damage: problem });
   // The file from an earlier repair would be replaced at the end anyway.
   if (hasContent(paths.backendFile)) await systemFiles.removeTree(keptFile(paths));
   await snaps.removeTemporaries();
   const databaseBytes = usedBytesOfLmdb(paths.backendFile);
   const shortage = () => spaceShortage(paths.snapDir, databaseBytes);
   const disk = new MemberDisk(start.opened.wal, snaps, env.config);
-  const received = new ReceivedDatabases(snaps, deps.isInline);
+  const received = new ReceivedDatabases(snaps, env.clock, deps.isInline);
   const { walDir } = paths;
-  const { state, hardState } = await fetchState({ ...deps, walDir, start, snaps, disk, received, others, shortage });
+  const { state, hardState } = await fetchState({ ...deps, walDir, start, disk, received, others, shortage });
   deps.onStatus("it is applying the entries that its new database lacks");
   if ("entries" in state) {
     env.logger.warn("no member can send a snapshot; rebuilding the database from the log");
@@ -182,10 +185,11 @@ async function repair(
 const keptFile = ({ backendFile }: DataDirPaths): string => `${backendFile}.damaged`;
 
 /** Keeps the damaged file for inspection. */
-async function setAside({ env, paths }: RepairDeps): Promise<void> {
+async function setAside({ env, knownDamage, paths }: RepairDeps): Promise<void> {
   if (!hasContent(paths.backendFile)) return;
   const kept = keptFile(paths);
   await systemFiles.rename(paths.backendFile, kept);
   await systemFiles.syncDirectory(paths.snapDir);
-  env.logger.warn("renamed the damaged database; it is not used any more and can be deleted", { path: kept });
+  const which = knownDamage instanceof DivergenceError ? "old" : "damaged";
+  env.logger.warn(`renamed the ${which} database; it is not used any more and can be deleted`, { path: kept });
 }

@@ -1,152 +1,125 @@
 /**
  * Compares a member's keys with those of the other members, after it has derived some of them itself: by a rebuild of
  * its database or index, or by presuming the result of a disputed entry (apply/disputes.ts). A marker file keeps that
- * duty across restarts. A member that is starting serves no client until the comparison has succeeded.
+ * duty across restarts. A member that is starting serves no client until one comparison has succeeded.
  */
-import { requestTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
-import { DamageError, DivergenceError } from "../../lib/damage.ts";
-import type { Cluster, Member } from "../../membership/index.ts";
+import { DivergenceError } from "../../lib/damage.ts";
+import { quorumOf } from "../../lib/quorum.ts";
+import { deferred, orAborted } from "../../lib/wait.ts";
+import type { Cluster } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
 import type { Backend } from "../../storage/index.ts";
 import type { Marker } from "../../storage/internal.ts";
-import type { Environment } from "../environment.ts";
-import { type PeerHash, requestHash } from "../jobs/corruption.ts";
-import { VERIFICATION_RETRY_MS } from "../limits.ts";
+import { VERIFICATION_PAUSE_MS, VERIFICATION_RETRY_MS } from "../limits.ts";
 import type { Transport } from "../transport.ts";
+import { type Group, groupsText, Survey, type SurveyDeps, type Witness } from "./survey.ts";
 
-export interface VerificationDeps {
-  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+export interface VerificationDeps extends SurveyDeps {
   readonly backend: Pick<Backend, "flush">;
-  readonly cluster: Pick<Cluster, "localId" | "members">;
-  readonly store: Pick<MvccStore, "currentRevision" | "hashKv">;
-  readonly transport: Pick<Transport, "activeSinceMs" | "hashKv" | "isDowngradeEnabled">;
+  readonly cluster: Pick<Cluster, "localId" | "members" | "votingMembers">;
+  readonly store: Pick<MvccStore, "hashKv">;
+  readonly transport: SurveyDeps["transport"] & Pick<Transport, "activeSinceMs">;
   readonly marker: Marker;
-  readonly stop: AbortSignal;
-  leaderId(): bigint;
   /** Resolves when everything that the cluster had committed at the call is applied; may reject. */
   untilCurrent(): Promise<void>;
-}
-
-/** `difference` is undefined if the member has the same keys. */
-interface Comparison {
-  readonly id: bigint;
-  readonly difference: string | undefined;
+  /** Gets a difference that no majority decides, and undefined once it has ended. */
+  onDisagreement(text: string | undefined): void;
 }
 
 export class Verification {
   readonly #deps: VerificationDeps;
+  readonly #survey: Survey;
   #requests = 0;
-  #running: Promise<void> | undefined;
-  /** Revisions of members that lacked writes of this one in the last round. */
-  #behind = new Map<bigint, number>();
-  #timeoutMs: number;
+  #required = deferred();
 
   constructor(deps: VerificationDeps) {
     this.#deps = deps;
-    this.#timeoutMs = requestTimeoutMs(deps.env.config);
+    this.#survey = new Survey(deps);
   }
 
   get isNeeded(): boolean {
     return this.#deps.marker.isSet;
   }
 
-  /** Makes a comparison necessary, also if one is running. Resolves when that is durable. */
-  require(): Promise<void> {
+  /** Makes a comparison necessary, also if one is running. Returns a promise unless that is durable already. */
+  require(): Promise<void> | undefined {
     this.#requests++;
+    if (this.isNeeded) return undefined;
+    this.#required.resolve();
+    this.#required = deferred();
     return this.#deps.marker.set();
   }
 
-  /** Waits for as long as no other member can be compared. Rejects with DivergenceError if the keys differ. */
-  run(): Promise<void> {
-    this.#running ??= this.#run().finally(() => {
-      this.#running = undefined;
-    });
-    return this.#running;
+  /** Runs the comparisons of a member that serves. A hash reads a whole database, so many entries share one. */
+  async watch(): Promise<void> {
+    const { env, stop } = this.#deps;
+    for (;;) {
+      if (!this.isNeeded) await orAborted(this.#required.promise, stop);
+      await this.run();
+      await env.clock.sleep(VERIFICATION_PAUSE_MS, stop);
+    }
   }
 
-  async #run(): Promise<void> {
-    const { backend, env, marker, stop } = this.#deps;
-    while (marker.isSet) {
+  /** Resolves after a successful comparison. Rejects with DivergenceError if a majority has other keys. */
+  async run(): Promise<void> {
+    const { backend, env, marker, onDisagreement, stop } = this.#deps;
+    for (let disagreements = 0; ; ) {
       const requests = this.#requests;
-      const isVerified = await this.#round();
-      // What a crash takes back, the next start derives again.
-      if (isVerified) await backend.flush();
-      if (isVerified && requests === this.#requests) await marker.clear();
-      // A hash reads a whole database, so further disputed entries share the next one.
-      else await env.clock.sleep(isVerified ? this.#timeoutMs : VERIFICATION_RETRY_MS, stop);
-    }
-  }
-
-  /** Returns false if no member could be compared. */
-  async #round(): Promise<boolean> {
-    const { cluster, env, leaderId } = this.#deps;
-    const others = cluster.members().filter(({ id }) => id !== cluster.localId);
-    if (others.every(({ isLearner }) => isLearner)) return true;
-    const wasBehind = this.#behind;
-    this.#behind = new Map();
-    const results = await Promise.allSettled(others.map((member) => this.#compare(member, wasBehind.get(member.id))));
-    const comparisons: Comparison[] = [];
-    for (const result of results) {
-      if (result.status === "rejected" && result.reason instanceof DamageError) throw result.reason;
-      if (result.status === "fulfilled" && result.value) comparisons.push(result.value);
-    }
-    if (comparisons.length === 0 || this.#behind.size > 0) return false;
-    const differences = comparisons.flatMap(({ difference }) => difference ?? []).join("; ");
-    const equal = comparisons.filter(({ difference }) => difference === undefined).map(({ id }) => id);
-    // The leader's snapshot would change nothing in a member that agrees with the leader.
-    if (differences !== "" && !equal.includes(leaderId()))
-      throw new DivergenceError(`its keys differ from the cluster's: ${differences}`);
-    if (differences !== "") env.logger.error("the keys of another member differ from the leader's", { differences });
-    env.logger.info("verified the database against other members", { "equal-member-ids": equal.map(hexId) });
-    return true;
-  }
-
-  /** Returns undefined if the two members cannot be compared now. */
-  async #compare(member: Member, wasBehindAt: number | undefined): Promise<Comparison | undefined> {
-    const { store, stop, transport, untilCurrent } = this.#deps;
-    const { id } = member;
-    if (transport.activeSinceMs(id) === undefined) return undefined;
-    await untilCurrent();
-    const revision = store.currentRevision;
-    // A linearizable read on that member, after which it has applied every entry that this one has.
-    if ((await transport.isDowngradeEnabled(id)) === undefined) return undefined;
-    const theirs = await this.#hashOf(member);
-    if (!theirs) return undefined;
-    const differs = (text: string): Comparison => ({ id, difference: `member ${hexId(id)} ${text}` });
-    if (theirs.currentRevision < revision) {
-      if (wasBehindAt === theirs.currentRevision)
-        return differs(`is at revision ${theirs.currentRevision} instead of ${revision}`);
-      // etcd 3.4 has no such read, and may only be late.
-      this.#behind.set(id, theirs.currentRevision);
-      return undefined;
-    }
-    await untilCurrent();
-    if (store.currentRevision < theirs.currentRevision)
-      return differs(`is at revision ${theirs.currentRevision} instead of ${store.currentRevision}`);
-    // A revision that was just compacted has a hash only as the latest one.
-    const at = store.currentRevision === theirs.currentRevision ? 0 : theirs.currentRevision;
-    const own = await store.hashKv(at, { signal: stop });
-    if (own.revision !== theirs.currentRevision || own.compactRevision !== theirs.compactRevision) return undefined;
-    if (own.hash === theirs.hash) return { id, difference: undefined };
-    return differs(`has the hash ${theirs.hash} instead of ${own.hash} at revision ${own.revision}`);
-  }
-
-  async #hashOf({ peerUrls }: Member): Promise<PeerHash | undefined> {
-    const { env, stop, transport } = this.#deps;
-    const timeoutMs = this.#timeoutMs;
-    const deps = { clock: env.clock, requestTimeoutMs: timeoutMs, peerHashKv: transport.hashKv.bind(transport) };
-    for (const url of peerUrls) {
-      const startMs = env.clock.monotonicMs();
-      try {
-        return await requestHash(deps, url, 0, stop);
-      } catch (error) {
-        stop.throwIfAborted();
-        env.logger.warn("failed hash kv request", { "remote-peer-endpoint": url, error });
-        // The database may be too large for the time.
-        if (env.clock.monotonicMs() - startMs >= timeoutMs / 2) this.#timeoutMs = 2 * timeoutMs;
+      const outcome = await this.#compare();
+      if (outcome === "verified") {
+        onDisagreement(undefined);
+        // What a crash takes back, the next start derives again.
+        await backend.flush();
+        if (requests === this.#requests) await marker.clear();
+        return;
       }
+      const pauseMs = VERIFICATION_RETRY_MS * (outcome === "undecided" ? 2 ** ++disagreements : 1);
+      await env.clock.sleep(Math.min(pauseMs, VERIFICATION_PAUSE_MS), stop);
     }
-    return undefined;
+  }
+
+  async #compare(): Promise<"verified" | "undecided" | "no answer"> {
+    const { cluster, env, onDisagreement, transport } = this.#deps;
+    const { localId } = cluster;
+    const voters = cluster.votingMembers().map(({ id }) => id);
+    if (voters.every((id) => id === localId)) return "verified";
+    const peers = cluster.members().filter(({ id }) => transport.activeSinceMs(id) !== undefined);
+    const groups = await this.#survey.groupsOf([this.#self(), ...peers.map((peer) => this.#survey.witnessOf(peer))]);
+    const own = groups?.find(({ ids }) => ids.includes(localId));
+    if (!groups || !own || (groups.length === 1 && own.ids.length === 1)) return "no answer";
+    const isMajority = ({ ids }: Group) => ids.filter((id) => voters.includes(id)).length >= quorumOf(voters.length);
+    const majority = groups.length === 1 ? own : groups.find(isMajority);
+    const differences = groupsText(groups);
+    if (!majority) {
+      onDisagreement(
+        `the members disagree, and no majority has the same keys: ${differences}; ` +
+          "start the members that are down, or run `etcdctl member replace` for those whose keys are wrong",
+      );
+      return "undecided";
+    }
+    if (majority !== own)
+      throw new DivergenceError(`its keys differ from the cluster's: ${differences}`, { isProven: true });
+    if (groups.length > 1) env.logger.error("the keys of another member differ from the majority's", { differences });
+    env.logger.info("verified the database against other members", {
+      "equal-member-ids": own.ids.filter((id) => id !== localId).map(hexId),
+    });
+    return "verified";
+  }
+
+  #self(): Witness {
+    const { cluster, stop, store, untilCurrent } = this.#deps;
+    return {
+      id: cluster.localId,
+      catchUp: () =>
+        untilCurrent().then(
+          () => true,
+          () => false,
+        ),
+      hash: async (at) => {
+        const { hash, compactRevision, revision } = await store.hashKv(at, { signal: stop });
+        return { hash, compactRevision, currentRevision: revision };
+      },
+    };
   }
 }

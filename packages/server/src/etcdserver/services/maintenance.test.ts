@@ -14,7 +14,8 @@ function setUp() {
     access: { requireUser: async () => {} },
     state: {
       alarms: { get: () => [{ memberId: 5n, alarm: AlarmType.NoSpace }] },
-      backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10 },
+      backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10, fileSizes: () => ({ fileBytes: 30 }), usage: {} },
+      quota: { disk: { freeBytes: 100 } },
       cluster: new Cluster({ logger: silentLogger, emulatedVersion: "auto" }),
     },
     env: { clock, logger: { ...silentLogger, warn: (message: string) => warnings.push(message) } },

@@ -15,11 +15,12 @@ import {
 } from "@etcd-ts/client/wire";
 import type { Timer } from "../../lib/clock.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
+import { repeat } from "../../lib/scheduling/repeat.ts";
 import { type BoltExport, type ExportOptions, readStorageVersion } from "../../storage/index.ts";
 import type { RaftView, RequestContext, SnapshotStream } from "../api-types.ts";
 import { alarmName } from "../apply/alarms.ts";
 import { DefragTurn } from "../defrag/turn.ts";
-import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "../limits.ts";
+import { DOWNLOAD_CHECK_MS, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "../limits.ts";
 import type { Damage } from "../repair/damage.ts";
 import type { Access } from "../access.ts";
 import type { Headers } from "../headers.ts";
@@ -158,6 +159,8 @@ export class Maintenance {
       );
     };
     scheduleWarning();
+    const closed = new AbortController();
+    this.#endBeforeDiskIsFull(image, closed.signal);
     return {
       applied,
       totalBytes: sizeBytes,
@@ -165,9 +168,26 @@ export class Maintenance {
       sha256: () => image.sha256(),
       close: () => {
         timer.cancel();
+        closed.abort();
         return image.close();
       },
     };
+  }
+
+  /** Ends a download that has cost more of a full disk than is left: it keeps old pages, or an old file, from reuse. */
+  #endBeforeDiskIsFull(image: BoltExport, closed: AbortSignal): void {
+    const { clock, logger } = this.#deps.env;
+    const { backend, quota } = this.#deps.state;
+    const { fileBytes } = backend.fileSizes();
+    let isEnded = false;
+    repeat(clock, DOWNLOAD_CHECK_MS, closed, () => {
+      const costBytes = Math.abs(backend.fileSizes().fileBytes - fileBytes);
+      const isTooCostly = backend.usage.isWaitingForDisk || costBytes > quota.disk.freeBytes;
+      if (isEnded || !isTooCostly || quota.disk.allows(0)) return;
+      isEnded = true;
+      logger.warn("ended a snapshot download, because the disk is nearly full");
+      void image.close();
+    });
   }
 
   async moveLeader(request: MoveLeaderRequest, ctx: RequestContext): Promise<MoveLeaderResponse> {

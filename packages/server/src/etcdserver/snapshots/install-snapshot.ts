@@ -7,7 +7,7 @@ import type { Cluster } from "../../membership/index.ts";
 import type { Snapshot } from "../../pb/raftpb.ts";
 import { readConsistentIndex } from "../../storage/index.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
-import type { Disputes } from "../apply/disputes.ts";
+import type { PeerReleases } from "../apply/peer-releases.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "../transport.ts";
 import type { ReceivedDatabases } from "./received-databases.ts";
@@ -22,7 +22,7 @@ export interface InstallDeps {
   readonly transport: Transport;
   readonly state: StateMachine;
   readonly apply: ApplyLoop;
-  readonly disputes: Pick<Disputes, "skippedEntries">;
+  readonly releases: Pick<PeerReleases, "changed">;
   readonly snapshotter: Snapshotter;
 }
 
@@ -70,7 +70,7 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   logger.info("adding peers from new cluster configuration");
   addPeers(cluster, deps.transport);
   logger.info("added peers from new cluster configuration");
-  deps.disputes.skippedEntries();
+  deps.releases.changed();
   observer?.installing?.(false);
   logger.info("applied snapshot", fields);
 }

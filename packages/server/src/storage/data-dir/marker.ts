@@ -9,6 +9,9 @@ export const UNVERIFIED_MARKER = "db.lmdb.unverified";
 /** The database came from etcd, whose log may have further entries that the member has not applied yet. */
 export const ETCD_LOG_MARKER = "db.lmdb.etcd-log";
 
+/** The other members that run etcd: see etcdserver/apply/peer-releases.ts. */
+export const PEER_RELEASES = "etcd-members.state";
+
 /** Whether the audit log is on: see boot/audit-state.ts. */
 export const AUDIT_STATE = "audit-log.state";
 

@@ -1,0 +1,51 @@
+/** A real file system of a given size, in a mount namespace that only the programs started from it can see. */
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import path from "node:path";
+import { commandInNamespace } from "../../../packages/server/src/storage/testing/namespaces.ts";
+import { temporaryFolder } from "./processes.ts";
+
+const namespace = process.platform === "linux" ? commandInNamespace("mount") : undefined;
+
+export const hasSmallDisks = namespace !== undefined;
+
+/** What docs/operating/space.md asks for, without the log. */
+export const QUOTAS_PER_DISK = 6;
+
+export interface SmallDisk extends Disposable {
+  /** A folder whose `etcd` runs that of `bin` in the namespace. */
+  readonly bin: string;
+  /** A folder on the ordinary disk. */
+  readonly outside: string;
+  /** The path of the disk for this process. */
+  readonly root: string;
+  resize(bytes: number): void;
+}
+
+/** Mounts the disk at `mountPoint`, which it creates. */
+export async function smallDisk(mountPoint: string, bytes: number, bin: string): Promise<SmallDisk> {
+  const folder = temporaryFolder("small-disk");
+  fs.mkdirSync(mountPoint, { recursive: true });
+  const [command = "", ...args] = namespace ?? [];
+  const script = `mount -t tmpfs -o size=${bytes},mode=700 tmpfs "$0" && echo mounted && exec cat`;
+  const holder = spawn(command, [...args, "sh", "-c", script, mountPoint], { stdio: ["pipe", "pipe", "inherit"] });
+  await once(holder.stdout, "data");
+  const enter = [
+    `--target=${holder.pid}`,
+    "--mount",
+    ...(args.includes("--user") ? ["--user", "--preserve-credentials"] : []),
+  ];
+  const wrapper = `#!/bin/sh\nexec nsenter ${enter.join(" ")} "${path.join(bin, "etcd")}" "$@"\n`;
+  fs.writeFileSync(path.join(folder.path, "etcd"), wrapper, { mode: 0o755 });
+  return {
+    bin: folder.path,
+    outside: folder.path,
+    root: `/proc/${holder.pid}/root${mountPoint}`,
+    resize: (size) => void execFileSync("nsenter", [...enter, "mount", "-o", `remount,size=${size}`, mountPoint]),
+    [Symbol.dispose]: () => {
+      holder.kill();
+      folder[Symbol.dispose]();
+    },
+  };
+}
