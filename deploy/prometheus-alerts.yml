@@ -58,11 +58,16 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "The database has 80% of the size at which writes stop. Run etcdctl space." }
-      # Only etcd-ts exports the metrics of the next three rules.
+      # Only etcd-ts exports the metrics of the next four rules.
+      - alert: EtcdDiskNearlyFull
+        expr: last_over_time(etcd_ts_disk_free_bytes[5m]) < last_over_time(etcd_ts_database_file_bytes[5m])
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "The disk has no room for a copy of the database file. Run etcdctl doctor." }
       - alert: EtcdDatabaseDamaged
         expr: last_over_time(etcd_ts_database_damaged[5m]) == 1 or increase(etcd_ts_database_repairs_total[1h]) > 0
         labels: { severity: critical }
-        annotations: { summary: "The member has found damage in its database. Its disk or memory may be failing." }
+        annotations: { summary: "The member's database is damaged, or differs from the others. Run etcdctl doctor." }
       - alert: EtcdAuditLinesLost
         expr: increase(etcd_ts_audit_lost_lines_total[1h]) > 0
         labels: { severity: warning }

@@ -110,7 +110,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   const silent = found("time-out", "the port is open but etcd does not answer", BUSY_ADVICE);
   const orRepair = async (otherwise: Finding): Promise<Finding> => {
     const state = await repairState(endpoint, options.tls);
-    return state ? found("repair", `it is repairing its damaged database: ${state}`, "use another member") : otherwise;
+    return state ? found("repair", state, "use another member") : otherwise;
   };
   const where = addressOf(endpoint, options.tls);
   const { host, path, isTls } = where;
@@ -161,8 +161,8 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
 async function repairState(endpoint: string, tls: TlsOptions | undefined): Promise<string | undefined> {
   const url = metricsUrl(endpoint, tls).replace(/metrics$/, "readyz");
   const page = await fetchPage(url, tls, STEP_TIMEOUT_MS).catch(() => undefined);
-  const state = /is being repaired: (.{1,1000})/.exec(page?.text ?? "")?.[1];
-  return state && terminalText(state);
+  const [, repair, state] = /(?:(is being repaired)|does not serve yet): (.{1,1000})/.exec(page?.text ?? "") ?? [];
+  return state && `it ${repair ? "is repairing its damaged database" : "does not serve yet"}: ${terminalText(state)}`;
 }
 
 /** Returns why a name has no address; undefined if it has one. */

@@ -9,6 +9,7 @@ export const steps = [
   "damage",
   "certificate",
   "quota",
+  "disk space",
   "disk sync",
   "backend commit",
   "network",

@@ -13,6 +13,7 @@ import {
   checkVersions,
 } from "./cluster.ts";
 import { checkData } from "./data.ts";
+import { checkDisk } from "./disk.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
 import { checkAlarms, checkDamage, checkRequests, checkSpace } from "./storage.ts";
 
@@ -26,6 +27,7 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkDamage,
   checkCertificates,
   checkSpace,
+  checkDisk,
   checkDurations,
   checkNetwork,
   checkReads,

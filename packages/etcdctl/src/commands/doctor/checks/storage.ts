@@ -65,6 +65,7 @@ const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "te
 });
 
 const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
+const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
 const REPAIRS = "etcd_ts_database_repairs_total";
 
 /** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
@@ -80,8 +81,13 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
       const text = `its database is damaged, and its log names the key; ${advice}`;
       return [{ ...finding, severity: "problem", text, source: "Status: errors", next }];
     }
+    const [difference] = DIVERGENCE.exec(status?.last.errors.join("\n") ?? "") ?? [];
+    if (difference !== undefined) {
+      const next = "etcdctl endpoint hashkv --cluster";
+      return [{ step: "data", member, severity: "problem", text: difference, source: "Status: errors", next }];
+    }
     if (!metrics?.last.value(REPAIRS)) return [];
-    const text = "its database was damaged and has been repaired: its disk or memory may be failing";
+    const text = "its database was damaged or had diverged, and has been repaired: its disk or memory may be failing";
     return [{ ...finding, severity: "notice", text, source: `metrics page: ${REPAIRS}`, next: "dmesg --level=err" }];
   });
 
