@@ -28,6 +28,17 @@ interface RemoteMembers {
   isDowngradeEnabled(peerUrls: readonly string[]): Promise<boolean | undefined>;
 }
 
+/** On a busy machine, a peer may answer late, or with the members from before the last change. etcd asks only once. */
+const JOIN_ATTEMPTS = 4;
+
+interface Joined {
+  readonly localId: bigint;
+  readonly clusterId: bigint;
+  readonly others: readonly Member[];
+  /** A member with this ID has been started before. */
+  readonly hasRun: boolean;
+}
+
 export interface JoinDeps extends PeerUrlDeps {
   readonly config: Config;
   readonly remote: RemoteMembers;
@@ -59,14 +70,27 @@ function describeCluster(clusterId: bigint, members: readonly Member[]): string 
  * Finds this member in the running cluster by its peer URLs. Throws if `--initial-cluster` does not list the cluster's
  * members, or if the cluster's version is incompatible.
  */
-export async function joinRunningCluster(
-  deps: JoinDeps,
-): Promise<{ readonly localId: bigint; readonly clusterId: bigint; readonly others: readonly Member[] }> {
-  const { config, logger, remote } = deps;
+export async function joinRunningCluster(deps: JoinDeps): Promise<Joined> {
+  const { config, remote } = deps;
   await verifyInitialCluster(deps);
+  const urls = [...config.initialCluster].flatMap(([name, urls]) => (name === config.name ? [] : urls)).sort();
+  for (let attempt = 1; attempt < JOIN_ATTEMPTS; attempt++) {
+    const joined = await findPlace(deps, urls).catch((error: unknown) => {
+      if (!(error instanceof BootstrapError)) throw error;
+    });
+    // A peer that lags still lists the member which this one replaces, and whose ID the cluster refuses for ever.
+    if (joined && !joined.hasRun) return joined;
+    // Each peer answers this after a linearizable read.
+    await Promise.all(urls.map((url) => remote.isDowngradeEnabled([url])));
+    urls.push(...urls.splice(0, 1));
+  }
+  return findPlace(deps, urls);
+}
+
+async function findPlace(deps: JoinDeps, remoteUrls: readonly string[]): Promise<Joined> {
+  const { config, logger, remote } = deps;
   const expected = [...config.initialCluster].map(([name, urls]) => ({ name, urls }));
-  const remoteUrls = expected.filter(({ name }) => name !== config.name).flatMap(({ urls }) => urls);
-  const existing = await remote.members(remoteUrls.sort(), (message, fields) => logger.warn(message, fields));
+  const existing = await remote.members(remoteUrls, (message, fields) => logger.warn(message, fields));
   if (!existing) {
     throw new BootstrapError(
       "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs",
@@ -77,7 +101,7 @@ export async function joinRunningCluster(
     new BootstrapError(`error validating peerURLs ${describeCluster(clusterId, members)}: ${reason}`);
   if (members.length !== expected.length) throw refuse("member count is unequal");
   const others: Member[] = [];
-  let localId: bigint | undefined;
+  let local: Member | undefined;
   for (const member of members) {
     let reason: string | undefined;
     let found: (typeof expected)[number] | undefined;
@@ -93,13 +117,13 @@ export async function joinRunningCluster(
           `last resolver error (${reason ?? "<nil>"})`,
       );
     }
-    if (found.name === config.name) localId = member.id;
+    if (found.name === config.name) local = member;
     else others.push(member);
   }
-  if (localId === undefined) throw refuse("no existing member has the peer URLs of the local member");
+  if (!local) throw refuse("no existing member has the peer URLs of the local member");
   if (!(await isCompatible(others, deps))) throw new BootstrapError("incompatible with current running cluster");
   verifyLearnerCount(config, members);
-  return { localId, clusterId, others };
+  return { localId: local.id, clusterId, others, hasRun: local.name !== "" };
 }
 
 /** Refuses a cluster with more learners than `--max-learners`: this member would reject changes that others accept. */
