@@ -5,7 +5,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { AuthStore, noTokens } from "../auth/index.ts";
-import { AlarmStore, type ApplyDeps, createQuota } from "../etcdserver/internal.ts";
+import { AlarmStore, type ApplyDeps } from "../etcdserver/internal.ts";
 import { Lessor } from "../lease/index.ts";
 import { EMPTY_BYTES } from "../lib/bytes.ts";
 import { systemClock } from "../lib/clock.ts";
@@ -81,7 +81,7 @@ export class Scratch implements AsyncDisposable {
     const store = await MvccStore.open({ ...common, backend, leases: lessor, onFatal: () => {} });
     this.#store = store;
     const cluster = new Cluster({ logger: silentLogger, emulatedVersion: "auto" });
-    const quota = createQuota(-1, () => 0, silentLogger);
+    const quota = { allows: () => true };
     return { store, lessor, auth, alarms, cluster, quota, logger: silentLogger };
   }
 

@@ -11,7 +11,6 @@ import { MvccStore } from "../../mvcc/index.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { openBackend } from "../../storage/index.ts";
 import { type ApplyDeps, applyMembership, applyRequest } from "./applier.ts";
-import { createQuota } from "./quota.ts";
 
 const onFatal = (error: unknown): never => {
   throw error;
@@ -35,7 +34,7 @@ async function applied(request: InternalRaftRequest, isAwaited: boolean) {
       store,
       cluster: {},
       alarms: { has: () => false },
-      quota: createQuota(0, () => 0, { allows: () => true, freeBytes: 2 ** 40 }, silentLogger),
+      quota: { allows: () => true },
       auth: { isEnabled: false },
       logger: silentLogger,
     } as unknown as ApplyDeps;

@@ -18,7 +18,8 @@ import { alarmName } from "./alarms.ts";
 import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES } from "./quota.ts";
 import type { StateMachine } from "./state-machine.ts";
 
-export interface ApplyDeps extends Omit<StateMachine, "auth" | "backend"> {
+export interface ApplyDeps extends Omit<StateMachine, "auth" | "backend" | "quota"> {
+  readonly quota: Pick<StateMachine["quota"], "allows">;
   readonly auth: AuthStore;
   readonly logger: Logger;
 }
