@@ -87,3 +87,6 @@ export { openTemporaryFile, type TemporaryFile, temporaryFileError } from "./tem
 export { terminalJson, terminalText } from "./terminal-text.ts";
 export { flagLines, sortedByName, usageText } from "./usage.ts";
 export { printVersion, versionFlag } from "./version.ts";
+export { aborted } from "./aborted.ts";
+export { keyCountText } from "./key-count.ts";
+export { Rate } from "./rate.ts";

@@ -28,6 +28,8 @@ export interface ConnectOptions {
   readonly endpoints?: readonly string[];
   /** Failed attempts are expected and not logged. */
   readonly isProbe?: boolean;
+  /** The command can do without the cluster, so a call fails at once if no endpoint takes a connection. */
+  readonly isOptional?: boolean;
   /** Skips authentication, which needs a write and so fails without a leader. */
   readonly isAnonymous?: boolean;
   /** The client changes nothing, whatever its command does, so that any context permits it. */

@@ -3,10 +3,19 @@ import { toBytes } from "@etcd-ts/cli";
 import { contentsOf } from "./decode.ts";
 import { PROTOBUF, storedObject } from "./object.ts";
 import { fieldsOfMessage, messageOfKind } from "./types.ts";
-import { isObject, jsonText, type KubernetesJson, type KubernetesObject, startsWith, textAt } from "./values.ts";
+import {
+  isObject,
+  jsonText,
+  type KubernetesJson,
+  type KubernetesObject,
+  listAt,
+  startsWith,
+  textAt,
+} from "./values.ts";
 
 const METADATA = 1;
 const OWNER_REFERENCES = 13;
+const DELETION_FIELDS = { timestamp: 9, gracePeriod: 10, finalizers: 14 };
 /** The field of the envelope that has the object. */
 const RAW = 2;
 
@@ -78,4 +87,40 @@ export function withOwners(value: Uint8Array, owners: readonly KubernetesObject[
   };
   const envelope = withField(value.subarray(PROTOBUF.length), RAW, (raw) => withField(raw, METADATA, inMetadata));
   return Buffer.concat([PROTOBUF, envelope]);
+}
+
+/** The API server adds these when a deletion begins. */
+const DELETION_FINALIZERS = ["customresourcecleanup.apiextensions.k8s.io", "foregroundDeletion", "orphan"];
+
+/** Returns the plain value of a terminating object as it was before its deletion began. */
+export function withoutDeletionMark(value: Uint8Array): Uint8Array {
+  const object = storedObject(value) as KubernetesObject;
+  const isKept = (finalizer: unknown): boolean => !DELETION_FINALIZERS.includes(String(finalizer));
+  const { deletionTimestamp: _, deletionGracePeriodSeconds: _s, ...metadata } = object["metadata"] as KubernetesObject;
+  // Without this finalizer, a later deletion of the namespace would leave its objects behind.
+  const active = object["kind"] === "Namespace" && {
+    spec: { finalizers: [...new Set([...listAt(object, "spec", "finalizers"), "kubernetes"])] },
+    status: { phase: "Active" },
+  };
+  if (!startsWith(value, PROTOBUF)) {
+    const conditions = listAt(object, "status", "conditions").filter((each) => textAt(each, "type") !== "Terminating");
+    const status = conditions.length > 0 && { status: { ...(object["status"] as KubernetesObject), conditions } };
+    const finalizers = listAt(metadata, "finalizers").filter(isKept);
+    return toBytes(jsonText({ ...object, metadata: { ...metadata, finalizers }, ...status, ...active }));
+  }
+  const { timestamp, gracePeriod, finalizers } = DELETION_FIELDS;
+  const inMetadata = (fields: Uint8Array): Uint8Array =>
+    Buffer.concat(
+      [...contentsOf(fields)]
+        .filter(([number]) => number !== timestamp && number !== gracePeriod)
+        .filter(([number, content]) => number !== finalizers || isKept(Buffer.from(content as Uint8Array)))
+        .map(([number, content]) => field(number, content)),
+    );
+  const inRaw = (raw: Uint8Array): Uint8Array => {
+    const unmarked = withField(raw, METADATA, inMetadata);
+    if (!active) return unmarked;
+    const [[, own] = [0, 0]] = [...contentsOf(unmarked)].filter(([number]) => number === METADATA);
+    return Buffer.concat([field(METADATA, own), encodeMessage(active, messageOfKind("v1", "Namespace") as string)]);
+  };
+  return Buffer.concat([PROTOBUF, withField(value.subarray(PROTOBUF.length), RAW, inRaw)]);
 }

@@ -5,7 +5,7 @@
  * Contains large tables, so import this module dynamically.
  */
 export { findAccidents } from "./accidents/accidents.ts";
-export type { DeletedObject, StateAt } from "./accidents/causes.ts";
+export { type DeletedObject, GAP_REVISIONS, type Lookups } from "./accidents/causes.ts";
 export type { ObjectFacts } from "./accidents/facts.ts";
 export { ObjectReader } from "./accidents/object-reader.ts";
 export type { Encryption } from "./encryption.ts";
@@ -18,6 +18,7 @@ export {
   keyOf,
   type Place,
   placeOf,
+  placeText,
   prefixesOf,
 } from "./keys.ts";
 export { parseObjectName } from "./kinds.ts";
@@ -37,10 +38,10 @@ export { RESTART_ADVICE } from "./rescue/collector.ts";
 export { namedKeys } from "./rescue/named.ts";
 export type { Edit, ReadSource } from "./rescue/outcome.ts";
 export { notRestored } from "./rescue/restored.ts";
-export { groupBy } from "./rescue/stored.ts";
+export { groupBy, listText, unmarked } from "./rescue/stored.ts";
 export { type Judged, judge } from "./rescue/verdict.ts";
 export { deletableVolumes, volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";
-export { findTarget, holdsOthers, type Selection, select, stillTerminating } from "./rescue/select.ts";
+export { findTarget, holdsOthers, type Selection, select, stillTerminating, withContents } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";
 export { jsonText, parseJson } from "./values.ts";

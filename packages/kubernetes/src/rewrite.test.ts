@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { encodeObject, withOwners } from "./encode.ts";
+import { encodeObject, withOwners, withoutDeletionMark } from "./encode.ts";
 import { forApply } from "./for-apply.ts";
 import { storedObject } from "./object.ts";
 import { fieldAt, type KubernetesObject, listAt } from "./values.ts";
@@ -66,4 +66,19 @@ test("forApply() keeps a claim's volume, and says how to free it", () => {
     notes: [expect.stringContaining("kubectl patch pv disk")],
   });
   expect(() => applied({ other: 1 })).toThrow("key is not an object of Kubernetes");
+});
+
+test("withoutDeletionMark() makes a terminating namespace active, and keeps its own finalizers", () => {
+  const kept = { name: "shop", labels: { b: "c" }, finalizers: ["example.com/cleanup"] };
+  const marks = { deletionTimestamp: "2026-01-02T03:04:05Z", finalizers: ["foregroundDeletion", ...kept.finalizers] };
+  const kind = { apiVersion: "v1", kind: "Namespace" };
+  const marked = { ...kind, metadata: { ...kept, ...marks }, spec: {}, status: { phase: "Terminating" } };
+  for (const like of ["k8s\0", "{"]) {
+    expect(storedObject(withoutDeletionMark(encodeObject(marked, Buffer.from(like))))).toEqual({
+      ...kind,
+      metadata: kept,
+      spec: { finalizers: ["kubernetes"] },
+      status: { phase: "Active" },
+    });
+  }
 });

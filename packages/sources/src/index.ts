@@ -62,3 +62,18 @@ export {
   UnreadableError,
 } from "./source.ts";
 export { bytesOf, FRAGMENTS, type WatchClient, WatchCompactedError, watchRevisions } from "./watch.ts";
+export {
+  DEADLINE_TEXT,
+  errorText,
+  exitWith,
+  isDenied,
+  isRefused,
+  isRpcError,
+  isTimeout,
+  isTooLarge,
+  isTransient,
+  kindOf,
+  rpcCodeOf,
+  statusText,
+  withConsequence,
+} from "./errors.ts";

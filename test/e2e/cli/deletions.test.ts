@@ -185,7 +185,7 @@ it.for([
     expect(await revert(entry!)).toMatchObject({
       code: 0,
       stdout: "3 keys put, 0 keys deleted\n",
-      stderr: expect.stringContaining("when this deletion may not have been over"),
+      stderr: expect.stringContaining("3 restored"),
     });
     expect(await entries("/registry/")).toEqual([]);
   },

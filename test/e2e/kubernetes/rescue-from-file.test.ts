@@ -4,7 +4,7 @@ import { fromBytes } from "@etcd-ts/cli";
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
 import { ALL_KEYS, KeySpool } from "@etcd-ts/sources";
 import { expect, it } from "vitest";
-import { rescuedKeys } from "../../../packages/etcdctl/src/commands/revert/rescued-keys.ts";
+import { rescuedKeys } from "../../../packages/undo/src/restore/rescued-keys.ts";
 import { withSource } from "../../../packages/etcdutl/src/sources/open.ts";
 import { temporaryFolder, writeChanges } from "../../../packages/etcdutl/src/testing/harness.ts";
 

@@ -7,8 +7,7 @@ export const isOpen = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 &
 /** The smallest key; etcdctl sends it for an empty key in requests for all keys. */
 export const FIRST_KEY = Uint8Array.of(0);
 
-/** `1 key` or `2 keys`. */
-export const keyCountText = (count: number): string => `${count} ${count === 1 ? "key" : "keys"}`;
+export { keyCountText } from "@etcd-ts/cli";
 
 export interface KeyRange {
   readonly key: Uint8Array;

@@ -1,8 +1,7 @@
 // Prints the changes of a plan for --dry-run.
 import type { KeyValue } from "@etcd-ts/client/wire";
+import type { Plan, WantedState } from "@etcd-ts/undo";
 import type { Printer } from "../print/printer.ts";
-import type { Plan } from "./plan.ts";
-import type { WantedState } from "./wanted.ts";
 
 /** No format shows the data of a Secret of Kubernetes: the simple one shows its fields, and the others omit its value. */
 export async function printPreview(printer: Printer, plan: Plan, { contentOf }: WantedState): Promise<void> {

@@ -1,7 +1,6 @@
-import { badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
+import { aborted, badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
 import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { aborted } from "../failure/aborted.ts";
 import { warnOfLoss } from "../failure/loss.ts";
 import { command } from "../context.ts";
 import type { Printer } from "../print/printer.ts";

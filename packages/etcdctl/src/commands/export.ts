@@ -1,8 +1,7 @@
-import { badArgs, flag, HeldOutput, startProgress } from "@etcd-ts/cli";
+import { Rate, badArgs, flag, HeldOutput, startProgress } from "@etcd-ts/cli";
 import { leasedKeys, type StateSource, writeExportLines } from "@etcd-ts/sources";
 import { keyCountText, keyRange, listableRange } from "../args/keys.ts";
 import { currentHeader } from "../bulk/current-header.ts";
-import { Rate } from "../bulk/rate.ts";
 import { command, connectForBulk } from "../context.ts";
 import { kindOf, withConsequence } from "../errors.ts";
 import { explainedFailure } from "../failure/outage.ts";

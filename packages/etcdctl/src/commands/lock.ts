@@ -1,6 +1,5 @@
-import { badArgs, ERROR, ExitError, flag, fromBytes, toBytes } from "@etcd-ts/cli";
+import { aborted, badArgs, ERROR, ExitError, flag, fromBytes, toBytes } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
-import { aborted } from "../failure/aborted.ts";
 import { childErrorText } from "../failure/child-error.ts";
 import { warnOfLoss } from "../failure/loss.ts";
 import { command } from "../context.ts";

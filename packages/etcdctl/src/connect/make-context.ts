@@ -136,7 +136,11 @@ export function makeContext(
     const onDialFailed = (message: string): void => {
       dialError = message;
     };
-    return new QuickClient({ ...given, onDialFailed }, () => openFully(options, connectOptions));
+    return new QuickClient({ ...given, onDialFailed }, () =>
+      connectOptions?.isOptional && dialError
+        ? Promise.reject(new Error(dialError))
+        : openFully(options, connectOptions),
+    );
   };
   const connectWith = async <C extends CallClient>(
     open: (options: ClientOptions, connectOptions: ConnectOptions) => Promise<C>,

@@ -49,6 +49,8 @@ export class Kubernetes {
   readonly prefix: string;
   /** What --from opens. */
   other: Store | undefined;
+  /** Takes the place of `other`. */
+  snapshot: Source | undefined;
 
   constructor(values: Values = {}, prefix = "/registry") {
     this.prefix = prefix;
@@ -92,7 +94,7 @@ export class Kubernetes {
   async revert(...words: string[]) {
     const { store } = this;
     const before = new Set(this.keys);
-    const source = async () => this.#sourceOf(this.other as Store);
+    const source = async () => this.snapshot ?? this.#sourceOf(this.other as Store);
     const outcome = await etcdctl(["revert", ...words], { answers: store.answers, watch: store.watch, source });
     return { ...outcome, created: this.keys.filter((key) => !before.has(key)) };
   }
@@ -113,6 +115,7 @@ export class Kubernetes {
     const { out, err } = await etcdctl(["deletions", "-w", "json", ...words], {
       answers: this.store.answers,
       watch: this.store.watch,
+      source: async () => this.snapshot as Source,
     });
     const entries: { summary: string; command: string }[] = JSON.parse(out || `"${err}"`).deletions;
     return entries.map(({ summary, command }) => ({

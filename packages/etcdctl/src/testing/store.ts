@@ -13,6 +13,7 @@ import {
   TxnRequest,
   WatchResponse,
 } from "@etcd-ts/client/wire";
+import { changeOf, type Source } from "@etcd-ts/sources";
 import { type Answers, type FakeOptions, header } from "./harness.ts";
 
 type State = ReadonlyMap<string, KeyValue>;
@@ -25,6 +26,9 @@ interface Change {
 }
 
 const idOf = (key: Uint8Array | undefined): string => Buffer.from(key ?? []).toString("latin1");
+
+const isWithin = (id: string, start: string, end: string): boolean =>
+  end === "" ? id === start : id >= start && (end === "\0" || id < end);
 
 const failure = (kind: ErrorKind): Error => new EtcdError(kind);
 
@@ -98,22 +102,44 @@ export class Store {
   /** Answers a watch with the revisions so far. */
   readonly watch: NonNullable<FakeOptions["watch"]> = ({ key, rangeEnd, startRevision = 0, prevKv }) => {
     if (startRevision < this.compactRevision) return [WatchResponse.create({ compactRevision: this.compactRevision })];
+    requirePermission(this.readable, { key, rangeEnd } as Init<RangeRequest>);
+    const [start, end] = [key, rangeEnd].map((each) => idOf(each as Uint8Array)) as [string, string];
     const responses: WatchResponse[] = [];
     for (let at = Math.max(startRevision, this.compactRevision + 1, 2); at <= this.revision; at++) {
-      const [before, after] = [at - 1, at].map(
-        (revision) => this.#range({ key, rangeEnd, revision } as Init<RangeRequest>).kvs,
-      ) as [KeyValue[], KeyValue[]];
-      const earlier = (kv: KeyValue) => (prevKv ? before.find((each) => idOf(each.key) === idOf(kv.key)) : undefined);
+      const [before, after] = [this.#at(at - 1), this.#at(at)];
       const events = [
-        ...after.filter(({ modRevision }) => modRevision === at).map((kv) => ({ kv, prevKv: earlier(kv) })),
-        ...before
-          .filter((kv) => !this.#at(at).has(idOf(kv.key)))
-          .map((kv) => ({ type: EventType.Delete, kv: { key: kv.key, modRevision: at }, prevKv: earlier(kv) })),
-      ];
+        ...[...after]
+          .filter(([, { modRevision }]) => modRevision === at)
+          .map(([id, kv]) => ({ id, kv, type: EventType.Put })),
+        ...[...before]
+          .filter(([id]) => !after.has(id))
+          .map(([id, { key }]) => ({ id, kv: { key, modRevision: at }, type: EventType.Delete })),
+      ]
+        .filter(({ id }) => isWithin(id, start, end))
+        .sort((a, b) => a.type - b.type || (a.id < b.id ? -1 : 1))
+        .map(({ id, ...event }) => ({ ...event, prevKv: prevKv ? before.get(id) : undefined }));
       if (events.length > 0) responses.push(WatchResponse.create({ header: header(this.revision), events }));
     }
     return [...responses, WatchResponse.create({ header: header(this.revision) })];
   };
+
+  /** Returns a snapshot of the store as it is now, with its history. */
+  snapshot(): Source {
+    const copy = new Store();
+    copy.#states.splice(0, 2, ...this.#states);
+    copy.compactRevision = this.compactRevision;
+    const leases = new Set(this.leases);
+    return {
+      about: { kind: "file", name: "night.db" },
+      revisions: async () => ({ first: Math.max(copy.compactRevision, 1), last: copy.revision }),
+      read: async (request) => ({ ...copy.#range(request), revision: request.revision || copy.revision }),
+      grantedTtls: async (ids) => ids.map((id) => (leases.has(id) ? 60 : 0)),
+      async *changes({ key, rangeEnd, from = 1, to }) {
+        for await (const { events } of copy.watch({ key, rangeEnd, startRevision: from, prevKv: true }))
+          yield events.map(changeOf).filter(({ revision }) => revision <= to);
+      },
+    };
+  }
 
   #at(revision: number): State {
     return this.#states[revision || this.revision] ?? new Map();
@@ -138,7 +164,7 @@ export class Store {
     if (revision > 0 && revision < this.compactRevision) throw failure("Compacted");
     const [start, end] = [idOf(key), idOf(rangeEnd)];
     const found = [...this.#at(revision)]
-      .filter(([id]) => (end === "" ? id === start : id >= start && (end === "\0" || id < end)))
+      .filter(([id]) => isWithin(id, start, end))
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
       .map(([, kv]) => (keysOnly ? { ...kv, value: new Uint8Array(0) } : kv));
     const kvs = limit > 0 ? found.slice(0, limit) : found;

@@ -1,7 +1,8 @@
 // Joins the deletions that one command has asked for into one accident, and describes it.
 import { isAlwaysRecreated, isPrecious } from "../rescue/verdict.ts";
+import { scopeOf } from "../rescue/moment.ts";
 import { groupBy, listText } from "../rescue/stored.ts";
-import { type Cause, Causes, type DeletedObject, type StateAt } from "./causes.ts";
+import { type Cause, Causes, type DeletedObject, GAP_REVISIONS, type Lookups } from "./causes.ts";
 import { helmRecordOf } from "./facts.ts";
 
 export interface Accident<T extends DeletedObject> {
@@ -10,17 +11,17 @@ export interface Accident<T extends DeletedObject> {
   readonly timeMs: number | undefined;
   readonly isCompacted: boolean;
   readonly summary: string;
+  /** Tells apart the accidents after the end of the source, which all have the same start. */
+  readonly label?: string;
   readonly members: readonly {
     readonly deleted: T;
-    /** The revision that has the object as it was before the accident. */
-    readonly stateRevision: number;
+    /** The revision at which its own part of the accident began. */
+    readonly start: number;
     /** No controller makes it again. */
     readonly isEssential: boolean;
   }[];
 }
 
-/** A command that deletes several objects leaves at most this many revisions of other clients between two. */
-const GAP_REVISIONS_MAX = 30;
 const RECENT_CAUSES_MAX = 100;
 const KINDS_MAX = 5;
 
@@ -34,7 +35,7 @@ interface Group<T extends DeletedObject> {
 function isRecent(earlier: Cause<DeletedObject>, later: Cause<DeletedObject>): boolean {
   // kubectl waits for a namespace or a definition. An object that lingers says nothing about the next command.
   const isAwaited = earlier.type !== "object" && Number.isFinite(earlier.root.revision);
-  return later.start - (isAwaited ? earlier.root.revision : earlier.start) <= GAP_REVISIONS_MAX;
+  return later.start - (isAwaited ? earlier.root.revision : earlier.start) <= GAP_REVISIONS;
 }
 
 function belongTogether(earlier: Cause<DeletedObject>, later: Cause<DeletedObject>): boolean {
@@ -43,17 +44,39 @@ function belongTogether(earlier: Cause<DeletedObject>, later: Cause<DeletedObjec
   // As with `kubectl delete -f` of a file that also has the namespace.
   if (later.type === "namespace" && first.namespace === second.name) return true;
   if (earlier.type !== later.type || earlier.type === "release") return false;
+  // One kind in several namespaces, as with `kubectl delete --all-namespaces`.
+  if (first.resource === second.resource) return true;
   return first.namespace === second.namespace || first.namespace === "" || second.namespace === "";
 }
 
 /** @param all in the order of their revisions. Those that are in no accident are routine */
 export async function findAccidents<T extends DeletedObject>(
   all: readonly T[],
-  stateAt: StateAt,
+  lookups: Lookups,
 ): Promise<Accident<T>[]> {
+  const causes = await Causes.find(all, lookups);
+  const isJob = ({ root }: Cause<T>): boolean => root.object.isRunning;
+  const isDated = ({ start }: Cause<T>): boolean => start < lookups.undated;
+  const groups = groupsOf(causes.filter((each) => isDated(each) && !isJob(each)));
+  // A Job alone may have been cancelled. Amid the deletion of its neighbours, it is lost like them.
+  for (const job of causes.filter((each) => isDated(each) && isJob(each))) {
+    const isNeighbour = (other: Cause<T>): boolean =>
+      !isJob(other) &&
+      other.root.object.place.namespace === job.root.object.place.namespace &&
+      Math.abs(other.start - job.start) <= GAP_REVISIONS;
+    groups.find((group) => group.some(isNeighbour))?.push(job);
+  }
+  const undated = groupBy(
+    causes.filter((each) => !isDated(each) && !isJob(each)),
+    ({ root: { object } }) => (scopeOf(object.place) ? `ns/${scopeOf(object.place)}` : object.place.resource),
+  );
+  return [...groups.map(accidentOf), ...[...undated].map(([label, same]) => ({ ...accidentOf(same), label }))];
+}
+
+function groupsOf<T extends DeletedObject>(all: readonly Cause<T>[]): Cause<T>[][] {
   const closed: Group<T>[] = [];
   let open: Group<T>[] = [];
-  for (const cause of await Causes.find(all, stateAt)) {
+  for (const cause of all) {
     for (const group of open) group.recent = group.recent.filter((each) => isRecent(each, cause));
     closed.push(...open.filter(({ recent }) => recent.length === 0));
     // A key is deleted only once in an accident.
@@ -67,7 +90,7 @@ export async function findAccidents<T extends DeletedObject>(
     }
     joined.recent = [...joined.recent, ...others.flatMap(({ recent }) => recent), cause].slice(-RECENT_CAUSES_MAX);
   }
-  return [...closed, ...open].map(({ causes }) => accidentOf(causes));
+  return [...closed, ...open].map(({ causes }) => causes);
 }
 
 function accidentOf<T extends DeletedObject>(unsorted: readonly Cause<T>[]): Accident<T> {
@@ -84,7 +107,7 @@ function accidentOf<T extends DeletedObject>(unsorted: readonly Cause<T>[]): Acc
           (ownerUids.length === 0 && !isTransient && !isAlwaysRecreated(place)) ||
           isPrecious(place) ||
           place.resource === "namespaces";
-        return { deleted, stateRevision: start - 1, isEssential: deleted === root || isKept };
+        return { deleted, start, isEssential: deleted === root || isKept };
       }),
   );
   const essential = members.flatMap(({ deleted, isEssential }) => (isEssential ? deleted : []));

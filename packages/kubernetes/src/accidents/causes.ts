@@ -1,5 +1,6 @@
 // Traces each deleted object to the deletion that a user has asked for: that of its namespace, its definition, its owner
-// or its Helm release, or else its own. What cannot be traced to one is the routine work of controllers.
+// or its Helm release, or else its own. It is the routine work of a controller only if something shows that.
+import { hasRole } from "../churn/index.ts";
 import { clusterPlace, keyOf, namespaceKey } from "../keys.ts";
 import { groupBy } from "../rescue/stored.ts";
 import { helmRecordOf, type ObjectFacts } from "./facts.ts";
@@ -16,18 +17,28 @@ export interface DeletedObject {
   readonly object: ObjectFacts;
 }
 
-/** Returns an object at a revision; undefined if it did not exist, and `compacted` if the source cannot tell. */
-export type StateAt = (
-  key: string,
-  revision: number,
-) => Promise<{ readonly modRevision: number; readonly object: ObjectFacts } | undefined | "compacted">;
+/** What is read from the source, and from the cluster after the source's end. */
+export interface Lookups {
+  /** The revision that stands for all deletions after the source's end. */
+  readonly undated: number;
+  /** Returns an object at a revision; undefined if it did not exist, and `compacted` if the source cannot tell. */
+  stateAt(
+    key: string,
+    revision: number,
+  ): Promise<{ readonly modRevision: number; readonly object: ObjectFacts } | undefined | "compacted">;
+  /** Returns the objects that exist now with this prefix. */
+  objectsUnder(prefix: string): Promise<readonly Pick<DeletedObject, "createRevision" | "object">[]>;
+}
+
+/** A command or a controller leaves at most this many revisions of other clients between two of its steps. */
+export const GAP_REVISIONS = 30;
 
 export interface Cause<T extends DeletedObject> {
   readonly type: "namespace" | "definition" | "release" | "object";
   readonly root: T;
   /** The first revision that it has written. The one before has all its objects whole. */
   readonly start: number;
-  /** The source begins after that. */
+  /** The source begins after that, so it may lack some of the objects. */
   readonly isCompacted: boolean;
   /** With the root. */
   readonly members: T[];
@@ -39,9 +50,9 @@ const RECORD_REVISIONS_MAX = 100;
 const isMarked = ({ markedMs, isUninstalling }: ObjectFacts): boolean => markedMs !== undefined || isUninstalling;
 
 /** Returns the revision of the write that began the deletion of an object. */
-async function startOf(deleted: DeletedObject, stateAt: StateAt): Promise<{ start: number; isCompacted: boolean }> {
+async function startOf(deleted: DeletedObject, { stateAt }: Lookups): Promise<{ start: number; isCompacted: boolean }> {
   let start = deleted.revision;
-  for (let state: Awaited<ReturnType<StateAt>> = deleted; state; state = await stateAt(deleted.key, start - 1)) {
+  for (let state: Awaited<ReturnType<typeof stateAt>> = deleted; state; state = await stateAt(deleted.key, start - 1)) {
     if (state === "compacted") return { start, isCompacted: true };
     if (!isMarked(state.object)) break;
     start = state.modRevision;
@@ -51,23 +62,25 @@ async function startOf(deleted: DeletedObject, stateAt: StateAt): Promise<{ star
 
 export class Causes<T extends DeletedObject> {
   readonly #all: readonly T[];
-  readonly #stateAt: StateAt;
+  readonly #lookups: Lookups;
   readonly #byKey: Map<string, T[]>;
   readonly #byUid: Map<string, T[]>;
+  readonly #byOwner: Map<string, T[]>;
   readonly #traced = new Map<T, Cause<T> | undefined>();
   readonly #releases: Cause<T>[] = [];
   readonly #found: Cause<T>[] = [];
 
-  private constructor(all: readonly T[], stateAt: StateAt) {
+  private constructor(all: readonly T[], lookups: Lookups) {
     this.#all = all;
-    this.#stateAt = stateAt;
+    this.#lookups = lookups;
     this.#byKey = groupBy(all, ({ key }) => key);
     this.#byUid = groupBy(all, ({ object }) => object.uid);
+    this.#byOwner = groupBy(all, ({ object }) => `${object.ownerUids[0]} ${object.place.resource}`);
   }
 
   /** @param all in the order of their revisions */
-  static async find<T extends DeletedObject>(all: readonly T[], stateAt: StateAt): Promise<Cause<T>[]> {
-    const causes = new Causes(all, stateAt);
+  static async find<T extends DeletedObject>(all: readonly T[], lookups: Lookups): Promise<Cause<T>[]> {
+    const causes = new Causes(all, lookups);
     for (const each of all) await causes.#findRelease(each);
     for (const each of all) (await causes.#trace(each))?.members.push(each);
     return causes.#found.sort((a, b) => a.start - b.start);
@@ -78,7 +91,7 @@ export class Causes<T extends DeletedObject> {
     const { place, kind, release, isUninstalling } = deleted.object;
     if (!helmRecordOf(place) || (kind !== "" && !isUninstalling)) return;
     if (isUninstalling) {
-      this.#releases.push(this.#add("release", deleted, await startOf(deleted, this.#stateAt)));
+      this.#releases.push(this.#add("release", deleted, await startOf(deleted, this.#lookups)));
       return;
     }
     // An encrypted record is known by its order alone.
@@ -90,7 +103,7 @@ export class Causes<T extends DeletedObject> {
         !helmRecordOf(object.place),
     );
     if (!hasEmptied || (await this.#hasLaterRecord(deleted))) return;
-    const isCompacted = (await this.#stateAt(deleted.key, deleted.modRevision - 1)) === "compacted";
+    const isCompacted = (await this.#lookups.stateAt(deleted.key, deleted.modRevision - 1)) === "compacted";
     this.#releases.push(this.#add("release", deleted, { start: deleted.modRevision, isCompacted }));
   }
 
@@ -111,15 +124,17 @@ export class Causes<T extends DeletedObject> {
   }
 
   async #causeOf(deleted: T): Promise<Cause<T> | undefined> {
-    const { place, ownerUids, isTransient, kind } = deleted.object;
+    const { place, ownerUids, isTransient, isRunning, kind, claim } = deleted.object;
     const { prefix, resource, namespace } = place;
     const containers = [
       namespace !== "" && namespaceKey(prefix, namespace),
       resource.includes(".") && keyOf(clusterPlace(prefix, "customresourcedefinitions", resource)),
     ].map((key) => (key ? this.#byKey.get(key)?.find(({ revision }) => revision >= deleted.revision) : undefined));
-    // Endpoints have no owner, but go with their Service.
+    // Endpoints have no owner, but go with their Service. A volume may go with its claim.
+    const hasFollowedClaim = claim && (claim.takesDisk || deleted.revision === this.#lookups.undated);
     const owners = [
       ...ownerUids.map((uid) => this.#byUid.get(uid)),
+      hasFollowedClaim && Number.isFinite(deleted.revision) ? this.#byUid.get(claim.uid) : undefined,
       resource === "endpoints" ? this.#byKey.get(keyOf({ ...place, resource: "services" })) : undefined,
     ].map((incarnations) => incarnations?.findLast(({ createRevision }) => createRevision <= deleted.revision));
     let isOwnerGone = false;
@@ -127,12 +142,11 @@ export class Causes<T extends DeletedObject> {
       if (!parent || (parent.backRevision ?? Number.POSITIVE_INFINITY) < deleted.revision) continue;
       const cause = await this.#trace(parent);
       if (cause && cause.start <= deleted.revision) return cause;
-      isOwnerGone ||= !containers.includes(parent) && parent.revision < deleted.revision;
+      isOwnerGone ||= !containers.includes(parent) && parent.revision <= deleted.revision;
     }
-    // An owner replaces what it loses, but not the data of a claim or a Secret.
-    const isReplaceable = isOwnerGone || !["persistentvolumeclaims", "secrets"].includes(resource);
-    if (ownerUids.length > 0 && isReplaceable) return undefined;
-    const begun = await startOf(deleted, this.#stateAt);
+    const isOwned = ownerUids.length > 0 && !hasRole(place, "precious");
+    if (isOwned && (isOwnerGone || hasRole(place, "scaled") || (await this.#hasSuccessor(deleted)))) return undefined;
+    const begun = await startOf(deleted, this.#lookups);
     const isRecord = helmRecordOf(place) !== undefined;
     const release = this.#releases.find(({ root, start }) => {
       const isOwn =
@@ -140,7 +154,7 @@ export class Causes<T extends DeletedObject> {
         (kind === "" && !isRecord && root.object.place.namespace === namespace);
       return isOwn && start <= begun.start && begun.start <= root.revision + (isRecord ? RECORD_REVISIONS_MAX : 0);
     });
-    if (release || isTransient) return release;
+    if (release || (isTransient && !isRunning)) return release;
     // Helm drops the records of old versions.
     if (isRecord && (await this.#hasLaterRecord(deleted))) return undefined;
     const type =
@@ -148,11 +162,27 @@ export class Causes<T extends DeletedObject> {
     return this.#add(type, deleted, begun);
   }
 
+  /** Returns whether the owner has made another object of the same kind, after the deletion or shortly before it. */
+  async #hasSuccessor({ key, revision, createRevision, object }: T): Promise<boolean> {
+    const [owner = ""] = object.ownerUids;
+    const isSuccessor = (other: Pick<DeletedObject, "createRevision" | "object">): boolean =>
+      other.createRevision > Math.max(createRevision, revision - GAP_REVISIONS) &&
+      other.object.ownerUids.includes(owner) &&
+      other.object.created >= object.created &&
+      other.object.uid !== object.uid;
+    // Those that one command has deleted together do not succeed each other.
+    const later = this.#byOwner
+      .get(`${owner} ${object.place.resource}`)
+      ?.findLast((each) => each.createRevision > revision);
+    if (later && isSuccessor(later)) return true;
+    return (await this.#lookups.objectsUnder(key.slice(0, key.lastIndexOf("/") + 1))).some(isSuccessor);
+  }
+
   async #hasLaterRecord({ object: { place }, revision }: T): Promise<boolean> {
     const later = keyOf({ ...place, name: place.name.replace(/\d+$/, (version) => String(Number(version) + 1)) });
     const isDeletedBefore = this.#byKey
       .get(later)
       ?.some((each) => each.revision < revision && each.revision > revision - RECORD_REVISIONS_MAX);
-    return isDeletedBefore || (await this.#stateAt(later, revision)) !== undefined;
+    return isDeletedBefore || (await this.#lookups.stateAt(later, revision)) !== undefined;
   }
 }

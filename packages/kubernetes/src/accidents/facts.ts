@@ -1,5 +1,6 @@
 // What the search for accidents needs to know of a deleted object. It keeps this for every deletion, so it is small.
 import { toBytes } from "@etcd-ts/cli";
+import { hasRole } from "../churn/index.ts";
 import type { Encryption } from "../encryption.ts";
 import type { Place } from "../keys.ts";
 import { storedObject } from "../object.ts";
@@ -19,36 +20,45 @@ export interface ObjectFacts {
   readonly isUninstalling: boolean;
   /** Kubernetes or a tool deletes such an object when its work is done. */
   readonly isTransient: boolean;
+  /** A Job that has neither completed nor failed. */
+  readonly isRunning: boolean;
+  readonly created: string;
+  /** Of a volume that has or had a claim. `isReleased`: that claim is gone. */
+  readonly claim?: { readonly uid: string; readonly takesDisk: boolean; readonly isReleased: boolean } | undefined;
 }
 
-/** These never come back, even with their namespace. */
-const NEVER_RESTORED = new Set(["events", "ipaddresses", "masterleases", "peerserverleases"]);
-const TRANSIENT = new Set(["certificatesigningrequests", "jobs", "leases", "volumeattachments"]);
 const HELM_RECORD = /^sh\.helm\.release\.v1\.(.+)\.v\d+$/;
-
-export const isNeverRestored = ({ resource }: Place): boolean => NEVER_RESTORED.has(resource);
 
 /** Returns the name of the release that a Secret of Helm records. */
 export const helmRecordOf = ({ resource, name }: Place): string | undefined =>
   resource === "secrets" ? HELM_RECORD.exec(name)?.[1] : undefined;
 
-function isTransient({ resource }: Place, object: KubernetesObject | undefined): boolean {
+function isTransient(place: Place, object: KubernetesObject | undefined): boolean {
+  if (hasRole(place, "precious")) return false;
+  const { resource } = place;
   const phase = textAt(object, "status", "phase");
-  if (TRANSIENT.has(resource) || textAt(object, "metadata", "annotations", "helm.sh/hook") !== "") return true;
+  if (hasRole(place, "transient") || textAt(object, "metadata", "annotations", "helm.sh/hook") !== "") return true;
   if (resource === "pods") return phase === "Succeeded" || phase === "Failed";
-  if (resource === "secrets") return textAt(object, "type") === "bootstrap.kubernetes.io/token";
   // The controller makes these again for a Service with a selector.
   if (resource === "endpoints")
     return textAt(object, "metadata", "labels", "endpoints.kubernetes.io/managed-by") !== "";
   if (resource === "endpointslices")
     return textAt(object, "metadata", "labels", "endpointslice.kubernetes.io/managed-by").endsWith(".k8s.io");
   // The API server keeps one for each version of a CustomResourceDefinition.
-  if (resource === "apiservices")
-    return textAt(object, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") !== "";
-  // Its driver has destroyed the disk first.
-  const isReclaimed = phase === "Released" && textAt(object, "spec", "persistentVolumeReclaimPolicy") === "Delete";
-  return resource === "persistentvolumes" && isReclaimed;
+  return (
+    resource === "apiservices" &&
+    textAt(object, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") !== ""
+  );
 }
+
+function claimOf(volume: KubernetesObject | undefined): ObjectFacts["claim"] {
+  const uid = textAt(volume, "spec", "claimRef", "uid");
+  const takesDisk = textAt(volume, "spec", "persistentVolumeReclaimPolicy") === "Delete";
+  return uid === "" ? undefined : { uid, takesDisk, isReleased: textAt(volume, "status", "phase") === "Released" };
+}
+
+const hasFinished = (job: KubernetesObject | undefined): boolean =>
+  listAt(job, "status", "conditions").some((each) => ["Complete", "Failed"].includes(textAt(each, "type")));
 
 /** Returns undefined if the value is neither encrypted nor an object of an API server. */
 export function factsOf(key: string, place: Place, value: Uint8Array, encryption: Encryption): ObjectFacts | undefined {
@@ -69,5 +79,8 @@ export function factsOf(key: string, place: Place, value: Uint8Array, encryption
     release: record ? `${place.namespace}/${record}` : installed || undefined,
     isUninstalling: record !== undefined && textAt(object, "metadata", "labels", "status").startsWith("uninstall"),
     isTransient: isTransient(place, object),
+    isRunning: place.resource === "jobs" && !hasFinished(object),
+    created: textAt(object, "metadata", "creationTimestamp"),
+    claim: place.resource === "persistentvolumes" ? claimOf(object) : undefined,
   };
 }

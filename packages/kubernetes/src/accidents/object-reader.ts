@@ -1,11 +1,11 @@
 // Recognizes the objects of Kubernetes among any keys, under whatever --etcd-prefix.
 import { toBytes } from "@etcd-ts/cli";
+import { hasRole, keysWithRole } from "../churn/index.ts";
 import type { Encryption } from "../encryption.ts";
 import { isKubernetes, namespaceKey, type Place, placeOf, prefixesOf, USUAL_PREFIXES } from "../keys.ts";
-import { factsOf, isNeverRestored, type ObjectFacts } from "./facts.ts";
+import { factsOf, type ObjectFacts } from "./facts.ts";
 
-/** Keys of the objects whose deletion can be held up for long, so that it matters before the key is gone. */
-const LINGERING = /\/(namespaces|customresourcedefinitions|persistentvolumeclaims\/[^/]+)\/[^/]+$/;
+const LINGERING = keysWithRole("lingering");
 
 export class ObjectReader {
   readonly #encryption: Encryption;
@@ -29,7 +29,7 @@ export class ObjectReader {
   }
 
   isNeverRestored({ place }: ObjectFacts): boolean {
-    return isNeverRestored(place);
+    return hasRole(place, "neverRestored");
   }
 
   /** Returns undefined for the key of another program. */

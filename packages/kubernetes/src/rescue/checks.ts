@@ -17,14 +17,14 @@ export async function checkNamespaces(outcome: Outcome): Promise<void> {
     else warnings.push(text);
   }
   const inside = [...puts.values()].filter(({ place }) => place.namespace !== "" && place.prefix !== "/openshift.io");
-  for (const [key, [first]] of groupBy(inside, ({ place }) => namespaceKey(place.prefix, place.namespace))) {
+  for (const [key, objects] of groupBy(inside, ({ place }) => namespaceKey(place.prefix, place.namespace))) {
     const namespace = await outcome.object(key);
-    const name = first?.place.namespace;
+    const name = objects[0].place.namespace;
     if (!namespace) warnings.push(`the namespace ${name} does not exist; --namespace ${name} brings back all of it`);
     else if (namespace.isTerminating && !puts.has(key)) {
       const volumes = await deletableVolumes(outcome.cluster, namespace.place.prefix);
       const own = volumes.filter(({ claim }) => claim.namespace === name).map((each) => each.name);
-      problems.push(stillTerminating(namespace.place, own));
+      outcome.refuse(objects, stillTerminating(namespace.place, own));
     }
   }
 }
@@ -47,7 +47,7 @@ export async function checkDefinitions(outcome: Outcome): Promise<void> {
       const served = await Promise.all(own.map((each) => outcome.cluster.wholeObject(each.key)));
       if (served.some((each) => fieldAt(each, "spec", "service"))) continue;
       const cure = `install it, bring it back with --object crd/${resource}, ${orOmit}`;
-      outcome.problems.push(`the CustomResourceDefinition ${resource} of ${names} is missing: ${cure}`);
+      outcome.refuse(objects, `the CustomResourceDefinition ${resource} of ${names} is missing: ${cure}`);
       continue;
     }
     if (outcome.puts.has(key)) continue;
@@ -57,21 +57,22 @@ export async function checkDefinitions(outcome: Outcome): Promise<void> {
     for (const version of versions.length > 0 ? stored : []) {
       if (versions.includes(version)) continue;
       const problem = `the CustomResourceDefinition ${resource} no longer has the version ${version} of ${names}`;
-      outcome.problems.push(`${problem}: add the version to it again, ${orOmit}`);
+      outcome.refuse(objects, `${problem}: add the version to it again, ${orOmit}`);
     }
   }
 }
 
 /** A claim binds again if its volume is free, or still refers to the claim's UID. Otherwise it becomes Lost. */
 export async function checkVolumes(outcome: Outcome): Promise<void> {
-  for (const { key, place, uid, object } of outcome.putsOf("persistentvolumeclaims")) {
+  for (const wanted of outcome.putsOf("persistentvolumeclaims")) {
+    const { key, place, uid, object } = wanted;
     const name = textAt(object, "spec", "volumeName");
     if (name === "" || (await outcome.cluster.object(key))?.uid === uid) continue;
     const volume = await outcome.object(keyOf(clusterPlace(place.prefix, "persistentvolumes", name)));
     const subject = `the volume ${name} of ${placeText(place)}`;
     if (!volume || volume.isTerminating) {
       const cure = `if its disk still exists, bring it back first with a command of its own, --object pv/${name} without --namespace`;
-      outcome.problems.push(`${subject} is ${volume ? "being deleted" : "gone"}: ${cure}, ${orExclude(place)}`);
+      outcome.refuse([wanted], `${subject} is ${volume ? "being deleted" : "gone"}: ${cure}, ${orExclude(place)}`);
       continue;
     }
     const claim = fieldAt(volume.object, "spec", "claimRef");
@@ -83,7 +84,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
       const other = `${textAt(claim, "namespace")}/${textAt(claim, "name")}`;
       const free = shellCommand(["kubectl", "patch", "pv", name, "-p", '{"spec":{"claimRef":null}}']);
       const cure = `if ${other} no longer needs the volume, first set the reclaim policy to Retain, or the disk will be deleted; then delete ${other}, and free the volume (${free})`;
-      outcome.problems.push(`${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
+      outcome.refuse([wanted], `${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
     } else if (claim && !isReserved && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
       outcome.warnings.push(`${subject} has the reclaim policy Delete, so its disk may be gone already`);
     }
@@ -97,7 +98,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const problem = `${placeText(volume.place)} has the reclaim policy Delete and no claim, so its disk would be deleted`;
     const print = `get ${volume.key} -w yaml --for-apply, with the same --from and --rev set to the revision above`;
     const cure = `print it with ${print}; set the policy Retain, remove claimRef, and apply that`;
-    outcome.problems.push(`${problem}: ${cure}, ${orExclude(volume.place)}`);
+    outcome.refuse([volume], `${problem}: ${cure}, ${orExclude(volume.place)}`);
   }
 }
 
@@ -109,6 +110,6 @@ export async function checkReplacedClaims(outcome: Outcome): Promise<void> {
     const old = claims.find(({ key }) => key === keyOf(claim));
     if (!old || old.uid === claimUid || (await cluster.object(old.key))?.uid !== claimUid) continue;
     const problem = `the new ${placeText(claim)} has the volume ${name} with the reclaim policy Delete, so replacing it destroys that disk`;
-    outcome.problems.push(`${problem}: first run ${retainCommand([name])}`);
+    outcome.refuse([old], `${problem}: first run ${retainCommand([name])}`);
   }
 }

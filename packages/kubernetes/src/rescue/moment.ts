@@ -2,6 +2,7 @@
 // deletionTimestamp, deletes what is in it or what it owns, and only then deletes its key. So the last whole state is the
 // one before the first write with that mark.
 import { ERROR, ExitError, terminalText, toBytes } from "@etcd-ts/cli";
+import { hasRole } from "../churn/index.ts";
 import { type Encryption, isKms, labelOf } from "../encryption.ts";
 import { keyOf, namespaceKey, type Place, placeOf, placeText, prefixesOf } from "../keys.ts";
 import { describe } from "./stored.ts";
@@ -31,8 +32,8 @@ export interface History {
   readonly revision: number;
   /** Yields the writes of a key up to a revision, newest first. */
   writesOf(key: string, revision: number): Writes;
-  /** Returns false if the revision has been compacted. */
-  has(revision: number): boolean | Promise<boolean>;
+  /** The oldest revision. */
+  readonly first: number;
 }
 
 export interface Moment {
@@ -45,8 +46,12 @@ export interface Moment {
 
 /** The source does not have the target in a state that can be restored; an earlier part of a backup may. */
 export class NoMomentError extends ExitError {
-  constructor(message: string) {
+  /** The source begins in the middle of the deletion. */
+  readonly isCut: boolean;
+
+  constructor(message: string, isCut = false) {
     super(ERROR, terminalText(message));
+    this.isCut = isCut;
   }
 }
 
@@ -65,7 +70,8 @@ export function inScopeOf(target: Place): (key: string) => boolean {
   return (key) => {
     const place = placeOf(key, prefixes);
     return (
-      own.includes(key) || (place !== undefined && place.resource !== "events" && [place.namespace, ""].includes(scope))
+      own.includes(key) ||
+      (place !== undefined && !hasRole(place, "neverRestored") && [place.namespace, ""].includes(scope))
     );
   };
 }
@@ -116,7 +122,7 @@ export async function findMoment(
   const own = await before(place, end, target.isPresent && given === undefined);
   const around = { ...place, resource: "namespaces", namespace: "", name: place.namespace };
   // A source cannot show the namespace at a revision that it no longer has.
-  const canLook = place.namespace !== "" && (own === undefined || (await history.has(own)));
+  const canLook = place.namespace !== "" && (own === undefined || own >= history.first);
   const found = (canLook ? await before(around, own ?? end) : undefined) ?? own;
   if (found === undefined) {
     const reason = given === undefined ? `, the latest in ${history.name}, which shows no deletion of it` : "";
@@ -131,9 +137,9 @@ export async function findMoment(
     const cure = `its deletion began at revision ${found + 1} or earlier; omit --rev and --to-time to restore the state just before the deletion`;
     throw new ExitError(ERROR, terminalText(`${subject} was terminating or gone at revision ${given}: ${cure}`));
   }
-  if (!(await history.has(found))) {
+  if (found < history.first) {
     const problem = `${subject} was already terminating or gone at the oldest revision in ${history.name}`;
-    throw new NoMomentError(`${problem}: use --from with a backup or snapshot from before revision ${found + 1}`);
+    throw new NoMomentError(`${problem}: use --from with a backup or snapshot from before revision ${found + 1}`, true);
   }
   const deletion = found === own ? "its deletion" : `the deletion of ${subject}`;
   const text = `Restoring ${name} as of revision ${found}, just before ${deletion} began.`;

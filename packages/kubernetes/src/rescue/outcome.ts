@@ -26,9 +26,12 @@ export class Outcome {
   readonly replaced = new Set<string>();
   /** Reasons to refuse, each with its cure. */
   readonly problems: string[] = [];
+  /** The problems that concern only some objects. */
+  readonly stuck = new Map<string, readonly Stored[]>();
   readonly warnings: string[] = [];
 
   readonly #readSource: ReadSource | undefined;
+  readonly #resources = new Map<string, string | undefined>();
   #isOwnSource: Promise<boolean> | undefined;
 
   /** @param readSource undefined if the values come from the cluster's own history */
@@ -42,6 +45,18 @@ export class Outcome {
     if (!this.#readSource) return true;
     this.#isOwnSource ??= this.cluster.isSameAs(prefix, this.#readSource);
     return await this.#isOwnSource;
+  }
+
+  refuse(objects: readonly Stored[], problem: string): void {
+    this.problems.push(problem);
+    this.stuck.set(problem, objects);
+  }
+
+  /** Like that of the cluster, but asks once for each kind. */
+  async resourceOf(prefix: string, kind: string): Promise<string | undefined> {
+    const name = prefix + kind;
+    if (!this.#resources.has(name)) this.#resources.set(name, await this.cluster.resourceOf(prefix, kind));
+    return this.#resources.get(name);
   }
 
   putsOf(resource: string): Stored[] {

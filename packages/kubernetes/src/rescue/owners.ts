@@ -1,43 +1,88 @@
 // The garbage collector deletes an object as soon as it sees that all its owners are missing. And an owner's controller
 // makes a substitute as soon as it sees that a dependent is missing, unless the namespace is missing too.
 import { toBytes } from "@etcd-ts/cli";
+import { hasRole } from "../churn/index.ts";
 import { withOwners } from "../encode.ts";
 import { encrypt } from "../encryption.ts";
-import { keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
+import { directoryOf, keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
 import { groupOf } from "../kinds.ts";
 import { fieldAt, type KubernetesObject, textAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace } from "./moment.ts";
 import { type Edit, type Outcome, orExclude } from "./outcome.ts";
-import { describe, listText, OwnerIndex, type Stored } from "./stored.ts";
+import type { Selection } from "./select.ts";
+import { describe, groupBy, listText, OwnerIndex, type Stored } from "./stored.ts";
 
 /** Other objects fail or are deleted without these, although these do not own them. */
 const FIRST_RESOURCES = new Set(["customresourcedefinitions", "serviceaccounts", "services"]);
 
 const referenceText = (owner: KubernetesObject): string => `${textAt(owner, "kind")}/${textAt(owner, "name")}`;
 
+/** Returns the owner that the cluster has after the changes; `unknown` if it does not know the owner's kind. */
+async function ownerOf(
+  outcome: Outcome,
+  { place: { prefix, namespace } }: Stored,
+  reference: KubernetesObject,
+): Promise<Stored | "unknown" | undefined> {
+  const kind = `${textAt(reference, "kind")}.${groupOf(textAt(reference, "apiVersion"))}`;
+  const resource = await outcome.resourceOf(prefix, kind);
+  if (resource === undefined) return "unknown";
+  for (const each of [namespace, ""]) {
+    const owner = await outcome.object(keyOf({ prefix, resource, namespace: each, name: textAt(reference, "name") }));
+    if (owner && (owner.isOpaque || owner.uid === textAt(reference, "uid"))) return owner;
+  }
+  return undefined;
+}
+
+/**
+ * Takes the missing dependents out that a living owner has replaced, or no longer wants. A ReplicaSet would keep old Pods
+ * that claim to be ready, and delete those that run.
+ */
+export async function dropReplaced(
+  outcome: Outcome,
+  { target, objects }: Selection,
+  sourceRevision: number,
+): Promise<void> {
+  const { cluster, puts } = outcome;
+  const isNew = (key: string): boolean => (cluster.listed(key)?.createRevision ?? 0) > sourceRevision;
+  const oldUids = new Set(objects.map(({ uid }) => uid));
+  const dependents = [...puts.values()].filter(
+    ({ key, place, owners }) =>
+      owners.length > 0 && key !== target?.key && !cluster.has(key) && !hasRole(place, "precious"),
+  );
+  const dropped: string[] = [];
+  for (const same of groupBy(dependents, ({ place }) => `${directoryOf(place)}${place.namespace}`).values()) {
+    const [{ place }] = same;
+    const later = cluster.keysOf(place).filter((each) => each.place.namespace === place.namespace && isNew(each.key));
+    const successors = (await cluster.objects(later.map(({ key }) => key))).filter(({ uid }) => !oldUids.has(uid));
+    const replacing = new Set(successors.flatMap(({ owners }) => owners.map((each) => textAt(each, "uid"))));
+    for (const object of same) {
+      for (const reference of object.owners) {
+        const owner = await ownerOf(outcome, object, reference);
+        if (typeof owner !== "object" || puts.has(owner.key)) continue;
+        // An owner that is new has been restored by a run that did not finish.
+        const isUnwanted = replacing.has(owner.uid) || (hasRole(place, "scaled") && !isNew(owner.key));
+        if (isUnwanted && puts.delete(object.key)) dropped.push(shortName(object.place));
+      }
+    }
+  }
+  if (dropped.length > 0)
+    outcome.warnings.push(
+      `left out, because their owners exist and have replaced or removed them: ${listText(dropped)}`,
+    );
+}
+
 /**
  * Takes the objects out that the garbage collector would delete at once; with a claim, it might delete the volume.
  * @param isRequired returns whether to refuse instead
  */
 export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored) => boolean): Promise<void> {
-  const { cluster, puts } = outcome;
+  const { puts } = outcome;
   const index = new OwnerIndex(puts.values());
-  const resources = new Map<string, string | undefined>();
   const exists = async (dependent: Stored, reference: KubernetesObject): Promise<boolean> => {
     const planned = index.find(dependent, reference);
-    if (planned && puts.has(planned.key)) return true;
-    const { prefix, namespace } = dependent.place;
-    const kind = `${textAt(reference, "kind")}.${groupOf(textAt(reference, "apiVersion"))}`;
-    if (!resources.has(prefix + kind)) resources.set(prefix + kind, await cluster.resourceOf(prefix, kind));
-    const resource = resources.get(prefix + kind);
     // The garbage collector leaves an object alone if it does not know the owner's kind.
-    if (resource === undefined) return true;
-    for (const each of [namespace, ""]) {
-      const owner = await outcome.object(keyOf({ prefix, resource, namespace: each, name: textAt(reference, "name") }));
-      if (owner && (owner.isOpaque || owner.uid === textAt(reference, "uid"))) return true;
-    }
-    return false;
+    return (planned && puts.has(planned.key)) || (await ownerOf(outcome, dependent, reference)) !== undefined;
   };
   const dropped: string[] = [];
   for (let size = -1; size !== puts.size; ) {

@@ -12,10 +12,11 @@ import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
 import { namedKeys } from "./named.ts";
 import { type Edit, Outcome, orExclude, type ReadSource } from "./outcome.ts";
-import { dropOrphans, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
-import type { Selection } from "./select.ts";
+import { dropOrphans, dropReplaced, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
+import { scopeOf } from "./moment.ts";
+import { type Selection, withContents } from "./select.ts";
 import { reserveForServices } from "./services.ts";
-import { describe, OwnerIndex, type Stored, withDependents } from "./stored.ts";
+import { describe, listText, OwnerIndex, type Stored } from "./stored.ts";
 
 /** Time for the caches of the garbage collector and the controllers to see one stage before the next begins. */
 const STAGE_PAUSE_MS = 1_000;
@@ -75,11 +76,14 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   }
   const planned = new Set([...outcome.puts.keys(), ...outcome.deletes]);
   const excluded = await exclude(outcome, options);
-  await dropOrphans(outcome, (object) => !selection || object.key === selection.target?.key);
-  await checkNamespaces(outcome);
-  await checkDefinitions(outcome);
-  await checkVolumes(outcome);
-  if (selection) await checkReplacedClaims(outcome);
+  if (selection) await dropReplaced(outcome, selection, options.sourceRevision ?? 0);
+  do {
+    await dropOrphans(outcome, (object) => !selection || object.key === selection.target?.key);
+    await checkNamespaces(outcome);
+    await checkDefinitions(outcome);
+    await checkVolumes(outcome);
+    if (selection) await checkReplacedClaims(outcome);
+  } while (selection && !selection.target && leaveOutStuck(outcome));
   const before = await reserveForServices(outcome);
   const keys = await chooseKeys(outcome);
   // Leaving out the object that was asked for cures nothing.
@@ -121,12 +125,28 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     const plain = later.length > 0 ? withOwners(opened.plain, owners) : opened.plain;
     return encrypt(keys.get(object) ?? opened.by, key, plain);
   };
-  for (const line of [...(selection?.warnings ?? []), ...outcome.warnings])
+  for (const line of new Set([...(selection?.warnings ?? []), ...outcome.warnings]))
     options.report(`Warning: ${terminalText(line)}`);
   const prepare: Arrangement["prepare"] = (signal) =>
     awaitCollector(outcome, { ...options, selected: selection?.objects ?? [], signal });
   const isRecreated: Arrangement["isRecreated"] = (key) => recreated.has(fromBytes(key));
   return { prepare, stageOf, valueFor, isRecreated, excluded, pauseMs: STAGE_PAUSE_MS, before, after };
+}
+
+/**
+ * Takes out the objects that cannot be restored, with all others of their namespaces: an application that starts without
+ * its claim would begin with empty data. Returns false if there are none, or if nothing else would be left.
+ */
+function leaveOutStuck({ puts, problems, stuck, warnings }: Outcome): boolean {
+  const objects = new Set([...stuck.values()].flat());
+  const namespaces = new Set([...objects].map(({ place }) => scopeOf(place)).filter(Boolean));
+  const blocked = [...puts.values()].filter((each) => objects.has(each) || namespaces.has(scopeOf(each.place)));
+  if (blocked.length === 0 || blocked.length === puts.size || problems.some((each) => !stuck.has(each))) return false;
+  for (const { key } of blocked) puts.delete(key);
+  if (namespaces.size > 0) warnings.push(`nothing is written in the namespace ${listText([...namespaces])}`);
+  warnings.push(...problems.splice(0));
+  stuck.clear();
+  return true;
 }
 
 /** A controller would make another at once, or delete what it holds; and no controller minds a change of their UID. */
@@ -154,7 +174,7 @@ function refuse(problems: readonly string[], report: ReviewOptions["report"]): v
   throw new ExitError(ERROR, `refused for ${problems.length} reasons`);
 }
 
-/** Takes out what --exclude names, with all that it owns, and returns those keys. */
+/** Takes out what --exclude names, with all that it owns or holds, and returns those keys. */
 async function exclude(outcome: Outcome, { cluster, excluded, selection }: ReviewOptions): Promise<Set<string>> {
   const objects = [...outcome.puts.values(), ...(selection?.objects ?? []).filter(({ key }) => !outcome.puts.has(key))];
   const deleted = [...outcome.deletes].map((key) => ({ key, place: cluster.placeOf(key) as Stored["place"] }));
@@ -162,7 +182,7 @@ async function exclude(outcome: Outcome, { cluster, excluded, selection }: Revie
   // Endpoints have no owner, but go with their Service.
   const isNamed = ({ key, place }: Stored): boolean =>
     keys.has(key) || (place.resource === "endpoints" && keys.has(keyOf({ ...place, resource: "services" })));
-  for (const { key } of withDependents(objects.filter(isNamed), objects)) keys.add(key);
+  for (const { key } of withContents(objects.filter(isNamed), objects)) keys.add(key);
   for (const key of keys) {
     outcome.puts.delete(key);
     outcome.deletes.delete(key);

@@ -35,6 +35,17 @@ export async function findTarget(cluster: Cluster, namespace: string, object: Ob
 export const holdsOthers = (place: Place): boolean =>
   isNamespace(place) || place.resource === "customresourcedefinitions";
 
+/** Returns the objects with what they own, and with the contents of the namespaces among them. */
+export function withContents(roots: readonly Stored[], all: readonly Stored[]): Set<Stored> {
+  let found = new Set(roots);
+  for (let size = 0; size < found.size; ) {
+    size = found.size;
+    const namespaces = new Set([...found].flatMap(({ place }) => (isNamespace(place) ? place.name : [])));
+    found = withDependents([...found, ...all.filter(({ place }) => namespaces.has(place.namespace))], all);
+  }
+  return found;
+}
+
 /** @param volumes those whose disks go with it */
 export function stillTerminating(place: Place, volumes: readonly string[]): string {
   const start = `${placeText(place)} is still terminating`;
@@ -57,17 +68,6 @@ export interface Selection {
 
 type SourceKeys = Iterable<{ readonly key: Uint8Array; readonly state: { readonly value: Uint8Array } | undefined }>;
 
-/** Returns the objects with what they own, and with the contents of the namespaces among them. */
-function withContents(target: Stored, all: readonly Stored[]): Set<Stored> {
-  let found = new Set([target]);
-  for (let size = 0; size < found.size; ) {
-    size = found.size;
-    const namespaces = new Set([...found].flatMap(({ place }) => (isNamespace(place) ? place.name : [])));
-    found = withDependents([...found, ...all.filter(({ place }) => namespaces.has(place.namespace))], all);
-  }
-  return found;
-}
-
 /** Returns those of the keys of a restore point that belong to the target or, without one, all objects. @throws ExitError */
 export function select(cluster: Cluster, place: Place | undefined, keys: SourceKeys): Selection {
   const all: Stored[] = [];
@@ -79,7 +79,7 @@ export function select(cluster: Cluster, place: Place | undefined, keys: SourceK
   }
   const target = place && all.find(({ key }) => key === keyOf(place));
   if (place && !target) throw new ExitError(ERROR, terminalText(`${keyOf(place)} is not an object of Kubernetes`));
-  const belonging = target && !isNamespace(target.place) ? withContents(target, all) : new Set(all);
+  const belonging = target && !isNamespace(target.place) ? withContents([target], all) : new Set(all);
   const missing = all.filter(({ key }) => !cluster.has(key));
   const warnings: string[] = [];
   const warn = (objects: readonly Stored[], text: string): void => {

@@ -1,7 +1,8 @@
 // What a rescue needs to know of a stored value. It keeps this instead of the object, which may be large.
 import { createHash } from "node:crypto";
 import { toBytes } from "@etcd-ts/cli";
-import { type Encryption, labelOf } from "../encryption.ts";
+import { withoutDeletionMark } from "../encode.ts";
+import { type Encryption, encrypt, labelOf } from "../encryption.ts";
 import type { Place } from "../keys.ts";
 import { pluralOf } from "../kinds.ts";
 import { storedObject } from "../object.ts";
@@ -58,6 +59,13 @@ export function describe(key: string, place: Place, value: Uint8Array, encryptio
     owners: listAt(object, "metadata", "ownerReferences").filter(isObject),
     object: KEPT_WHOLE.has(place.resource) ? object : undefined,
   };
+}
+
+/** Takes the mark of its deletion from a stored object. Returns any other value unchanged. */
+export function unmarked(key: Uint8Array, value: Uint8Array, encryption: Encryption): Uint8Array {
+  const opened = encryption.open(key, value);
+  if (!opened || !fieldAt(storedObject(opened.plain), "metadata", "deletionTimestamp")) return value;
+  return encrypt(opened.by, key, withoutDeletionMark(opened.plain));
 }
 
 /** Finds objects by the references of their dependents. */

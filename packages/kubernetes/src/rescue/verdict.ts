@@ -1,4 +1,5 @@
 // Compares the objects that a rescue should bring back with those that the cluster has.
+import { hasRole } from "../churn/index.ts";
 import { keyOf, type Place, placeText, shortName } from "../keys.ts";
 import { groupOf } from "../kinds.ts";
 import { fieldAt, textAt } from "../values.ts";
@@ -36,13 +37,11 @@ export interface Judging {
   readonly exact: ReadonlySet<string>;
 }
 
-export const isPrecious = ({ resource }: Place): boolean =>
-  ["persistentvolumeclaims", "persistentvolumes", "secrets"].includes(resource);
+export const isPrecious = (place: Place): boolean => hasRole(place, "precious");
 
 /** Controllers make these in every namespace, or for every Service, although they do not own them. */
 export const isAlwaysRecreated = (place: Place): boolean =>
-  ["endpoints", "leases"].includes(place.resource) ||
-  ["configmaps/kube-root-ca.crt", "serviceaccounts/default"].includes(shortName(place));
+  hasRole(place, "recreated") || ["configmaps/kube-root-ca.crt", "serviceaccounts/default"].includes(shortName(place));
 
 /** Returns whether an object has all labels and annotations of another, such as the Pod security level of a Namespace. */
 const hasMarksOf = (old: Stored, now: Stored | undefined): boolean =>

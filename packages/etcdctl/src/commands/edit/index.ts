@@ -169,8 +169,7 @@ async function readForEditing(context: CommandContext, key: Uint8Array): Promise
 
 async function hasEnded(context: CommandContext, id: bigint): Promise<boolean> {
   await using connected = await context.connect({ isProbe: true });
-  const { client, timeoutMs } = connected;
-  return (await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })).ttl < 0;
+  return await (await import("@etcd-ts/undo")).hasEnded(connected, id);
 }
 
 /** Returns all lines that differ. */

@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { ERROR, ExitError, onlyArgument, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { changeFlags, changeOptions, connectForChanges, makeChanges } from "../../changes/index.ts";
+import { changeFlags } from "../../changes/flags.ts";
 import { command } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
@@ -27,6 +27,7 @@ export const importKeys = () =>
       const { io } = context;
       const file = onlyArgument(args, "import takes one file, or - for standard input");
       const name = file === "-" ? "standard input" : terminalText(file);
+      const { changeOptions, connectForChanges, makeChanges } = await import("../../changes/index.ts");
       const changes = changeOptions(context, { mayAsk: file !== "-" });
       // Connect first: a password may precede the keys on standard input.
       await using connected = await connectForChanges(context, changes);
@@ -38,7 +39,8 @@ export const importKeys = () =>
       } catch (error) {
         throw withConsequence(readError(name, error), "nothing was changed");
       }
-      if (keys.count > 0) return await makeChanges(context, connected, keys, changes);
+      const wanted = { id: keys.id, readableKey: keys.readableKey, groups: () => keys.groups() };
+      if (keys.count > 0) return await makeChanges(context, connected, async () => wanted, changes);
       warn("it has no keys");
       if (!changes.isDryRun) connected.printer.print("changed", { put: 0, deleted: 0, conflicts: 0 });
     });

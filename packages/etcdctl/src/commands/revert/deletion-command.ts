@@ -1,10 +1,12 @@
-// The command that restores one entry of `deletions`.
+// The command that restores entries of `deletions`.
 import { fromBytes, shellCommand } from "@etcd-ts/cli";
-import type { Deletion } from "@etcd-ts/sources/deletions";
+import type { Deletion } from "@etcd-ts/undo";
+import { listWord, replaceWord } from "../../changes/verdict.ts";
 import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { sourceWords } from "../../sources/flags.ts";
-import { replaceWord } from "./verdict.ts";
+
+const DETACH = "--ended-leases=detach";
 
 /** What `deletions` has searched. `revert` repeats that search, so that it finds the same entry. */
 export interface Search {
@@ -13,30 +15,32 @@ export interface Search {
   readonly sinceMs: number | undefined;
 }
 
-/** Returns the values of --replace for the claims of an entry that are still terminating. */
+/** Returns the values of --replace for the claims and volumes of an entry that are still terminating. */
 export function terminatingClaims({ keys }: Deletion): string[] {
   return keys
     .filter(({ state }) => state === "terminating")
     .map(({ key }) => fromBytes(key))
-    .filter((key) => key.includes("/persistentvolumeclaims/"));
+    .filter((key) => /\/persistentvolume(?:claim)?s\//.test(key));
 }
 
-/** @param more further flags */
+/** @param entries of one part of a source, and not empty @param more further flags */
 export function revertCommand(
   context: CommandContext,
-  entry: Deletion,
+  entries: readonly Deletion[],
   search?: Search,
   more: readonly string[] = [],
 ): string {
   const { flags, command } = context;
-  const { revision, part, isRoutine } = entry;
+  const [{ part, isRoutine, isLeased }] = entries as [Deletion];
   const hasEtcdPrefix = command.findFlag("--etcd-prefix") && flags.string("etcd-prefix") !== "";
   const { chain, isNewest } = part.about;
-  const claims = terminatingClaims(entry);
+  const claims = entries.flatMap(terminatingClaims);
   const { prefix = "", sinceMs } = search ?? {};
   return shellCommand([
-    ...[...programWords(context), "revert", `--deletion=${revision}`],
+    ...[...programWords(context), "revert", `--deletion=${listWord(entries.map(({ id }) => id))}`],
     ...(isRoutine ? ["--routine"] : []),
+    // Their lease has ended, so the command would otherwise write nothing.
+    ...(isRoutine && isLeased && !more.includes(DETACH) ? [DETACH] : []),
     ...sourceWords(context),
     ...(hasEtcdPrefix ? [`--etcd-prefix=${flags.string("etcd-prefix")}`] : []),
     ...(chain === undefined || isNewest ? [] : [`--chain=${chain}`]),

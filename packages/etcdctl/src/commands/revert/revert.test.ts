@@ -130,7 +130,7 @@ test("revert --from opens the source at --rev, for only its keys, and reports it
   };
   const { answers } = changedStore();
   const { exit, err } = await etcdctl(["revert", "--prefix", "a", "--from=backup.db", "--rev=2"], { answers, source });
-  expect([exit, err]).toEqual([1, "Error: revision 2 is not in backup.db\n"]);
+  expect([exit, err]).toEqual([1, "Error: revision 2 is not in backup.db; nothing was changed\n"]);
   const scope = { key: Uint8Array.of(97), rangeEnd: Uint8Array.of(98) };
   expect(opened).toEqual([
     { location: "backup.db", revision: 2 },

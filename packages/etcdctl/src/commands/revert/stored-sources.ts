@@ -1,8 +1,8 @@
 // Opens the source of --from, as often as a run needs it.
 import type { Io } from "@etcd-ts/cli";
 import { ALL_KEYS, type Needs, type Selection, type Source } from "@etcd-ts/sources";
+import type { OpenSource } from "@etcd-ts/undo";
 import { openStored } from "../../sources/stored.ts";
-import type { OpenSource } from "./keys.ts";
 
 export interface StoredSources extends AsyncDisposable {
   /** Returns undefined without --from. */

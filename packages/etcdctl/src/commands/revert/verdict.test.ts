@@ -137,7 +137,7 @@ test("revert --deletion names the entry that a revision is in, and refuses one t
   const cluster = new Kubernetes().deleteShop();
   expect(await cluster.refusal("--deletion=4")).toContain("which is --deletion=3");
   expect(await cluster.refusal("--deletion=99")).toContain("no deletion begins at revision 99");
-  cluster.store.compactRevision = 3;
+  cluster.store.compactRevision = 6;
   expect(await cluster.refusal("--deletion=3")).toContain("has been compacted");
 });
 

@@ -1,7 +1,6 @@
 // Shows the state on the whole terminal until the user quits.
 import { setTimeout as delay } from "node:timers/promises";
-import { type Colors, openColors } from "@etcd-ts/cli";
-import { aborted } from "../../failure/aborted.ts";
+import { aborted, type Colors, openColors } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
 import { type Line, screenLines, type View } from "./layout.ts";
 import type { Order, State } from "./refresher.ts";

@@ -1,10 +1,19 @@
 // The entries of `etcdctl deletions`, for the Time view.
 import { commonLength, keyText } from "@etcd-ts/cli";
 import type { Encryption } from "@etcd-ts/kubernetes";
-import { type DeletedKey, type Deletion, type Deletions, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
 import { openFilter, partsOf } from "@etcd-ts/sources";
+import {
+  type DeletedKey,
+  type Deletion,
+  type Deletions,
+  findDeletions,
+  isCompared,
+  isOpen,
+  liveCluster,
+  Transactions,
+} from "@etcd-ts/undo";
 import { prefixRange } from "../../args/keys.ts";
-import { Transactions } from "../../changes/index.ts";
+import { connectionOf } from "../../changes/index.ts";
 import type { Connected } from "../../context.ts";
 import { isDenied } from "../../errors.ts";
 import { globOf } from "./key-calls.ts";
@@ -25,23 +34,25 @@ interface FinderOptions {
   readonly separator: Uint8Array;
   readonly encryption: Encryption;
   readonly reach: Reach;
+  readonly connect: () => Promise<Connected>;
 }
 
 interface Search {
   /** All of the history, and not only its latest part. */
   readonly isWhole?: boolean;
   readonly includesRoutine?: boolean;
+  /** Compare a snapshot or a backup with the cluster. */
+  readonly withCluster?: boolean;
 }
 
 interface ListRequest extends Search {
   /** A part of a key's name, or a glob. */
   readonly find?: string | undefined;
-  readonly withCluster?: boolean;
 }
 
 /** Parts of a backup may have the same revisions. */
 export interface EntryId {
-  readonly revision: number;
+  readonly id: string;
   /** 0 is the part that the page shows, 1 the one before it. */
   readonly part?: number | undefined;
 }
@@ -62,17 +73,25 @@ export class DeletionFinder {
     this.#options = options;
   }
 
-  async find({ isWhole = false, includesRoutine = false }: Search, signal: AbortSignal): Promise<Found> {
-    const { root, encryption, reach } = this.#options;
+  async find({ isWhole = false, includesRoutine = false, withCluster }: Search, signal: AbortSignal): Promise<Found> {
+    const { root, encryption, reach, connect } = this.#options;
     const { revision } = await this.#shown.poll({ cursor: 0 }, signal);
     const start = isWhole ? 1 : revision - (await this.#shown.recentRevisions());
     // After the chart's own reading, so that the two share one snapshot of a cluster.
     const oldest = await reach(start, signal);
-    const id = `${isWhole} ${includesRoutine} ${oldest} ${revision}`;
-    if (this.#latest?.id === id) return this.#latest.found;
     const { source } = this.#shown;
+    const span = prefixRange(root);
+    const compares = withCluster && source.about.kind !== "cluster";
+    const live = compares
+      ? await connect()
+          .then((each) => liveCluster(connectionOf(each), span))
+          .catch(() => undefined)
+      : undefined;
+    const id = `${isWhole} ${includesRoutine} ${oldest} ${revision} ${live?.revision}`;
+    if (this.#latest?.id === id) return this.#latest.found;
+    const cluster = live && (async () => live);
     const search = (from?: number) =>
-      findDeletions(source, { span: prefixRange(root), encryption, includesRoutine, from, signal });
+      findDeletions(source, { span, encryption, includesRoutine, from, cluster, signal });
     const shownPart = () => search(start - LEAD_REVISIONS);
     const hasEarlier = (await source.earlier?.()) !== undefined;
     // Damage in an earlier part must not hide the latest deletions. A search on request reports it.
@@ -100,13 +119,19 @@ export class DeletionFinder {
     return true;
   }
 
-  /** Returns the entry as the page has listed it. */
-  async entry({ revision, part = 0 }: EntryId, search: Search, signal: AbortSignal): Promise<Deletion> {
-    const among = (found: Deletions | undefined) =>
-      found?.entries.find((each) => each.revision === revision && each.part === found.parts[part]);
-    const entry = among(this.#latest?.found) ?? among(await this.find(search, signal));
-    if (entry) return entry;
-    throw new Error(`no deletion begins at revision ${revision} in the history that was searched`);
+  /** Returns the entry as the page has listed it, and the others of that search. */
+  async entry(
+    { id, part = 0 }: EntryId,
+    search: Search,
+    signal: AbortSignal,
+  ): Promise<{ entry: Deletion; found: Found }> {
+    const among = (found: Found | undefined) => {
+      const entry = found?.entries.find((each) => each.id === id && each.part === found.parts[part]);
+      return found && entry && { entry, found };
+    };
+    const listed = among(this.#latest?.found) ?? among(await this.find(search, signal));
+    if (listed) return listed;
+    throw new Error(`no deletion begins at revision ${id} in the history that was searched`);
   }
 
   /** Returns the only key, or the folder that has all. */
@@ -141,7 +166,7 @@ type State = DeletedKey["state"] | "present";
 export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () => Promise<Connected>) {
   const isStored = shown.source.about.kind !== "cluster";
 
-  /** A backup does not know what has happened since its end. */
+  /** Looks up a few keys, which is cheaper than a new search, and works for a user who may not list all. */
   async function statesInCluster(keys: readonly DeletedKey[]): Promise<State[]> {
     const names = keys.map(({ key }) => key);
     const responses = await new Transactions(await connect()).forKeys("read", names, (part) => ({
@@ -154,8 +179,8 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
     });
   }
 
-  async function described(entry: Deletion, part: number, checksCluster: boolean) {
-    const { revision, lastRevision, summary, isRoutine, isCompacted, keys } = entry;
+  async function described(entry: Deletion, part: number, checksCluster: boolean, isCurrent: boolean) {
+    const { id, revision, lastRevision, summary, isRoutine, isCut, isUndated, keys } = entry;
     // A backup has keys that the user may not read in the cluster.
     const live = checksCluster
       ? await statesInCluster(keys).catch((error: unknown) => (isDenied(error) ? undefined : Promise.reject(error)))
@@ -165,9 +190,20 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       keys.filter(({ isEssential }, at) => isEssential && states[at] === wanted).length;
     const counts = { missing: count("missing"), terminating: count("terminating"), replaced: count("replaced") };
     const timeMs = entry.timeMs ?? shown.timeline.timeOf(revision);
-    const head = { revision, lastRevision, timeMs, summary, isRoutine, isCompacted, counts, keyCount: keys.length };
+    const head = {
+      id,
+      revision,
+      lastRevision,
+      timeMs,
+      summary,
+      isRoutine,
+      isCut,
+      isUndated,
+      counts,
+      keyCount: keys.length,
+    };
     const where = { ...finder.placeOf(entry), part, chain: entry.part.about.chain };
-    return { states, head: { ...head, ...where, isCurrent: !isStored || live !== undefined } };
+    return { states, head: { ...head, ...where, isCurrent: isCurrent || live !== undefined } };
   }
 
   const matcher = async (find: string | undefined) => {
@@ -182,25 +218,27 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       const found = await finder.find({ ...request, includesRoutine }, signal);
       const matches = await matcher(request.find);
       const wanted = found.entries.filter((each) => (includesRoutine || isOpen(each)) && each.keys.some(matches));
-      let unchecked = isStored && request.withCluster ? CHECKED_KEYS_MAX : 0;
+      const isCurrent = !isStored || isCompared(found);
+      let unchecked = !isCurrent && request.withCluster ? CHECKED_KEYS_MAX : 0;
       const entries = [];
       for (const entry of wanted.slice(0, LISTED.entries)) {
         const checksCluster = entry.keys.length <= unchecked;
         if (checksCluster) unchecked -= entry.keys.length;
-        entries.push((await described(entry, found.parts.indexOf(entry.part), checksCluster)).head);
+        entries.push((await described(entry, found.parts.indexOf(entry.part), checksCluster, isCurrent)).head);
       }
       const { firstRevision, lastRevision, routineKeys, omitsParts } = found;
       const searched = { firstRevision, lastRevision, earlierParts: found.parts.length - 1, omitsParts };
-      const isCheap = isStored || lastRevision - firstRevision <= CHEAP_REVISIONS;
-      return { entries, more: wanted.length - entries.length, ...searched, routineKeys, isCheap };
+      // A comparison lists all keys of the cluster.
+      const isCheap = isStored ? !isCurrent : lastRevision - firstRevision <= CHEAP_REVISIONS;
+      return { entries, more: wanted.length - entries.length, ...searched, routineKeys, isCheap, isCurrent };
     },
 
     /** Describes one entry. The keys that Kubernetes would not make again come first. */
     async deletion(request: ListRequest & EntryId, signal: AbortSignal) {
       const includesRoutine = request.includesRoutine === true || Boolean(request.find);
-      const entry = await finder.entry(request, { ...request, includesRoutine }, signal);
+      const { entry, found } = await finder.entry(request, { ...request, includesRoutine }, signal);
       const checksCluster = (!isStored || request.withCluster === true) && entry.keys.length <= CHECKED_KEYS_MAX;
-      const { head, states } = await described(entry, request.part ?? 0, checksCluster);
+      const { head, states } = await described(entry, request.part ?? 0, checksCluster, !isStored || isCompared(found));
       const matches = await matcher(request.find);
       const all = entry.keys
         .map((each, at) => ({ ...each, state: states[at] }))

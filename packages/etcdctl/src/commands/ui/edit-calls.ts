@@ -24,19 +24,16 @@ export function editCalls(writing: Writing, log: UndoLog) {
       const { revision, detaches = false } = edit;
       if (!Number.isSafeInteger(revision) || revision < (edit.action === "deleteFolder" ? 1 : 0))
         throw new Error("nothing was changed: the request lacks the revision of its preview");
-      const { undoable, outcome } =
+      const { undoable, problem } =
         edit.action === "deleteFolder"
           ? await deleteFolder(writing, edit, revision)
-          : { undoable: await makeKeyEdit(writing, edit, { revision, detaches }), outcome: undefined };
-      if (!undoable) return false;
-      // The engine prints its counts once it has begun to write.
-      if (outcome?.out === "") undoable[Symbol.dispose]?.();
-      else {
+          : { undoable: await makeKeyEdit(writing, edit, { revision, detaches }), problem: undefined };
+      if (undoable) {
         log.add(undoable);
         writing.log(`${undoable.title}.\n`);
       }
-      if (outcome && !outcome.isDone) throw new Error(`${outcome.out}${outcome.err.replace(/^Error: /m, "")}`.trim());
-      return true;
+      if (problem) throw new Error(problem);
+      return undoable !== undefined || edit.action === "deleteFolder";
     },
 
     edits: () => log.list(),
@@ -53,6 +50,7 @@ export function editCalls(writing: Writing, log: UndoLog) {
       writing.requireWrite();
       const { client, timeoutMs } = await writing.connect();
       const key = keyOf(request.key);
+      writing.requireInside(key);
       const txn = {
         compare: [compare(key, "mod", "=", request.modRevision)],
         success: [putOp(key, request.text, { ignoreLease: request.modRevision > 0 })],

@@ -1,19 +1,23 @@
 // Deletes the keys that a preview has shown under a prefix, with the engine of `revert`. Keys that other clients have
 // written since are spared.
 import { randomUUID } from "node:crypto";
-import { keyText } from "@etcd-ts/cli";
+import { keyCountText, keyText } from "@etcd-ts/cli";
 import { isKubernetes } from "@etcd-ts/kubernetes";
 import { leasedKeys } from "@etcd-ts/sources";
-import { keyCountText, prefixRange } from "../../args/keys.ts";
-import { type ChangeOptions, makeChanges, Transactions, type WantedState } from "../../changes/index.ts";
-import type { Connected } from "../../context.ts";
-import { memberKeys } from "../../sources/cluster-keys.ts";
-import { KeyFile } from "../import/key-file.ts";
-import { withChecks } from "../revert/kubernetes.ts";
-import { hasEnded, KUBERNETES_WARNING } from "./key-edits.ts";
+import {
+  type ChangeOptions,
+  type Connection,
+  hasEnded,
+  SavedKeys,
+  Transactions,
+  type WantedState,
+  withChecks,
+} from "@etcd-ts/undo";
+import { prefixRange } from "../../args/keys.ts";
+import { KUBERNETES_WARNING } from "./key-edits.ts";
 import { keyOf } from "./names.ts";
 import type { Undoable } from "./undo-log.ts";
-import { CHANGE_DEFAULTS, type Outcome, type Writing } from "./writing.ts";
+import type { Writing } from "./writing.ts";
 
 export interface FolderDeletion {
   readonly action: "deleteFolder";
@@ -32,7 +36,7 @@ function prefixOf(writing: Writing, { key }: FolderDeletion): Uint8Array {
 
 export async function previewFolderDeletion(writing: Writing, request: FolderDeletion, signal: AbortSignal) {
   const span = prefixRange(prefixOf(writing, request));
-  const keys = memberKeys(await writing.connect(signal));
+  const { keys } = await writing.connect(signal);
   const { kvs, count, revision } = await keys.read({ ...span, revision: 0, limit: LISTED_KEYS, keysOnly: true });
   const [sample] = (await keys.read({ ...span, revision, limit: 1, keysOnly: false })).kvs;
   const more = count > kvs.length ? [`(and ${keyCountText(count - kvs.length)} more)`] : [];
@@ -46,7 +50,7 @@ export async function previewFolderDeletion(writing: Writing, request: FolderDel
 }
 
 /** Returns the keys of a file with their saved states, or as deletions. */
-function wantedOf(saved: KeyFile, isDeletion: boolean): WantedState {
+function wantedOf(saved: SavedKeys, isDeletion: boolean): WantedState {
   return {
     // A new one each time: the page never continues an earlier run.
     id: randomUUID(),
@@ -60,10 +64,10 @@ function wantedOf(saved: KeyFile, isDeletion: boolean): WantedState {
 }
 
 /** Saves the keys that have not changed since a revision, and returns the first of the others, with their number. */
-async function saveUnchanged(connected: Connected, prefix: Uint8Array, revision: number, saved: KeyFile) {
+async function saveUnchanged(connected: Connection, prefix: Uint8Array, revision: number, saved: SavedKeys) {
   const spared = { count: 0, names: [] as string[] };
   async function* unchanged() {
-    for await (const { keys } of leasedKeys(memberKeys(connected), prefixRange(prefix), 0)) {
+    for await (const { keys } of leasedKeys(connected.keys, prefixRange(prefix), 0)) {
       for (const { stored } of keys) {
         if (stored.modRevision > revision && spared.count++ < NAMED_KEYS) spared.names.push(keyText(stored.key));
       }
@@ -75,7 +79,7 @@ async function saveUnchanged(connected: Connected, prefix: Uint8Array, revision:
 }
 
 /** Counts the saved keys that are not back: those whose leases have ended, and those with another value. */
-async function countUnrestored(connected: Connected, saved: KeyFile) {
+async function countUnrestored(connected: Connection, saved: SavedKeys) {
   const ended = new Map<bigint, boolean>();
   const counts = { expired: 0, replaced: 0 };
   for (const group of saved.groups()) {
@@ -99,43 +103,50 @@ export async function deleteFolder(
   writing: Writing,
   request: FolderDeletion,
   revision: number,
-): Promise<{ readonly outcome: Outcome; readonly undoable: Undoable }> {
+): Promise<{ readonly undoable: Undoable | undefined; readonly problem: string | undefined }> {
   const prefix = prefixOf(writing, request);
-  const shared = await writing.connect();
-  const run = (
-    wanted: (connected: Connected, report: (line: string) => void) => WantedState,
-    options: Partial<ChangeOptions>,
-  ) =>
-    writing.capture(shared, (context, connected) => {
-      const report = (line: string): void => context.io.err.write(`${line}\n`);
-      return makeChanges(context, connected, wanted(connected, report), { ...CHANGE_DEFAULTS, ...options });
-    });
-  const saved = new KeyFile();
-  const spared = await saveUnchanged(shared, prefix, revision, saved).catch((error: unknown) => {
-    saved[Symbol.dispose]();
+  const connection = await writing.connectForRun();
+  const report = (line: string): void => writing.log(`${line}\n`);
+  const change = async (wanted: WantedState, options: Partial<ChangeOptions>) => {
+    using run = await writing.plan(connection, wanted, { ...options, report });
+    return await writing.carryOut(connection, run);
+  };
+  const saved = new SavedKeys();
+  const deleteSaved = async () => {
+    const spared = await saveUnchanged(connection, prefix, revision, saved);
+    const outcome = saved.count > 0 ? await change(wantedOf(saved, true), { unchangedSince: revision }) : undefined;
+    const names = `${spared.names.join(", ")}${spared.count > NAMED_KEYS ? ", …" : ""}`;
+    const left =
+      spared.count > 0 && `Left ${keyCountText(spared.count)} that others have written since the preview: ${names}`;
+    return { outcome, problem: [outcome?.problem, left].filter(Boolean).join(". ") || undefined };
+  };
+  const dispose = (): void => saved[Symbol.dispose]();
+  const { outcome, problem } = await deleteSaved().catch((error: unknown) => {
+    dispose();
     throw error;
   });
-  const nothing = { out: "", err: "", changed: 0, isDone: true };
-  let outcome = saved.count === 0 ? nothing : await run(() => wantedOf(saved, true), { unchangedSince: revision });
-  if (spared.count > 0) {
-    const names = `${spared.names.join(", ")}${spared.count > NAMED_KEYS ? ", …" : ""}`;
-    const err = `${outcome.err}Left ${keyCountText(spared.count)} that others have written since the preview: ${names}`;
-    outcome = { ...outcome, err, isDone: false };
+  if (!outcome?.undo) {
+    dispose();
+    return { undoable: undefined, problem };
   }
 
   async function undo(detaches: boolean) {
     const { encryption } = writing.options;
-    const restored: Parameters<typeof run>[0] = (connected, report) =>
-      withChecks(connected, wantedOf(saved, false), { prefix: undefined, excluded: [], encryption, report });
-    const { isDone, err } = await run(restored, { keepsExisting: true, endedLeases: detaches ? "detach" : "skip" });
-    if (!isDone) throw new Error(err.trim().replace(/^Error: /m, ""));
-    const { expired, replaced } = await countUnrestored(shared, saved);
+    const wanted = withChecks(connection, wantedOf(saved, false), {
+      prefix: undefined,
+      excluded: [],
+      encryption,
+      report,
+    });
+    const { problem } = await change(wanted, { keepsExisting: true, endedLeases: detaches ? "detach" : "skip" });
+    if (problem) throw new Error(problem);
+    const { expired, replaced } = await countUnrestored(connection, saved);
     const note =
       replaced > 0 ? `Left ${keyCountText(replaced)} that others have written since the deletion.` : undefined;
     if (expired === 0) return { note };
     const left = `${keyCountText(expired)} whose lease has ended`;
     return { question: `The undo has skipped ${left}. Without a lease, a key will never expire.` };
   }
-  const title = `Deleted ${keyCountText(outcome.changed)} under ${keyText(prefix)}`;
-  return { outcome, undoable: { title, undo, [Symbol.dispose]: () => saved[Symbol.dispose]() } };
+  const title = `Deleted ${keyCountText(outcome.deleted)} under ${keyText(prefix)}`;
+  return { problem, undoable: { title, undo, [Symbol.dispose]: dispose } };
 }

@@ -3,7 +3,7 @@ import { hex16, humanBytes, keyText, toBytes } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { isApiServerValue } from "@etcd-ts/kubernetes";
-import { Transactions } from "../../changes/index.ts";
+import { hasEnded, Transactions } from "@etcd-ts/undo";
 import type { Connected } from "../../context.ts";
 import { errorText, isTransient } from "../../errors.ts";
 import { asStored, EXACT, type Layout } from "../edit/layout.ts";
@@ -41,10 +41,6 @@ const NOTHING = Uint8Array.of();
 
 const isSame = (a: State | undefined, b: State | undefined): boolean =>
   a && b ? a.lease === b.lease && Buffer.compare(a.value, b.value) === 0 : a === b;
-
-export async function hasEnded({ client, timeoutMs }: Connected, id: bigint): Promise<boolean> {
-  return id !== 0n && (await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })).ttl < 0;
-}
 
 const leaseQuestion = (key: Uint8Array, lease: bigint): string =>
   `The lease ${hex16(lease)} of ${keyText(key)} has ended. Without a lease, the key will never expire.`;

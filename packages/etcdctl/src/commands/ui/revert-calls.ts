@@ -1,22 +1,32 @@
 // The calls of "Bring back", which does what the command line that it shows would do.
-import { fromBytes, shellCommand, toBytes } from "@etcd-ts/cli";
+import { fromBytes, keyCountText, shellCommand, toBytes } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, readKubernetes } from "@etcd-ts/kubernetes";
 import { keyHistory, onlyKey, prefixSpan, type Selection, type Source } from "@etcd-ts/sources";
-import { currentHeader } from "../../bulk/current-header.ts";
-import type { ChangeOptions } from "../../changes/index.ts";
-import type { CommandContext, Connected, CtlClient } from "../../context.ts";
+import {
+  type ChangeOptions,
+  type Connection,
+  type Deletion,
+  deletedKeys,
+  earlierKeys,
+  type Listener,
+  missingObjects,
+  type Run,
+  type WantedState,
+} from "@etcd-ts/undo";
+import { failureOf, listWord, verdictText } from "../../changes/verdict.ts";
+import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
+import { errorText } from "../../errors.ts";
 import { sourceWords } from "../../sources/flags.ts";
-import { revertDeletion } from "../revert/deletion.ts";
 import { revertCommand, terminatingClaims } from "../revert/deletion-command.ts";
-import { revertKeys } from "../revert/keys.ts";
-import { rescue } from "../revert/rescue.ts";
-import type { DeletionFinder, EntryId } from "./deletion-calls.ts";
+import type { DeletionFinder } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
+import { planView, verdictView } from "./run-view.ts";
 import type { Shown } from "./source.ts";
-import { CHANGE_DEFAULTS, type Outcome, type Writing } from "./writing.ts";
+import type { Writing } from "./writing.ts";
 
 const NAMESPACE_KEY = new RegExp(`^${DEFAULT_PREFIX}/namespaces/([a-z\\d-]+)$`);
+const NOTES_MAX = 100;
 
 interface KeyRevert {
   readonly key: string;
@@ -25,8 +35,16 @@ interface KeyRevert {
   readonly keepsExisting: boolean;
 }
 
-/** `deletion` and `part` are an {@link EntryId}. `detaches` writes keys without the leases that have ended. */
-export type Revert = (KeyRevert | { readonly deletion: number; readonly part?: number }) & {
+interface DeletionRevert {
+  /** The ID of the entry. */
+  readonly deletion: string | number;
+  readonly part?: number;
+  /** The keys that the user has chosen; undefined for all. */
+  readonly only?: readonly string[] | undefined;
+}
+
+/** `detaches` writes keys without the leases that have ended. */
+export type Revert = (KeyRevert | DeletionRevert) & {
   readonly detaches?: boolean;
 };
 
@@ -41,20 +59,22 @@ interface Options {
 interface Job {
   /** @param more further flags */
   command(...more: string[]): string;
-  /** The user may read it. */
-  readonly key: Uint8Array;
-  run(context: CommandContext, connected: Connected<CtlClient>, changes: ChangeOptions): Promise<void>;
+  /** No command line can name a key with the byte 0. */
+  readonly isNameable: boolean;
+  readonly keepsExisting?: boolean;
+  prepare(connection: Connection, listener: Listener): Promise<WantedState & Disposable>;
 }
 
 export function revertCalls(context: CommandContext, { writing, shown, finder, selection }: Options) {
   const { root, encryption, stop } = writing.options;
   // The page goes on using its source.
-  const opener = (source: Source) => selection && (async () => ({ ...source, async [Symbol.asyncDispose]() {} }));
-  const kubernetesOf = ({ io }: CommandContext) => ({
-    prefix: undefined,
-    excluded: [],
-    encryption,
-    report: (line: string) => io.err.write(`${line}\n`),
+  const opener = (source: Source) => async () => ({ ...source, async [Symbol.asyncDispose]() {} });
+  const search = { prefix: fromBytes(root), sinceMs: undefined };
+  const optionsOf = (source: Source, { report }: Listener) => ({
+    ...{ prefix: undefined, excluded: [], encryption, report, program: programWords(context) },
+    openSource: selection && opener(source),
+    openHistory: opener(source),
+    commandOf: (entries: readonly Deletion[]) => revertCommand(context, entries, search),
   });
 
   /** Kubernetes marks an object before it deletes it, and would delete it again if it came back with that mark. */
@@ -87,7 +107,8 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
       throw new Error(`a namespace has objects outside this prefix: start etcdctl ui with ${DEFAULT_PREFIX}/`);
     const { chain } = shown.source.about;
     return {
-      key,
+      isNameable: !key.includes(0),
+      keepsExisting,
       command(...more) {
         if (key.includes(0)) throw new Error("no command line can name a key with the byte 0");
         const what = namespace
@@ -105,44 +126,65 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
         ];
         return shellCommand([...programWords(context), "revert", ...source, ...more, ...what]);
       },
-      run(context, connected, given) {
-        const common = { openSource: opener(shown.source), revision, changes: { ...given, keepsExisting } };
-        const kubernetes = kubernetesOf(context);
+      prepare(connection, listener) {
+        const options = { ...optionsOf(shown.source, listener), revision };
         return namespace
-          ? rescue(context, connected, { ...common, ...kubernetes, namespace, object: undefined })
-          : revertKeys(context, connected, { ...common, span: (isFolder ? prefixSpan : onlyKey)(key), kubernetes });
+          ? missingObjects(connection, { ...options, namespace, object: undefined })
+          : earlierKeys(connection, { ...options, span: (isFolder ? prefixSpan : onlyKey)(key) });
       },
     };
   }
 
-  async function deletionJob(id: EntryId, signal: AbortSignal): Promise<Job> {
-    const entry = await finder.entry(id, {}, signal);
-    const { revision } = entry;
-    const openSource = opener(entry.part);
-    if (entry.isCompacted)
-      throw new Error("the state before this deletion has been compacted; open a backup with --from");
-    const options = { revision, entry, span: prefixSpan(root), openSource, replaced: terminatingClaims(entry) };
+  async function deletionJob(request: DeletionRevert, signal: AbortSignal): Promise<Job> {
+    const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
+    const only = request.only?.map((name) => fromBytes(keyOf(name)));
+    const isChosen = ({ key }: Deletion["keys"][number]): boolean => only?.includes(fromBytes(key)) ?? true;
+    const chosen = { ...entry, keys: entry.keys.filter(isChosen) };
+    const isNameable = !only?.some((name) => name.includes("\0"));
     return {
-      key: entry.keys[0]?.key ?? root,
-      command: (...more) => revertCommand(context, entry, { prefix: fromBytes(root), sinceMs: undefined }, more),
-      run: (context, connected, changes) =>
-        revertDeletion(context, connected, { ...kubernetesOf(context), ...options, changes }),
+      isNameable,
+      command(...more) {
+        if (!isNameable) throw new Error("no command line can name a key with the byte 0");
+        return revertCommand(context, [chosen], search, [...(only ? [`--only=${listWord(only)}`] : []), ...more]);
+      },
+      prepare: (connection, listener) =>
+        deletedKeys(connection, {
+          ...optionsOf(entry.part, listener),
+          ...{
+            ids: [entry.id],
+            only,
+            isRoutine: entry.isRoutine,
+            span: prefixSpan(root),
+            replaced: terminatingClaims(chosen),
+          },
+          found: { ...found, entries: found.entries.filter(({ part }) => part === entry.part) },
+        }),
     };
   }
 
   const jobOf = (request: Revert, signal: AbortSignal): Promise<Job> =>
-    "deletion" in request
-      ? deletionJob({ revision: request.deletion, part: request.part }, signal)
-      : keyJob(request, signal);
+    "deletion" in request ? deletionJob(request, signal) : keyJob(request, signal);
 
-  function run(
+  /** Calls `use` with the plan. A refusal is a result too, because the notes before it may say what to do. */
+  async function withPlan<T>(
     job: Job,
-    { detaches }: Revert,
-    given: Partial<ChangeOptions>,
-    shared: Connected<CtlClient>,
-  ): Promise<Outcome> {
-    const changes = { ...CHANGE_DEFAULTS, endedLeases: detaches ? "detach" : "skip", ...given };
-    return writing.capture(shared, (context, connected) => job.run(context, connected, changes));
+    {
+      connection,
+      detaches,
+      ...given
+    }: Partial<ChangeOptions> & { readonly connection: Connection; readonly detaches: boolean | undefined },
+    use: (run: Run, wanted: WantedState) => Promise<T>,
+  ): Promise<Partial<T> & { readonly notes: readonly string[]; readonly problem?: string | undefined }> {
+    const notes: string[] = [];
+    const listener = { report: (line: string): void => void (notes.length < NOTES_MAX && notes.push(line)) };
+    const options = { keepsExisting: job.keepsExisting ?? false, endedLeases: detaches ? "detach" : "skip", ...given };
+    try {
+      using wanted = await job.prepare(connection, listener);
+      using run = await writing.plan(connection, wanted, { ...options, ...listener });
+      return { ...(await use(run, wanted)), notes };
+    } catch (error) {
+      return { ...({} as Partial<T>), notes, problem: `${errorText(error)}; nothing was changed` };
+    }
   }
 
   const leaseWords = ({ detaches }: Revert): string[] => (detaches ? ["--ended-leases=detach"] : []);
@@ -156,20 +198,34 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
 
     async preview(request: Revert, signal: AbortSignal) {
       const job = await jobOf(request, signal);
-      const connected = await writing.connect(signal);
-      const { revision } = await currentHeader(context, connected, job.key.length > 0 ? job.key : Uint8Array.of(0));
-      return { ...(await run(job, request, { isDryRun: true }, connected)), revision };
+      const options = { connection: await writing.connectForRun(signal), detaches: request.detaches, isDryRun: true };
+      return await withPlan(job, options, async (run, wanted) => {
+        const [verdict, { revision, hasEndedLeases }] = [await run.verdict(), run];
+        const warning = verdict && failureOf(verdict);
+        return {
+          revision,
+          hasEndedLeases,
+          plan: planView(run.plan, wanted),
+          verdict: verdictView(verdict, true),
+          warning,
+        };
+      });
     },
 
     /** Goes on if the browser leaves, so the terminal gets the result too. Skips the keys that have changed since the preview. */
     async revert(request: Revert & { readonly previewRevision: number }) {
       writing.requireWrite();
-      const { previewRevision } = request;
-      const job = await jobOf(request, stop);
-      const result = await run(job, request, { unchangedSince: previewRevision }, await writing.connect());
-      const more = [...leaseWords(request), "--yes", `--unchanged-since=${previewRevision}`];
-      const isNameable = "deletion" in request || !job.key.includes(0);
-      writing.log(`${isNameable ? `${job.command(...more)}\n` : ""}${result.out}${result.err}`);
+      const { previewRevision: unchangedSince, detaches } = request;
+      const [job, connection] = [await jobOf(request, stop), await writing.connectForRun()];
+      if (job.isNameable)
+        writing.log(`${job.command(...leaseWords(request), "--yes", `--unchanged-since=${unchangedSince}`)}\n`);
+      const result = await withPlan(job, { connection, detaches, unchangedSince }, async (run) => {
+        const { put, deleted, undo, verdict, problem } = await writing.carryOut(connection, run);
+        const done = `${keyCountText(put)} put, ${keyCountText(deleted)} deleted`;
+        writing.log(`${done}\n${undo?.text ?? ""}${verdict ? verdictText(verdict, false) : ""}`);
+        return { done, undo: undo?.text, verdict: verdictView(verdict, false), problem };
+      });
+      if (result.problem) writing.log(`Error: ${result.problem}\n`);
       return result;
     },
   };

@@ -1,11 +1,10 @@
 // Opens the source, and serves the page until a signal arrives.
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
-import { ERROR, ExitError, keyText, terminalText } from "@etcd-ts/cli";
+import { aborted, ERROR, ExitError, keyText, terminalText } from "@etcd-ts/cli";
 import { ALL_KEYS, type Selection } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { errorText, isDenied, isRefused } from "../../errors.ts";
-import { aborted } from "../../failure/aborted.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { type ClusterKeys, clusterKeys } from "../../sources/cluster-keys.ts";
 import { openStored } from "../../sources/stored.ts";
@@ -72,7 +71,7 @@ function callsOf(context: CommandContext, options: ServeOptions, { shown, writin
   const { connect, encryption } = writing.options;
   const comparison = new Comparison(shown, cluster, encryption.opener(context.io.err));
   const reach = timelineReader(shown, prefixRange(root));
-  const finder = new DeletionFinder(shown, { root, separator, encryption, reach });
+  const finder = new DeletionFinder(shown, { root, separator, encryption, reach, connect });
   return {
     ...sourceCalls(context, shown, options),
     ...keyCalls(shown, separator, comparison),

@@ -6,6 +6,8 @@ import { latin1 } from "./names.ts";
 const STEPS_MAX = 500_000;
 const BARS = 120;
 const LISTED_STEPS = 30;
+/** Kubernetes writes these keys every few seconds. */
+const RENEWAL = /\/(?:masterleases|leases\/[^/]+)\/[^/]+$/;
 
 interface Step {
   readonly revision: number;
@@ -101,9 +103,10 @@ export class Timeline {
     const bars = barsOf(steps, Math.ceil((to - from) / width), ({ revision }) =>
       Math.floor((revision - from - 1) / width),
     );
-    const listed = moment
-      ? this.#steps.filter(({ revision }) => revision > moment).slice(0, LISTED_STEPS)
-      : steps.slice(-LISTED_STEPS).reverse();
+    const telling = (moment ? this.#steps.filter(({ revision }) => revision > moment) : steps).filter(
+      ({ deletions, place }) => deletions > 0 || !RENEWAL.test(place),
+    );
+    const listed = moment ? telling.slice(0, LISTED_STEPS) : telling.slice(-LISTED_STEPS).reverse();
     const timed = steps.find(({ timeMs }) => timeMs !== undefined);
     return {
       bars: bars.map((bar, i) => ({ ...bar, after: from + i * width })),

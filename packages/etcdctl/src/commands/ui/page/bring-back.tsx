@@ -1,11 +1,12 @@
 // Shows the command line of `revert` and its preview, and runs it if the page may write.
 import { useContext, useState } from "preact/hooks";
 import { type Answer, call, type Loaded, type Request, renewAll, useCall } from "./calls.ts";
-import { Button, clockText, Lines, Session, Status } from "./parts.tsx";
+import { Button, clockText, Problem, Session, Status } from "./parts.tsx";
+import { PlanTable, VerdictTable } from "./run-tables.tsx";
 
 interface Props {
   readonly target:
-    | { readonly deletion: number; readonly part: number }
+    | { readonly deletion: string; readonly part: number; readonly only: readonly string[] | undefined }
     | { readonly key: string; readonly isFolder: boolean; readonly revision: number };
   /** The key exists now, with another value. */
   readonly replaces?: boolean;
@@ -34,7 +35,7 @@ export function BringBack({ target, replaces = false }: Props) {
         </label>
       )}
       <Preview
-        key={JSON.stringify(choice)}
+        key={JSON.stringify([choice, target])}
         request={{ ...target, ...choice }}
         toggleDetach={() => setChoice({ keepsExisting, detaches: !detaches })}
         close={() => setChoice(undefined)}
@@ -58,7 +59,7 @@ function Preview({
   const [result, setResult] = useState<Loaded<Answer<"revert">>>();
   const apply = async (): Promise<void> => {
     setResult({});
-    await call("revert", { ...request, previewRevision: preview.answer!.revision }).then(
+    await call("revert", { ...request, previewRevision: preview.answer?.revision ?? 0 }).then(
       (answer) => setResult({ answer }),
       (error: Error) => setResult({ problem: error.message }),
     );
@@ -66,19 +67,27 @@ function Preview({
     dispatchEvent(new Event("restored"));
   };
   const shown = result ?? preview;
-  const { out = "", err = "", isDone = false, changed = 0 } = shown.answer ?? {};
+  const { notes = [], problem, verdict } = shown.answer ?? {};
+  const { plan, warning, hasEndedLeases } = preview.answer ?? {};
   return (
     <>
       {command.answer && <pre class="command">{command.answer}</pre>}
       {command.problem && command.problem !== preview.problem && <p class="faint">{command.problem}</p>}
       <Status of={shown} />
-      {out && <Lines lines={out.trimEnd().split("\n")} />}
-      {err && (
-        <p class="output" role={isDone ? "status" : "alert"}>
-          {err}
-        </p>
+      {result?.answer?.done && <h2 role="status">{result.answer.done}</h2>}
+      <Problem text={problem} />
+      {!result && problem && "deletion" in request && (
+        <p>To bring back the rest, clear the boxes of the keys that are refused.</p>
       )}
-      {(request.detaches || err.includes("Expired or revoked leases")) && (
+      {verdict && verdict.rows.length > 0 && (
+        <VerdictTable title={result ? "Verdict, read back from the cluster" : "Expected verdict"} verdict={verdict} />
+      )}
+      {!result && warning && <p class="changed">Afterwards, {warning}</p>}
+      {notes.map((note) => (
+        <p class="output faint">{note}</p>
+      ))}
+      {result?.answer?.undo && <p class="output faint">{result.answer.undo}</p>}
+      {(request.detaches || hasEndedLeases) && (
         <p>
           <label>
             <input type="checkbox" checked={request.detaches} onChange={toggleDetach} />
@@ -87,7 +96,7 @@ function Preview({
         </p>
       )}
       <div class="buttons">
-        {mayWrite && !result && isDone && changed > 0 && (
+        {mayWrite && !result && plan && plan.put + plan.deleted > 0 && (
           <Button kind="primary" onClick={apply}>
             Make these changes
           </Button>
@@ -98,6 +107,7 @@ function Preview({
           {!mayWrite && "This page is read-only: run the command, or start etcdctl ui with --write."}
         </span>
       </div>
+      {!result && plan && <PlanTable plan={plan} />}
     </>
   );
 }

@@ -1,5 +1,5 @@
 // The entries of `etcdctl deletions`: their list, and one of them with its keys.
-import { useContext, useEffect } from "preact/hooks";
+import { useContext, useEffect, useState } from "preact/hooks";
 import { type Address, go, href, revisionOf, selecting } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";
 import { type Answer, useCall } from "./calls.ts";
@@ -27,8 +27,41 @@ function State({ entry: { counts, isRoutine, isCurrent } }: { entry: Entry }) {
   );
 }
 
-const whenText = ({ revision, timeMs, part, chain }: Entry): string =>
-  `revision ${count(revision)}${part > 0 ? ` of chain ${chain}` : ""}${timeMs ? `, ${timeText(timeMs)}` : ""}`;
+const whenText = ({ revision, timeMs, part, chain, isUndated }: Entry): string =>
+  isUndated
+    ? `after revision ${count(revision - 1)}`
+    : `revision ${count(revision)}${part > 0 ? ` of chain ${chain}` : ""}${timeMs ? `, ${timeText(timeMs)}` : ""}`;
+
+function entryHref({ id, revision, place, isFolder, part }: Entry, oldest = 0): string {
+  // The tree has only the revisions of the part that the page shows.
+  const state = part > 0 ? { rev: undefined, part: String(part) } : { rev: String(Math.max(revision - 1, oldest)) };
+  return href({ view: "time", ...selecting(place, isFolder), ...state, deletion: id });
+}
+
+function useReloadAfterRestore({ reload }: { reload: () => void }): void {
+  useEffect(() => {
+    addEventListener("restored", reload);
+    return () => removeEventListener("restored", reload);
+  });
+}
+
+/** Says on the first view that something is missing. It searches once, because that reads the recent history. */
+export function LossNotice() {
+  const { withCluster } = useContext(Session);
+  const loaded = useCall("deletions", { withCluster }, { isScan: true, unless: () => true });
+  useReloadAfterRestore(loaded);
+  const { entries = [], more = 0 } = loaded.answer ?? {};
+  const [newest, ...older] = entries.filter(({ counts }) => counts.missing + counts.terminating + counts.replaced > 0);
+  if (!newest) return null;
+  const others = older.length + more;
+  return (
+    <p class="notice loss">
+      Deleted and not back: <b>{newest.summary}</b> (<State entry={newest} />)
+      {others > 0 && `, and ${count(others)} earlier ${others === 1 ? "deletion" : "deletions"}`}.{" "}
+      <a href={href({ view: "time", key: undefined, folder: undefined })}>Show what is missing</a>
+    </p>
+  );
+}
 
 /** @param props.oldest the oldest revision that the source still has */
 export function Deletions({ address, oldest }: { address: Address; oldest: number }) {
@@ -40,10 +73,7 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
     pauseMs: REFRESH_MS,
     unless: ({ isCheap }) => !isCheap,
   });
-  useEffect(() => {
-    addEventListener("restored", loaded.reload);
-    return () => removeEventListener("restored", loaded.reload);
-  });
+  useReloadAfterRestore(loaded);
   const { entries = [], more = 0, firstRevision = 0, lastRevision = 0, routineKeys = 0 } = loaded.answer ?? {};
   const { earlierParts = 0, omitsParts = false } = loaded.answer ?? {};
   const find = (event: Event & { currentTarget: HTMLFormElement }): void => {
@@ -71,35 +101,21 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
             : "No key that was deleted in these revisions is missing."}
         </p>
       )}
-      {!isLive && loaded.answer && entries.length === 0 && (
+      {!isLive && loaded.answer?.isCurrent === false && entries.length === 0 && (
         <p class="changed">
-          Deletions after revision {count(lastRevision)} are not in this source. Compare a folder with the live cluster
-          to find them.
+          Deletions after revision {count(lastRevision)} are not in this source. Compare it with the live cluster to
+          find them.
         </p>
       )}
-      {entries.map((entry) => {
-        const { revision, place, isFolder, summary, part } = entry;
-        // The tree has only the revisions of the part that the page shows.
-        const state = part > 0 ? { rev: undefined, part: String(part) } : { rev: String(revision - 1) };
-        const text = (
-          <>
-            <b>{summary}</b>
-            <State entry={entry} /> <span class="faint">· {whenText(entry)}</span>
-          </>
-        );
-        return entry.isCompacted || (part === 0 && revision <= oldest) ? (
-          <p class="entry">
-            {text} <span class="faint">· compacted: open a backup with --from</span>
-          </p>
-        ) : (
-          <a
-            href={href({ ...selecting(place, isFolder), ...state, deletion: String(revision) })}
-            aria-current={String(revision) === address.deletion && part === revisionOf(address.part)}
-          >
-            {text}
-          </a>
-        );
-      })}
+      {entries.map((entry) => (
+        <a
+          href={entryHref(entry, oldest)}
+          aria-current={entry.id === address.deletion && entry.part === revisionOf(address.part)}
+        >
+          <b>{entry.summary}</b>
+          <State entry={entry} /> <span class="faint">· {whenText(entry)}</span>
+        </a>
+      ))}
       {more > 0 && (
         <p class="changed">{count(more)} older entries are not listed. Search by name, or run etcdctl deletions.</p>
       )}
@@ -128,15 +144,20 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
   );
 }
 
-export function DeletionDetail({ revision, address }: { revision: number; address: Address }) {
+export function DeletionDetail({ id, address }: { id: string; address: Address }) {
   const search = useSearch(address);
   const part = revisionOf(address.part);
   const loaded = useCall(
     "deletion",
-    { ...search, revision, part },
+    { ...search, id, part },
     { under: "", isScan: true, pauseMs: REFRESH_MS, unless: ({ keyCount }) => keyCount > 1_000 },
   );
   const entry = loaded.answer;
+  const [cleared, setCleared] = useState<readonly string[]>([]);
+  const names = entry?.keys.map(({ key }) => key) ?? [];
+  const only = cleared.length > 0 ? names.filter((name) => !cleared.includes(name)) : undefined;
+  const toggle = (name: string): void =>
+    setCleared(cleared.includes(name) ? cleared.filter((each) => each !== name) : [...cleared, name]);
   return (
     <section class="detail" aria-label="Selection" {...SCROLLS}>
       <h1 class="prose">Deletion{entry && ` of ${entry.summary}`}</h1>
@@ -146,14 +167,22 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
           <p>
             <State entry={entry} />{" "}
             <span class="faint">
-              · began at {whenText(entry)} · {keysText(entry.keyCount)} in all
+              · {!entry.isUndated && "began at "}
+              {whenText(entry)} · {keysText(entry.keyCount)} in all
             </span>
           </p>
-          <BringBack target={{ deletion: revision, part }} />
+          {entry.isCut && (
+            <p class="changed">This deletion may have begun before the oldest revision, so it may lack keys.</p>
+          )}
+          {only?.length === 0 ? (
+            <p>Select the keys to bring back.</p>
+          ) : (
+            <BringBack target={{ deletion: id, part, only }} />
+          )}
           {part > 0 && (
             <p class="faint">
               This deletion is in an earlier part of the backup, which the tree does not show. To browse its keys, start
-              etcdctl ui with --chain={entry.chain} --rev={revision - 1}.
+              etcdctl ui with --chain={entry.chain} --rev={entry.revision - 1}.
             </p>
           )}
           {search.find && (
@@ -165,6 +194,14 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
           <table class="lost" aria-label="Deleted keys">
             <thead>
               <tr>
+                <th>
+                  <input
+                    type="checkbox"
+                    aria-label="Select all keys"
+                    checked={!only}
+                    onChange={() => setCleared(only ? [] : names)}
+                  />
+                </th>
                 <th>Key</th>
                 <th>State</th>
               </tr>
@@ -172,6 +209,14 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
             <tbody>
               {entry.keys.map(({ key, state = "missing", stateRevision, isEssential }) => (
                 <tr>
+                  <td>
+                    <input
+                      type="checkbox"
+                      aria-label={`Select ${key}`}
+                      checked={!cleared.includes(key)}
+                      onChange={() => toggle(key)}
+                    />
+                  </td>
                   <td class="name" title={key}>
                     {part > 0 ? (
                       nameText(key)
@@ -188,7 +233,10 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
             <p class="faint">Keys with a grey state are not counted, because Kubernetes makes such objects again.</p>
           )}
           {entry.more > 0 && (
-            <p class="changed">{keysText(entry.more)} more are not listed. "Find a deleted key" searches them.</p>
+            <p class="changed">
+              {keysText(entry.more)} more are not listed{only && ", and not selected"}. "Find a deleted key" searches
+              them.
+            </p>
           )}
         </>
       )}

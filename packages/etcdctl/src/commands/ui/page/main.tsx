@@ -3,7 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Address, current, revisionOf } from "./address.ts";
 import { type Followed, follow, useCall } from "./calls.ts";
 import { ClusterView } from "./cluster.tsx";
-import { DeletionDetail } from "./deletions.tsx";
+import { DeletionDetail, LossNotice } from "./deletions.tsx";
 import { FolderDetail } from "./folder.tsx";
 import { Header } from "./header.tsx";
 import { KeyDetail } from "./key.tsx";
@@ -49,6 +49,7 @@ function App() {
   return (
     <Session.Provider value={{ ...about, revision, problem, withCluster, present }}>
       <Header address={address} state={state} wantsCluster={wantsCluster} />
+      {address.view === "keys" && <LossNotice />}
       {address.view === "cluster" ? <ClusterView prefix={folder} /> : <KeysView address={address} folder={folder} />}
       {about.mayWrite && about.isLive && <UndoBar />}
     </Session.Provider>
@@ -57,14 +58,14 @@ function App() {
 
 function KeysView({ address, folder }: { address: Address; folder: string }) {
   const { view, key } = address;
-  const [moment = 0, deletion = 0] = view === "time" ? [address.rev, address.deletion].map(revisionOf) : [];
+  const [moment, deletion] = view === "time" ? [revisionOf(address.rev), address.deletion] : [0, undefined];
   return (
     <main class="keys">
       {view === "time" && <Timeline address={address} />}
       <div class="split">
         <Browser address={address} moment={moment} />
-        {deletion > 0 ? (
-          <DeletionDetail key={`${deletion} ${address.part}`} revision={deletion} address={address} />
+        {deletion ? (
+          <DeletionDetail key={`${deletion} ${address.part}`} id={deletion} address={address} />
         ) : key === undefined ? (
           <FolderDetail key={`${moment} ${folder}`} prefix={folder} moment={moment} />
         ) : (

@@ -1,33 +1,33 @@
 // Finds the keys of a deleted namespace or Kubernetes object in a source, as they were before the deletion began.
-import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, fromBytes, terminalText, toBytes } from "@etcd-ts/cli";
 import {
   type Encryption,
   findMoment,
   type History,
+  holdsOthers,
   inScopeOf,
   keyOf,
   NoMomentError,
   notFoundError,
   type Place,
+  placeText,
   prefixesOf,
   type Target,
+  unmarked,
 } from "@etcd-ts/kubernetes";
 import {
-  ALL_KEYS,
   CompactedError,
   eachKey,
   eachListedKey,
   keyHistory,
-  type KeySpan,
   type KeySpool,
-  overlap,
   partsOf,
+  prefixSpan,
   readKey,
   type Source,
   type StoredKey,
 } from "@etcd-ts/sources";
-import { prefixRange } from "../../args/keys.ts";
-import type { WantedKey } from "../../changes/index.ts";
+import type { WantedKey } from "../changes/wanted.ts";
 
 export interface Search {
   readonly target: Target;
@@ -44,6 +44,8 @@ export interface Rescued {
   readonly revision: number;
   /** The source shows no deletion of the target. */
   readonly isLatest: boolean;
+  /** The source begins in the middle of the deletion. */
+  readonly isCut?: boolean;
 }
 
 /** Returns the keys that a rescue may need, and says of which revision they are. @throws ExitError */
@@ -58,7 +60,24 @@ export async function rescuedKeys(source: Source, search: Search): Promise<Rescu
       failure ??= error;
     }
   }
-  throw failure;
+  const { target, encryption, spool, report } = search;
+  const { first: revision } = await source.revisions();
+  if (!failure?.isCut || !(await readKey(source, toBytes(keyOf(target.place)), revision))) throw failure;
+  const keys = await keysInScope(source, target.place, revision);
+  // An empty namespace is not what was lost.
+  if (holdsOthers(target.place) && keys.length === 1) throw failure;
+  await source.announce?.(revision);
+  report(
+    terminalText(
+      `Restoring ${placeText(target.place)} as of revision ${revision}, the oldest in ${source.about.name}.`,
+    ),
+  );
+  return {
+    keys: await statesOf(source, keys, revision, { spool, unmarksWith: encryption }),
+    revision,
+    isLatest: false,
+    isCut: true,
+  };
 }
 
 async function keysOfPart(source: Source, search: Search, isLatest: boolean): Promise<Rescued> {
@@ -80,7 +99,7 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
         yield { revision, value: stored?.value };
       }
     },
-    has: (revision) => revision >= first,
+    first,
   };
   try {
     const moment = await findMoment(history, target, { encryption, given });
@@ -88,7 +107,7 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
     await source.announce?.(isLatest && revision === last ? 0 : revision);
     if (!(await readKey(source, toBytes(own), revision))) throw notFoundError(target, history, revision);
     report(text);
-    const keys = await statesOf(source, await keysInScope(source, target.place, revision), revision, search.spool);
+    const keys = await statesOf(source, await keysInScope(source, target.place, revision), revision, search);
     return { keys, revision, isLatest: moment.isLatest ?? false };
   } catch (error) {
     if (!(error instanceof CompactedError) || source.about.kind !== "cluster") throw error;
@@ -97,18 +116,11 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
   }
 }
 
-/** Lists the keys that a rescue of a place may need. @param span the keys that the source has */
-export async function keysInScope(
-  source: Source,
-  place: Place,
-  revision: number,
-  span: KeySpan = ALL_KEYS,
-): Promise<Uint8Array[]> {
+/** Lists the keys that a rescue of a place may need. */
+async function keysInScope(source: Source, place: Place, revision: number): Promise<Uint8Array[]> {
   const isInScope = inScopeOf(place);
   const keys: Uint8Array[] = [];
-  for (const range of prefixesOf(place.prefix).flatMap(
-    (each) => overlap(prefixRange(toBytes(`${each}/`)), span) ?? [],
-  )) {
+  for (const range of prefixesOf(place.prefix).map((each) => prefixSpan(toBytes(`${each}/`)))) {
     for await (const { key } of eachKey(source, range, { revision, keysOnly: true })) {
       if (isInScope(fromBytes(key))) keys.push(Buffer.from(key));
     }
@@ -137,17 +149,22 @@ class SpooledKey implements WantedKey {
   }
 }
 
-/** Returns those of the keys that exist at a revision. @param keys in byte order */
+/**
+ * Returns those of the keys that exist at a revision.
+ * @param keys in byte order
+ * @param options.unmarksWith given if the deletion of the objects had begun by that revision
+ */
 export async function statesOf(
   source: Source,
   keys: readonly Uint8Array[],
   revision: number,
-  spool: KeySpool,
+  { spool, unmarksWith }: { readonly spool: KeySpool; readonly unmarksWith?: Encryption | undefined },
 ): Promise<WantedKey[]> {
   const found: WantedKey[] = [];
   const ttls = new Map<bigint, number | undefined>();
   for await (const stored of eachListedKey(source, keys, revision)) {
-    found.push(new SpooledKey(stored, spool, ttls));
+    const value = unmarksWith ? unmarked(stored.key, stored.value, unmarksWith) : stored.value;
+    found.push(new SpooledKey({ ...stored, value }, spool, ttls));
     ttls.set(stored.lease, undefined);
   }
   // The cluster's own leases cannot be granted again.

@@ -3,7 +3,7 @@
 // cluster has keys that were created at those revisions. So the command carries a digest of the restored objects; where
 // that is missing or no longer fits, the objects' own times must show that they were restored.
 import { createHash } from "node:crypto";
-import { badArgs, ERROR, ExitError, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, keyCountText, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
 import {
   type Cluster,
   DEFAULT_PREFIX,
@@ -15,10 +15,8 @@ import {
   scopeOf,
   volumeWarning,
 } from "@etcd-ts/kubernetes";
-import { keyCountText } from "../../args/keys.ts";
-import { type ChangeOptions, connectForChanges, GROUP_KEYS, makeChanges } from "../../changes/index.ts";
-import type { CommandContext, Connected } from "../../context.ts";
-import { programWords } from "../../contexts/apply.ts";
+import { inGroups, type WantedState } from "../changes/wanted.ts";
+import type { Connection } from "../connection.ts";
 import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
 
 type Revisions = [first: number, last: number];
@@ -41,6 +39,7 @@ async function digestOf(cluster: Cluster, keys: readonly PlacedKey[]): Promise<s
 
 interface Rescue extends KubernetesOptions {
   readonly prefix: string;
+  readonly program: readonly string[];
   /** Empty for the whole cluster. */
   readonly namespace: string;
   /** The revision before the rescue. */
@@ -50,9 +49,9 @@ interface Rescue extends KubernetesOptions {
 }
 
 /** Returns the line with the command that deletes those of `keys` that were created after a revision. */
-export async function rescueUndoText(context: CommandContext, connected: Connected, run: Rescue): Promise<string> {
+export async function rescueUndoText(connection: Connection, run: Rescue): Promise<string> {
   const { prefix, namespace, before } = run;
-  const cluster = await readCluster(connected, run);
+  const cluster = await readCluster(connection, run);
   const ranges: Revisions[] = [];
   const created: PlacedKey[] = [];
   let open: Revisions | undefined;
@@ -74,7 +73,7 @@ export async function rescueUndoText(context: CommandContext, connected: Connect
       : "";
   if (ranges.length === 0) return replaced;
   const command = shellCommand([
-    ...[...programWords(context), "revert"],
+    ...[...run.program, "revert"],
     ...(namespace === "" ? [] : [`--namespace=${namespace}`]),
     ...(prefix === DEFAULT_PREFIX ? [] : [`--etcd-prefix=${prefix}`]),
     `--undo=${ranges.map((range) => range.join("-")).join(",")}:${await digestOf(cluster, created)}`,
@@ -93,7 +92,7 @@ async function requireRestored(
   if (!others[0]) return;
   const what = `${keyCountText(others.length)} of those revisions, such as ${terminalText(others[0].key)}`;
   const cure = "use the command that the rescue printed for this cluster, or delete the objects with kubectl";
-  throw new ExitError(ERROR, `nothing shows that a rescue has written ${what}: ${cure}; nothing was changed`);
+  throw new ExitError(ERROR, `nothing shows that a rescue has written ${what}: ${cure}`);
 }
 
 /** Names what Kubernetes is going to delete in consequence. */
@@ -119,20 +118,25 @@ async function warnOfConsequences(
   );
 }
 
-export async function undoRescue(
-  context: CommandContext,
-  options: KubernetesOptions & {
-    readonly namespace: string;
-    readonly revisions: string;
-    readonly changes: ChangeOptions;
-  },
-): Promise<void> {
-  const { namespace } = options;
-  const [, revisions, digest] = /^(\d+-\d+(?:,\d+-\d+)*)(?::([\da-f]{8}))?$/.exec(options.revisions) ?? [];
+export interface RescueRecord {
+  readonly ranges: readonly Revisions[];
+  readonly digest: string | undefined;
+}
+
+/** Reads the value of --undo. @throws ExitError */
+export function parseRescueRecord(text: string): RescueRecord {
+  const [, revisions, digest] = /^(\d+-\d+(?:,\d+-\d+)*)(?::([\da-f]{8}))?$/.exec(text) ?? [];
   if (revisions === undefined) throw badArgs("--undo takes revisions as revert prints them: 120-158");
-  const ranges = revisions.split(",").map((range) => range.split("-").map(Number) as Revisions);
-  await using connected = await connectForChanges(context, options.changes);
-  const cluster = await readCluster(connected, options);
+  return { ranges: revisions.split(",").map((range) => range.split("-").map(Number) as Revisions), digest };
+}
+
+/** Returns the state without the objects of a rescue. @throws ExitError */
+export async function withoutRescue(
+  connection: Connection,
+  options: KubernetesOptions & RescueRecord & { readonly namespace: string },
+): Promise<WantedState> {
+  const { namespace, ranges, digest } = options;
+  const cluster = await readCluster(connection, options);
   const created = createdIn(cluster, namespace).filter(({ createRevision }) =>
     ranges.some(([first, last]) => first <= createRevision && createRevision <= last),
   );
@@ -140,18 +144,11 @@ export async function undoRescue(
   await warnOfConsequences(cluster, created, options.report);
   // In reverse order, no controller makes a substitute.
   const keys = created.toReversed().map(({ key }) => ({ key: toBytes(key), state: undefined }));
-  await makeChanges(
-    context,
-    connected,
-    {
-      id: `undo ${cluster.prefix} ${namespace} ${revisions}`,
-      readableKey: toBytes(`${cluster.prefix}/`),
-      ignoresUpdates: true,
-      *groups() {
-        for (let at = 0; at < keys.length; at += GROUP_KEYS) yield keys.slice(at, at + GROUP_KEYS);
-      },
-      undoText: async () => "To bring the objects back, run the first command again.\n",
-    },
-    options.changes,
-  );
+  return {
+    id: `undo ${cluster.prefix} ${namespace} ${ranges.map((range) => range.join("-")).join(",")}`,
+    readableKey: toBytes(`${cluster.prefix}/`),
+    ignoresUpdates: true,
+    groups: () => inGroups(keys),
+    undoText: async () => "To bring the objects back, run the first command again.\n",
+  };
 }

@@ -1,4 +1,4 @@
-// Connects `revert` to the module that knows Kubernetes.
+// Connects the undo to the module that knows Kubernetes.
 import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
 import {
   Cluster,
@@ -16,12 +16,10 @@ import {
   review,
 } from "@etcd-ts/kubernetes";
 import { deleteOp, putOp } from "@etcd-ts/client";
-import { eachKey } from "@etcd-ts/sources";
-import { prefixRange } from "../../args/keys.ts";
-import { Transactions, type WantedState } from "../../changes/index.ts";
-import type { Connected } from "../../context.ts";
-import { errorText, isDenied } from "../../errors.ts";
-import { memberKeys } from "../../sources/cluster-keys.ts";
+import { eachKey, errorText, isDenied, prefixSpan } from "@etcd-ts/sources";
+import { Transactions } from "../changes/transactions.ts";
+import type { WantedState } from "../changes/wanted.ts";
+import type { Connection } from "../connection.ts";
 
 export interface KubernetesOptions {
   /** The API server's --etcd-prefix; undefined to find it. */
@@ -47,12 +45,12 @@ export async function kubernetesOptions(given: {
   };
 }
 
-function keyReader(connected: Connected): KeyReader {
-  const transactions = new Transactions(connected);
+function keyReader(connection: Connection): KeyReader {
+  const transactions = new Transactions(connection);
   return {
     async list(prefix) {
       const keys: ListedKey[] = [];
-      const listed = eachKey(memberKeys(connected), prefixRange(toBytes(prefix)), { revision: 0, keysOnly: true });
+      const listed = eachKey(connection.keys, prefixSpan(toBytes(prefix)), { revision: 0, keysOnly: true });
       for await (const { key, createRevision, modRevision } of listed) {
         keys.push({ key: fromBytes(key), createRevision, modRevision });
       }
@@ -62,6 +60,7 @@ function keyReader(connected: Connected): KeyReader {
     readAt: async (keys, revision) =>
       (await transactions.readUnlessCompacted(keys.map(toBytes), revision))?.map((kv) => kv?.value),
     async write(key, value) {
+      connection.requireWritable?.(toBytes(key));
       await transactions.send({ success: [value ? putOp(toBytes(key), value) : deleteOp(toBytes(key))] });
     },
   };
@@ -75,11 +74,11 @@ export class CannotCheckError extends ExitError {}
  * @param sample a key of that control plane; without it, the default prefix is used
  */
 export async function readCluster(
-  connected: Connected,
+  connection: Connection,
   { prefix, encryption }: KubernetesOptions,
   sample?: string,
 ): Promise<Cluster> {
-  const reader = keyReader(connected);
+  const reader = keyReader(connection);
   const read = (each: string | undefined): Promise<Cluster> =>
     Cluster.read(reader, encryption, each).catch(async (error: unknown) => {
       if (!isDenied(error)) throw error;
@@ -92,7 +91,7 @@ export async function readCluster(
 
 /** Adds the checks and the order of writing, which apply if the changes turn out to be Kubernetes objects. */
 export function withChecks(
-  connected: Connected,
+  connection: Connection,
   wanted: WantedState,
   options: KubernetesOptions & Pick<ReviewOptions, "readSource">,
 ): WantedState {
@@ -112,7 +111,7 @@ export function withChecks(
       if (excluded.length === 0 && sample === undefined) return undefined;
       try {
         return await review(changes(), {
-          cluster: await readCluster(connected, options, sample),
+          cluster: await readCluster(connection, options, sample),
           excluded,
           report,
           readSource,

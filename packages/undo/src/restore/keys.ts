@@ -1,4 +1,4 @@
-// Reverts a key or a prefix. The command and the web page both call this.
+// A key or a prefix as it was at a revision.
 import { keyText, toBytes } from "@etcd-ts/cli";
 import type { ReadSource } from "@etcd-ts/kubernetes";
 import {
@@ -11,17 +11,10 @@ import {
   readKey,
   type Source,
 } from "@etcd-ts/sources";
-import {
-  type ChangeOptions,
-  GROUP_KEYS,
-  makeChanges,
-  Transactions,
-  type WantedKey,
-  type WantedState,
-} from "../../changes/index.ts";
-import type { CommandContext, Connected } from "../../context.ts";
-import { memberKeys } from "../../sources/cluster-keys.ts";
-import { KeyFile } from "../import/key-file.ts";
+import { SavedKeys } from "../changes/saved-keys.ts";
+import { Transactions } from "../changes/transactions.ts";
+import { type HeldState, inGroups, type WantedKey, type WantedState } from "../changes/wanted.ts";
+import type { Connection } from "../connection.ts";
 import { type KubernetesOptions, withChecks } from "./kubernetes.ts";
 
 /**
@@ -43,31 +36,30 @@ export const keyReaderOf = (openSource: OpenSource | undefined, revision: number
     return undefined;
   });
 
-export interface RevertOptions {
+export interface RevertOptions extends KubernetesOptions {
   readonly span: KeySpan;
   /** Undefined for the cluster's own history. */
   readonly openSource: OpenSource | undefined;
   /** 0 for the one at which the source was opened. */
   readonly revision: number;
-  /** Undefined to write Kubernetes objects without their checks. */
-  readonly kubernetes: KubernetesOptions | undefined;
-  readonly changes: ChangeOptions;
+  /** Writes Kubernetes objects without their checks. */
+  readonly skipsChecks?: boolean;
 }
 
 /** @throws ExitError */
-export async function revertKeys(context: CommandContext, connected: Connected, options: RevertOptions): Promise<void> {
-  const { span, openSource, revision, kubernetes, changes } = options;
-  using keys = openSource && (await readKeys(openSource, span, revision));
-  if (keys?.count === 0) context.io.err.write("Warning: the source has no such keys.\n");
-  const wanted = keys ? exactState(connected, span, keys) : earlierState(connected, span, revision);
-  const checked =
-    kubernetes && withChecks(connected, wanted, { ...kubernetes, readSource: keyReaderOf(openSource, revision) });
-  await makeChanges(context, connected, checked ?? wanted, changes);
+export async function earlierKeys(connection: Connection, options: RevertOptions): Promise<HeldState> {
+  const { span, openSource, revision, skipsChecks, report } = options;
+  const keys = openSource && (await readKeys(openSource, span, revision));
+  if (keys?.count === 0) report("Warning: the source has no such keys.");
+  const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);
+  const readSource = keyReaderOf(openSource, revision);
+  const checked = skipsChecks ? wanted : withChecks(connection, wanted, { ...options, readSource });
+  return { ...checked, [Symbol.dispose]: () => keys?.[Symbol.dispose]() };
 }
 
-async function readKeys(openSource: OpenSource, span: KeySpan, revision: number): Promise<KeyFile> {
+async function readKeys(openSource: OpenSource, span: KeySpan, revision: number): Promise<SavedKeys> {
   await using source = await openSource();
-  const keys = new KeyFile();
+  const keys = new SavedKeys();
   try {
     await keys.copy(leasedKeys(source, span, revision));
     return keys;
@@ -77,19 +69,13 @@ async function readKeys(openSource: OpenSource, span: KeySpan, revision: number)
   }
 }
 
-async function* inGroups<T>(items: AsyncIterable<T>): AsyncGenerator<T[]> {
-  const group: T[] = [];
-  for await (const item of items) if (group.push(item) === GROUP_KEYS) yield group.splice(0);
-  if (group.length > 0) yield group;
-}
-
 /** Reads keys at a revision of the cluster. */
 async function* statesAt(
-  connected: Connected,
+  connection: Connection,
   keys: AsyncIterable<Uint8Array>,
   revision: number,
 ): AsyncGenerator<readonly WantedKey[]> {
-  const transactions = new Transactions(connected);
+  const transactions = new Transactions(connection);
   for await (const group of inGroups(keys)) {
     const states = await transactions.read(group, revision);
     yield group.map((key, at) => ({ key, state: states[at] }));
@@ -97,27 +83,27 @@ async function* statesAt(
 }
 
 /** Returns a range as the cluster's history has it at a revision. Only the keys that have changed are read whole. */
-function earlierState(connected: Connected, span: KeySpan, earlier: number): WantedState {
+function earlierState(connection: Connection, span: KeySpan, earlier: number): WantedState {
   async function* changedKeys(later: number): AsyncGenerator<Uint8Array> {
-    for await (const each of comparedKeys(memberKeys(connected), span, { earlier, later })) {
+    for await (const each of comparedKeys(connection.keys, span, { earlier, later })) {
       if (each.earlier?.modRevision !== each.later?.modRevision) yield each.key;
     }
   }
   return {
     id: `revert ${earlier} "${keyText(span.key)}" "${keyText(span.rangeEnd)}"`,
     readableKey: span.key,
-    groups: (current) => statesAt(connected, changedKeys(current), earlier),
+    groups: (current) => statesAt(connection, changedKeys(current), earlier),
   };
 }
 
 /** Returns the state in which the range has these keys and no others. */
-function exactState(connected: Connected, span: KeySpan, keys: KeyFile): WantedState {
+function exactState(connection: Connection, span: KeySpan, keys: SavedKeys): WantedState {
   async function* surplus(revision: number): AsyncGenerator<WantedKey> {
     const wanted = (function* () {
       for (const group of keys.groups()) yield* group;
     })();
     let next = wanted.next();
-    for await (const { key } of eachKey(memberKeys(connected), span, { revision, keysOnly: true })) {
+    for await (const { key } of eachKey(connection.keys, span, { revision, keysOnly: true })) {
       while (!next.done && Buffer.compare(next.value.key, key) < 0) next = wanted.next();
       if (next.done || Buffer.compare(next.value.key, key) > 0) yield { key, state: undefined };
     }

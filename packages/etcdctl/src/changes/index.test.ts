@@ -5,7 +5,6 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { afterAll, expect, test } from "vitest";
 import { etcdctl, type FakeOptions } from "../testing/harness.ts";
 import { Store } from "../testing/store.ts";
-import { undoText } from "./undo.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "changes-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
@@ -189,15 +188,6 @@ test("the printed command undoes a continued run as a whole", async () => {
   await revert(store, [], options);
   const [, command = ""] = /: etcdctl (\S+ revert .*)/.exec((await revert(store, [], options)).err) ?? [];
   expect((await etcdctl(command.split(" "), { answers: store.answers })).out).toBe("0 keys put, 129 keys deleted\n");
-});
-
-test.each([
-  ["-a b", "-a b", "-- '-a b'"],
-  ["é1", "ü2", "--prefix ''"],
-  ["a\0b", "a\0b", "--prefix a"],
-])("undoText() for the keys %j to %j ends in %s", (first, last, end) => {
-  const text = undoText({ first: Buffer.from(first), last: Buffer.from(last), before: 3, after: 4, isShared: false });
-  expect(text).toBe(`To undo, go back to revision 3: etcdctl revert --rev=3 --unchanged-since=4 ${end}\n`);
 });
 
 test("each key below /registry/ gets its own revision, with a warning", async () => {

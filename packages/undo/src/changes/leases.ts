@@ -1,16 +1,19 @@
 // Applies --ended-leases to keys whose lease has expired or was revoked.
-import { hex16 } from "@etcd-ts/cli";
+import { hex16, keyCountText } from "@etcd-ts/cli";
 import { Lease } from "@etcd-ts/client/wire";
-import type { Connected } from "../context.ts";
-import { kindOf } from "../errors.ts";
-import { keyCountText } from "../args/keys.ts";
+import { kindOf } from "@etcd-ts/sources";
+import type { Caller } from "../connection.ts";
 import type { WantedValue } from "./wanted.ts";
 
 /** Maximum number of ended leases that a message lists. */
 const LEASES_LISTED_MAX = 5;
 
+/** Returns false for the lease 0, which is none. */
+export const hasEnded = async ({ client, timeoutMs }: Caller, id: bigint): Promise<boolean> =>
+  id !== 0n && (await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })).ttl < 0;
+
 export class Leases {
-  readonly #connected: Connected;
+  readonly #connected: Caller;
   readonly #choice: string;
   readonly #isLive = new Map<bigint, boolean>();
   /** Times to live of the leases that may be granted again. */
@@ -18,7 +21,7 @@ export class Leases {
   readonly #ended = new Set<bigint>();
   #endedKeys = 0;
 
-  constructor(connected: Connected, choice: string) {
+  constructor(connected: Caller, choice: string) {
     this.#connected = connected;
     this.#choice = choice;
   }
@@ -27,10 +30,9 @@ export class Leases {
   async isLive(id: bigint): Promise<boolean> {
     const known = this.#isLive.get(id);
     if (known !== undefined) return known;
-    const { client, timeoutMs } = this.#connected;
-    const { ttl } = await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs });
-    this.#isLive.set(id, ttl >= 0);
-    return ttl >= 0;
+    const isLive = !(await hasEnded(this.#connected, id));
+    this.#isLive.set(id, isLive);
+    return isLive;
   }
 
   /** Makes the next question about this lease go to the cluster. */
@@ -71,6 +73,6 @@ export class Leases {
     const names = ids.slice(0, LEASES_LISTED_MAX).map(hex16).join(", ");
     const more = ids.length > LEASES_LISTED_MAX ? ` and ${ids.length - LEASES_LISTED_MAX} more` : "";
     const consequence = this.#choice === "detach" ? "written without a lease" : "skipped (see --ended-leases)";
-    return `Expired or revoked leases: ${names}${more}; ${keys} ${consequence}.\n`;
+    return `Expired or revoked leases: ${names}${more}; ${keys} ${consequence}.`;
   }
 }

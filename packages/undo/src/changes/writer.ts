@@ -1,12 +1,11 @@
 // Carries out a plan. Each transaction succeeds only if its keys are still as the plan found them, so it overwrites no
 // other client's change, and can be sent again if its result is unknown.
 import { setTimeout as delay } from "node:timers/promises";
-import { keyText } from "@etcd-ts/cli";
+import { keyText, type Rate } from "@etcd-ts/cli";
 import type { Edit } from "@etcd-ts/kubernetes";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
-import { isTooLarge, isTransient, kindOf } from "../errors.ts";
-import type { Rate } from "../bulk/rate.ts";
+import { isTooLarge, isTransient, kindOf } from "@etcd-ts/sources";
 import type { Leases } from "./leases.ts";
 import { type Change, isDelete, isSameState, type Plan, requestBytes } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";

@@ -1,8 +1,8 @@
-// Reads the history once, and keeps a small record of each deletion and of what has become of its key.
+// Takes the changes of a history, and keeps a small record of each deletion and of what has become of its key.
 import { createHash } from "node:crypto";
 import { fromBytes } from "@etcd-ts/cli";
 import type { ObjectFacts, ObjectReader } from "@etcd-ts/kubernetes";
-import type { Change, ChangeRequest, Source, StoredKey } from "../index.ts";
+import type { Change, StoredKey } from "@etcd-ts/sources";
 
 export interface Deleted {
   readonly key: string;
@@ -13,8 +13,8 @@ export interface Deleted {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly lease: bigint;
-  /** Known to be routine: an event, a lock, a key whose lease has ended, or a substitute that has made way for the original. */
-  isExpired: boolean;
+  /** Known to be routine: an event, a lock, or a substitute that has made way for the original. */
+  isRoutine: boolean;
   readonly object: ObjectFacts | undefined;
   /** The UID of an object, or else a digest of the value. */
   readonly identity: string;
@@ -32,25 +32,19 @@ export interface ScanOptions {
 }
 
 const OPEN_MAX = 8;
-/** Of the deletions of several keys with one lease, this many of the latest are checked. */
-const LEASES_ASKED_MAX = 200;
 
 /** The key of a lock or an election ends with its lease. Its owner may have moved on, and would never delete it. */
-const isLock = ({ key, lease }: Deleted): boolean => lease !== 0n && key.endsWith(`/${lease.toString(16)}`);
+export const isLock = ({ key, lease }: Deleted): boolean => lease !== 0n && key.endsWith(`/${lease.toString(16)}`);
 
 const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string =>
   object?.uid || createHash("md5").update(value).digest("base64");
 
-class Recorder {
+export class Recorder {
   readonly #options: ScanOptions;
   readonly all: Deleted[] = [];
   /** The deletions whose keys have not been restored. */
   readonly #open = new Map<string, Deleted[]>();
   readonly #terminating = new Map<string, Deleted>();
-  /** The deletions of the current revision. */
-  readonly #revision: Deleted[] = [];
-  /** Deletions of several keys with one lease. They are no expiry if the lease still exists. */
-  readonly sharingLease: Deleted[][] = [];
   routineCount = 0;
 
   constructor(options: ScanOptions) {
@@ -58,10 +52,9 @@ class Recorder {
   }
 
   async add(change: Change): Promise<void> {
-    const { objects } = this.#options;
-    const { revision, stored, previous } = change;
+    const { objects, keepsRoutine } = this.#options;
+    const { stored, previous } = change;
     const key = fromBytes(change.key);
-    if (this.#revision[0] && this.#revision[0].revision !== revision) this.#endRevision();
     if (stored) {
       const open = this.#open.get(key);
       const mayLinger = objects.mayLinger(key);
@@ -74,7 +67,19 @@ class Recorder {
     }
     this.#terminating.delete(key);
     for (const each of this.#open.get(key) ?? []) each.state = "missing";
-    if (previous) this.#revision.push(await this.#record(key, change, previous));
+    if (!previous) return;
+    const deleted = await this.#record(key, change, previous);
+    deleted.isRoutine = isLock(deleted) || (deleted.object !== undefined && objects.isNeverRestored(deleted.object));
+    if (deleted.isRoutine && !keepsRoutine) this.routineCount++;
+    else {
+      this.all.push(deleted);
+      this.#open.set(key, [...(this.#open.get(key) ?? []), deleted]);
+    }
+  }
+
+  /** Returns whether a key was deleted, and has not been restored. */
+  isOpen(key: Uint8Array): boolean {
+    return this.#open.has(fromBytes(key));
   }
 
   async #record(key: string, { revision, timeMs, earliestMs }: Change, state: StoredKey): Promise<Deleted> {
@@ -91,7 +96,7 @@ class Recorder {
       lease,
       object,
       identity,
-      isExpired: false,
+      isRoutine: false,
       state: "missing",
     };
   }
@@ -105,7 +110,9 @@ class Recorder {
 
   #settle(open: readonly Deleted[], now: Deleted): void {
     const original = open.findIndex(({ identity }) => identity === now.identity);
-    for (const each of original < 0 || !now.object ? [] : open.slice(original + 1)) each.isExpired = true;
+    for (const each of original < 0 || !now.object ? [] : open.slice(original + 1)) each.isRoutine = true;
+    // The deletion of the original may have been compacted.
+    for (const each of open) each.isRoutine ||= (each.object?.created ?? "") > (now.object?.created || "~");
     for (const each of open) {
       each.state = each.identity === now.identity ? "restored" : "replaced";
       each.recreatedRevision = now.createRevision;
@@ -117,46 +124,7 @@ class Recorder {
     else this.#open.delete(now.key);
   }
 
-  #endRevision(): void {
-    const { keepsRoutine, objects } = this.#options;
-    const lease = this.#revision[0]?.lease;
-    const isExpired = lease !== 0n && this.#revision.every((each) => each.lease === lease);
-    const isAlwaysRoutine = (each: Deleted): boolean =>
-      isLock(each) || (each.object !== undefined && objects.isNeverRestored(each.object));
-    const doubtful = isExpired ? this.#revision.filter((each) => !isAlwaysRoutine(each)) : [];
-    const isDoubtful = doubtful.length > 1;
-    if (isDoubtful && this.sharingLease.push(doubtful) > LEASES_ASKED_MAX) this.sharingLease.shift();
-    for (const deleted of this.#revision.splice(0)) {
-      deleted.isExpired = isExpired || isAlwaysRoutine(deleted);
-      if (deleted.isExpired && !keepsRoutine && !isDoubtful) {
-        this.routineCount++;
-        continue;
-      }
-      this.all.push(deleted);
-      this.#open.set(deleted.key, [...(this.#open.get(deleted.key) ?? []), deleted]);
-    }
-  }
-
   finish(): void {
-    this.#endRevision();
     for (const each of this.#terminating.values()) this.all.push({ ...each, revision: Number.POSITIVE_INFINITY });
   }
-}
-
-/** Returns the deletions in the order of their revisions, and how many were left out as routine. */
-export async function scanDeletions(
-  source: Source,
-  request: ChangeRequest,
-  options: ScanOptions,
-): Promise<{ readonly all: readonly Deleted[]; readonly omitted: number }> {
-  const recorder = new Recorder(options);
-  for await (const batch of source.changes({ ...request, withPrevious: "deletions" })) {
-    for (const change of batch) await recorder.add(change);
-  }
-  recorder.finish();
-  const { sharingLease, all, routineCount } = recorder;
-  const leases = sharingLease.map(([first]) => first?.lease ?? 0n);
-  const ttls = leases.length > 0 ? await source.grantedTtls(leases, request.to) : [];
-  for (const each of sharingLease.filter((_, at) => ttls[at]).flat()) each.isExpired = false;
-  return { all, omitted: routineCount };
 }

@@ -3,11 +3,9 @@
 // deletes where possible, because a put counts towards the quota even then, and could raise the NOSPACE alarm.
 import { ERROR, ExitError, humanBytes, keyText } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
-import { AlarmType, type Init, TxnRequest } from "@etcd-ts/client/wire";
-import { listAlarms } from "../cluster/alarms.ts";
-import type { Connected } from "../context.ts";
-import { errorText, isDenied, isTooLarge } from "../errors.ts";
-import { keyAfter } from "@etcd-ts/sources";
+import { AlarmAction, AlarmType, type Init, Maintenance, TxnRequest } from "@etcd-ts/client/wire";
+import { errorText, isDenied, isTooLarge, keyAfter } from "@etcd-ts/sources";
+import type { Connection } from "../connection.ts";
 import type { Change, Plan } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
 import { writeRequest } from "./writer.ts";
@@ -15,10 +13,13 @@ import { writeRequest } from "./writer.ts";
 const never = (key: Uint8Array) => compare(key, "mod", "<", 0);
 
 /** @throws ExitError if the user may not write a key, a value is too large, or the database is full */
-export async function rehearse(connected: Connected, transactions: Transactions, plan: Plan): Promise<void> {
+export async function rehearse(connection: Connection, transactions: Transactions, plan: Plan): Promise<void> {
   const { span, largest } = plan;
   const { before = [], after = [] } = plan.arrangement ?? {};
   const edited = [...before, ...after].map(({ key }) => key);
+  const { client, timeoutMs, requireWritable } = connection;
+  // The keys of one prefix lie between its first and its last.
+  for (const key of [...edited, ...(span ? [span.first, span.last] : [])]) requireWritable?.(key);
   await checkKeys(transactions, edited);
   if (!span || !largest) return;
   const { first, last } = span;
@@ -32,7 +33,9 @@ export async function rehearse(connected: Connected, transactions: Transactions,
   await checkLeases(transactions, plan);
   await checkSize(transactions, largest);
   // Some versions of etcd list alarms only for root; the first write then finds the alarm.
-  const { alarms } = await listAlarms(connected).catch(() => ({ alarms: [] }));
+  const { alarms } = await client
+    .call(Maintenance.methods.alarm, { action: AlarmAction.Get }, { timeoutMs })
+    .catch(() => ({ alarms: [] }));
   if (plan.counts.put > 0 && alarms.some(({ alarm }) => alarm === AlarmType.NoSpace)) {
     throw new ExitError(ERROR, "etcdserver: mvcc: database space exceeded");
   }

@@ -1,5 +1,5 @@
-// What a source of keys, such as a file or an earlier revision, gives to `makeChanges`.
-import type { Arrangement, KeyChange } from "@etcd-ts/kubernetes";
+// What a source of keys, such as a file or an earlier revision, gives to a run.
+import type { Arrangement, Judged, KeyChange } from "@etcd-ts/kubernetes";
 
 export interface WantedValue {
   readonly value: Uint8Array;
@@ -43,6 +43,9 @@ export interface WantedState {
   judge?(run: Judging): Promise<Verdict>;
 }
 
+/** A wanted state that keeps its values in a temporary file. */
+export type HeldState = WantedState & Disposable;
+
 export interface Judging {
   /** The keys that the run has tried to write or, in a dry run, would write. */
   readonly written: ReadonlySet<string>;
@@ -51,12 +54,24 @@ export interface Judging {
 }
 
 export interface Verdict {
-  readonly text: string;
-  /** The keys with each result. */
-  readonly json: Readonly<Record<string, readonly string[] | boolean>>;
-  /** What is still wrong, and the next step; undefined if the request is fulfilled. */
-  readonly failure: string | undefined;
+  /** Empty if the cluster could not be read. */
+  readonly keys: readonly Judged[];
+  /** Why the request is not fulfilled, even if all these keys are back. */
+  readonly problem?: string | undefined;
+  /** The source begins in the middle of the accident, or may: the keys that were deleted before are not among these. */
+  readonly cutAtRevision?: number | undefined;
+  /** The accidents next to this one whose keys are still missing. */
+  readonly adjacent?: readonly { readonly id: string; readonly summary: string; readonly command: string }[];
 }
+
+export const isFulfilled = ({ keys, problem }: Verdict): boolean =>
+  problem === undefined && keys.every((each) => each.isFulfilled);
 
 /** Keys in a group. A single value may be larger than a megabyte. */
 export const GROUP_KEYS = 64;
+
+export async function* inGroups<T>(items: AsyncIterable<T> | Iterable<T>): AsyncGenerator<T[]> {
+  const group: T[] = [];
+  for await (const item of items) if (group.push(item) === GROUP_KEYS) yield group.splice(0);
+  if (group.length > 0) yield group;
+}

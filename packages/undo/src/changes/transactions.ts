@@ -1,17 +1,17 @@
 // Sends transactions about many keys within the server's --max-txn-ops, which a client can only learn by trying.
 import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
 import { type Init, type KeyValue, KV, type TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
-import type { Connected } from "../context.ts";
-import { errorText, isDenied, kindOf } from "../errors.ts";
+import { errorText, isDenied, kindOf } from "@etcd-ts/sources";
+import type { Caller } from "../connection.ts";
 
 /** etcd's default for --max-txn-ops. */
 const OPERATIONS_MAX = 128;
 
 export class Transactions {
-  readonly #connected: Connected;
+  readonly #connected: Caller;
   #operationsMax = OPERATIONS_MAX;
 
-  constructor(connected: Connected) {
+  constructor(connected: Caller) {
     this.#connected = connected;
   }
 

@@ -1,0 +1,2 @@
+/** `1 key` or `2 keys`. */
+export const keyCountText = (count: number): string => `${count} ${count === 1 ? "key" : "keys"}`;

@@ -1,0 +1,124 @@
+import { expect, test, vi } from "vitest";
+import { Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
+
+// No controller waits for the pauses between stages.
+vi.mock("node:timers/promises", async (original) => {
+  const timers = await original<typeof import("node:timers/promises")>();
+  return { ...timers, setTimeout: (ms: number, ...rest: []) => timers.setTimeout(ms === 1000 ? 0 : ms, ...rest) };
+});
+
+const summaries = async (cluster: Kubernetes, ...words: string[]) =>
+  (await cluster.deletions(...words)).map(({ summary }) => summary);
+const NEW_POD = { "pods/shop/web-1-b": object("Pod", "web-1-b", ownedBy("ReplicaSet", "web-1")) };
+const SETTINGS = { "configmaps/shop/settings": object("ConfigMap", "settings") };
+const OTHER = {
+  "namespaces/other": object("Namespace", "other"),
+  "configmaps/other/settings": object("ConfigMap", "other-settings"),
+};
+
+test.each([
+  ["has replaced", NEW_POD],
+  ["has scaled down", {}],
+])("a rescue from last night's snapshot writes no Pod whose owner %s it", async (_, successor) => {
+  const cluster = new Kubernetes(SETTINGS);
+  cluster.snapshot = cluster.store.snapshot();
+  cluster
+    .remove(/^pods/)
+    .write(successor)
+    .remove(/settings/);
+  const [entry, ...others] = await cluster.deletions("--from=night.db");
+  expect([entry?.summary, others]).toEqual(["ConfigMap settings in shop", []]);
+  const { exit, created } = await cluster.revert("--namespace=shop", "--from=night.db");
+  expect([exit, created]).toEqual([0, ["configmaps/shop/settings"]]);
+});
+
+test("last night's snapshot shows each namespace that is missing or terminating, and restores it whole", async () => {
+  const cluster = new Kubernetes(OTHER);
+  cluster.snapshot = cluster.store.snapshot();
+  cluster.deleteShop().write({ "namespaces/other": object("Namespace", "other", terminating) });
+  cluster.store.compactRevision = cluster.store.revision;
+  const entries = await cluster.deletions("--from=night.db");
+  expect(entries.map(({ summary }) => summary.split(":")[0]).sort()).toEqual(["namespace other", "namespace shop"]);
+  const { exit, created } = await cluster.revert(...entries.find(({ summary }) => summary.includes("shop"))!.words);
+  expect([exit, created.sort()]).toEqual([
+    0,
+    [...Object.keys(SHOP).filter((key) => !key.startsWith("events")), "namespaces/shop"].sort(),
+  ]);
+});
+
+test("an owned object is routine only if its owner has made a successor", async () => {
+  const cluster = new Kubernetes().remove(/made/);
+  expect(await summaries(cluster)).toEqual(["ConfigMap made in shop"]);
+  cluster.write({ "configmaps/shop/next": object("ConfigMap", "next", ownedBy("Toy", "toy")) });
+  expect(await summaries(cluster)).toEqual([]);
+});
+
+test("a claim that goes with its Pod, and a volume that is held, are listed", async () => {
+  const claim = object("PersistentVolumeClaim", "rows", ownedBy("Pod", "web-1-a"));
+  const cluster = new Kubernetes({ "persistentvolumeclaims/shop/rows": claim }).remove(/^pods/).remove(/rows/);
+  expect(await summaries(cluster)).toEqual(["claim rows in shop"]);
+  const held = new Kubernetes().write({ "persistentvolumes/disk": object("PersistentVolume", "disk", terminating) });
+  const [entry] = await held.deletions();
+  expect([(await held.revert(...entry!.words)).exit, held.value("persistentvolumes/disk")]).toEqual([
+    0,
+    volume("data"),
+  ]);
+});
+
+test("a volume whose disk is destroyed is named, and neither it nor its claim is written", async () => {
+  const bound = volume("data", { persistentVolumeReclaimPolicy: "Delete" });
+  const released = JSON.stringify({ ...JSON.parse(bound), status: { phase: "Released" } });
+  const cluster = new Kubernetes({ "persistentvolumes/disk": bound }).remove(/claims/);
+  cluster.write({ "persistentvolumes/disk": released }).remove(/disk/);
+  const [entry, ...others] = await cluster.deletions();
+  expect([await cluster.refusal(...entry!.words), others]).toEqual([
+    expect.stringContaining("disks have been destroyed"),
+    [],
+  ]);
+});
+
+test("one kind in several namespaces is one entry, and --only selects a part", async () => {
+  const cluster = new Kubernetes({ ...SETTINGS, ...OTHER }).remove(/shop\/settings/).remove(/other\/settings/);
+  const [entry, ...others] = await cluster.deletions();
+  expect([entry?.summary, others]).toEqual(["2 ConfigMaps in shop, other", []]);
+  const { created } = await cluster.revert(...entry!.words, "--only=/registry/configmaps/other/");
+  expect(created).toEqual(["configmaps/other/settings"]);
+});
+
+test("a running Job is lost with its neighbours, but not alone", async () => {
+  const cluster = new Kubernetes({ ...SETTINGS, "jobs/shop/import": object("Job", "import") }).remove(/^jobs/);
+  expect(await summaries(cluster)).toEqual([]);
+  expect(await summaries(cluster.remove(/settings/))).toEqual(["1 Job, 1 ConfigMap in shop"]);
+});
+
+test("a stuck namespace does not block the others, and the advice to save the history comes before that to wait", async () => {
+  const cluster = new Kubernetes(OTHER).write({ "namespaces/other": object("Namespace", "other", terminating) });
+  cluster.remove(/other\/settings/).deleteShop();
+  const [entry] = await cluster.deletions();
+  expect((await cluster.revert(...entry!.words, "--exclude=ns/other", "--dry-run")).err).not.toContain("not back");
+  const { exit, err, created } = await cluster.revert(...entry!.words);
+  expect([exit, created]).toEqual([1, expect.arrayContaining(["namespaces/shop", "deployments/shop/web"])]);
+  expect(created).not.toContain("configmaps/other/settings");
+  for (const text of [err, await cluster.refusal("--namespace=other")])
+    expect(text).toMatch(/snapshot save.*wait until/s);
+});
+
+test.each([["--namespace=shop"], ["--deletion=3"]])(
+  "%s restores a namespace whose marking has been compacted",
+  async (word) => {
+    const cluster = new Kubernetes().deleteShop();
+    cluster.store.compactRevision = 3;
+    const { exit, err, created } = await cluster.revert(word);
+    expect([exit, err]).toEqual([0, expect.stringContaining("cut off")]);
+    expect(created).toContain("deployments/shop/web");
+    const { metadata, spec, status } = JSON.parse(cluster.value("namespaces/shop")!);
+    expect([metadata.deletionTimestamp, spec.finalizers, status.phase]).toEqual([undefined, ["kubernetes"], "Active"]);
+  },
+);
+
+test("--replace of an object that was only overwritten asks for a revision", async () => {
+  const cluster = new Kubernetes(SETTINGS).write({
+    "configmaps/shop/settings": object("ConfigMap", "settings", { data: { a: "1" } }),
+  });
+  expect(await cluster.refusal("-n", "shop", "--object=cm/settings", "--replace=cm/settings")).toContain("add --rev");
+});

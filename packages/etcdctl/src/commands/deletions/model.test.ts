@@ -1,0 +1,177 @@
+/** `deletions` and `revert --deletion` against a model that knows which keys were lost, and when. */
+import type { Source } from "@etcd-ts/sources";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { etcdctl } from "../../testing/harness.ts";
+import { Store } from "../../testing/store.ts";
+
+const FOLDERS = ["/config/", "/vault/logical/5d/versions/fde/", "/vault/logical/5d/versions/9f7/", "traefik/http/", ""];
+const KEYS = FOLDERS.flatMap((folder) => ["a", "b", "c", "d"].map((name) => folder + name));
+
+/** A cluster with lasting keys, amid a heartbeat, locks, a queue, and services that register with leases. */
+class World {
+  readonly store = new Store();
+  snapshot: Source | undefined;
+  #serial = 0;
+
+  constructor() {
+    for (const key of KEYS) this.store.write({ [key]: `value of ${key}` });
+    for (let round = 0; round < 16; round++) this.traffic(round % 4);
+  }
+
+  /** Each kind leaves something for its next turn to delete. */
+  traffic(kind: number): void {
+    const { store } = this;
+    const id = BigInt(++this.#serial);
+    const left = (prefix: string) => Object.keys(store.values).find((key) => key.startsWith(prefix));
+    const [item, service] = [left("/queue/"), left("/services/")];
+    if (kind === 0) store.write({ "/heartbeat": `${id}` });
+    if (kind === 1 && item) store.write({ [item]: undefined });
+    if (kind === 1) store.write({ [`/queue/${id}`]: "job" });
+    if (kind === 2) {
+      store.leases.add(id);
+      store.write({ [`/locks/deploy/${id.toString(16)}`]: "" }, id);
+      store.write({ [`/locks/deploy/${id.toString(16)}`]: undefined });
+    }
+    if (kind === 3 && service) store.revoke(store.leaseOf(service)!);
+    if (kind === 3) {
+      store.leases.add(id);
+      store.write({ [`/services/web-${id}/address`]: "a", [`/services/web-${id}/port`]: "80" }, id);
+    }
+  }
+
+  run(...words: string[]) {
+    const { answers, watch } = this.store;
+    return etcdctl(words, { answers, watch, source: async () => this.snapshot as Source });
+  }
+
+  async list(...words: string[]) {
+    const { out, err } = await this.run("deletions", "-w", "json", ...words);
+    const found: {
+      deletions: { id: string; summary: string; command: string; keys: { key: string }[] }[];
+      together: { command: string }[];
+    } = JSON.parse(out || err);
+    return { ...found, err };
+  }
+
+  paste(command: string, ...more: string[]) {
+    return this.run(...command.replaceAll("'", "").split(" ").slice(2), ...more);
+  }
+}
+
+const events = fc.array(
+  fc.oneof(
+    { weight: 4, arbitrary: fc.record({ traffic: fc.nat(3) }) },
+    {
+      weight: 2,
+      arbitrary: fc.record({ deleted: fc.uniqueArray(fc.constantFrom(...KEYS), { minLength: 1, maxLength: 3 }) }),
+    },
+  ),
+  { maxLength: 30, size: "max" },
+);
+
+test("the entries are exactly the lost keys that the source holds, and reverting them brings those back", async () => {
+  const property = fc.asyncProperty(
+    events,
+    fc.option(fc.nat(30)),
+    fc.option(fc.nat(30)),
+    async (all, compactAt, saveAt) => {
+      const world = new World();
+      const { store } = world;
+      const deletedAt = new Map<string, number>();
+      let first = 1;
+      for (const [at, event] of [...all, { traffic: 0 }].entries()) {
+        if (at === compactAt) store.compactRevision = store.revision;
+        if (!world.snapshot) first = store.compactRevision;
+        if (at === saveAt) world.snapshot = store.snapshot();
+        if ("traffic" in event) world.traffic(event.traffic);
+        const keys = "deleted" in event ? event.deleted.filter((key) => !deletedAt.has(key)) : [];
+        if (keys.length > 0) store.write(Object.fromEntries(keys.map((key) => [key, undefined])));
+        for (const key of keys) deletedAt.set(key, store.revision);
+      }
+      const from = world.snapshot ? ["--from=night.db"] : [];
+      const { deletions } = await world.list(...from);
+      // A compaction also removes the evidence that the queue's items come and go.
+      const listed = deletions
+        .flatMap(({ keys }) => keys.map(({ key }) => key))
+        .filter((key) => first <= 1 || !key.startsWith("/queue/"));
+      const lost = KEYS.filter((key) => (deletedAt.get(key) ?? 0) > first);
+      expect(listed.sort()).toEqual(lost.sort());
+      for (const { command } of deletions) expect(await world.paste(command)).toMatchObject({ exit: 0 });
+      expect(store.values).toMatchObject(Object.fromEntries(lost.map((key) => [key, `value of ${key}`])));
+      expect((await world.list(...from)).deletions).toEqual([]);
+    },
+  );
+  await fc.assert(property, { numRuns: 25 });
+});
+
+test.each<[string, (string | number)[], string[]]>([
+  ["one request in any order of names", [7, 4, 9, 5], ["4 keys under /vault/logical/5d/versions/"]],
+  ["a script among other writes", [0, "traffic", 1, "traffic", 2], ["3 keys under /config/"]],
+  ["two applications", [0, 1, 12, 13], ["2 keys under traefik/http/", "2 keys under /config/"]],
+  ["one folder, long apart", [0, ...Array(40).fill("traffic"), 1], ["key /config/b", "key /config/a"]],
+  ["a deletion after one that was undone", [0, "undo", 1], ["key /config/b"]],
+])("deletions groups %s", async (_, steps, summaries) => {
+  const world = new World();
+  for (const step of steps) {
+    if (step === "traffic") world.traffic(0);
+    else if (step === "undo") await world.paste((await world.list()).deletions[0]!.command);
+    else world.store.write({ [KEYS[step as number]!]: undefined });
+  }
+  expect((await world.list()).deletions.map(({ summary }) => summary)).toEqual(summaries);
+});
+
+test("adjacent entries have one command, and the verdict of a part names the rest", async () => {
+  const world = new World();
+  for (const key of ["/config/a", "/config/b", "/config/c", "traefik/http/a"]) world.store.write({ [key]: undefined });
+  const { deletions, together, err } = await world.list();
+  expect(err).toContain(`To restore them together, run: ${together[0]!.command}`);
+  expect(err).toMatch(/^Without a backup.*snapshot save history.db/);
+  const part = await world.paste(deletions[1]!.command, "--only=/config/b");
+  expect([part.exit, part.out]).toEqual([0, "1 key put, 0 keys deleted\n"]);
+  expect(part.err).toContain(
+    `Still missing next to this deletion: key traefik/http/a. For that, run: ${deletions[0]!.command}`,
+  );
+  // An earlier release may have printed a later revision of the same entry.
+  const rest = await world.run("revert", `--deletion=${Number(deletions[1]!.id) + 2}`);
+  expect([rest.out, world.store.values["/config/a"]]).toEqual(["1 key put, 0 keys deleted\n", undefined]);
+  expect((await world.paste(together[0]!.command)).out).toBe("2 keys put, 0 keys deleted\n");
+  expect((await world.list()).err).toMatch(/Overwritten values.* were not searched.*history --prefix/);
+});
+
+test("a deletion that a compaction has cut in two says so", async () => {
+  const world = new World();
+  world.store.write({ "/config/a": undefined });
+  world.store.compactRevision = world.store.revision;
+  world.store.write({ "/config/b": undefined });
+  const { exit, err } = await world.paste((await world.list()).deletions[0]!.command);
+  expect([exit, err]).toEqual([0, expect.stringContaining("The start of this deletion may have been cut off")]);
+});
+
+test("a snapshot is not compared with another cluster, or if that is not wanted", async () => {
+  const [world, other] = [new World(), new Store()];
+  other.write({ "/config/z": "of another cluster" });
+  world.snapshot = other.snapshot();
+  expect(await world.list("--from=night.db")).toMatchObject({
+    deletions: [],
+    err: expect.stringContaining("it is another cluster"),
+  });
+  world.snapshot = world.store.snapshot();
+  world.store.write({ "/config/a": undefined });
+  expect((await world.list("--from=night.db")).deletions).toHaveLength(1);
+  const { out, calls } = await world.run("deletions", "--from=night.db", "--source-only");
+  expect([out, calls]).toEqual(["", []]);
+});
+
+test("a key whose lease lives is a loss, and the keys of a revoked lease can be restored without it", async () => {
+  const world = new World();
+  const { store } = world;
+  store.leases.add(900n).add(901n);
+  store.write({ "/leader": "a" }, 900n);
+  store.write({ "/tokens/a": "1", "/tokens/b": "2" }, 901n);
+  store.write({ "/leader": undefined });
+  store.revoke(901n);
+  expect((await world.list()).deletions.map(({ summary }) => summary)).toEqual(["key /leader"]);
+  const [revoked] = (await world.list("--all")).deletions;
+  expect((await world.paste(revoked!.command)).out).toBe("2 keys put, 0 keys deleted\n");
+});

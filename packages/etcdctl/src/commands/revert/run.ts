@@ -1,0 +1,131 @@
+// Turns the flags of `revert` into one of the undo's wanted states.
+import { badArgs, ERROR, ExitError, isRepository, onlyArgument, terminalText, toBytes } from "@etcd-ts/cli";
+import { parseObjectName } from "@etcd-ts/kubernetes";
+import { ALL_KEYS, prefixSpan } from "@etcd-ts/sources";
+import {
+  type Deletion,
+  deletedKeys,
+  earlierKeys,
+  kubernetesOptions,
+  missingObjects,
+  type OpenSource,
+  parseRescueRecord,
+  withoutRescue,
+} from "@etcd-ts/undo";
+import { keyRange, listableRange, requireNotBoth } from "../../args/keys.ts";
+import { changeOptions, connectForChanges, makeChanges } from "../../changes/index.ts";
+import type { CommandContext, Connected, CtlClient } from "../../context.ts";
+import { programWords } from "../../contexts/apply.ts";
+import { clusterSource } from "../../sources/cluster.ts";
+import { selectedSource } from "../../sources/flags.ts";
+import { revertCommand, type Search } from "./deletion-command.ts";
+import { storedSources } from "./stored-sources.ts";
+
+/** Checks the combination of the flags, and returns the key or the prefix. @throws ExitError */
+function checkedKey({ flags }: CommandContext, args: readonly string[]): string {
+  const given = (...names: readonly string[]): string | undefined => names.find((name) => flags.changed(name));
+  const refuseBoth = (name: string, other: string | undefined): void =>
+    requireNotBoth(flags.changed(name), other !== undefined, `--${name} and --${other}`);
+  if (flags.bool("skip-checks"))
+    refuseBoth("skip-checks", given("deletion", "namespace", "object", "undo", "exclude", "encryption-config"));
+  const needsDeletion = ["since", "routine", "only"].find((name) => flags.isTyped(name));
+  if (needsDeletion && !given("deletion")) throw badArgs(`--${needsDeletion} requires --deletion`);
+  if (given("deletion")) {
+    const wrong = flags.list("deletion").find((id) => !/^\d+(?::|$)/.test(id));
+    if (wrong !== undefined)
+      throw new ExitError(
+        ERROR,
+        `--deletion takes what etcdctl deletions prints, such as 1234, not "${terminalText(wrong)}"`,
+      );
+    refuseBoth("deletion", given("namespace", "object", "undo") ?? (given("from") ? undefined : given("rev")));
+    if (args.length > 1) throw badArgs("--deletion takes at most one prefix");
+    return args[0] ?? "";
+  }
+  if (flags.list("replace").length > 0 && !given("namespace", "object"))
+    throw badArgs("--replace requires --deletion, --namespace or --object");
+  const isRescue = given("namespace", "object", "undo") !== undefined;
+  if (isRescue && (args.length > 0 || flags.bool("prefix")))
+    throw badArgs("--namespace, --object and --undo take no key");
+  const key = isRescue ? "" : onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
+  if (given("rev") && flags.number("rev") <= 0) throw badArgs("--rev must be a positive revision number");
+  if (given("namespace") && !/^[a-z\d][a-z\d-]*$/.test(flags.string("namespace")))
+    throw badArgs("--namespace takes a name of lower-case letters, digits and hyphens");
+  refuseBoth("undo", given("from", "rev", "object", "exclude", "replace"));
+  return key;
+}
+
+/** @throws ExitError */
+export async function runRevert(context: CommandContext, args: readonly string[]): Promise<void> {
+  const { flags, io } = context;
+  const key = checkedKey(context, args);
+  const kubernetes = await kubernetesOptions({
+    prefix: flags.changed("etcd-prefix") ? flags.string("etcd-prefix") : undefined,
+    excluded: flags.list("exclude"),
+    encryptionConfig: flags.string("encryption-config"),
+    report: (line) => io.err.write(`${line}\n`),
+  });
+  const selection = selectedSource(context);
+  const mode = ["deletion", "undo", "namespace", "object"].find((name) => flags.changed(name));
+  if (!selection && !mode && !flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');
+  if (!selection && flags.string("ended-leases") === "grant") throw badArgs("--ended-leases=grant requires --from");
+  const changes = changeOptions(context, { mayAsk: selection?.location !== "-" });
+  const [namespace, revision] = [flags.string("namespace"), selection ? 0 : flags.number("rev")];
+  const record = mode === "undo" ? parseRescueRecord(flags.string("undo")) : undefined;
+  const object = flags.changed("object")
+    ? parseObjectName(flags.string("object"), { flag: "object", needsName: true })
+    : undefined;
+  const times =
+    flags.changed("since") && selection && isRepository(selection.location) && (await import("@etcd-ts/backup"));
+  const sinceMs = times ? times.parseTime(flags.string("since"), Date.now(), "--since") : undefined;
+
+  await using stored = storedSources(io, selection);
+  // A deletion is found with a watch.
+  await using connected = await connectForChanges({ ...context, connect: context.connectFully }, changes);
+  const rescueOptions = (search: Search | undefined, isStrict: boolean) => ({
+    ...kubernetes,
+    replaced: flags.list("replace"),
+    program: programWords(context),
+    commandOf: (entries: readonly Deletion[]) => revertCommand(context, entries, search),
+    openHistory: (async (scope = ALL_KEYS) =>
+      clusterSource(context, connected as Connected<CtlClient>, {
+        scope,
+        isStrict,
+        showsProgress: true,
+      })) as OpenSource,
+  });
+  const prepare: Parameters<typeof makeChanges>[2] = (connection) => {
+    if (record) return withoutRescue(connection, { ...kubernetes, ...record, namespace });
+    if (mode === "deletion") {
+      const span = prefixSpan(toBytes(key));
+      return deletedKeys(connection, {
+        ...rescueOptions({ prefix: key, sinceMs }, false),
+        ...{
+          ids: flags.list("deletion").map((id) => id.replace(/^0+\B/, "")),
+          only: flags.list("only"),
+          isRoutine: flags.bool("routine"),
+          span,
+          sinceMs,
+        },
+        openSource: stored.opener({ scope: span, use: "browsing" }),
+      });
+    }
+    if (mode) {
+      const isGiven = flags.changed("rev") || (selection?.revision ?? selection?.time) !== undefined;
+      return missingObjects(connection, {
+        ...rescueOptions(undefined, true),
+        ...{ namespace, object, revision: isGiven ? revision : undefined },
+        openSource: stored.opener({ scope: ALL_KEYS, use: "history" }),
+      });
+    }
+    const span = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
+    const openSource = stored.opener({ scope: span, use: "state" });
+    return earlierKeys(connection, {
+      ...kubernetes,
+      span,
+      openSource,
+      revision,
+      skipsChecks: flags.bool("skip-checks"),
+    });
+  };
+  await makeChanges(context, connected, prepare, changes);
+}

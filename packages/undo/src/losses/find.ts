@@ -1,0 +1,264 @@
+// Finds what a source has, and the cluster has lost. The source's history adds when that happened.
+import { fromBytes, keyText, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  type DeletedObject,
+  type Encryption,
+  findAccidents,
+  GAP_REVISIONS,
+  groupBy,
+  type Lookups,
+  ObjectReader,
+} from "@etcd-ts/kubernetes";
+import {
+  CompactedError,
+  eachKey,
+  isDenied,
+  isInSpan,
+  type KeySource,
+  type KeySpan,
+  overlap,
+  partsOf,
+  prefixSpan,
+  readKey,
+  type Source,
+  UnreadableError,
+} from "@etcd-ts/sources";
+import { changesSince, compare, type Kinship, type LiveCluster } from "./comparison.ts";
+import { countsOf, type DeletedKey, type Deletion, type Draft, entryOf, isOpen, type Member } from "./entry.ts";
+import { routineAmong } from "./routine.ts";
+import { labelOf, runSummary, runsOf } from "./runs.ts";
+import { type Deleted, Recorder } from "./scan.ts";
+
+export interface DeletionsRequest {
+  readonly span: KeySpan;
+  readonly encryption: Encryption;
+  /** The API server's --etcd-prefix; undefined to find it. */
+  readonly etcdPrefix?: string | undefined;
+  /** The first revision to examine. Default: the oldest. */
+  readonly from?: number | undefined;
+  /** Only for a source with times. */
+  readonly sinceMs?: number | undefined;
+  readonly includesRoutine?: boolean | undefined;
+  /** Returns the cluster with which a snapshot or a backup is compared. */
+  readonly cluster?: (() => Promise<LiveCluster>) | undefined;
+  /** The keys that another cluster lacks are lost too, because they are going to be restored into it. */
+  readonly takesAnyCluster?: boolean | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface Deletions {
+  /** Newest first, including those that are back. */
+  readonly entries: readonly Deletion[];
+  /** The revisions that were examined. */
+  readonly firstRevision: number;
+  readonly lastRevision: number;
+  /** Number of keys that routine deletions have removed. */
+  readonly routineKeys: number;
+  /** Undefined if no cluster was given. `failure` is set if it could not be read. */
+  readonly compared?:
+    | { readonly kinship?: Kinship; readonly revision?: number; readonly failure?: unknown }
+    | undefined;
+  /** The parts of the source that were examined, newest first. */
+  readonly parts: readonly Source[];
+}
+
+/** A compaction during the search ends it. It is then repeated with the history that is left. */
+const ATTEMPTS = 3;
+
+/** Examines a repository's parts before its gaps too, unless the request has a first revision. */
+export async function findDeletions(source: Source, request: DeletionsRequest): Promise<Deletions> {
+  let found = await searchPart(source, request);
+  for await (const part of partsOf(source)) {
+    if (request.from !== undefined || (part.about.untilMs ?? Number.POSITIVE_INFINITY) < (request.sinceMs ?? 0)) break;
+    if (part === source) continue;
+    const earlier = await searchPart(part, { ...request, cluster: undefined });
+    const latest = isCompared(found) && request.cluster ? (await request.cluster()).keys : source;
+    const entries = [...found.entries];
+    for (const each of earlier.entries) entries.push(isOpen(each) ? await withLatestState(each, latest) : each);
+    const routineKeys = found.routineKeys + earlier.routineKeys;
+    found = { ...found, entries, routineKeys, firstRevision: earlier.firstRevision, parts: [...found.parts, part] };
+  }
+  return found;
+}
+
+/** A key that a later part or the cluster has is taken to be restored. */
+async function withLatestState(entry: Deletion, latest: KeySource): Promise<Deletion> {
+  const keys: DeletedKey[] = [];
+  for (const each of entry.keys) {
+    const isBack = each.state !== "restored" && (await readKey(latest, each.key, 0));
+    keys.push(isBack ? { ...each, state: "restored" } : each);
+  }
+  return { ...entry, keys, ...countsOf(keys) };
+}
+
+/** Returns whether the states of the keys are those in the cluster. */
+export const isCompared = ({ compared }: Deletions): boolean =>
+  compared?.kinship === "same" || compared?.kinship === "unknown";
+
+async function searchPart(source: Source, request: DeletionsRequest): Promise<Deletions> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await search(source, request);
+    } catch (error) {
+      if (!(error instanceof CompactedError) || attempt === ATTEMPTS) throw error;
+    }
+  }
+}
+
+/** Returns undefined for a key that the user may not read. */
+const ifReadable = (error: unknown): undefined => {
+  if (!(error instanceof UnreadableError) && !isDenied(error)) throw error;
+};
+
+async function search(source: Source, request: DeletionsRequest): Promise<Deletions> {
+  const { span, sinceMs, signal, includesRoutine = false } = request;
+  const { first, last } = await source.revisions();
+  const [from, undated] = [Math.max(first + 1, request.from ?? 0), last + 1];
+  /** What has the latest state. */
+  let now: Pick<LiveCluster, "keys" | "revision"> = { keys: source, revision: last };
+  const read = async (key: string, revision: number) => {
+    const state = revision > last ? now : { keys: source, revision };
+    return isInSpan(toBytes(key), span)
+      ? await readKey(state.keys, toBytes(key), state.revision).catch(ifReadable)
+      : undefined;
+  };
+  const objects = new ObjectReader(
+    request.encryption,
+    request.etcdPrefix,
+    async (key) => (await read(key, last))?.value,
+  );
+  const recorder = new Recorder({ objects, keepsRoutine: includesRoutine });
+  const changes =
+    from > last ? [] : source.changes({ ...span, from, to: last, sinceMs, signal, withPrevious: "deletions" });
+  for await (const batch of changes) for (const change of batch) await recorder.add(change);
+
+  let compared: Deletions["compared"];
+  const interest = {
+    isOpen: (key: Uint8Array) => recorder.isOpen(key),
+    mayLinger: (key: string) => objects.mayLinger(key),
+  };
+  const found = await request
+    .cluster?.()
+    .then(async (cluster) => ({ cluster, comparison: await compare(source, cluster, span, interest) }))
+    .catch((failure: unknown) => {
+      if (failure instanceof CompactedError || signal?.aborted) throw failure;
+      compared = { failure };
+    });
+  if (found) {
+    const { cluster, comparison } = found;
+    compared = { kinship: comparison.kinship, revision: cluster.revision };
+    if (comparison.kinship !== "other") now = cluster;
+    if (comparison.kinship !== "other" || request.takesAnyCluster)
+      for await (const change of changesSince(source, cluster, comparison)) await recorder.add(change);
+  }
+  recorder.finish();
+
+  const listObjects = async (prefix: string) => {
+    const [range, listed] = [
+      overlap(prefixSpan(toBytes(prefix)), span),
+      [] as Pick<DeletedObject, "createRevision" | "object">[],
+    ];
+    for await (const { key, value, createRevision } of range
+      ? eachKey(now.keys, range, { ...now, keysOnly: false })
+      : []) {
+      const object = await objects.factsOf(fromBytes(key), value);
+      if (object) listed.push({ createRevision, object });
+    }
+    return listed;
+  };
+  const folders = new Map<string, Awaited<ReturnType<typeof listObjects>>>();
+  const lookups: Lookups = {
+    undated,
+    async stateAt(key, revision) {
+      if (revision < first) return "compacted";
+      const stored = await read(key, revision);
+      const object = stored && (await objects.factsOf(key, stored.value));
+      return stored && object && { modRevision: Math.min(stored.modRevision, undated), object };
+    },
+    async objectsUnder(prefix) {
+      if (!folders.has(prefix)) folders.set(prefix, (await listObjects(prefix).catch(ifReadable)) ?? []);
+      return folders.get(prefix) ?? [];
+    },
+  };
+  const { all } = recorder;
+  const doubtful = all.filter(({ isRoutine }) => !isRoutine);
+  const keys = doubtful.filter(({ object }) => !object);
+  const routineKeys = await routineAmong(keys, undated, (leases, isDated) =>
+    isDated ? source.grantedTtls(leases, last) : now.keys.grantedTtls(leases, now.revision),
+  );
+  for (const each of routineKeys) each.isRoutine = true;
+  const accidents = await findAccidents(
+    doubtful.filter((each): each is Deleted & DeletedObject => each.object !== undefined),
+    lookups,
+  );
+  const draftsOf = (deletions: readonly Deleted[], isRoutine: boolean): Draft[] => {
+    const after = groupBy(
+      deletions.filter(({ revision }) => revision >= undated),
+      ({ key }) => labelOf(key),
+    );
+    const runs = [...runsOf(deletions.filter(({ revision }) => revision < undated)), ...after.values()];
+    // A script may have begun before the oldest revision.
+    const mayBeCut = (revision: number): boolean => first > 1 && revision < Math.min(first + GAP_REVISIONS, undated);
+    return runs.map((run) => draftOf(run, isRoutine)).map((each) => ({ ...each, isCut: mayBeCut(each.revision) }));
+  };
+  const drafts = withWholeRevisions(all, undated, [
+    ...accidents.map(({ start, summary, isCompacted, members, ...rest }) => ({
+      ...rest,
+      revision: start,
+      summary: terminalText(summary),
+      isRoutine: false,
+      isCut: isCompacted,
+      members: members.map((each) => ({ ...each, stateRevision: each.start - 1 })),
+    })),
+    ...draftsOf(
+      keys.filter(({ isRoutine }) => !isRoutine),
+      false,
+    ),
+  ]).filter(({ members }) => members.length > 0);
+  const listed = new Set(drafts.flatMap(({ members }) => members.map(({ deleted }) => deleted)));
+  const routine = all.filter((each) => !listed.has(each) && Number.isFinite(each.revision));
+  const shown = includesRoutine ? [...drafts, ...draftsOf(routine, true)] : drafts;
+  return {
+    entries: shown.map((draft) => entryOf(draft, source, { first, last })).sort((a, b) => b.revision - a.revision),
+    firstRevision: Math.min(from, last),
+    lastRevision: last,
+    routineKeys: recorder.routineCount + routine.length,
+    compared,
+    parts: [source],
+  };
+}
+
+function draftOf(run: readonly Deleted[], isRoutine: boolean): Omit<Draft, "isCut"> {
+  const [{ revision, key }] = run as [Deleted];
+  const summary = runSummary(
+    run.map(({ key }) => key),
+    (key) => keyText(toBytes(key)),
+  );
+  // A key with a lease may have expired by now, so it counts only among its like.
+  const hasLasting = run.some(({ lease }) => lease === 0n);
+  const members = run.map((deleted) => ({
+    deleted,
+    start: deleted.revision,
+    // As few different revisions as possible, because a repository may have to load each.
+    stateRevision: Math.max(revision - 1, deleted.modRevision),
+    isEssential: !hasLasting || deleted.lease === 0n,
+  }));
+  return { revision, timeMs: undefined, summary, isRoutine, members, label: labelOf(key) };
+}
+
+/** What one request has deleted is one accident, whatever its keys are, as after `etcdctl del --prefix /registry/`. */
+function withWholeRevisions(all: readonly Deleted[], undated: number, drafts: readonly Draft[]): Draft[] {
+  const listed = new Set(drafts.flatMap(({ members }) => members.map(({ deleted }) => deleted)));
+  const unlisted = groupBy(
+    all.filter((each) => !listed.has(each) && !each.isRoutine && each.revision < undated),
+    ({ revision }) => revision,
+  );
+  const same = groupBy(drafts, (each) => (each.revision < undated ? each.revision : `${each.label}`));
+  return [...same.values()].map((each) => {
+    const [{ revision }] = each;
+    const added = (unlisted.get(revision) ?? []).map(
+      (deleted): Member => ({ deleted, start: revision, stateRevision: revision - 1, isEssential: false }),
+    );
+    return { ...each[0], members: [...each.flatMap(({ members }) => members), ...added] };
+  });
+}

@@ -1,0 +1,59 @@
+// Finds the routine among the deletions of any application's keys. Only evidence counts: a lease that has ended, or a
+// folder in which keys keep coming and going.
+import { GAP_REVISIONS, groupBy } from "@etcd-ts/kubernetes";
+import { familyOf, median, type Step, stepsOf } from "./runs.ts";
+import type { Deleted } from "./scan.ts";
+
+/** Keys come and go in a folder that has had this many generations of them. Those that lived about as long are routine. */
+const CHURN = { generationsMin: 3, ageFactor: 10, keysPerRevisionMax: 4 };
+const LEASES_AT_ONCE = 64;
+
+const ageOf = (step: Step): number => step.reduce((age, each) => Math.max(age, each.revision - each.createRevision), 0);
+
+/** Returns the deletions of short-lived keys, such as locks and the items of a queue. */
+function shortLived(all: readonly Step[], undated: number): Step[] {
+  const small = all.filter(({ length }) => length <= CHURN.keysPerRevisionMax);
+  return [...groupBy(small, ([{ key, lease }]) => `${lease === 0n} ${familyOf(key)}`).values()].flatMap((steps) => {
+    const dated = steps.filter(([{ revision }]) => revision < undated);
+    let [generations, since] = [0, 0];
+    for (const [{ createRevision, revision, backRevision }] of dated) {
+      if (createRevision <= since) continue;
+      // A key that is deleted and restored again and again is still an accident.
+      if (backRevision === undefined || revision - createRevision < GAP_REVISIONS) generations++;
+      since = revision;
+    }
+    const ageMax = CHURN.ageFactor * median(dated.map(ageOf));
+    return generations < CHURN.generationsMin ? [] : steps.filter((step) => ageOf(step) <= ageMax);
+  });
+}
+
+/**
+ * @param undated the revision that stands for all deletions after the end of the source
+ * @param grantedTtls returns 0 for each lease that has ended, by the end of the source or else by now
+ */
+export async function routineAmong(
+  deletions: readonly Deleted[],
+  undated: number,
+  grantedTtls: (leases: readonly bigint[], isDated: boolean) => Promise<readonly number[]>,
+): Promise<ReadonlySet<Deleted>> {
+  const steps = stepsOf(deletions).flatMap((step) =>
+    step[0].revision < undated ? [step] : step.map((one): Step => [one]),
+  );
+  const routine = new Set(shortLived(steps, undated).flat());
+  // One request that has deleted other keys too was not the end of a lease.
+  const leased = steps.filter(
+    (step) => !routine.has(step[0]) && step.every(({ lease }) => lease !== 0n && lease === step[0].lease),
+  );
+  for (const [isDated, same] of groupBy(leased, ([{ revision }]) => revision < undated)) {
+    const byLease = [...groupBy(same, ([{ lease }]) => lease)];
+    while (byLease.length > 0) {
+      const part = byLease.splice(-LEASES_AT_ONCE);
+      const ttls = await grantedTtls(
+        part.map(([lease]) => lease),
+        isDated,
+      );
+      for (const each of part.flatMap(([, own], at) => (ttls[at] ? [] : own.flat()))) routine.add(each);
+    }
+  }
+  return routine;
+}

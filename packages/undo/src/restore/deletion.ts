@@ -1,0 +1,179 @@
+// `revert --deletion`: the keys of entries of `deletions`, each as it was before its accident touched it.
+import { ERROR, ExitError, fromBytes, keyText } from "@etcd-ts/cli";
+import { DEFAULT_PREFIX, groupBy, listText, scopeOf, select } from "@etcd-ts/kubernetes";
+import type { KeySpan, Source } from "@etcd-ts/sources";
+import type { HeldState, WantedKey } from "../changes/wanted.ts";
+import type { Connection } from "../connection.ts";
+import { liveCluster } from "../losses/comparison.ts";
+import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
+import { type Deletions, findDeletions } from "../losses/find.ts";
+import { keyReaderOf, type OpenSource } from "./keys.ts";
+import { readCluster } from "./kubernetes.ts";
+import { statesOf } from "./rescued-keys.ts";
+import { keysNamedBy, type Lost, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
+
+/** The garbage collector usually deletes an owner's dependents within this many revisions. */
+const COLLECTED_REVISIONS_MAX = 1_000;
+
+export interface DeletionOptions extends RestoreOptions {
+  /** The IDs of the entries. A revision alone stands for all entries that have it. */
+  readonly ids: readonly string[];
+  /** The values of --only. */
+  readonly only?: readonly string[] | undefined;
+  /** The entries of the source, if the caller has searched it already. */
+  readonly found?: Pick<Deletions, "entries" | "firstRevision">;
+  readonly isRoutine?: boolean | undefined;
+  /** The keys among which the entries were found. */
+  readonly span: KeySpan;
+  /** The time from which a repository was searched. */
+  readonly sinceMs?: number | undefined;
+  /** Opens the cluster's own history. */
+  readonly openHistory: OpenSource;
+}
+
+/** @throws ExitError */
+export function deletedKeys(connection: Connection, options: DeletionOptions): Promise<HeldState> {
+  const { span, encryption, prefix: etcdPrefix, sinceMs, isRoutine = false, openSource, report } = options;
+  return restoredState(connection, options, async (spool) => {
+    await using source = await (openSource?.() ?? options.openHistory(span));
+    const cluster = openSource && (() => liveCluster(connection, span));
+    const request = {
+      span,
+      encryption,
+      etcdPrefix,
+      sinceMs,
+      includesRoutine: isRoutine,
+      cluster,
+      takesAnyCluster: true,
+    };
+    const found = options.found ?? (await findDeletions(source, request));
+    const chosen = options.ids
+      .flatMap((id) => entriesOf(id, source, found, isRoutine))
+      .sort((a, b) => a.revision - b.revision);
+    for (const { summary, revision, isUndated, part } of chosen) {
+      const end = `as at the end of ${part.about.name}`;
+      report(`Restoring ${summary}, ${isUndated ? end : `as before revision ${revision}`}.`);
+    }
+    const isNearby = (other: Deletion): boolean =>
+      !chosen.some(({ id }) => id === other.id) &&
+      chosen.some(
+        ({ etcdPrefix, revision, lastRevision }) =>
+          etcdPrefix && other.lastRevision >= revision && other.revision <= lastRevision + COLLECTED_REVISIONS_MAX,
+      );
+    for (const line of [encryptionWarning(found.entries.filter(isNearby)), ...diskWarnings(chosen)])
+      if (line) report(line);
+
+    // A key that several entries have gets its state from before the first.
+    const names = new Map<string, DeletedKey>();
+    const keys: WantedKey[] = [];
+    for (const { part, isCut, keys: own } of chosen) {
+      const fresh = own.filter(({ key, disk }) => disk !== "destroyed" && !names.has(fromBytes(key)));
+      for (const each of fresh) names.set(fromBytes(each.key), each);
+      for (const [revision, same] of groupBy(fresh, ({ stateRevision }) => stateRevision)) {
+        const listed = same.map(({ key }) => key);
+        for (const each of await statesOf(part, listed, revision, {
+          spool,
+          unmarksWith: isCut ? encryption : undefined,
+        }))
+          keys.push(each);
+      }
+    }
+    if (keys.length === 0) throw new ExitError(ERROR, "that deletion has no key that can be restored");
+    const isChosen = (entry: Deletion): boolean =>
+      chosen.some(({ id, part }) => id === entry.id && part === entry.part);
+    const near = adjacentGroups([
+      ...found.entries.filter((each) => !isChosen(each)),
+      ...chosen.map((each) => ({ ...each, missing: 1 })),
+    ]);
+    return {
+      ...(await withObjects(connection, { chosen, names: [...names.values()], keys }, options)),
+      cutAtRevision: (await chosen.find(({ isCut }) => isCut)?.part.revisions())?.first,
+      adjacent: near
+        .flatMap((group) => (group.some(isChosen) ? group.filter((each) => !isChosen(each)) : []))
+        .map((each) => ({ id: each.id, summary: each.summary, command: options.commandOf([each]) })),
+    };
+  });
+}
+
+/** A revision within an entry selects the rest of it. @throws ExitError */
+function entriesOf(
+  id: string,
+  { about }: Source,
+  { entries, firstRevision }: NonNullable<DeletionOptions["found"]>,
+  isRoutine: boolean,
+): Deletion[] {
+  const revision = Number.parseInt(id, 10);
+  const ofKind = entries.filter((each) => each.isRoutine === isRoutine);
+  const named = ofKind.filter((each) => each.id === id || (each.isUndated && String(each.revision) === id));
+  // The parts of a backup may have the same revisions.
+  if (named[0]) return named.filter(({ part }) => part === named[0]?.part);
+  const around = ofKind.find(({ keys }) => keys.some((each) => String(each.revision) === id));
+  if (around) {
+    const keys = around.keys.filter((each) => each.revision >= revision);
+    return [{ ...around, revision, keys, isCut: false, summary: `${keys.length} of the keys of ${around.summary}` }];
+  }
+  const again = "run etcdctl deletions, and use the whole command that it prints";
+  if (revision < firstRevision) {
+    const cause = about.kind === "repository" ? `is not in ${about.name}` : `has been compacted in ${about.name}`;
+    const advice = `use --from with a backup or snapshot that has it, or for what is left, ${again}`;
+    throw new ExitError(ERROR, `the state before revision ${revision} ${cause}: ${advice}`);
+  }
+  const within = ofKind.find((each) => each.revision < revision && revision <= each.lastRevision);
+  const advice = within
+    ? `it is within ${within.summary}, which is --deletion=${within.id}`
+    : `${again}; a routine deletion needs --routine`;
+  throw new ExitError(ERROR, `no deletion begins at revision ${keyText(Buffer.from(id))} in ${about.name}: ${advice}`);
+}
+
+/** Applies --only, and adds what the checks of Kubernetes need if there are objects among the keys. */
+async function withObjects(
+  connection: Connection,
+  {
+    chosen,
+    names,
+    keys,
+  }: {
+    readonly chosen: readonly Deletion[];
+    readonly names: readonly DeletedKey[];
+    readonly keys: readonly WantedKey[];
+  },
+  options: DeletionOptions,
+): Promise<Lost> {
+  const own = names.filter(({ namespace }) => namespace !== undefined);
+  const prefix = options.prefix ?? chosen.find(({ etcdPrefix }) => etcdPrefix)?.etcdPrefix;
+  const cluster = own[0] && (await readCluster(connection, { ...options, prefix }, fromBytes(own[0].key)));
+  const sourceRevision = names.reduce((least, each) => Math.min(least, each.stateRevision), Number.POSITIVE_INFINITY);
+  const objectsOf = (wanted: readonly WantedKey[]): Lost["objects"] => {
+    if (!cluster) return undefined;
+    const selection = select(cluster, undefined, wanted);
+    const namespaces = new Set(selection.objects.map(({ place }) => scopeOf(place)));
+    const [namespace = ""] = namespaces.size === 1 ? namespaces : [];
+    const readSource = keyReaderOf(options.openSource, sourceRevision);
+    return { cluster, prefix: prefix ?? DEFAULT_PREFIX, selection, namespace, sourceRevision, readSource };
+  };
+  const { only = [] } = options;
+  const part =
+    only.length > 0 &&
+    (await keysNamedBy(
+      "only",
+      only,
+      keys.map(({ key }) => fromBytes(key)),
+      objectsOf(keys),
+    ));
+  const wanted = part ? keys.filter(({ key }) => part.has(fromBytes(key))) : keys;
+  if (part) options.report(`--only selects ${wanted.length} of those ${keys.length} keys.`);
+  if (wanted.length === 0) throw new ExitError(ERROR, `--only ${listText(only)} names nothing that would be restored`);
+  const objects = objectsOf(wanted);
+  if (!objects) return { keys: wanted, objects };
+  await warnOfVolumes(
+    objects.cluster,
+    objects.prefix,
+    new Set(own.map(({ namespace = "" }) => namespace)),
+    options.report,
+  );
+  const selected = new Set(objects.selection.objects.map(({ key }) => key));
+  const leftOut = new Set(own.map(({ key }) => fromBytes(key)).filter((key) => !selected.has(key)));
+  const left = wanted.filter(({ key }) => !leftOut.has(fromBytes(key)));
+  if (left.length === 0) throw new ExitError(ERROR, "all of those objects were already being deleted");
+  return { keys: left, objects };
+}

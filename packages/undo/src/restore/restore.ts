@@ -1,0 +1,214 @@
+// What all rescues have in common: they write the keys that are missing, leave the others alone unless --replace names
+// them, and end with a verdict.
+import { createHash } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { badArgs, ERROR, ExitError, fromBytes, keyText, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  type Cluster,
+  deletableVolumes,
+  holdsOthers,
+  judge,
+  namedKeys,
+  type Place,
+  parseObjectName,
+  type ReadSource,
+  review,
+  type Selection,
+  stillTerminating,
+  volumesAtRisk,
+  volumeWarning,
+  withContents,
+} from "@etcd-ts/kubernetes";
+import { KeySpool } from "@etcd-ts/sources";
+import {
+  type HeldState,
+  inGroups,
+  type Judging,
+  type Verdict,
+  type WantedKey,
+  type WantedState,
+} from "../changes/wanted.ts";
+import type { Connection } from "../connection.ts";
+import type { Deletion } from "../losses/entry.ts";
+import { judgeKeys } from "./judge.ts";
+import type { OpenSource } from "./keys.ts";
+import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
+import { rescueUndoText } from "./undo.ts";
+
+/** Time for the garbage collector to show whether it keeps the restored objects. */
+const SETTLE_MS = 1_000;
+
+export interface RestoreOptions extends KubernetesOptions {
+  /** The values of --replace. */
+  readonly replaced?: readonly string[] | undefined;
+  /** Undefined for the cluster's own history. */
+  readonly openSource: OpenSource | undefined;
+  /** The first words of a command that reaches this cluster. */
+  readonly program: readonly string[];
+  /** Returns the command that restores entries. */
+  commandOf(entries: readonly Deletion[]): string;
+}
+
+export interface Lost extends Pick<Verdict, "cutAtRevision" | "adjacent"> {
+  /** Not empty. */
+  readonly keys: readonly WantedKey[];
+  readonly objects: Objects | undefined;
+}
+
+/** Returns the line that tells how to keep the cluster's history from the next compaction. */
+export function snapshotAdvice(program: readonly string[]): string {
+  // A snapshot comes from one member.
+  const words = program.map((word) => word.replace(/^(--endpoints=[^,]*),.*/s, "$1"));
+  const command = shellCommand([...words, "snapshot", "save", "history.db"]);
+  return `Without a backup, the cluster's history is the only copy of these keys, and the next compaction removes it. To keep it, run: ${command}`;
+}
+
+/** The objects of Kubernetes among the keys. */
+export interface Objects {
+  readonly cluster: Cluster;
+  readonly prefix: string;
+  readonly selection: Selection;
+  /** The only namespace that holds them; else empty. */
+  readonly namespace: string;
+  readonly sourceRevision: number;
+  readonly readSource: ReadSource | undefined;
+  /** Returns why the request is not fulfilled, although all keys may be back. */
+  failureAfter?(run: Judging): string | undefined;
+}
+
+/** Names the volumes whose disks are about to be destroyed. @param namespaces undefined for all */
+export async function warnOfVolumes(
+  cluster: Cluster,
+  prefix: string,
+  namespaces: ReadonlySet<string> | undefined,
+  report: KubernetesOptions["report"],
+): Promise<void> {
+  const volumes = await volumesAtRisk(cluster, prefix, namespaces);
+  for (const line of volumeWarning(volumes, "claims are being deleted, or have been")) report(line);
+}
+
+export async function terminatingError(cluster: Cluster, place: Place, options: RestoreOptions): Promise<ExitError> {
+  if (!options.openSource && holdsOthers(place)) options.report(snapshotAdvice(options.program));
+  const volumes = place.resource === "namespaces" ? await deletableVolumes(cluster, place.prefix) : [];
+  const own = volumes.filter(({ claim }) => claim.namespace === place.name).map(({ name }) => name);
+  return new ExitError(ERROR, terminalText(stillTerminating(place, own)));
+}
+
+/** Returns the keys that a flag names by key, by folder, or by kind and name. @throws ExitError */
+export async function keysNamedBy(
+  flag: "replace" | "only",
+  given: readonly string[],
+  keys: readonly string[],
+  objects: Objects | undefined,
+): Promise<Set<string>> {
+  const [found, all] = [new Set<string>(), new Set(keys)];
+  for (const text of given) {
+    let named = text.endsWith("/") ? keys.filter((key) => key.startsWith(text)) : all.has(text) ? [text] : [];
+    if (named.length === 0 && objects && !text.startsWith("/")) {
+      const { cluster, selection } = objects;
+      const roots = await namedKeys(cluster, selection.objects, {
+        flag,
+        names: [parseObjectName(text, { flag, needsName: false })],
+      });
+      const whole = withContents(
+        selection.objects.filter(({ key }) => roots.has(key)),
+        selection.objects,
+      );
+      named = flag === "only" ? [...whole].map(({ key }) => key) : [...roots];
+    } else if (named.length === 0)
+      throw badArgs(`--${flag} ${keyText(toBytes(text))} names nothing that would be restored`);
+    for (const key of named) found.add(key);
+  }
+  return found;
+}
+
+/** @param find reads the keys from their source, and keeps their values in the spool @throws ExitError */
+export async function restoredState(
+  connection: Connection,
+  options: RestoreOptions,
+  find: (spool: KeySpool) => Promise<Lost>,
+): Promise<HeldState> {
+  const spool = new KeySpool();
+  try {
+    const { keys, objects, ...notes } = await find(spool);
+    const names = keys.map(({ key }) => fromBytes(key));
+    const replaced = await keysNamedBy("replace", options.replaced ?? [], names, objects);
+    const hash = keys.reduce((sum, { key, state }) => sum.update(key).update(state?.value ?? ""), createHash("sha256"));
+    for (const key of replaced) hash.update(key);
+    const own = objects && (await forObjects(connection, { keys, replaced, ...objects }, options));
+    const judge = own?.judge ?? (async (run: Judging) => ({ keys: await judgeKeys(connection, keys, run) }));
+    return {
+      id: `rescue ${hash.digest("hex")}`,
+      readableKey: (keys[0] as WantedKey).key,
+      keepsExisting: true,
+      replaces: (key) => replaced.has(fromBytes(key)),
+      groups: () => inGroups(keys),
+      ...own,
+      judge: async (run) => ({ ...(await judge(run)), ...notes }),
+      [Symbol.dispose]: () => spool[Symbol.dispose](),
+    };
+  } catch (error) {
+    spool[Symbol.dispose]();
+    throw error;
+  }
+}
+
+async function forObjects(
+  connection: Connection,
+  objects: Objects & { readonly keys: readonly WantedKey[]; readonly replaced: ReadonlySet<string> },
+  options: RestoreOptions,
+): Promise<Partial<WantedState>> {
+  const { selection, prefix, namespace, sourceRevision, readSource, keys, replaced } = objects;
+  const { encryption, excluded, report } = options;
+  const { target } = selection;
+  const guarded = selection.objects.filter(
+    ({ key, place }) => holdsOthers(place) || (key === target?.key && !replaced.has(key)),
+  );
+  const stuck = (await objects.cluster.objects(guarded.map(({ key }) => key))).filter((each) => each.isTerminating);
+  const isHeld = ({ key, place }: Selection["objects"][number]): boolean =>
+    stuck.some((holder) => holder.key === key || [place.namespace, place.resource].includes(holder.place.name));
+  // The checks leave out what a stuck object holds, if there is anything else.
+  const blocking = target || selection.objects.every(isHeld) ? stuck[0] : stuck.find(({ key }) => replaced.has(key));
+  if (blocking) throw await terminatingError(objects.cluster, blocking.place, options);
+  if (stuck.length > 0 && !options.openSource) report(snapshotAdvice(options.program));
+  const found = { ...options, prefix };
+  const selected = new Set(selection.objects.map(({ key }) => key));
+  // Deleting one that has taken the place of another would leave neither.
+  const overwritten = new Set([...replaced].filter((key) => objects.cluster.has(key)));
+  const undone = new Set([...selected].filter((key) => !overwritten.has(key)));
+  return {
+    // Controllers write the status of an object all the time.
+    ignoresUpdates: true,
+    contentOf: (key, value) => encryption.opened(key, value),
+    // Reading the source may have taken minutes.
+    arrange: async (changes) =>
+      review(changes(), {
+        cluster: await readCluster(connection, found),
+        excluded,
+        report,
+        selection,
+        readSource,
+        sourceRevision,
+      }),
+    undoText: (before) =>
+      rescueUndoText(connection, { ...found, namespace, before, keys: undone, replaced: overwritten }),
+    async judge(run) {
+      const isWritten = (key: string): boolean => run.written.has(key);
+      if (!run.isDryRun && selection.objects.some(({ key, owners }) => owners.length > 0 && isWritten(key)))
+        await delay(SETTLE_MS);
+      const judged = await judge(await readCluster(connection, found), {
+        objects: selection.objects.filter(({ key }) => !run.excluded.has(key)),
+        exact: new Set(target && target.place.resource !== "namespaces" ? [target.key] : []),
+        isDryRun: run.isDryRun,
+        sourceRevision,
+        isWritten,
+      });
+      const others = await judgeKeys(
+        connection,
+        keys.filter(({ key }) => !selected.has(fromBytes(key))),
+        run,
+      );
+      return { keys: [...judged, ...others], problem: objects.failureAfter?.(run) };
+    },
+  };
+}
