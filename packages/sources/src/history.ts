@@ -4,8 +4,11 @@ import { Event, EventType } from "@etcd-ts/client/wire";
 import { withoutValue } from "./sorted-keys.ts";
 import { type Change, type ChangeRequest, CompactedError, onlyKey, type Source } from "./source.ts";
 
-/** Revisions that are searched first, and the growth of each further window. Most searches end at a recent change. */
-const WINDOW = { revisionsFirst: 1_000, growth: 8 };
+/**
+ * Revisions that are searched first, and the growth of each further window. Most searches end at a recent change. With
+ * values, a short window comes before those, because it has a screenful of the changes of a busy prefix.
+ */
+const WINDOW = { revisionsShort: 16, revisionsFirst: 1_000, growth: 8 };
 
 /** Reads all changes, and returns them in the opposite order. Memory holds only a few numbers for each. */
 export async function reversed(changes: AsyncIterable<Change>): Promise<AsyncGenerator<Change>> {
@@ -64,7 +67,8 @@ export async function* eachChange(
 export async function* rangeHistory(source: Source, request: RangeHistoryRequest): AsyncGenerator<Change> {
   const { first, last } = await source.revisions();
   let to = request.to || last;
-  for (let count = WINDOW.revisionsFirst; ; count *= WINDOW.growth) {
+  const grown = (count: number): number => Math.max(count * WINDOW.growth, WINDOW.revisionsFirst);
+  for (let count = request.withPrevious ? WINDOW.revisionsShort : WINDOW.revisionsFirst; ; count = grown(count)) {
     const from = to - count >= first ? to - count + 1 : undefined;
     try {
       yield* await reversed(eachChange(source, { ...request, from, to }));

@@ -49,7 +49,7 @@ async function slowLink(bytesMax = Number.POSITIVE_INFINITY): Promise<string> {
   return `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
 }
 
-const LINES = ["get --prefix /k/", "get --prefix /k/ --order=DESCEND", "export --prefix /k/", "history --prefix /k/"];
+const LINES = ["get --prefix /k/", "get /k/large", "export --prefix /k/", "history --prefix /k/"];
 const ctl = (endpoint: string, line: string) =>
   run("etcdctl", [`--endpoints=${endpoint}`, `--command-timeout=${TIMEOUT_MS}ms`, ...line.split(" ")]);
 

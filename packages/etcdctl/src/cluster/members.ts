@@ -3,7 +3,7 @@ import { ERROR } from "@etcd-ts/cli";
 import type { CallOptions } from "@etcd-ts/client";
 import { KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CallClient, CommandContext, Connected } from "../context.ts";
-import { errorText, exitWith } from "../errors.ts";
+import { errorText, exitWith, isDenied } from "../errors.ts";
 
 export interface MemberStatus {
   readonly endpoint: string;
@@ -38,6 +38,8 @@ export async function memberStatuses(
     try {
       found.push(await statusOf(connected, endpoint));
     } catch (error) {
+      // All members have the same users.
+      if (isDenied(error)) throw exitWith(ERROR, error);
       problem = error;
       if (endpoints.length > 1) io.err.write(`Could not get the status of ${endpoint}: ${errorText(error)}\n`);
     }

@@ -79,3 +79,11 @@ test("space continues with another member if the first is lost", async () => {
   const none = { ...answers, Range: () => ({ header: header(2) }) };
   expect(await etcdctl(["space", "recovr"], { answers: none })).toMatchObject({ exit: 128, out: "" });
 });
+
+test("space works for a user who may not ask for the status, although one member is silent", async () => {
+  const Status = (_: unknown, { endpoint = "" }) => {
+    throw new EtcdError(endpoint === "a:1" ? "PermissionDenied" : "Timeout");
+  };
+  const Range = () => ({ header: header(2), kvs: kvs("v", "a"), count: 1 });
+  expect((await etcdctl(["space", "--endpoints=a:1,b:1"], { answers: { Range, Status } })).exit).toBe(0);
+});

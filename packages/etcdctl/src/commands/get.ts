@@ -103,11 +103,10 @@ export const get = () =>
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const readable = readableWith(context, await valueReader(context));
-      const isRange = (request.rangeEnd?.length ?? 0) > 0 && !request.countOnly;
       const printAtOnce = async (): Promise<KeyValue | undefined> => {
         const response = streaming
           ? await streamedRange(streaming, request)
-          : await client.call(KV.methods.range, request, { timeoutMs, timesOutOnSilence: isRange });
+          : await client.call(KV.methods.range, request, { timeoutMs, timesOutOnSilence: true });
         check(printer.format);
         printer.print("get", readable(response), options);
         return response.kvs[0];
