@@ -17,7 +17,7 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import { compare, deleteOp } from "@etcd-ts/client";
-import { type Init, type KeyValue, KV, Lease, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
+import { type Init, type KeyValue, KV, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed, shouldConfirm } from "../../args/confirm.ts";
 import { requireNotBoth } from "../../args/keys.ts";
 import { explainSilence } from "../../sources/cluster-keys.ts";

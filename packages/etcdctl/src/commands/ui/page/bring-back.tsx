@@ -74,7 +74,11 @@ function Preview({
       {command.answer && <pre class="command">{command.answer}</pre>}
       {command.problem && command.problem !== preview.problem && <p class="faint">{command.problem}</p>}
       <Status of={shown} />
-      {result?.answer?.done && <h2 role="status">{result.answer.done}</h2>}
+      {result?.answer?.done && (
+        <div role="status">
+          <h2>{result.answer.done}</h2>
+        </div>
+      )}
       <Problem text={problem} />
       {!result && problem && "deletion" in request && (
         <p>To bring back the rest, clear the boxes of the keys that are refused.</p>
