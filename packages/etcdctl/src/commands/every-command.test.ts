@@ -87,7 +87,10 @@ const rows: readonly Row[] = [
   row(["deletions"], past.answers, "", {
     watch: past.watch,
     calls: ["Range", "Range", "Range", "Range", "Watch"],
-    err: "No accident with missing keys was found in these revisions.\nSearched the cluster's history, revisions 2 to 2.\n",
+    err:
+      "No accident with missing keys was found in these revisions.\n" +
+      "Overwritten values, users and roles were not searched. For the values, run: etcdctl --endpoints=127.0.0.1:2379 history --prefix ''\n" +
+      "Searched the cluster's history, revisions 2 to 2.\n",
   }),
   row(["revert", "k", "--rev=2"], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Range", "Range"] }),
   row(["export"], past.answers, '{"key":"k","value":"1"}\n', { calls: ["Range", "Range"] }),

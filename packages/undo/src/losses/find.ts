@@ -26,8 +26,8 @@ import {
 import { changesSince, compare, type Kinship, type LiveCluster } from "./comparison.ts";
 import { countsOf, type DeletedKey, type Deletion, type Draft, entryOf, isOpen, type Member } from "./entry.ts";
 import { routineAmong } from "./routine.ts";
-import { labelOf, runSummary, runsOf } from "./runs.ts";
-import { type Deleted, Recorder } from "./scan.ts";
+import { runSummary, runsOf } from "./runs.ts";
+import { type Deleted, labelOf, Recorder } from "./scan.ts";
 
 export interface DeletionsRequest {
   readonly span: KeySpan;

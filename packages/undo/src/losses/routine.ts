@@ -1,8 +1,8 @@
 // Finds the routine among the deletions of any application's keys. Only evidence counts: a lease that has ended, or a
 // folder in which keys keep coming and going.
 import { GAP_REVISIONS, groupBy } from "@etcd-ts/kubernetes";
-import { familyOf, median, type Step, stepsOf } from "./runs.ts";
-import type { Deleted } from "./scan.ts";
+import { familyOf, isSoonAfter, median, type Step, stepsOf } from "./runs.ts";
+import { type Deleted, labelOf } from "./scan.ts";
 
 /** Keys come and go in a folder that has had this many generations of them. Those that lived about as long are routine. */
 const CHURN = { generationsMin: 3, ageFactor: 10, keysPerRevisionMax: 4 };
@@ -24,6 +24,22 @@ function shortLived(all: readonly Step[], undated: number): Step[] {
     }
     const ageMax = CHURN.ageFactor * median(dated.map(ageOf));
     return generations < CHURN.generationsMin ? [] : steps.filter((step) => ageOf(step) <= ageMax);
+  });
+}
+
+/**
+ * Returns the deletions that followed each other in one second-level folder, while no key was created there. After the
+ * end of the source, the order is unknown.
+ */
+function sweepsOf(deletions: readonly Deleted[], undated: number): Deleted[][] {
+  const same = groupBy(deletions, (each) => `${each.revision < undated && each.generation} ${labelOf(each.key)}`);
+  return [...same.values()].flatMap((all) => {
+    const sweeps: Deleted[][] = [];
+    for (const [at, each] of all.entries()) {
+      if (at === 0 || !isSoonAfter(all[at - 1] as Deleted, each)) sweeps.push([]);
+      sweeps.at(-1)?.push(each);
+    }
+    return sweeps;
   });
 }
 
@@ -55,5 +71,9 @@ export async function routineAmong(
       for (const each of part.flatMap(([, own], at) => (ttls[at] ? [] : own.flat()))) routine.add(each);
     }
   }
+  // What went together with a loss was not replaced by its application, even in a folder where that is usual.
+  const unleased = deletions.filter(({ lease }) => lease === 0n);
+  for (const sweep of sweepsOf(unleased, undated))
+    if (sweep.some((each) => !routine.has(each))) for (const each of sweep) routine.delete(each);
   return routine;
 }

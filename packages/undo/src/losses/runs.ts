@@ -18,9 +18,6 @@ const topOf = (key: string): string => /^\/?[^/]*\//.exec(key)?.[0] ?? "";
 /** Folders such as `/jobs/17/` and `/jobs/18/` are one family. */
 export const familyOf = (key: string): string => folderOf(key).replace(/[^/]*\d[^/]*/g, "*");
 
-/** Returns the folder of the second level, or of as many as the key has. */
-export const labelOf = (key: string): string => /^\/?(?:[^/]*\/){0,2}/.exec(key)?.[0] ?? "";
-
 export const median = (numbers: readonly number[]): number =>
   numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 

@@ -4,6 +4,9 @@ import { fromBytes } from "@etcd-ts/cli";
 import type { ObjectFacts, ObjectReader } from "@etcd-ts/kubernetes";
 import type { Change, StoredKey } from "@etcd-ts/sources";
 
+/** Returns the folder of the second level, or of as many as the key has. */
+export const labelOf = (key: string): string => /^\/?(?:[^/]*\/){0,2}/.exec(key)?.[0] ?? "";
+
 export interface Deleted {
   readonly key: string;
   /** Infinite for a Kubernetes object that is still terminating. */
@@ -13,6 +16,8 @@ export interface Deleted {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly lease: bigint;
+  /** Equal for two deletions in one second-level folder if no key was created there between them. */
+  readonly generation: number;
   /** Known to be routine: an event, a lock, or a substitute that has made way for the original. */
   isRoutine: boolean;
   readonly object: ObjectFacts | undefined;
@@ -45,6 +50,8 @@ export class Recorder {
   /** The deletions whose keys have not been restored. */
   readonly #open = new Map<string, Deleted[]>();
   readonly #terminating = new Map<string, Deleted>();
+  /** The number of keys created in each second-level folder since its first deletion. */
+  readonly #created = new Map<string, number>();
   routineCount = 0;
 
   constructor(options: ScanOptions) {
@@ -55,6 +62,10 @@ export class Recorder {
     const { objects, keepsRoutine } = this.#options;
     const { stored, previous } = change;
     const key = fromBytes(change.key);
+    const label = labelOf(key);
+    const created = this.#created.get(label);
+    if (!stored) this.#created.set(label, created ?? 0);
+    else if (created !== undefined && stored.createRevision === change.revision) this.#created.set(label, created + 1);
     if (stored) {
       const open = this.#open.get(key);
       const mayLinger = objects.mayLinger(key);
@@ -96,6 +107,7 @@ export class Recorder {
       lease,
       object,
       identity,
+      generation: this.#created.get(labelOf(key)) ?? 0,
       isRoutine: false,
       state: "missing",
     };

@@ -139,6 +139,29 @@ test("adjacent entries have one command, and the verdict of a part names the res
   expect((await world.list()).err).toMatch(/Overwritten values.* were not searched.*history --prefix/);
 });
 
+test.each([[[]], [["--from=night.db"]]])(
+  "keys that usually come and go are lost with their neighbours %j",
+  async (from) => {
+    const world = new World();
+    const { store } = world;
+    const version = (name: number) => `/secrets/kv/versions/${name}/data`;
+    const secret = { [version(100)]: "password", "/secrets/kv/metadata/db": "1" };
+    store.write(secret);
+    for (let round = 0; round < 8; round++) {
+      store.write({ [version(round)]: "rotated" });
+      if (round > 0) store.write({ [version(round - 1)]: undefined });
+    }
+    store.write({ "/secrets/kv/metadata/other": "1" });
+    expect((await world.list()).deletions).toEqual([]);
+    world.snapshot = store.snapshot();
+    for (const key of Object.keys(secret)) store.write({ [key]: undefined });
+    const { deletions } = await world.list(...from);
+    expect(deletions.map(({ summary }) => summary)).toEqual(["2 keys under /secrets/kv/"]);
+    await world.paste(deletions[0]!.command);
+    expect(store.values).toMatchObject(secret);
+  },
+);
+
 test("a deletion that a compaction has cut in two says so", async () => {
   const world = new World();
   world.store.write({ "/config/a": undefined });
@@ -154,7 +177,7 @@ test("a snapshot is not compared with another cluster, or if that is not wanted"
   world.snapshot = other.snapshot();
   expect(await world.list("--from=night.db")).toMatchObject({
     deletions: [],
-    err: expect.stringContaining("it is another cluster"),
+    err: expect.stringMatching(/has lost since is unknown.*it is another cluster.*revert --keep-existing --dry-run/s),
   });
   world.snapshot = world.store.snapshot();
   world.store.write({ "/config/a": undefined });

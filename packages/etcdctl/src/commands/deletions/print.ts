@@ -1,7 +1,7 @@
 // Prints the entries of `deletions`, and says what was and was not searched.
 import { timeText, whenText } from "@etcd-ts/backup";
 import { keyCountText, keyText, shellCommand, terminalText } from "@etcd-ts/cli";
-import type { Source } from "@etcd-ts/sources";
+import { isDenied, type Source } from "@etcd-ts/sources";
 import {
   adjacentGroups,
   type Deletion,
@@ -101,14 +101,14 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
   const { name, kind, sinceMs: oldestMs } = (parts.at(-1) as Source).about;
   const start = oldestMs === undefined ? "" : `, from ${timeText(Math.max(oldestMs, sinceMs))}`;
   const program = programWords(context);
-  const history = shellCommand([
-    ...program,
-    "history",
-    "--prefix",
-    ...sourceWords(context),
-    ...(search.prefix.startsWith("-") ? ["--"] : []),
-    search.prefix,
-  ]);
+  const onPrefix = (...words: string[]): string =>
+    shellCommand([
+      ...[...program, ...words, "--prefix", ...sourceWords(context)],
+      ...(search.prefix.startsWith("-") ? ["--"] : []),
+      search.prefix,
+    ]);
+  const { kinship, failure } = found.compared ?? {};
+  const isUncompared = kind !== "cluster" && !isCompared(found);
   const notes = [
     kind === "cluster" && shown.some(isOpen) && snapshotAdvice(program),
     ...parts.flatMap(({ about }) => about.gaps ?? []).map((line) => `Warning: ${line}`),
@@ -123,11 +123,18 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
     shown.some(({ isCut }) => isCut) &&
       "The oldest entry may have begun before the oldest revision, so it may lack keys.",
     listed.length === 0 &&
-      (flags.bool("all") ? "Nothing was deleted." : "No accident with missing keys was found in these revisions."),
-    listed.length === 0 && `Overwritten values, users and roles were not searched. For the values, run: ${history}`,
+      (flags.bool("all") ? "Nothing was deleted" : "No accident with missing keys was found") +
+        (isUncompared
+          ? " up to the end of the source. What the cluster has lost since is unknown."
+          : " in these revisions."),
+    listed.length === 0 &&
+      `Overwritten values, users and roles were not searched. For the values, run: ${onPrefix("history")}`,
     shown.length < listed.length && `There are ${listed.length - shown.length} older entries; --limit=0 prints all.`,
     `Searched ${name}, revisions ${firstRevision} to ${lastRevision}${start}.`,
     kind !== "cluster" && comparisonText(found, options),
+    kinship === "other" &&
+      `To list the keys that this cluster lacks, run: ${onPrefix("revert", "--keep-existing", "--dry-run")}`,
+    failure !== undefined && isDenied(failure) && "If you may read only a prefix, give that prefix as the argument.",
     kind !== "repository" &&
       firstRevision > 2 &&
       `Older revisions have been compacted. With --from, ${kind === "cluster" ? "a" : "an older"} snapshot or backup shows what has been lost since.`,
