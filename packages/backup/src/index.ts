@@ -21,7 +21,7 @@ export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, typ
 export { KEY_ON_INPUT, pipedKey } from "./key-file.ts";
 export { JSON_BYTES_MAX } from "./limits.ts";
 export { latestProblem, newestChainProblem, quickProblem, snapshotProblem } from "./losses.ts";
-export { chooseMoment, endText, type Moment, timesOf, type Wanted, wantedMoment } from "./moment.ts";
+export { chooseMoment, endText, type Moment, timesOf, type Wanted } from "./moment.ts";
 export {
   baseName,
   type Coverage,

@@ -1,12 +1,11 @@
 // Finds the span that has the moment which the user asks for, or refuses and names the nearest moments.
-import { badArgs, type Flags } from "@etcd-ts/cli";
 import { type Base, type Catalog, isAlive, type Period, type Span, servesFromMs } from "./catalog.ts";
 import { latestProblem } from "./losses.ts";
 import type { Coverage } from "./names.ts";
 import { RepositoryError } from "./store/object-store.ts";
 import { lastMomentText } from "./read.ts";
 import type { Repository } from "./repository.ts";
-import { parseTime, timeText, zoneText } from "./time.ts";
+import { timeText, zoneText } from "./time.ts";
 
 /** A writer confirms the time only at intervals, so "now" is always a little beyond the end: this, or its `staleMs`. */
 const BEYOND_END_MS_MAX = 10_000;
@@ -29,17 +28,6 @@ export interface Moment {
   readonly revision: number;
   /** For a time: the period that has it. The frames before that count whatever their times, as the clock may differ. */
   readonly period?: Period | undefined;
-}
-
-/** Reads the flags of `momentFlags`. @param prefix `to` for --to-time and --to-revision @throws ExitError */
-export function wantedMoment(flags: Flags, prefix: string): Wanted {
-  const [time, revision] = [`${prefix}-time`, `${prefix}-revision`];
-  const number = (name: string): number | undefined => (flags.changed(name) ? flags.number(name) : undefined);
-  if (flags.changed(time) && flags.changed(revision))
-    throw badArgs(`--${time} and --${revision} cannot be used together`);
-  const nowMs = Date.now();
-  const timeMs = flags.changed(time) ? parseTime(flags.string(time), nowMs, time) : undefined;
-  return { timeMs, revision: number(revision), chain: number("chain"), nowMs };
 }
 
 export function chooseMoment(repository: Repository, catalog: Catalog, wanted: Wanted): Moment {

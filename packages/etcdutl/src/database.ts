@@ -17,10 +17,10 @@ import {
   storedLeases,
   subOfRevisionKey,
 } from "@etcd-ts/server/storage";
-import { CompactedError, sourceName } from "@etcd-ts/sources";
+import { CompactedError, type Selection, sourceName } from "@etcd-ts/sources";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
-import { type InputOptions, withDatabase } from "./snapshot-input.ts";
+import { withDatabase } from "./snapshot-input.ts";
 import type { Row } from "./sources/row-index.ts";
 
 /** Its bytes are views, valid only during the call that receives them. */
@@ -79,19 +79,17 @@ export function requireRevision(
 
 /**
  * Visits the stored rows of keys, for commands that measure a database. Refuses a member that is running.
- * @param source anything that {@link withDatabase} opens
- * @param options.revision later rows of a file are left out
+ * @param selection anything that {@link withDatabase} opens. Rows after its revision are left out.
  */
 export const withRows = (
   context: CommandContext,
-  source: string,
-  { flagPrefix, revision }: Pick<InputOptions, "flagPrefix"> & { readonly revision?: number | undefined },
+  selection: Selection,
   visit: (row: DatabaseRow) => void,
 ): Promise<DatabaseFacts> =>
-  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn", flagPrefix }, async (file) => {
+  withDatabase(context, selection, { takesDataDir: true, wrongHash: "warn" }, async (file) => {
     using database = openDatabase(file);
-    const last = isRepository(source) ? undefined : revision;
-    if (last !== undefined) requireRevision(sourceName(source), database.facts, last);
+    const last = isRepository(selection.location) ? undefined : selection.revision;
+    if (last !== undefined) requireRevision(sourceName(selection.location), database.facts, last);
     await runJob(context, (job) =>
       readRows(database, job, (row) => {
         // A restore with --bump-revision writes a row without a key.

@@ -16,7 +16,7 @@ import {
   refuseIfBehindLog,
   refuseIfDatabaseInUse,
 } from "@etcd-ts/server/storage";
-import { selectedRevision, sourceName } from "@etcd-ts/sources";
+import { type Selection, selectedRevision, selectionOf, sourceName } from "@etcd-ts/sources";
 import type { CommandContext, Tool } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
 import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
@@ -33,8 +33,6 @@ export interface InputOptions {
    * refused unless this is `ignore`.
    */
   readonly wrongHash: "refuse" | "warn" | "caller" | "ignore";
-  /** Which flags select the moment of a repository: `to` for --to-time. If set, the caller checks that they apply. */
-  readonly flagPrefix?: "from" | "to" | undefined;
 }
 
 export { sourceName };
@@ -42,22 +40,18 @@ export { sourceName };
 /**
  * Calls `use` with the path of a bbolt or LMDB file that has the content of `source`.
  * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; a data directory; or a
- * backup repository, for which `use` also gets the moment that was chosen
+ * backup repository, for which `use` also gets the restore point that was chosen. A file is always taken whole.
  */
 export async function withDatabase<T>(
   context: CommandContext,
-  source: string,
+  source: string | Selection,
   options: InputOptions,
   use: (file: string, chosen?: Chosen) => T | Promise<T>,
 ): Promise<T> {
-  if (isRepository(source)) {
-    const { withMoment } = await import("./repository/moment.ts");
-    const { flagPrefix = "to", dataDir } = options;
-    const revision = flagPrefix === "to" ? revisionAlias(context) : undefined;
-    return withMoment(context, source, { folder: temporaryFolder(dataDir), flagPrefix, revision }, use);
-  }
-  if (options.flagPrefix === undefined) refuseMomentFlags(context, source);
-  return withFile(context, source, options, use);
+  const selection = typeof source === "string" ? restorePointOf(context, source) : source;
+  if (!isRepository(selection.location)) return withFile(context, selection.location, options, use);
+  const { withMoment } = await import("./repository/moment.ts");
+  return withMoment(context, selection, temporaryFolder(options.dataDir), use);
 }
 
 /** Like {@link withDatabase}, for any source but a repository. */
@@ -102,18 +96,31 @@ export async function withFile<T>(
   return use(source);
 }
 
-/** Returns --rev where it selects the revision to read. That of `hashkv` is etcd's own flag, with another meaning. */
-export const revisionAlias = ({ command, flags }: Pick<CommandContext, "command" | "flags">): number | undefined =>
-  command.findFlag("--rev")?.flag.isExtra && flags.changed("rev") ? selectedRevision(flags) : undefined;
+/** Returns what the flags select, for a command that reads only a repository at an earlier revision. @throws ExitError */
+export function restorePointOf(context: CommandContext, location: string): Selection {
+  if (!isRepository(location)) {
+    refuseMomentFlags(context, location);
+    return { location };
+  }
+  return context.command.findFlag("--to-time")
+    ? selectionOf(context.flags, location, revisionOf(context))
+    : { location };
+}
+
+/** `diff` has no --rev, and that of `hashkv` is etcd's own flag, with another meaning. */
+function revisionOf({ command, flags }: CommandContext): number | undefined {
+  if (command.findFlag("--rev")?.flag.isExtra) return selectedRevision(flags);
+  return command.findFlag("--to-revision") && flags.changed("to-revision") ? flags.number("to-revision") : undefined;
+}
 
 /** Throws if a restore point is selected, although the command can take only the whole file. */
-export function refuseMomentFlags({ command, flags }: CommandContext, source: string): void {
+export function refuseMomentFlags(context: CommandContext, source: string): void {
   const name = momentFlags()
     .map((each) => each.name())
-    .find((each) => command.findFlag(`--${each}`) && flags.changed(each));
-  const refused = name ?? (revisionAlias({ command, flags }) === undefined ? undefined : "rev");
-  if (refused === undefined) return;
-  throw badArgs(`--${refused} requires a backup repository, but ${sourceName(source)} is not one`);
+    .find((each) => context.command.findFlag(`--${each}`) && context.flags.changed(each));
+  const refused = name ?? (revisionOf(context) === undefined ? undefined : "rev");
+  if (refused !== undefined)
+    throw badArgs(`--${refused} requires a backup repository, but ${sourceName(source)} is not one`);
 }
 
 async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {

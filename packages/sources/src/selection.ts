@@ -42,10 +42,9 @@ export function selectedRevision(flags: SelectionFlags): number | undefined {
 }
 
 /** Reads the flags of `momentFlags`. @throws ExitError if one does not apply to the source */
-export function selectionOf(flags: SelectionFlags, location: string): Selection {
-  const revision = selectedRevision(flags);
+export function selectionOf(flags: SelectionFlags, location: string, revision = selectedRevision(flags)): Selection {
   if (flags.changed("to-time") && revision !== undefined) {
-    throw badArgs(`--to-time and --${flags.changed("rev") ? "rev" : "to-revision"} cannot be used together`);
+    throw badArgs(`--to-time and --${flags.changed("to-revision") ? "to-revision" : "rev"} cannot be used together`);
   }
   if (!isRepository(location)) {
     const name = (["to-time", "chain", "s3-endpoint", "identity"] as const).find((each) => flags.isTyped(each));

@@ -13,11 +13,12 @@ import {
   prefixSums,
   terminalText,
 } from "@etcd-ts/cli";
+import type { Selection } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../context.ts";
 import { type DatabaseFacts, withRows } from "../database.ts";
 import { KeyTable } from "@etcd-ts/formats/key-table";
 import { isJson, printJson, requireFormat } from "../print.ts";
-import { refuseMomentFlags } from "../snapshot-input.ts";
+import { refuseMomentFlags, restorePointOf } from "../snapshot-input.ts";
 
 /**
  * Offsets into the numbers that KeyTable stores per key. Each database has a pair: the size (0 if the key is missing)
@@ -30,20 +31,22 @@ const SECOND = 2;
 /** Bytes of a value's SHA-256 that are compared; a double holds them exactly. */
 const FINGERPRINT_BYTES = 6;
 
-/** Returns which flags select the moment of the old source: --to-time and --to-revision serve a single repository. */
-function oldFlagPrefix(context: CommandContext, before: string, after: string): "from" | "to" {
-  const hasOwn = ["from-time", "from-revision"].some((name) => context.flags.changed(name));
-  const [isOldRepository, isNewRepository] = [before, after].map(isRepository);
-  if (hasOwn && !isOldRepository)
+/** Returns what to read of both sources. --to-time and --to-revision belong to NEW, or to OLD if only that is a repository. */
+async function selections(context: CommandContext, before: string, after: string): Promise<[Selection, Selection]> {
+  const { flags } = context;
+  const time = flags.changed("from-time") ? flags.string("from-time") : undefined;
+  const revision = flags.changed("from-revision") ? flags.number("from-revision") : undefined;
+  const hasOwn = (time ?? revision) !== undefined;
+  if (hasOwn && !isRepository(before))
     throw badArgs(`--from-time and --from-revision require a backup repository, but ${before} is not one`);
-  if (
-    !isNewRepository &&
-    (hasOwn || !isOldRepository) &&
-    ["to-time", "to-revision"].some((name) => context.flags.changed(name))
-  ) {
-    refuseMomentFlags(context, after);
-  }
-  return hasOwn || isNewRepository ? "from" : "to";
+  if (time !== undefined && revision !== undefined)
+    throw badArgs("--from-time and --from-revision cannot be used together");
+  if (time !== undefined) (await import("@etcd-ts/backup")).parseTime(time, Date.now(), "from-time");
+  const isToUnused = !isRepository(after) && (hasOwn || !isRepository(before));
+  if (isToUnused && (flags.changed("to-time") || flags.changed("to-revision"))) refuseMomentFlags(context, after);
+  const select = (location: string): Selection =>
+    isRepository(location) ? restorePointOf(context, location) : { location };
+  return [hasOwn || isRepository(after) ? { ...select(before), time, revision } : select(before), select(after)];
 }
 
 export const diff = () =>
@@ -77,15 +80,16 @@ export const diff = () =>
         config === "" ? undefined : await (await import("@etcd-ts/kubernetes")).readEncryptionConfig(config);
       const open = encryption?.opener(io.err);
       const table = new KeyTable(2 * SECOND);
-      const read = (source: string, offset: number, flagPrefix: "from" | "to"): Promise<DatabaseFacts> =>
-        withRows(context, source, { flagPrefix }, ({ key, value: stored, isDeletion }) => {
+      const read = (selection: Selection, offset: number): Promise<DatabaseFacts> =>
+        withRows(context, selection, ({ key, value: stored, isDeletion }) => {
           const value = open?.(key, stored) ?? stored;
           const at = table.at(key) + offset;
           table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
           table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
         });
-      const old = await read(before, 0, oldFlagPrefix(context, before, after));
-      const fresh = await read(after, SECOND, "to");
+      const [oldSelection, newSelection] = await selections(context, before, after);
+      const old = await read(oldSelection, 0);
+      const fresh = await read(newSelection, SECOND);
       const keys: string[] = [];
       table.forEach((key, at) => {
         const [oldBytes = 0, oldPrint, newBytes = 0, newPrint] = table.numbers.subarray(at, at + 2 * SECOND);

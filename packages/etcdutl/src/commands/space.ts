@@ -53,8 +53,7 @@ export const space = () =>
       const sums = prefixSums(flags, 4);
       const table = new KeyTable(3);
       let tombstones = 0;
-      const { revision } = selectionOf(flags, source);
-      const facts = await withRows(context, source, { flagPrefix: "to", revision }, ({ key, rowBytes, isDeletion }) => {
+      const facts = await withRows(context, selectionOf(flags, source), ({ key, rowBytes, isDeletion }) => {
         const at = table.at(key);
         const { numbers } = table;
         numbers[at + STORED] = (numbers[at + STORED] as number) + rowBytes;

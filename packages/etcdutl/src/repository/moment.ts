@@ -1,20 +1,21 @@
 // A moment of a repository as the source of a command.
-import { badArgs, terminalText } from "@etcd-ts/cli";
+import { terminalText } from "@etcd-ts/cli";
 import {
   type Base,
   chooseMoment,
   endText,
   type Moment,
+  parseTime,
   RepositoryError,
   timeText,
   type Wanted,
-  wantedMoment,
   zoneText,
 } from "@etcd-ts/backup";
 import type { JobOptions } from "@etcd-ts/server/storage";
-import type { CommandContext, Tool } from "../context.ts";
+import type { Selection } from "@etcd-ts/sources";
+import type { Tool } from "../context.ts";
 import { runJob } from "../run-job.ts";
-import { type Opened, placeOf, withRepository } from "./open.ts";
+import { type Opened, withRepository } from "./open.ts";
 import { remarksOn } from "./remarks.ts";
 import { type Reached, replay, UnusableBaseError } from "./replay.ts";
 
@@ -30,23 +31,24 @@ export interface Chosen {
   readonly selection: readonly string[];
 }
 
+/** @throws ExitError if the time is not one */
+export function wantedOf({ time, revision, chain }: Selection): Wanted {
+  const nowMs = Date.now();
+  return { timeMs: time === undefined ? undefined : parseTime(time, nowMs, "to-time"), revision, chain, nowMs };
+}
+
 /**
- * Calls `use` with a snapshot of the moment that the flags select, and says on standard error which one that is.
- * @param options.flagPrefix `to` for --to-time and --to-revision
+ * Calls `use` with a snapshot of the selected restore point, and says on standard error which one that is.
+ * @param folder takes the snapshot
  */
 export function withMoment<T>(
-  context: CommandContext,
-  location: string,
-  options: { readonly folder: string; readonly flagPrefix: string; readonly revision: number | undefined },
+  context: Tool,
+  selection: Selection,
+  folder: string,
   use: (file: string, chosen: Chosen) => T | Promise<T>,
 ): Promise<T> {
-  const { command, flags } = context;
-  const { folder, flagPrefix } = options;
-  const flagged = command.findFlag("--to-time") ? wantedMoment(flags, flagPrefix) : {};
-  if (options.revision !== undefined && flagged.timeMs !== undefined)
-    throw badArgs("--to-time and --rev cannot be used together");
-  const wanted = { ...flagged, revision: options.revision ?? flagged.revision };
-  return withRepository(context, placeOf(context, location), async (opened) => {
+  const wanted = wantedOf(selection);
+  return withRepository(context, selection, async (opened) => {
     const { repository, catalog } = opened;
     const moment = chooseMoment(repository, catalog, wanted);
     const reached = await fromNewestBase(context, opened, moment, (base, job) =>
@@ -56,9 +58,9 @@ export function withMoment<T>(
     announceMoment(context, opened, { wanted, moment, reached });
     const [{ revision, timeMs }, { chain }] = [reached, moment.span];
     const highestRevision = catalog.spans.reduce((highest, span) => Math.max(highest, span.lastRevision), 0);
-    const selection = [selectingFlag(opened, moment, revision), `--chain=${chain}`];
+    const flags = [selectingFlag(opened, moment, revision), `--chain=${chain}`];
     const { quotaBytes } = moment.bases[0] ?? {};
-    return await use(file.path, { chain, revision, timeMs, quotaBytes, highestRevision, selection });
+    return await use(file.path, { chain, revision, timeMs, quotaBytes, highestRevision, selection: flags });
   });
 }
 

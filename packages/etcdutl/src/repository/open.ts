@@ -2,7 +2,7 @@
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
 import { announceReader, type Catalog, problemLines, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
 import type { Selection } from "@etcd-ts/sources";
-import type { CommandContext, Tool } from "../context.ts";
+import type { Tool } from "../context.ts";
 
 export interface Opened {
   readonly repository: Repository;
@@ -12,12 +12,6 @@ export interface Opened {
 }
 
 export type RepositoryPlace = Pick<Selection, "location" | "s3Endpoint" | "identityFile">;
-
-/** Reads the flags of `readerFlags`, if the command has them. */
-export function placeOf({ command, flags }: CommandContext, location: string): RepositoryPlace {
-  const text = (name: string): string => (command.findFlag(`--${name}`) ? flags.string(name) : "");
-  return { location, s3Endpoint: text("s3-endpoint"), identityFile: text("identity") };
-}
 
 /** Calls `use` with a repository whose content can be read. Its errors end the command with one line. */
 export async function withRepository<T>(

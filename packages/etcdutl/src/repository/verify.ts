@@ -22,7 +22,7 @@ import type { CommandContext } from "../context.ts";
 import { LOST } from "../exit.ts";
 import { isJson, printJson } from "../print.ts";
 import { runJob } from "../run-job.ts";
-import { placeOf, withRepository } from "./open.ts";
+import { withRepository } from "./open.ts";
 import { replay, UnusableBaseError } from "./replay.ts";
 
 interface Checked {
@@ -37,10 +37,15 @@ interface Checked {
 }
 
 export function verifyRepository(context: CommandContext, location: string): Promise<void> {
-  const { io } = context;
+  const { io, flags } = context;
   return withRepository(
     context,
-    { ...placeOf(context, location), reportsProblems: true },
+    {
+      location,
+      s3Endpoint: flags.string("s3-endpoint"),
+      identityFile: flags.string("identity"),
+      reportsProblems: true,
+    },
     async ({ repository, catalog }) => {
       const [problems, archived] = [new Set<string>(), new Set<string>()];
       for (const { text, refusal } of catalog.problems) (refusal === "archived" ? archived : problems).add(text);

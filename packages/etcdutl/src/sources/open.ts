@@ -12,14 +12,12 @@ export async function withSource<T>(
   use: (source: Source) => Promise<T>,
 ): Promise<T> {
   if (!isRepository(selection.location)) return await withFileOrItsRemains(tool, selection, needs, use);
-  const [{ parseTime }, { withRepository }, { Bases, RepositorySource }] = [
-    await import("@etcd-ts/backup"),
+  const [{ wantedOf }, { withRepository }, { Bases, RepositorySource }] = [
+    await import("../repository/moment.ts"),
     await import("../repository/open.ts"),
     await import("./repository.ts"),
   ];
-  const { time, revision, chain } = selection;
-  const nowMs = Date.now();
-  const wanted = { timeMs: time === undefined ? undefined : parseTime(time, nowMs, "to-time"), revision, chain, nowMs };
+  const wanted = wantedOf(selection);
   return await withRepository(tool, selection, async (opened) => {
     using bases = new Bases(tool, opened, needs);
     const source = await RepositorySource.open(bases, wanted);
