@@ -60,7 +60,7 @@ function comparisonText(found: Deletions, { endpoints }: Options): string {
   const cluster = `the cluster${endpoints ? ` at ${endpoints.join(",")}` : ""}`;
   if (isCompared(found)) {
     const doubt =
-      kinship === "unknown" ? " They have no key in common, so it is unknown whether that is the same cluster." : "";
+      kinship === "unknown" ? " The compared keys do not show whether that is the same cluster." : "";
     return `Compared its end with ${cluster}, at revision ${revision}.${doubt}`;
   }
   const other = "it is another cluster, or has been restored to an earlier state";
