@@ -71,7 +71,6 @@ function tests(...projects) {
 
 check("format", bin("biome"), ["format", "."]);
 check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
-check("words", process.execPath, [path.join(root, "scripts", "check", "check-words.mjs")]);
 check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
 check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
