@@ -28,6 +28,8 @@ import type { Resumption } from "./resume.ts";
 import { type Cluster, contradicts, hadLease, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 
+/** The stored reason for the first base of a chain. */
+const FIRST_BASE = "the chain has no base";
 /** Changes that may have waited longer than this for the backup have no reliable time. */
 const LATE_MS = 5_000;
 const CATCH_UP_WAIT_MS = 500;
@@ -378,12 +380,13 @@ export class Recorder {
     this.#baseStartBytes.current = this.#baseStartBytes.saving;
     if (base.reason !== CHANGES_OUTGREW) this.#scheduleMs = base.timeMs;
     current.authUnchanged = { revision: base.earliestRevision, timeMs: base.timeMs };
-    log(`saved the base ${base.snapshot.name} at revision ${base.revision}: ${base.reason}`);
+    const why = base.reason === FIRST_BASE ? "it is the first snapshot of this chain" : base.reason;
+    log(`saved the base ${base.snapshot.name} at revision ${base.revision}: ${why}`);
   }
 
   #baseReason({ base, wantedBase, auth }: Current): string | undefined {
     if (wantedBase !== undefined) return wantedBase;
-    if (!base) return "the chain has no base";
+    if (!base) return FIRST_BASE;
     if (auth && auth.text !== base.auth) return AUTH_CHANGED;
     // A single run saves at most one scheduled base, however long that takes.
     const sinceMs = this.#scheduleMs ?? base.timeMs;
