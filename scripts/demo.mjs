@@ -1,5 +1,5 @@
-// `npm run demo`: backs up a temporary server, loses keys, brings them back, and restores a new member, with the real
-// tools. Installs and builds first if necessary. Exits with 1 if a result is wrong, and leaves nothing behind.
+// `npm run demo`: saves and restores a snapshot of a temporary server, defragments it, and brings deleted keys back,
+// with the real tools. Installs and builds first if necessary. Exits with 1 if a result is wrong, and leaves nothing behind.
 // @ts-check
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -55,17 +55,22 @@ const print = (text) => isEnding || process.stdout.write(`${text}\n`);
 /** @param {string} text */
 const explain = (text) => print(`\n# ${text}`);
 
-/** Starts a program of bin/, and collects what it prints. @param {string} line words without quotes */
+/**
+ * Starts a program of bin/, and collects what it prints.
+ * @param {string} line words, which may be in single quotes, and at the end perhaps `< FILE`
+ */
 function start(line) {
   if (isEnding) throw new Error("interrupted");
-  const [program = "", ...words] = line.split(" ");
+  const [command = "", input] = line.split(" < ");
+  const [program = "", ...words] = [...command.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
   const child = spawn(process.execPath, [path.join(root, "bin", program), ...words], {
     cwd: folder,
     env: program === "etcd" ? { PATH: env.PATH, SystemRoot: env.SystemRoot, HOME: folder, TMPDIR: folder } : env,
-    stdio: ["ignore", "pipe", "pipe"],
     timeout: program === "etcd" ? undefined : STEP_MS_MAX,
   });
   children.add(child);
+  // A program that ends early shows that in its exit code.
+  child.stdin.on("error", () => {}).end(input && fs.readFileSync(path.join(folder, input)));
   const output = { all: "", out: "" };
   for (const stream of [child.stdout, child.stderr])
     stream.setEncoding("utf8").on("data", (text) => (output.all += text));
@@ -84,7 +89,7 @@ async function run(line, expected) {
   const { output, closed } = start(line);
   const [code] = await closed;
   // In a pipe, the tools also write etcd's log lines.
-  for (const each of output.all.split("\n")) if (each !== "" && !each.includes("\tinfo\t")) print(each);
+  for (const each of output.all.split("\n")) if (each !== "" && !/[\t"]info[\t"]/.test(each)) print(each);
   if (code !== 0) throw new Error(`this command ended with exit code ${code}`);
   const isRight = typeof expected === "string" ? output.out === expected : expected.test(output.out);
   if (!isRight) throw new Error(`this command should have printed: ${expected}`);
@@ -113,33 +118,39 @@ async function serve(dataDir) {
 }
 
 async function demo() {
-  const keys = "/config/color\ngreen\n/config/replicas\n3\n";
   print("# Start a temporary server, and write two keys.");
   const stop = await serve("demo.etcd");
   await run("etcdctl put /config/color blue", "OK\n");
   await run("etcdctl put /config/replicas 3", "OK\n");
 
-  explain("Back up the cluster. Without --once, the backup keeps recording every change.");
-  await run("etcdctl backup run backup --once", /^Backed up to revision 3 /);
+  explain("Save a snapshot.");
+  await run("etcdctl snapshot save backup.db", "Snapshot saved at backup.db\n");
+
+  explain("Stop the server, as if it were lost. Restore a new member from the snapshot.");
+  await stop();
+  await run("etcdutl snapshot restore backup.db --data-dir restored.etcd", /^/);
+  await serve("restored.etcd");
+  await run("etcdctl get --prefix /config/", "/config/color\nblue\n/config/replicas\n3\n");
+
+  explain("A deleted value keeps its disk space. Compact the history, and defragment to release that space.");
+  fs.writeFileSync(path.join(folder, "large.txt"), "x".repeat(1_000_000));
+  await run("etcdctl put /cache/page < large.txt", "OK\n");
+  await run("etcdctl del /cache/page", "1\n");
+  await run("etcdctl compaction 5 --physical", "compacted revision 5\n");
+  await run("etcdctl defrag --cluster --when 'free > 30%'", /^released .* on 1 of 1 members$/m);
+
+  explain("Start a backup. Without --once, it keeps recording every change.");
+  await run("etcdctl backup run backup --once", /^Backed up to revision 5 /);
 
   explain("Change a key. Then delete both keys by accident.");
   await run("etcdctl put /config/color green", "OK\n");
   await run("etcdctl del --prefix /config/", "2\n");
-  await run("etcdctl backup run backup --once", /^Backed up to revision 5 /);
+  await run("etcdctl backup run backup --once", /^Backed up to revision 7 /);
 
-  explain("The backup shows the deletion at revision 5. Bring back the keys of revision 4.");
-  await run("etcdutl history backup --prefix /config/", / 5 +DELETE +\/config\/replicas\n/);
-  await run("etcdctl revert --prefix /config/ --from backup --to-revision 4", "2 keys put, 0 keys deleted\n");
-  await run("etcdctl get --prefix /config/", keys);
-
-  explain("Defragment the database, to release unused disk space.");
-  await run("etcdctl defrag", /^Finished defragmenting/);
-
-  explain("Stop the server, as if it were lost. Restore a new member from the backup, as of revision 4.");
-  await stop();
-  await run("etcdutl snapshot restore backup --to-revision 4 --data-dir restored.etcd", /^/);
-  await serve("restored.etcd");
-  await run("etcdctl get --prefix /config/", keys);
+  explain("The backup shows the deletion at revision 7. Bring back the keys of revision 6.");
+  await run("etcdctl history --prefix /config/ --from backup", / 7 .*\/config\/replicas/);
+  await run("etcdctl revert --prefix /config/ --from backup --rev 6", "2 keys put, 0 keys deleted\n");
+  await run("etcdctl get --prefix /config/", "/config/color\ngreen\n/config/replicas\n3\n");
 
   explain("All results are right. The manual starts at docs/README.md.");
 }

@@ -46,10 +46,15 @@ const groups: readonly CommandGroup[] = [
 export const ending = {
   examples: [
     "etcdctl snapshot save backup.db",
-    "etcdctl defrag --cluster --dry-run",
+    "etcdctl defrag --cluster --when='free > 30%'",
+    "etcdctl doctor",
     "etcdctl ls /",
+    "etcdctl deletions --from=backup.db",
     "etcdctl backup run /backup/etcd",
     "etcdctl revert /config/app --from=/backup/etcd",
+    "etcdctl member list -w table",
+    "etcdctl user add alice",
+    "etcdctl lock nightly -- ./job.sh",
   ],
   hint: "For snapshots and the files of a stopped member: etcdutl help",
 };

@@ -14,6 +14,8 @@ export const ending = {
   examples: [
     "etcdutl snapshot restore backup.db --data-dir=restored.etcd",
     "etcdutl defrag --data-dir=/var/lib/etcd",
+    "etcdutl salvage /var/lib/etcd --output=salvaged.db",
+    "etcdutl verify backup.db",
     "etcdutl ls backup.db /",
   ],
   hint:

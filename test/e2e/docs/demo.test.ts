@@ -7,6 +7,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks } from "../harness/doc-blocks.ts";
 import { cleanEnvironment, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
+import { shapeOf } from "./stage.ts";
 
 function startDemo(env: Record<string, string>) {
   const child = spawn(process.execPath, [path.join(repoRoot, "scripts", "demo.mjs")], { env: cleanEnvironment(env) });
@@ -43,7 +44,8 @@ it("the demo prints what the README shows, and ignores the user's cluster", asyn
   expect((await demo.closed)[0], demo.output).toBe(0);
   cluster.close();
   const [shown = ""] = codeBlocks("README.md", "console");
-  expect(demo.output.split("\n")).toEqual(expect.arrayContaining(shown.split("\n").filter((line) => line !== "...")));
+  const shapesOf = (text: string) => text.split("\n").map(shapeOf);
+  expect(shapesOf(demo.output)).toEqual(expect.arrayContaining(shapesOf(shown)));
   expect([connections, fs.readdirSync(temporary.path)]).toEqual([0, []]);
 });
 
