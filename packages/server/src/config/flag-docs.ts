@@ -1,12 +1,12 @@
-// Generates docs/reference/flags.md from the table of flags; a test compares the two.
+// Generates docs/reference/flags.md from the table of flags; a test compares the two, and UPDATE_GOLDEN=1 makes it
+// rewrite the page.
 import { featureGates } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 
 const INTRODUCTION = `# Flags of etcd
 
 Every flag of etcd 3.5 to 3.7 can be set on the command line, by an environment variable or in a configuration file, with etcd's precedence,
-checks and messages. This page is generated from the server's table of flags:
-\`UPDATE_GOLDEN=1 npx vitest run --project unit packages/server/src/config/flag-docs.test.ts\`.
+checks and messages.
 
 - With \`--config-file\` (YAML or JSON), all other flags and variables are ignored. It is an error to set both a flag and its variable.
 - Defaults are the same as in etcd 3.5. It is an error to set a flag both with and without \`experimental-\`.

@@ -5,8 +5,8 @@ etcdctl put /config/color green
 etcdctl del --prefix /config/
 etcdctl backup run repository --once
 
-#> "  3  PUT     /config/color  \"green\"\n"
-#> "  4  DELETE  /config/color\n"
+#> ", /config/color: PUT 5 bytes\n"
+#> ", /config/color: DELETE\n"
 #> "/config/color\ngreen\n"
 #> "1 key put, 0 keys deleted\n"
 #> "Using revision 3 of repository"
