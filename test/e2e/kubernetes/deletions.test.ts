@@ -105,7 +105,8 @@ describe.skipIf(!realBin || !hasKubernetes || !hasHelm)(
       expect([title, others], stdout).toEqual([expect.stringMatching(summary), []]);
       const { code, stderr } = await ctl(...command.trim().split(" ").slice(1));
       expect(code, stderr).toBe(0);
-      await plane.garbageIsCollected();
+      // The deletion of a Lease is routine, so the probe makes no entry.
+      await plane.garbageIsCollected("coordination.k8s.io/v1", "Lease");
       for (const [namespace, lines] of restored) expect(await objects(namespace), stderr).toEqual(lines);
       expect((await ctl("deletions")).stdout).toBe("");
     }
