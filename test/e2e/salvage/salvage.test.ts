@@ -118,6 +118,108 @@ it("a member with other voters is first told the better ways, and its damage sta
   expect((await run("etcdutl", ["verify", dataDir])).code).toBe(20);
 });
 
+describe.skipIf(!realBin)("a restored member of etcd", () => {
+  let folder: ReturnType<typeof temporaryFolder>;
+  let config: MemberConfig;
+  let oldDatabase: Buffer;
+
+  function copy(name: string): string {
+    const dataDir = path.join(folder.path, name);
+    execFileSync("cp", ["-a", config.dataDir, dataDir]);
+    return dataDir;
+  }
+
+  const segmentOf = (dataDir: string): string =>
+    path.join(dataDir, "member/wal", `${"0".repeat(16)}-${"0".repeat(16)}.wal`);
+
+  async function write(name: string): Promise<Member> {
+    const member = await start(config);
+    await using client = await connect({ endpoints: [member.endpoint] });
+    for (let i = 0; i < 30; i++) await client.kv.put(`/${name}/${i}`, `${name}-${i}-`.padEnd(1500, "x"));
+    return member;
+  }
+
+  beforeAll(async () => {
+    folder = temporaryFolder("salvage");
+    [config] = (await allocateMembers(folder.path, [realBin as string])) as [MemberConfig];
+    const snapshot = path.join(folder.path, "first.db");
+    await using first = await write("old");
+    await ctl(first, "snapshot", "save", snapshot);
+    await first.kill();
+    fs.rmSync(config.dataDir, { recursive: true });
+    const { name, peerUrl, dataDir } = config;
+    const cluster = [
+      "--name",
+      name,
+      "--initial-cluster",
+      `${name}=${peerUrl}`,
+      "--initial-advertise-peer-urls",
+      peerUrl,
+    ];
+    await must("etcdutl", ["snapshot", "restore", snapshot, "--data-dir", dataDir, ...cluster]);
+    oldDatabase = fs.readFileSync(databaseOf(dataDir));
+    await (await write("new")).stop();
+  });
+
+  afterAll(() => folder?.[Symbol.dispose]());
+
+  it("is not complete after etcd has made a new database from its log", async () => {
+    const dataDir = copy("emptied");
+    fs.rmSync(path.join(dataDir, "member", "snap"), { recursive: true });
+    await (await start({ ...config, dataDir })).stop();
+    const doubts = [expect.stringContaining("lacks the restored keys")];
+    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, keys: 30, doubts });
+  });
+
+  it("has a changed value reported, and replaced from the log", async () => {
+    const dataDir = copy("changed");
+    edit(databaseOf(dataDir), (bytes) => {
+      for (let at = bytes.indexOf("new-7-"); at >= 0; at = bytes.indexOf("new-7-")) bytes.write("bad", at);
+    });
+    const output = path.join(folder.path, "changed.db");
+    const damage = [expect.stringContaining("a value looks damaged")];
+    expect(await salvage(dataDir, "--output", output)).toMatchObject({ code: 0, keys: 60, damage });
+    expect(await must("etcdutl", ["get", output, "/new/7"])).toContain("new-7-");
+  });
+
+  it("is not told by verify to start on a hole in its log, as if that were a torn end", async () => {
+    const dataDir = copy("hole");
+    fs.writeFileSync(databaseOf(dataDir), oldDatabase);
+    edit(segmentOf(dataDir), (bytes) => {
+      const sector = Math.ceil(bytes.indexOf("new-10-") / 512) * 512;
+      bytes.fill(0, sector, sector + 512);
+    });
+    const { code, stdout } = await run("etcdutl", ["verify", dataDir]);
+    expect([code, stdout]).toEqual([20, expect.stringContaining("Do not start the member")]);
+    expect(stdout).toContain("59 keys can be salvaged");
+    await (await start({ ...config, dataDir })).stop();
+    const doubts = expect.arrayContaining([expect.stringContaining(".wal.broken has writes that etcd has cut off")]);
+    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, doubts });
+  });
+
+  it("is not complete after etcd has begun a new log beside its database", async () => {
+    const dataDir = copy("new-log");
+    fs.rmSync(path.join(dataDir, "member", "wal"), { recursive: true });
+    await (await start({ ...config, dataDir })).stop();
+    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, keys: 60 });
+  });
+
+  it("is read with a warning if a damaged record hides the later writes", async () => {
+    const dataDir = copy("record");
+    fs.writeFileSync(databaseOf(dataDir), oldDatabase);
+    edit(segmentOf(dataDir), (bytes) => bytes.write("bad", bytes.indexOf("new-10-")));
+    expect((await run("etcdutl", ["get", dataDir, "/old/1"])).stderr).toContain("the log is damaged");
+  });
+
+  it("has its keys printed past a damaged page, although its log is newer", async () => {
+    const dataDir = copy("behind");
+    fs.writeFileSync(databaseOf(dataDir), oldDatabase);
+    edit(databaseOf(dataDir), (bytes) => zeroPagesWith(bytes, "old-0-"));
+    const { code, stdout } = await run("etcdutl", ["get", dataDir, "/new/29"]);
+    expect([code, stdout]).toEqual([1, expect.stringContaining("new-29-")]);
+  });
+});
+
 describe("a damaged snapshot", () => {
   const KEYS = 200;
   const keyOf = (i: number): string => `/registry/pods/shop/p${String(i).padStart(3, "0")}`;

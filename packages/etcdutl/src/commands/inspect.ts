@@ -108,8 +108,11 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: str
   const [newest] = copies;
   if (!isUsable(newest)) {
     const otherWay = rescueText(copies);
+    const salvageText = copies.some(({ problem }) => problem === "damaged")
+      ? "`etcdutl salvage DIR --dry-run` shows what a damaged directory still has, which\nmay be newer than any snapshot.\n"
+      : "";
     return {
-      text: `None of these directories is usable${otherWay ? ` as it is.\n${otherWay}` : ". Restore"} the latest snapshot of the cluster:`,
+      text: `${salvageText}None of these directories is usable${otherWay ? ` as it is.\n${otherWay}` : ". Restore"} the latest snapshot of the cluster:`,
       commands: ["etcdutl snapshot restore SNAPSHOT --all --initial-cluster NAME=URL,... --data-dir NEW_DIR"],
     };
   }

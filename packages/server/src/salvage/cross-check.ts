@@ -229,8 +229,10 @@ class CrossCheck {
     const known = this.#findings.get(keyId);
     const seen = seenRevisionOf(write);
     const finding = { at, ordinal, revisions, seen };
-    // A lost entry may have deleted the key again.
-    const isUnbroken = isLive || evidence.remains.log.isUnbroken(index, keysIndex);
+    // A lost entry may have deleted the key again, but after the last compaction that would have left a row.
+    const uncompacted = history.holes.length === 0 ? history.timeline.around(this.#base.compactRevision)[1] : undefined;
+    const isUnbroken =
+      isLive || evidence.remains.log.isUnbroken(index, Math.min(keysIndex, uncompacted?.index ?? keysIndex));
     if (outcome === true && isUnbroken) {
       this.#findings.set(keyId, { ...(known?.certainty === "likely" ? known : finding), certainty: "certain" });
       this.#isClosed[keyId] = 1;

@@ -4,7 +4,7 @@ import { utf8Text } from "../lib/bytes.ts";
 import { Snapshot } from "../pb/raftpb.ts";
 import { emptyV2Content, encodeV2Store, type Member, memberFromJson } from "../storage/index.ts";
 import type { Remains } from "../storage/internal.ts";
-import { appliedOf } from "./attempt.ts";
+import { appliedOf } from "./candidate.ts";
 import type { Requests } from "./requests.ts";
 
 /** Returns no member if no file has the list. */

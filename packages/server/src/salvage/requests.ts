@@ -98,6 +98,15 @@ export interface LeaseEvent {
   readonly ttl: number | undefined;
 }
 
+export interface NameEvent {
+  readonly index: number;
+  readonly table: "authUsers" | "authRoles";
+  readonly name: string;
+  readonly isAdded: boolean;
+  /** The user who has sent the request. */
+  readonly by: string;
+}
+
 /** Summary of the log. Its lists of indexes are ascending. */
 export class Requests {
   /** The index of the entry that has a put, by the digest of the put. */
@@ -111,8 +120,10 @@ export class Requests {
   readonly alarmChanges: number[] = [];
   readonly confChanges: Entry[] = [];
   readonly attributes = new Map<bigint, Attributes>();
-  /** Whether the last write came from a user, which shows that authentication was on. */
-  hasUser = false;
+  /** Additions and deletions of users and roles. */
+  readonly nameEvents: NameEvent[] = [];
+  /** The highest revision that a client has compacted, or has seen on a key. */
+  seenRevision = 0;
   readonly #withoutWrites: number[] = [];
 
   static async read(log: LogRemains, keys: Keys, pace: Pace): Promise<Requests> {
@@ -131,10 +142,13 @@ export class Requests {
   }
 
   #add(index: number, request: InternalRaftRequest | undefined, keys: Keys): void {
-    const writes = request ? writesOf(request) : [];
+    const compares: Compare[] = [];
+    const writes = request ? writesOf(request, compares) : [];
     if (writes.length === 0 && !request?.leaseRevoke) this.#withoutWrites.push(index);
     if (!request) return;
-    if (writes.length > 0) this.hasUser = Boolean(request.header?.username);
+    const seen = writes[0] ? seenRevisionOf(writes[0]) : request.compaction?.revision;
+    this.seenRevision = Math.max(this.seenRevision, seen ?? 0);
+    for (const { key } of compares) keys.idOf(key);
     for (const { key, put } of writes) {
       const keyId = keys.idOf(key);
       if (!put) continue;
@@ -150,6 +164,13 @@ export class Requests {
     }
     if (leaseRevoke) this.revocations.push(index);
     if (changesAuth(request)) this.authChanges.push(index);
+    const { authUserAdd, authUserDelete, authRoleAdd, authRoleDelete } = request;
+    const [user, role] = [(authUserAdd ?? authUserDelete)?.name, authRoleAdd?.name ?? authRoleDelete?.role];
+    const name = user ?? role;
+    if (name) {
+      const [isAdded, by] = [(authUserAdd ?? authRoleAdd) !== undefined, request.header?.username ?? ""];
+      this.nameEvents.push({ index, table: user ? "authUsers" : "authRoles", name, isAdded, by });
+    }
     if (request.authDisable) this.authDisables.push(index);
     if (changesAlarm(request)) this.alarmChanges.push(index);
     const change = v2 && v2ChangeOf(v2);

@@ -7,7 +7,8 @@ import { alarmName } from "../etcdserver/internal.ts";
 import { compareBytes } from "../lib/bytes.ts";
 import { type JobOptions, type Member, OfflineError } from "../storage/index.ts";
 import { findRemains, type Job, jobOf, type Remains, requireSnapshotPath, writeSnapshot } from "../storage/internal.ts";
-import { type Attempt, appliedOf, attempt, type Candidate } from "./attempt.ts";
+import { type Attempt, attempt } from "./attempt.ts";
+import { appliedOf, type Candidate } from "./candidate.ts";
 import { contentOf } from "./content.ts";
 import type { KeyDoubt } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
@@ -15,6 +16,7 @@ import { Keys } from "./keys.ts";
 import { findMembers } from "./members.ts";
 import { Pace } from "./pace.ts";
 import { Requests } from "./requests.ts";
+import { LOOSE, UNSURE } from "./rows.ts";
 import type { Span } from "./timeline.ts";
 
 export interface SalvageOptions extends JobOptions {
@@ -156,6 +158,7 @@ async function bestAttempt(evidence: Evidence): Promise<Attempt & { readonly dam
     for (const candidate of candidatesOf(remains)) {
       const next = await attempt(evidence, candidate);
       if (!best) damage.push(...damageOf(next));
+      else if (damage.length === 0 && next.base.doubts.isEmpty) damage.push(`${own?.path}: it contradicts the log`);
       const isBetter = !best || next.base.doubts.weight < best.base.doubts.weight;
       await (isBetter ? best : next)?.[Symbol.asyncDispose]();
       if (isBetter) best = next;
@@ -172,6 +175,9 @@ function damageOf({ candidate: { database, tree }, base }: Attempt): string[] {
   const { snapIndex, log } = base.evidence.remains;
   const { tablesIndex } = base;
   const problems = [...base.history.problems, ...(tree?.damagedTables.values() ?? [])];
+  const { rows, order } = base.history;
+  const unsure = order.filter((row) => rows.has(row, UNSURE) && !rows.has(row, LOOSE)).length;
+  if (unsure > 0) problems.push(unsure === 1 ? "a value looks damaged" : `${unsure} values look damaged`);
   if (tree && tablesIndex < snapIndex)
     problems.push(`it is at index ${tablesIndex}, behind the snapshot at index ${snapIndex}`);
   if (log.indexes.length > 0 && log.lastIndex < tablesIndex) {

@@ -3,13 +3,14 @@ import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../../pb/raftpb.ts";
+import { BoltError, openBolt } from "../bolt/index.ts";
 import { realPath } from "../file-system.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { readWal, validSnapshots } from "../wal/index.ts";
+import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
-import { kindOfFile, openStore } from "../convert/store.ts";
+import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
 
 /** A file or directory, and its name in messages. */
 export interface NamedPath {
@@ -29,11 +30,17 @@ export async function refuseIfBehindLog(file: string, logger: Logger): Promise<v
 export async function compareWithLog(database: NamedPath, walDir: NamedPath, logger: Logger): Promise<void> {
   const index = indexOfDatabase(database.path);
   if (index === undefined) return;
-  // If the log is elsewhere or damaged, which `verify` reports, the database is all there is.
-  const log = await lastRequests(walDir.path).catch(() => undefined);
+  // If the log is elsewhere or damaged, the database is all there is.
+  const log = await lastRequests(walDir.path).catch((error: unknown) => {
+    if (!(error instanceof WalError) || (error.kind !== "crcMismatch" && error.kind !== "badRecord")) return undefined;
+    const fields = { path: database.name, "wal-dir": walDir.name };
+    logger.warn("the log is damaged, so this database may lack the last writes; `etcdutl salvage` reads both", fields);
+    return undefined;
+  });
   if (!log || log.last <= index) return;
   const { isIndexExact, isOnlyMember } = factsOf(database.path);
   if (isIndexExact && (isOnlyMember || log.committed > index)) {
+    refuseIfDamaged(database);
     const bySalvage = "`etcdutl salvage` on the data directory writes a snapshot with all writes";
     const advice =
       index < log.snapshotIndex
@@ -49,6 +56,14 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
     "wal-dir": walDir.name,
     "wal-index": log.last,
   });
+}
+
+/** etcd would not start on damaged pages, so that is the first thing to say. */
+function refuseIfDamaged({ path: file, name }: NamedPath): void {
+  if (kindOfFile(file) !== "bbolt") return;
+  using bolt = openBolt(file);
+  const [problem] = bolt.check();
+  if (problem !== undefined) throw damageAsError(name, new BoltError(problem));
 }
 
 /** Returns whether the log has requests that the database lacks; false if the log cannot be read. */

@@ -140,7 +140,6 @@ export function openBoltRemains(path: string): DatabaseRemains | undefined {
 
 class BoltRemains implements DatabaseRemains {
   readonly path: string;
-  readonly hasRowSums = false;
   readonly problems: string[] = [];
   readonly trees: Tree[] = [];
   readonly #pages: BoltPages;

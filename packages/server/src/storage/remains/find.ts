@@ -14,7 +14,7 @@ import { decodeV2Store } from "../schema/index.ts";
 import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
 import { openBoltRemains } from "./bolt.ts";
 import { LmdbRemains } from "./lmdb.ts";
-import { LogRemains } from "./log.ts";
+import { LogRemains, segmentsIn } from "./log.ts";
 import type { DatabaseRemains } from "./types.ts";
 
 const HASH_BYTES = 32;
@@ -31,6 +31,8 @@ export interface Remains extends Disposable {
   /** The result of comparing a snapshot's sha256; undefined if there is none. */
   readonly hasRightHash: boolean | undefined;
   readonly log: LogRemains;
+  /** Copies of segments with committed entries that etcd has cut off the log, taking damage for a torn end. */
+  readonly cutSegments: readonly string[];
   /** The newest intact `.snap` file. */
   readonly snap: Snapshot | undefined;
   /** The highest index in the name of a `.snap` file. */
@@ -99,8 +101,8 @@ async function ofFile(file: string, job: Job, opened: Disposable[]): Promise<Fou
   // Any other size than whole sectors is that of a snapshot, whose end may be missing.
   const rest = database.sizeBytes % 512;
   const hasRightHash = rest === 0 ? undefined : rest === HASH_BYTES && (await hasRightHashMeanwhile(file));
-  const log = await LogRemains.read(undefined, job);
-  const none = { snap: undefined, snapIndex: 0, problems: [], isDatabaseLost: false };
+  const log = await LogRemains.read([], job);
+  const none = { snap: undefined, snapIndex: 0, cutSegments: [], problems: [], isDatabaseLost: false };
   return { ...none, dataDir: undefined, databases: [database], hasRightHash, log };
 }
 
@@ -129,11 +131,18 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
       problems.push(`${file}: ${isFile ? "it has no intact page" : "it is missing"}`);
     return database ?? [];
   });
-  const log = await LogRemains.read(paths.walDir, job);
+  const log = await LogRemains.read(segmentsIn(paths.walDir), job);
   opened.push(log);
   if (log.indexes.length === 0) {
     if (databases.length === 0) throw new OfflineError(`${dataDir} has neither a database nor a log that can be read`);
     problems.push(`${paths.walDir}: it has no entries`);
+  }
+  const cutSegments: string[] = [];
+  for (const file of segmentsIn(paths.walDir, ".broken")) {
+    using copy = await LogRemains.read([file], job);
+    const isCut = (index: number): boolean =>
+      index <= copy.commit && index >= (log.indexes[0] ?? 0) && copy.termOf(index) !== log.termOf(index);
+    if (copy.indexes.some(isCut)) cutSegments.push(file);
   }
   const snapNames = names.filter(isSnapFile);
   let snap: Snapshot | undefined;
@@ -145,7 +154,7 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
   const indexes = snapNames.map((name) => Number.parseInt(/-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? "0", 16));
   const snapIndex = Math.max(0, ...indexes.filter(Number.isSafeInteger));
   const isDatabaseLost = databases[0]?.path !== own;
-  return { dataDir, databases, isDatabaseLost, hasRightHash: undefined, log, snap, snapIndex, problems };
+  return { dataDir, databases, isDatabaseLost, hasRightHash: undefined, log, cutSegments, snap, snapIndex, problems };
 }
 
 function readSnap(file: string): Snapshot | undefined {

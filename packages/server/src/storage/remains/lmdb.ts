@@ -36,7 +36,7 @@ const isDamage = (error: unknown): error is Error => error instanceof LmdbFileEr
 
 export class LmdbRemains implements DatabaseRemains {
   readonly path: string;
-  readonly hasRowSums: boolean;
+  readonly #hasSums: boolean;
   readonly problems: string[] = [];
   readonly trees: Tree[] = [];
   readonly #fd: number;
@@ -66,7 +66,7 @@ export class LmdbRemains implements DatabaseRemains {
         if (typeof tree !== "string") this.trees.push(tree);
         else if (i === 0) this.problems.push(tree);
       }
-      this.hasRowSums = this.#opened.every(({ hasSums }) => hasSums);
+      this.#hasSums = this.#opened.every(({ hasSums }) => hasSums);
     } catch (error) {
       fs.closeSync(this.#fd);
       throw error;
@@ -156,7 +156,7 @@ export class LmdbRemains implements DatabaseRemains {
       if (keyBytes !== REVISION_BYTES && keyBytes !== TOMBSTONE_REVISION_BYTES) continue;
       try {
         const rows = new TreeCursor(this.#whole, { ...EMPTY_TREE, root: number }, 0, "");
-        while (rows.next()) if (!emit(rows, this.hasRowSums, sink)) sink.endLeaf();
+        while (rows.next()) if (!emit(rows, this.#hasSums, sink)) sink.endLeaf();
       } catch (error) {
         if (!isDamage(error)) throw error;
       }

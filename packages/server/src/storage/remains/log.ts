@@ -21,9 +21,16 @@ const PROBLEMS_MAX = 5;
 /** A frame is larger than this, so that damaged bytes bound the number of entries that they had. */
 const FRAME_BYTES_MIN = 16;
 
-function segmentsIn(dir: string): string[] {
+/** Returns the segments of a log in order, or the copies of segments whose names have an ending. */
+export function segmentsIn(dir: string, ending = ""): string[] {
   try {
-    return fs.readdirSync(dir).filter(parseSegmentName).sort();
+    const isSegment = (name: string) =>
+      name.endsWith(ending) && parseSegmentName(name.slice(0, name.length - ending.length));
+    return fs
+      .readdirSync(dir)
+      .filter(isSegment)
+      .sort()
+      .map((name) => path.join(dir, name));
   } catch (error) {
     if (hasCode(error, "ENOENT")) return [];
     throw error;
@@ -41,6 +48,8 @@ export class LogRemains implements Disposable {
   lostAtEnd: "none" | "one" | "any" = "none";
   /** Whether the log begins with an empty database, and not with a restored one. */
   isFromEmpty = false;
+  /** Whether the log has the record with which a restore begins it. */
+  isRestored = false;
   readonly #terms: number[] = [];
   readonly #segments: number[] = [];
   readonly #offsets: number[] = [];
@@ -52,12 +61,9 @@ export class LogRemains implements Disposable {
   #damagedBytes = 0;
   #bytes: number | undefined;
 
-  /** A missing directory is a log without entries. */
-  static async read(dir: string | undefined, job: Job): Promise<LogRemains> {
+  static async read(files: readonly string[], job: Job): Promise<LogRemains> {
     const log = new LogRemains();
-    if (dir === undefined) return log;
     try {
-      const files = segmentsIn(dir).map((name) => path.join(dir, name));
       const totalBytes = files.reduce((sum, file) => sum + fs.statSync(file).size, 0);
       let doneBytes = 0;
       for (const file of files) {
@@ -66,7 +72,7 @@ export class LogRemains implements Disposable {
           job.progress("reading the log", doneBytes + offset, totalBytes);
         });
       }
-      log.isFromEmpty = log.indexes[0] === 1 && !log.#mayBeRestored;
+      log.isFromEmpty = log.indexes[0] === 1 && !log.isRestored && !log.#mayBeRestored;
       return log;
     } catch (error) {
       log[Symbol.dispose]();
@@ -182,7 +188,7 @@ export class LogRemains implements Disposable {
       else if (record.type === RecordType.state) this.commit = Math.max(this.commit, HardState.decode(data).commit);
       else if (record.type === RecordType.snapshot) {
         const { index, term } = Snapshot.decode(data);
-        if (index > 0 && term === 1) this.#mayBeRestored = true;
+        if (index > 0 && term === 1) this.isRestored = true;
         // A snapshot from the leader replaces the entries that were not committed.
         if (index > 0 && this.termOf(index) !== term)
           this.#dropAfter(Math.max(this.commit, index > this.lastIndex ? 0 : index));

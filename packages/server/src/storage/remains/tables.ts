@@ -18,7 +18,7 @@ export function readTables(names: Iterable<string>, walk: (name: string, sink: R
   for (const name of names) {
     if (name === "key") continue;
     if (!(BUCKETS as readonly string[]).includes(name)) {
-      damagedTables.set(quotedName(name), "etcd has no such bucket");
+      damagedTables.set(quotedName(name), `etcd has no bucket ${quotedName(name)}`);
       continue;
     }
     const rows: Row[] = [];

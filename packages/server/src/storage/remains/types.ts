@@ -34,8 +34,6 @@ export interface DatabaseRemains extends Disposable {
   readonly path: string;
   readonly sizeBytes: number;
   readonly bytesRead: number;
-  /** Whether a checksum has confirmed each row that a sink gets. */
-  readonly hasRowSums: boolean;
   /** Damage of the meta pages, the roots, and the size of the file. */
   readonly problems: readonly string[];
   /** The trees of the meta pages that have a readable root, the newest first. */

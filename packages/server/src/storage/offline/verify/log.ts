@@ -102,8 +102,13 @@ async function verifySegment(
       } catch (error) {
         if (!(error instanceof WalError)) throw error;
         if (error.kind === "unexpectedEof" && position.isLast) {
-          const consequence = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}; an incomplete record was never acknowledged`;
-          report.repairable(error.message, consequence);
+          const truncation = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}`;
+          if (await hasLaterWrites(reader, state.lastIndex)) {
+            report.lost(
+              error.message,
+              `${truncation}, although committed entries follow. Do not start the member: they are ${LOST}`,
+            );
+          } else report.repairable(error.message, `${truncation}; an incomplete record was never acknowledged`);
         } else {
           report.lost(error.message, `${CONSEQUENCE_CORRUPT} (the last valid entry is ${state.lastIndex})`);
         }
@@ -129,6 +134,26 @@ async function verifySegment(
   } finally {
     await file.close();
   }
+}
+
+/**
+ * Returns whether the damage is no torn last write: a later record commits the damaged entry, and an entry follows that
+ * record. One write has its entries first.
+ */
+async function hasLaterWrites(reader: RecordReader, lastIndex: number): Promise<boolean> {
+  let isCommitted = false;
+  while (typeof (await reader.skipDamage()) !== "string") {
+    try {
+      for (let record = await reader.next(); record; record = await reader.next()) {
+        if (isCommitted && record.type === RecordType.entry) return true;
+        if (record.type !== RecordType.state || !fitsItsType(record)) continue;
+        isCommitted ||= HardState.decode(record.data ?? new Uint8Array(0)).commit > lastIndex;
+      }
+    } catch (error) {
+      if (!(error instanceof WalError)) throw error;
+    }
+  }
+  return false;
 }
 
 /** Checks that only zeros follow the last record. */

@@ -115,7 +115,9 @@ function checkMetaRow(key: string, value: Buffer, facts: RowFacts): string | und
       return Number.isSafeInteger(counterOf(value)) ? undefined : "invalid term";
     case "scheduledCompactRev":
     case "finishedCompactRev":
-      return value.length === REVISION_BYTES && value[8] === 0x5f ? undefined : "invalid revision";
+      return value.length === REVISION_BYTES && value[8] === 0x5f && mainOfRevisionKey(value) >= 0
+        ? undefined
+        : "invalid revision";
     case "confState":
       return isJsonObject(parseJson(utf8Text(value))) ? undefined : "invalid Raft configuration";
     case "storageVersion":
