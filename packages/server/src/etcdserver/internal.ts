@@ -2,6 +2,5 @@
 export { disputedRefusal, OWN_RULES, refusalBy, withoutRanges } from "./apply/admission.ts";
 export { AlarmStore, alarmName } from "./apply/alarms.ts";
 export { type ApplyDeps, applyRequest } from "./apply/applier.ts";
-export { createQuota } from "./apply/quota.ts";
 export { applyV2Request, asV2Request, v2ChangeOf } from "./apply/v2-request.ts";
 export { membersOfLog } from "./bootstrap/members-of-log.ts";

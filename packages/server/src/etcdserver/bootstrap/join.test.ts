@@ -31,6 +31,6 @@ test.each([
     versions: async () => ({ server: "3.5.30", cluster: "3.5.0" }),
     isDowngradeEnabled: async () => false,
   };
-  const deps = { clock: systemClock, config, remote, logger: silentLogger } as JoinDeps;
+  const deps = { clock: systemClock, config, remote, logger: silentLogger, resolveHost: async (host: string) => host };
   expect(await joinRunningCluster(deps)).toMatchObject({ localId: 3n });
 });
