@@ -131,7 +131,7 @@ async function salvageRemains(
 }
 
 function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
-  const candidates = databases.flatMap((database) => database.trees.map((tree) => ({ database, tree })));
+  const candidates = databases.flatMap((database) => [...new Set(database.trees)].map((tree) => ({ database, tree })));
   // The root of the newest meta page may be a stale one.
   yield* candidates.sort((a, b) => appliedOf(b.tree).index - appliedOf(a.tree).index);
   const [database] = databases;

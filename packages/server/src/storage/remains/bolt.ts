@@ -156,7 +156,8 @@ class BoltRemains implements DatabaseRemains {
       this.problems.push(`it is truncated to ${this.sizeBytes} bytes of ${declaredBytes}`);
     for (const [i, { root }] of metas.entries()) {
       const isNewest = i === 0 && metas.length === 2;
-      const tree = this.#treeAt(root, isNewest ? "newest" : "older");
+      const same = root === metas[0]?.root ? this.trees[0] : undefined;
+      const tree = same ?? this.#treeAt(root, isNewest ? "newest" : "older");
       if (typeof tree !== "string") this.trees.push(tree);
       else if (i === 0) this.problems.push(tree);
     }

@@ -36,7 +36,7 @@ export interface DatabaseRemains extends Disposable {
   readonly bytesRead: number;
   /** Damage of the meta pages, the roots, and the size of the file. */
   readonly problems: readonly string[];
-  /** The trees of the meta pages that have a readable root, the newest first. */
+  /** The trees of the meta pages that have a readable root, the newest first. In a snapshot, both are the same. */
   readonly trees: readonly Tree[];
   /** Searches all pages for roots. Returns the newest few whose consistent index is at most `indexMax`. */
   searchTrees(indexMax: number): Tree[];
