@@ -152,7 +152,7 @@ describe.skipIf(!realBin || process.platform !== "linux")("the cost beside a sto
       "auth enable",
     ])
       await must("etcdctl", [`--endpoints=${member.endpoint}`, ...line.split(" ")], { bin: realBin! });
-  });
+  }, 600_000);
 
   afterAll(async () => {
     await member?.kill();
