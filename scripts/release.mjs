@@ -4,7 +4,7 @@
 // runs under qemu-user on glibc 2.28; CI skips that for its own CPU.
 //
 //   npm run release -- --dry-run          everything but publishing
-//   npm run release -- --version 0.3.0    sets this version in all packages, and nothing else
+//   npm run release -- --version 0.4.0    sets this version in all packages, and nothing else
 //   npm run release -- --archives         builds and tests the archives and the .deb, and nothing else
 //     --platform NAME                     only this archive, such as linux-amd64; may be repeated
 //     --rpm                               also the .rpm
@@ -44,7 +44,7 @@ function edit(file, change) {
 
 /** Sets the version of all packages, and of their dependencies on one another. */
 function setVersion(version) {
-  if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version)) throw new Error(`${version} is not a version such as 0.3.0`);
+  if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version)) throw new Error(`${version} is not a version such as 0.4.0`);
   const update = (entry) => {
     entry.version = version;
     for (const name of Object.keys(entry.dependencies ?? {})) {
