@@ -116,8 +116,12 @@ export const get = () =>
       if (streaming || !pagedRange || !canPage(request) || hasRevisionFilter(request))
         return printResultHint(context, await printAtOnce());
       // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
+      // A signal would load the full client, and the end of the command ends its calls anyway.
       const call: Client["call"] = (method, page, given) =>
-        client.call(method, request.serializable ? { ...page, serializable: true } : page, given);
+        client.call(method, request.serializable ? { ...page, serializable: true } : page, {
+          ...given,
+          signal: undefined,
+        });
       let pages: RangePages | undefined;
       const printInPages = async (): Promise<KeyValue | undefined> => {
         let end = { more: false, count: 0 };
