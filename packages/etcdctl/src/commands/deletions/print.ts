@@ -59,8 +59,7 @@ function comparisonText(found: Deletions, { endpoints }: Options): string {
   const { compared: { kinship, revision, failure } = {}, lastRevision } = found;
   const cluster = `the cluster${endpoints ? ` at ${endpoints.join(",")}` : ""}`;
   if (isCompared(found)) {
-    const doubt =
-      kinship === "unknown" ? " The compared keys do not show whether that is the same cluster." : "";
+    const doubt = kinship === "unknown" ? " The compared keys do not show whether that is the same cluster." : "";
     return `Compared its end with ${cluster}, at revision ${revision}.${doubt}`;
   }
   const other = "it is another cluster, or has been restored to an earlier state";
