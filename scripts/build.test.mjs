@@ -37,7 +37,7 @@ it("an everyday command of etcdctl loads neither the other commands nor modules 
   const loaded = loadedBy("etcdctl", "put", "--help");
   expect(loaded.includes("Put a key")).toBe(true);
   expect(
-    ["Check endpoint health", "NativeModule child_process", "grpc.max_"].filter((text) => loaded.includes(text)),
+    ["Check endpoint health", "NativeModule worker_threads", "grpc.max_"].filter((text) => loaded.includes(text)),
   ).toEqual([]);
 });
 

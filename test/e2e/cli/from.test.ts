@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
-import { type Client, connect } from "@etcd-ts/client";
+import { type Client, connect, putOp } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -67,7 +67,9 @@ it.each([
   const live = await out(`${line} --rev=${blue}`);
   expect(live).not.toBe("");
   for (const source of SOURCES) {
-    expect((await out(`${line} --rev=${blue} --from=${source}`)).replace(/ at 20[^\n]*?[+-]\d\d:\d\d/g, "")).toBe(live);
+    expect(
+      (await out(`${line} --rev=${blue} --from=${source}`)).replace(/ (?:at|between|and) 20[^\n]*?[+-]\d\d:\d\d/g, ""),
+    ).toBe(live);
   }
 });
 
@@ -85,7 +87,7 @@ it("get -w json, space and etcdutl's commands take --rev on every source", async
 
 it("history has the same filters on every source", async () => {
   const revisions = (text: string) =>
-    [...text.matchAll(/(?:^revision |^| {2})(\d+)(?: at |,| {2})/gm)].map(([, each]) => Number(each));
+    [...text.matchAll(/(?:^revision |^| {2})(\d+)(?: at | between |,| {2})/gm)].map(([, each]) => Number(each));
   for (const [filter, expected] of [
     ["--prefix /app/c --deletions", [blue + 1]],
     ["--prefix /app/ --limit=2", [blue + 1, blue]],
@@ -171,12 +173,17 @@ it("del --dry-run names the keys and deletes none, and revert reaches a key that
 });
 
 it("a backup that is far behind catches up from a snapshot, and can restore every revision", async () => {
+  // So many revisions that a watch would block the member's writes for seconds.
+  const success = Array.from({ length: 5 }, (_, i) => putOp(`/filler/${i}`, "x"));
+  for (let i = 0; i < 250; i++)
+    await Promise.all(Array.from({ length: 100 }, () => client.call(KV.methods.txn, { success })));
   const first = (await revision()) + 1;
   for (let i = 0; i < 3_000; i++) await (i % 10 === 9 ? client.delete("/count") : client.put("/count", String(i)));
   const sent = () => metric(member, "etcd_debugging_mvcc_events_total");
   const before = await sent();
   await out("backup run repository --once");
-  expect((await sent()) - before).toBeLessThan(100);
+  // The watch has given up after a small part of the 128,000 changes.
+  expect((await sent()) - before).toBeLessThan(64_000);
   expect(await rangesOf(at("repository"))).toMatchObject([{ lastRevision: first + 2_999, bases: [{}] }]);
   expect(await utl(`get repository /count --rev=${first + 1_234}`)).toBe("/count\n1234\n");
   expect(await out("backup verify repository")).toMatch(/clean\n$/);

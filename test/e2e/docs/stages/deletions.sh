@@ -21,5 +21,6 @@ etcdctl put /config/db new
 #> "Verdict, read back from the cluster:\n  40 restored: /apisix/routes/1, /apisix/routes/10, /apisix/routes/11, /apisix/routes/12, /apisix/routes/13, and 35 more\n"
 #> "after revision 7: 3 keys under /gateway/routes/ (3 missing)\n  etcdctl "
 #> "3 keys put, 0 keys deleted\n"
-#> "  1 replaced by a new one:\n    /config/db\nError: 1 key is not back. To put the old ones in the place of those that exist, repeat the command with --replace=/config/db\n"
+#> "  1 replaced by a new one:\n    /config/db\n"
+#> "Error: 1 key is not back. To put the old ones in the place of those that exist, repeat the command with --replace=/config/db\n"
 #> "  1 restored: /config/db\n"
