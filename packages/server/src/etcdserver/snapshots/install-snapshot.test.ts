@@ -11,7 +11,7 @@ it("reads all state from the new database before the snapshot's index counts as 
       get: (_target, key) => Reflect.get(fields, key) ?? (() => void calls.push(`${name}.${String(key)}`)),
     });
   const allRecorded = (...names: string[]) => Object.fromEntries(names.map((name) => [name, recorded(name)]));
-  const deps = allRecorded("applied", "apply", "disputes", "received", "snapshotter", "transport");
+  const deps = allRecorded("applied", "apply", "received", "releases", "snapshotter", "transport");
   const cluster = recorded("cluster", { localId: 1n, members: () => [{ id: 1n }, { id: 2n }] });
   const auth = { store: recorded("auth") };
   const state = { ...allRecorded("alarms", "backend", "lessor", "store"), auth, cluster };
@@ -32,6 +32,6 @@ it("reads all state from the new database before the snapshot's index counts as 
     "applied.reach",
     "transport.removeAllPeers",
     "transport.addPeer",
-    "disputes.skippedEntries",
+    "releases.changed",
   ]);
 });
