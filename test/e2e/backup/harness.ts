@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
+import { Output } from "../harness/output.ts";
 import { must, repoRoot, run, until } from "../harness/processes.ts";
 
 /** The backup commands are always ours, whichever server is tested. */
@@ -20,16 +21,18 @@ export interface Range {
 export class Backup implements AsyncDisposable {
   readonly process: ChildProcess;
   readonly #exit: Promise<unknown[]>;
-  log = "";
+  readonly #output: Output;
 
   constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}, bin = tools) {
     this.process = spawn(path.join(bin, "etcdctl"), ["backup", "run", ...args], {
       env: { PATH: process.env["PATH"], ...env },
     });
-    this.process.stderr?.on("data", (piece: Buffer) => {
-      this.log += piece.toString();
-    });
+    this.#output = new Output(this.process.stderr);
     this.#exit = once(this.process, "close");
+  }
+
+  get log(): string {
+    return this.#output.text;
   }
 
   async logs(text: string): Promise<void> {

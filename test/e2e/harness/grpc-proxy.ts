@@ -2,12 +2,13 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
+import { Output } from "./output.ts";
 import { freePort, must, ourBin, until } from "./processes.ts";
 
 export class GrpcProxy implements AsyncDisposable {
   readonly endpoint: string;
   readonly process: ChildProcess;
-  #log = "";
+  readonly #output: Output;
 
   private constructor(port: number, flags: readonly string[], folder: string, bin: string) {
     this.endpoint = `127.0.0.1:${port}`;
@@ -16,16 +17,14 @@ export class GrpcProxy implements AsyncDisposable {
       cwd: folder,
       stdio: ["ignore", "ignore", "pipe"],
     });
-    this.process.stderr?.on("data", (chunk: Buffer) => {
-      this.#log += chunk.toString();
-    });
+    this.#output = new Output(this.process.stderr);
   }
 
   static async start(folder: string, flags: readonly string[], bin = ourBin): Promise<GrpcProxy> {
     const proxy = new GrpcProxy(await freePort(), flags, folder, bin);
     await until("the proxy serves", () => {
-      if (proxy.process.exitCode !== null) throw new Error(proxy.#log);
-      return proxy.#log.includes("started gRPC proxy");
+      if (proxy.process.exitCode !== null) throw new Error(proxy.#output.text);
+      return proxy.#output.text.includes("started gRPC proxy");
     });
     return proxy;
   }

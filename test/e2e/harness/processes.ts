@@ -11,6 +11,7 @@ import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
+import { Output } from "./output.ts";
 
 export const repoRoot = path.dirname(path.dirname(path.dirname(path.dirname(fileURLToPath(import.meta.url)))));
 /** The programs under test. ETCD_TEST_BIN names another folder, for example the real programs to validate a test. */
@@ -179,7 +180,7 @@ export class Member implements AsyncDisposable {
   readonly dataDir: string;
   readonly process: ChildProcess;
   readonly #ended: Promise<void>;
-  #log = "";
+  readonly #output: Output;
 
   private constructor(options: MemberOptions, clientPort: number, peerPort: number) {
     this.endpoint = `127.0.0.1:${clientPort}`;
@@ -201,11 +202,7 @@ export class Member implements AsyncDisposable {
         cwd: path.dirname(options.dataDir),
       },
     );
-    const keep = (chunk: Buffer) => {
-      this.#log = (this.#log + chunk.toString()).slice(-1_000_000);
-    };
-    this.process.stdout?.on("data", keep);
-    this.process.stderr?.on("data", keep);
+    this.#output = new Output(this.process.stdout, this.process.stderr);
     running.add(this.process);
     this.#ended = new Promise((resolve) => {
       this.process.once("close", () => {
@@ -213,7 +210,7 @@ export class Member implements AsyncDisposable {
         resolve();
       });
       this.process.once("error", (error) => {
-        this.#log += `${error}\n`;
+        this.#output.add(`${error}\n`);
         resolve();
       });
     });
@@ -238,7 +235,7 @@ export class Member implements AsyncDisposable {
 
   /** The server's output so far (the last megabyte). */
   get log(): string {
-    return this.#log;
+    return this.#output.text;
   }
 
   get isRunning(): boolean {
@@ -253,12 +250,12 @@ export class Member implements AsyncDisposable {
 
   async ready(limitMs = WAIT_LIMIT_MS): Promise<void> {
     await until(`server on ${this.endpoint} is healthy`, () => !this.isRunning || this.isHealthy(), limitMs);
-    if (!this.isRunning) throw new Error(`the server ended early:\n${this.#log.slice(-3000)}`);
+    if (!this.isRunning) throw new Error(`the server ended early:\n${this.log.slice(-3000)}`);
   }
 
   /** Waits for a raft snapshot, which the server saves in the background after the write that caused it. */
   async untilSnapshot(): Promise<void> {
-    await until("a snapshot is saved", () => this.#log.includes("saved snapshot"));
+    await until("a snapshot is saved", () => this.log.includes("saved snapshot"));
   }
 
   async #end(signal: NodeJS.Signals): Promise<void> {
