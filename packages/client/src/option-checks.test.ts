@@ -9,6 +9,7 @@ let client: Client;
 beforeAll(async () => {
   fake = await FakeServer.start();
   fake.on(KV.methods.range, () => ({}));
+  fake.on(KV.methods.put, ({ lease }) => ({ header: { revision: lease === 0n ? 2 : 3 } }));
   client = await connect({ endpoints: fake.endpoint });
 });
 
@@ -62,6 +63,14 @@ it.each<[string, () => unknown]>([
 
 it.each([Number.MAX_SAFE_INTEGER, Number.POSITIVE_INFINITY])("a timeout of %d ms is no limit", async (timeoutMs) => {
   expect(await client.get("a", { timeoutMs })).toBeNull();
+});
+
+it.each([false, ""])("%j leaves a lease, a limit, a revision or a login unset", async (blank) => {
+  const login = { username: blank, password: blank, token: blank, keepAliveTimeMs: blank, onAttemptFailed: blank };
+  await using own = await connect(untyped({ endpoints: fake.endpoint, ...login }));
+  expect(await own.put("a", "b", untyped({ lease: blank }))).toMatchObject({ modRevision: 2 });
+  expect(await own.getAll("a", untyped({ limit: blank, revision: blank })).keys()).toEqual([]);
+  await expect(connect(untyped({ dialTimeoutMs: blank }))).rejects.toThrow("the option dialTimeoutMs must be");
 });
 
 it.each([
