@@ -37,7 +37,7 @@ export {
 } from "./names.ts";
 export { announceReader, hasExited, ownPresence } from "./presence.ts";
 export { type Pruned, type PruneOptions, prune } from "./prune.ts";
-export { lastMomentText, readBase, readChanges, readFrames, readRecorded } from "./read.ts";
+export { earliestMsOf, lastMomentText, readBase, readChanges, readFrames, readRecorded } from "./read.ts";
 export { isFarFewer, replacedSpans } from "./replaced.ts";
 export { type Place, Repository } from "./repository.ts";
 export { hasRule } from "./retention.ts";

@@ -158,7 +158,7 @@ export interface DatedChange extends Change {
 }
 
 /** Returns the end of the last period before a change, unless the writer has received the change when it was made. */
-function earliestMsOf(
+export function earliestMsOf(
   periods: Span["periods"],
   { frame, sinceMs }: FrameHeader,
 ): (timeMs: number) => number | undefined {

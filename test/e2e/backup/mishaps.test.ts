@@ -167,7 +167,7 @@ it("a change from an outage has no exact time, and a query for that period finds
     bin: tools,
     env: clock.env,
   });
-  await client.put("outage/a", "meanwhile");
+  const { modRevision } = await client.put("outage/a", "meanwhile");
   await client.delete("outage/a");
   await runOnce(repository);
   const during = ["outage/a", "--since=5h", "--until=1h"];
@@ -181,6 +181,8 @@ it("a change from an outage has no exact time, and a query for that period finds
   const { time, earliestTime } = JSON.parse(line);
   expect(Math.round((Date.parse(time) - Date.parse(earliestTime)) / 3_600_000)).toBe(6);
   expect((await utl("history", repository, "outage/a", "--until=7h")).stdout).toBe("");
+  const restored = await utl("export", repository, `--to-revision=${modRevision}`);
+  expect(restored.stderr).toMatch(/^Using revision \d+ of .*, made between .* and /);
 });
 
 it("after a kill, the warning about changed users covers every revision since their last check", async () => {

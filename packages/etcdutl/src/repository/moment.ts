@@ -9,6 +9,7 @@ import {
   RepositoryError,
   timeText,
   type Wanted,
+  whenText,
   zoneText,
 } from "@etcd-ts/backup";
 import type { JobOptions } from "@etcd-ts/server/storage";
@@ -90,9 +91,9 @@ export function announceMoment(
   const endMs = (moment.period ?? periods.at(-1)!).untilMs;
   const asOfMs = wanted.revision === undefined ? Math.min(moment.timeMs, endMs) : reached.timeMs;
   const source = `${terminalText(repository.location)} (chain ${chain}, cluster ${bases[0]!.clusterId})`;
-  io.err.write(
-    `Using revision ${reached.revision} of ${source}, as of ${timeText(asOfMs)} (time zone ${zoneText()}).\n`,
-  );
+  const isLate = wanted.revision !== undefined && reached.earliestMs !== undefined;
+  const when = isLate ? `made ${whenText(asOfMs, reached.earliestMs)}` : `as of ${timeText(asOfMs)}`;
+  io.err.write(`Using revision ${reached.revision} of ${source}, ${when} (time zone ${zoneText()}).\n`);
   const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
   for (const line of remarksOn(catalog, moment, reached, isLatest)) io.err.write(`Warning: ${terminalText(line)}\n`);
 }

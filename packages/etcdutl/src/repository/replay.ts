@@ -2,6 +2,7 @@
 import {
   type Alarm,
   type Base,
+  earliestMsOf,
   type Moment,
   type Repository,
   readBase,
@@ -42,6 +43,8 @@ export interface Reached {
   readonly revision: number;
   /** When the backup received that revision; the time of the base if the base has it. */
   readonly timeMs: number;
+  /** Set if the backup got the revision late: it was made between this time and `timeMs`. */
+  readonly earliestMs: number | undefined;
   /** Undefined if they are those of a base that does not list them. */
   readonly alarms: readonly Alarm[] | undefined;
   /** Counts all keys, whatever the scope. */
@@ -68,13 +71,13 @@ export class UnusableBaseError extends UnusableObjectError {}
 export async function replay(options: ReplayOptions): Promise<Replayed> {
   const { folder, job } = options;
   using rebuilt = await rebuild({ ...options, keeps: "uncompacted" });
-  const { index, base, leases, compactRevision, revision, timeMs, keys } = rebuilt;
+  const { index, base, leases, compactRevision, revision, timeMs, earliestMs, keys } = rebuilt;
   const file = openTemporaryFile({ folder, needsPath: true });
   try {
     const alarms = rebuilt.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
     const keyRows = { [Symbol.iterator]: () => index.storedRows() };
     await rewriteSnapshot({ ...job, keyRows, leases, alarms, compactRevision, base, path: file.path });
-    return { file, revision, timeMs, alarms: rebuilt.alarms, keys };
+    return { file, revision, timeMs, earliestMs, alarms: rebuilt.alarms, keys };
   } catch (error) {
     file[Symbol.dispose]();
     throw temporaryFileError(error, folder);
@@ -128,7 +131,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
     const compactRevision = compaction(isRecorded ? await lastCompaction(options, reached) : -1);
     index.compact(compactRevision);
     await lookAheadForTtls(options, reached.frame, leases);
-    const { revision, timeMs, alarms } = reached;
+    const { revision, timeMs, earliestMs, alarms } = reached;
     return {
       index,
       base: store,
@@ -136,6 +139,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
       leases: leases.result(),
       revision,
       timeMs,
+      earliestMs,
       alarms,
       keys,
       [Symbol.dispose]: dispose,
@@ -165,7 +169,7 @@ interface Visitor {
 async function readChanges(options: ReplayOptions, baseRevision: number, leases: Leases, visitor: Visitor) {
   const { repository, span, base, job } = options;
   const start = { revision: baseRevision, timeMs: base.timeMs, compactRevision: -1, frame: base.frame - 1 };
-  const reached = { ...start, alarms: base.alarms };
+  const reached = { ...start, earliestMs: undefined as number | undefined, alarms: base.alarms };
   /** Frames before the moment's period are all before the moment, whatever the clock said then. */
   const limitMs = (frame: number): number =>
     frame >= (options.period?.firstFrame ?? 0) ? options.timeMs : Number.POSITIVE_INFINITY;
@@ -177,6 +181,7 @@ async function readChanges(options: ReplayOptions, baseRevision: number, leases:
   for await (const frame of readFrames(repository, span, base)) {
     const { frame: number, checkpoint, compactRevision = -1, untilMs, alarms } = frame.header;
     const untilLimitMs = limitMs(number);
+    const earliestMs = earliestMsOf(span.periods, frame.header);
     let isBeyond = false;
     let hasPut = false;
     for await (const records of readRecorded(repository, frame)) {
@@ -198,7 +203,7 @@ async function readChanges(options: ReplayOptions, baseRevision: number, leases:
           visitor.onRow(revision, skipped + at, isDeletion, stored);
           hasPut ||= !isDeletion;
         }
-        Object.assign(reached, { revision, timeMs });
+        Object.assign(reached, { revision, timeMs, earliestMs: earliestMs(timeMs) });
       }
     }
     // A cluster with an alarm takes no put, which also tells for frames that do not list the alarms.
