@@ -1,12 +1,11 @@
-import { readdirSync } from "node:fs";
-import { dirname } from "node:path";
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { LOST } from "../exit.ts";
-import { asOperand, hex, printJson, requireFormat } from "../print.ts";
+import { hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
+import { dirFlags, entries, idText, isUsable, nextStep } from "./inspect-advice.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
 
@@ -53,18 +52,11 @@ export const inspect = () =>
       if (!isUsable(inspected.copies[0])) throw exitSilently(LOST);
     });
 
-/** A new member that was stopped before its first entry has no problem, but no data either. */
-const isUsable = (copy: Copy | undefined): copy is Copy => copy?.problem === undefined && Boolean(copy?.committedIndex);
-
-const idText = (id: bigint | undefined): string => (id === undefined ? "unknown" : hex(id));
-
 function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): readonly string[] {
   const { memberId, term, consistentIndex, revision } = verified;
   const state = problem ?? (committedIndex === 0 ? "empty" : lacks === 0 ? "newest" : `${entries(lacks)} behind`);
   return [String(i + 1), idText(memberId), ...[term, committedIndex, consistentIndex, revision].map(String), state];
 }
-
-const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
 /** Returns the legend line for a table row: its directory and its problem, if any. */
 function describe(copy: Copy, i: number): string {
@@ -73,84 +65,10 @@ function describe(copy: Copy, i: number): string {
     damaged: `it is damaged; for details, run: ${shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
     "other cluster": `it belongs to cluster ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
-    learner: "its member is a learner and cannot start a cluster alone",
+    learner: "its member is a learner, which does not count for a quorum",
   };
   return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${problem ? `: ${details[problem]}` : ""}\n`;
 }
-
-const hasOnlyDatabase = ({ problem, verified: { backend, database, findings } }: Copy): boolean =>
-  problem === "damaged" &&
-  backend !== "none" &&
-  !findings.some(({ severity, path }) => severity === "lost" && path === database);
-
-/** Returns whether only the database is damaged, and no snapshot has cut off the start of the log. */
-function hasOnlyLog({ problem, verified: { backend, commit, database, findings } }: Copy): boolean {
-  if (problem !== "damaged" || backend !== "lmdb" || commit === 0) return false;
-  if (findings.some(({ severity, path }) => severity === "lost" && path !== database)) return false;
-  return !readdirSync(dirname(database)).some((name) => name.includes(".snap"));
-}
-
-/** Returns how to continue from a damaged directory, which loses less than a restore. */
-function rescueText(copies: readonly Copy[]): string | undefined {
-  const at = copies.findIndex((copy) => hasOnlyDatabase(copy) || hasOnlyLog(copy));
-  const copy = copies[at];
-  if (!copy) return undefined;
-  const [part, step] = hasOnlyDatabase(copy)
-    ? ["a sound database", "its log"]
-    : ["a complete log", "member/snap/db.lmdb"];
-  return (
-    `Directory ${at + 1} has ${part}, which may be newer than any snapshot. To continue from it, copy the\n` +
-    `directory, move ${step} away, and start the member once with --force-new-cluster.\nOtherwise, restore`
-  );
-}
-
-function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: string; commands: string[] } {
-  const [newest] = copies;
-  if (!isUsable(newest)) {
-    const otherWay = rescueText(copies);
-    const salvageText = copies.some(({ problem }) => problem === "damaged")
-      ? "`etcdutl salvage DIR --dry-run` shows what a damaged directory still has, which\nmay be newer than any snapshot.\n"
-      : "";
-    return {
-      text: `${salvageText}None of these directories is usable${otherWay ? ` as it is.\n${otherWay}` : ". Restore"} the latest snapshot of the cluster:`,
-      commands: ["etcdutl snapshot restore SNAPSHOT --all --initial-cluster NAME=URL,... --data-dir NEW_DIR"],
-    };
-  }
-  const ofCluster = `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
-  if (quorum) {
-    return {
-      text: `These are ${quorum.length} ${ofCluster}, which is a quorum.\nStart them with their usual flags; nothing is lost, unless one is an older copy:`,
-      commands: quorum.map(startCommand),
-    };
-  }
-  const { dataDir, walDir, committedIndex, verified } = newest;
-  const dirs = walDir === "" ? [dataDir] : [dataDir, walDir];
-  const uncertain = verified.lastIndex - committedIndex;
-  return {
-    text:
-      `The usable directories are not a quorum ${ofCluster}.\nRecover the cluster from directory 1, the newest.\n` +
-      (uncertain > 0
-        ? `The end of its log (${entries(uncertain)}) is not known to be committed: etcd-ts keeps it, and etcd drops it.\n`
-        : "") +
-      "Make a backup, then start the member once with its usual flags and --force-new-cluster:",
-    commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],
-  };
-}
-
-/**
- * Returns a `cp` command that is safe to repeat: the time in the target's name protects an earlier copy. `/.` copies the
- * content, also through a link, and never into a subdirectory of the target.
- */
-function backupCommand(dir: string): string {
-  const name = asOperand(dir).replace(/\/+$/, "");
-  return `${shellCommand(["cp", "-a", `${name}/.`, `${name}.kept.`])}$(date +%s)`;
-}
-
-const startCommand = (copy: Copy): string =>
-  shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);
-
-const dirFlags = ({ dataDir, walDir }: Copy): string[] =>
-  walDir === "" ? ["--data-dir", dataDir] : ["--data-dir", dataDir, "--wal-dir", walDir];
 
 const jsonOf = ({ copies, clusterId, voters, quorum }: Inspected) => ({
   clusterId: clusterId === undefined ? null : hex(clusterId),
