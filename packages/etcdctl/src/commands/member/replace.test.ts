@@ -1,11 +1,25 @@
+import { isIP } from "node:net";
+import { machineNames } from "@etcd-ts/client/net";
 import { EtcdError } from "@etcd-ts/client/wire";
-import { expect, test, vi } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
 vi.mock("../../cluster/metrics.ts", () => ({
   metricsUrl: () => "",
   fetchPage: () => Promise.reject(new Error("no page")),
 }));
+
+const hosts = new Map<string, string[]>();
+const lookUp = vi.spyOn(machineNames, "addressesOf").mockImplementation(async (host) => {
+  return isIP(host) ? [host] : (hosts.get(host) ?? Promise.reject(new Error("no such host")));
+});
+
+beforeEach(() => {
+  lookUp.mockClear();
+  hosts.clear();
+  hosts.set("m1", ["127.0.0.1"]).set("m2", ["10.0.0.2", "fd00::2"]).set("m3", ["10.0.0.3"]);
+  hosts.set("localhost", ["::1", "127.0.0.1"]);
+});
 
 /** A cluster with members 1 to `size`. Those in `silent` do not answer. Member 1 is the leader. */
 function clusterOf(
@@ -110,6 +124,11 @@ test.each([[[]], [[3]]])("member replace --dry-run warns if the old member still
 test.each([
   ["--peer-urls=http://new:2380,https://M2:2380", 'member 2 (m2) already has the peer URL "https://M2:2380"'],
   ["--peer-urls=http://new:2380,http://new:2380", "the same address twice"],
+  ["--peer-urls=http://localhost:2380", "leads to 127.0.0.1:2380, which is an address of member 1 (m1)"],
+  ["--peer-urls=http://0.0.0.0:2380", "an address of member 1 (m1)"],
+  ["--peer-urls=http://new:2380,http://10.0.0.2:02380", "an address of member 2 (m2)"],
+  ["--peer-urls=http://[fd00:0::2]:2380", "an address of member 2 (m2)"],
+  ["--peer-urls=http://m2:2379", "leads to 10.0.0.2:2379"],
   ["--name=m2", "member 2 (m2) already has this name"],
   ["--name=a,b", "cannot hold the name"],
 ])("member replace %s is refused, also in a dry run", async (flag, message) => {
@@ -130,6 +149,18 @@ test.each([
     expect([outcome.exit, changes(outcome).length]).toEqual([exit, count]);
   },
 );
+
+test("member replace accepts the old member's address, another port, and a proxy that the members share", async () => {
+  const exitOf = async (url: string) => (await replace(clusterOf(3), "3", `--peer-urls=${url}`)).exit;
+  expect([await exitOf("http://10.0.0.3:2380"), await exitOf("http://localhost:2381")]).toEqual([0, 0]);
+  for (const name of ["m1", "m2", "m3", "new"]) hosts.set(name, ["10.0.0.9"]);
+  expect(await exitOf("https://new:2380")).toBe(0);
+});
+
+test("member replace resolves no name if the peer URLs stay", async () => {
+  expect((await replace(clusterOf(3), "3")).exit).toBe(0);
+  expect(lookUp).not.toHaveBeenCalled();
+});
 
 test("member replace waits until etcd counts the members as connected", async () => {
   const answers = clusterOf(3);

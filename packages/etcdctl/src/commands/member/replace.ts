@@ -9,11 +9,12 @@ import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
-import { isTransient, kindOf } from "../../errors.ts";
+import { isTransient, kindOf, withConsequence } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
 import { memberId } from "./arguments.ts";
+import { checkPeerAddresses } from "./peer-addresses.ts";
 import {
   checkNewMember,
   checkReplacement,
@@ -76,6 +77,9 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
   const areAllNeeded = asked.length === 0 || needs.includes(true) || (needs.includes(undefined) ? undefined : false);
   const requirement: Requirement = (found) => checkReplacement(found, replacement, areAllNeeded);
   const found = await cluster.validate(requirement);
+  await checkPeerAddresses(found.members, replacement).catch((error: unknown) => {
+    throw withConsequence(error, NOTHING_CHANGED);
+  });
 
   const newRole = isLearner ? " as a learner" : `: ${votersText(count + 1, answering.length)} until it has started`;
   const steps = [
