@@ -1,6 +1,7 @@
 // Finds each member's metrics page: at its client URL, or at one of --metrics-urls.
 import { flag, hexId } from "@etcd-ts/cli";
 import type { Connected } from "../context.ts";
+import { FILE_METRIC } from "./disk.ts";
 import { fetchPage, Metrics, metricsUrl, type Page } from "./metrics.ts";
 
 export const metricsFlag = () =>
@@ -62,5 +63,4 @@ export class MemberMetrics {
 }
 
 /** Returns whether the page is that of a member of etcd-ts. */
-export const isOwnServer = (metrics: Metrics | undefined): boolean =>
-  metrics?.value("etcd_ts_database_file_bytes") !== undefined;
+export const isOwnServer = (metrics: Metrics | undefined): boolean => metrics?.value(FILE_METRIC) !== undefined;

@@ -1,4 +1,5 @@
 // A member's quota, as every command must understand it.
+import { humanBytes } from "@etcd-ts/cli";
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { readMetrics } from "./metrics.ts";
@@ -31,6 +32,10 @@ export async function quotaBytes(
     status.dbSizeQuota ? undefined : (await readMetrics(connected, endpoint))?.value(QUOTA_METRIC),
   );
 }
+
+/** Continues a size, as in `7.5 MB of 8.0 MB`. */
+export const quotaText = (quota: number | undefined): string =>
+  quota === undefined ? "of an unknown quota" : Number.isFinite(quota) ? `of ${humanBytes(quota)}` : "without a quota";
 
 /** Below this share of its quota, a database has room for further writes. */
 export const ROOM_PERCENT = 80;

@@ -22,6 +22,8 @@ export interface DefragmentOptions {
   readonly pauseMs?: number;
   /** Decides at a member's turn that it is left as it is. */
   readonly isSkipped?: (voter: Answering) => boolean;
+  /** Decides that the other members go on although this one has failed. */
+  readonly isTolerated?: (voter: Answering, error: unknown) => boolean;
   /** Called right before a member's turn. */
   readonly prepare?: (voter: Answering, cluster: Survey) => Promise<void>;
 }
@@ -29,7 +31,7 @@ export interface DefragmentOptions {
 /** Returns one step for each chosen voter, and the list that they fill. Whichever member leads by then comes last. */
 export function defragmentSteps(
   cluster: MaintainedCluster,
-  { chosen, log, pauseMs = 0, isSkipped, prepare }: DefragmentOptions,
+  { chosen, log, pauseMs = 0, isSkipped, isTolerated, prepare }: DefragmentOptions,
 ): { readonly steps: readonly Step[]; readonly done: ReadonlyMap<bigint, Defragmented> } {
   const done = new Map<bigint, Defragmented>();
   const waiting = new Set(chosen.map(({ member }) => member.id));
@@ -49,6 +51,7 @@ export function defragmentSteps(
       const options = { timeoutMs: REWRITE_TIMEOUT_MS, endpoint };
       await cluster.connected.client.call(Maintenance.methods.defragment, {}, options);
     } catch (error) {
+      if (isTolerated?.(voter, error)) return void waiting.delete(member.id);
       throw exitWith(ERROR, error, (reason) => terminalText(`${titleOf(member)} at ${endpoint}: ${reason}`));
     }
     waiting.delete(member.id);

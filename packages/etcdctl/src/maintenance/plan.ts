@@ -4,6 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, exitSilently, startProgress, terminalText } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
+import { type Disk, diskOf } from "../cluster/disk.ts";
 import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../cluster/member-metrics.ts";
 import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
@@ -35,6 +36,8 @@ export interface MemberFacts {
   /** Infinite if it is disabled, and undefined if it is unknown. */
   readonly quota: number | undefined;
   readonly isOwnServer: boolean;
+  /** Undefined if the member does not report it. */
+  readonly disk: Disk | undefined;
   /** Says which checks cannot run, if its metrics cannot be read. */
   readonly unchecked: string | undefined;
 }
@@ -105,7 +108,8 @@ export class MaintainedCluster implements AsyncDisposable {
       ...(metrics || at.member.isLearner ? [] : ["whether it is sending a snapshot"]),
     ];
     const text = `cannot read the metrics of ${terminalText(at.endpoint)}, so ${lacking.join(" and ")} ${lacking.length > 1 ? "are" : "is"} unknown: ${METRICS_ADVICE}`;
-    return { quota, isOwnServer: isOwnServer(metrics), unchecked: lacking.length > 0 ? text : undefined };
+    const unchecked = lacking.length > 0 ? text : undefined;
+    return { quota, isOwnServer: isOwnServer(metrics), disk: diskOf(metrics), unchecked };
   }
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */

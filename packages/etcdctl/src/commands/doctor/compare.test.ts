@@ -100,3 +100,12 @@ test("no command takes a disabled quota for a full one", async () => {
   expect((await etcdctl(["defrag", "--cluster", "--when=size > 80%"], { answers })).out).toContain("on 0 of 3 members");
   expect((await etcdctl(["space", "recover"], { answers })).out).toMatch(/1.0 MB without a quota.*disarmed the alarm/s);
 });
+
+test("doctor does not say that all hashes agree if one member has answered for all", async () => {
+  const Status = () => ({ header: { ...header(7), memberId: 1n }, leader: 1n, errors: ["memberID:2 alarm:CORRUPT "] });
+  const { findings, notChecked } = await doctor([], ["--hashes"], { Status });
+  expect(notChecked).toContainEqual(expect.stringMatching(/^m1: member 1 answers at its client URL/));
+  expect(findings.find(({ step }: { step: string }) => step === "alarm").text).toContain(
+    "Compare the data of all voters",
+  );
+});

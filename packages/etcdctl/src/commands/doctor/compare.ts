@@ -18,6 +18,7 @@ const HASH_TIMEOUT_MS = 600_000;
 export interface Comparison {
   readonly differences: readonly Difference[];
   readonly unchecked: readonly string[];
+  readonly undecided?: readonly Difference["ids"][];
   readonly areHashesEqual?: boolean;
 }
 
@@ -41,10 +42,15 @@ export async function compareMembers(
       ? { name, id, endpoint, isLearner }
       : [],
   );
-  if (members.length < 2) return { differences: [], unchecked: [], areHashesEqual: comparesHashes };
+  // Behind a load balancer, another member may have answered for a voter.
+  const isEveryVoter = measured.every(
+    ({ id, isLearner, status }) => isLearner || !status || members.some((each) => each.id === id),
+  );
+  if (members.length < 2) return { differences: [], unchecked: [], areHashesEqual: comparesHashes && isEveryVoter };
   const revisions = await compareRevisions(connected, members);
   if (!comparesHashes || revisions.differences.length > 0) return revisions;
-  return compareHashes(connected, members);
+  const hashes = await compareHashes(connected, members);
+  return isEveryVoter ? hashes : { ...hashes, areHashesEqual: false };
 }
 
 /** Returns undefined if the member does not answer, or if a load balancer has chosen another. */
@@ -85,7 +91,8 @@ async function compareRevisions(connected: Connected, members: readonly Compared
   }
   const names = [...new Set(open.flat().map(({ member }) => member.name))].join(", ");
   const unchecked = `revisions of ${names}: the members were never seen at the same log index; --hashes compares their data`;
-  return { differences, unchecked: open.length > 0 && differences.length === 0 ? [unchecked] : [] };
+  const undecided = open.map(([a, b]) => [a.member.id, b.member.id] as const);
+  return { differences, undecided, unchecked: open.length > 0 && differences.length === 0 ? [unchecked] : [] };
 }
 
 type Hashed = HashKVResponse & Pick<Compared, "id" | "name">;

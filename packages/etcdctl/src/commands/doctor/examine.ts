@@ -72,6 +72,13 @@ export async function examine(
         : "check --endpoints";
       return { ...identity, peerUrls, outage: { step: "cluster", problem, advice }, ...nothing };
     }
+    const answeringId = after.status?.header?.memberId;
+    if (member && answeringId !== undefined && answeringId !== member.id) {
+      const advice = "add its own address to --endpoints";
+      unchecked.push(
+        `${name}: member ${hexId(answeringId)} answers at its client URL, so the values are that member's; ${advice}`,
+      );
+    }
     if (endpoint !== undefined && !after.metrics) {
       unchecked.push(
         `metrics of ${name}: ${after.status || after.isRefused ? `${after.metricsProblem}; ${METRICS_ADVICE}` : "it does not answer"}`,
@@ -92,6 +99,7 @@ export async function examine(
   return {
     members,
     differences: comparison.differences,
+    undecided: comparison.undecided ?? [],
     areHashesEqual: comparison.areHashesEqual ?? false,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs: Date.now(),
@@ -231,7 +239,9 @@ async function serverCertificates(
     shown.map(async ({ name, url, title }): Promise<readonly Certificate[]> => {
       try {
         const dates = datesOf(await serverCertificate(url, tls));
-        const command = `${shellCommand(["curl", "-vk", `https://${url.replace(/^[a-z]+:\/\//, "")}/health`])} 2>&1 | grep "expire date"`;
+        // curl shows no certificate if the server ends the handshake for lack of a client certificate, as with TLS 1.2.
+        const connect = shellCommand(["openssl", "s_client", "-connect", addressOf(url, tls).authority]);
+        const command = `${connect} </dev/null 2>/dev/null | openssl x509 -noout -subject -dates`;
         return [{ title: `${title} certificate`, ...dates, member: name, command }];
       } catch (error) {
         unchecked.push(`${title} certificate of ${name}: ${(error as Error).message}`);

@@ -12,6 +12,8 @@ export interface Examination {
   readonly nowMs: number;
   readonly certificates: readonly Certificate[];
   readonly differences: readonly Difference[];
+  /** Pairs of members that were compared without a result. */
+  readonly undecided?: readonly Difference["ids"][];
   /** Whether the hashes of all voters that answer were compared, and are equal. */
   readonly areHashesEqual?: boolean;
   /** What could not be checked, and why. */
@@ -96,6 +98,12 @@ export const isComplete = (members: readonly MemberMeasurements[]): boolean =>
 
 export const isLeader = ({ id, status, metrics }: MemberMeasurements): boolean =>
   status ? id !== undefined && status.last.leader === id : metrics?.last.value("etcd_server_is_leader") === 1;
+
+export const REPAIRS_METRIC = "etcd_ts_database_repairs_total";
+
+/** Returns whether a member of etcd-ts has repaired its database since its start. */
+export const wasRepaired = ({ metrics }: Pick<MemberMeasurements, "metrics">): boolean =>
+  Boolean(metrics?.last.value(REPAIRS_METRIC));
 
 /** Returns how much a counter has grown between the two samples. */
 export function increase({ metrics }: MemberMeasurements, name: string): number | undefined {

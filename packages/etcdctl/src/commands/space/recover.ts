@@ -1,22 +1,24 @@
-import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
-import { isRefused, kindOf, withConsequence } from "../../errors.ts";
+import { errorText, isRefused, kindOf, withConsequence } from "../../errors.ts";
 import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
 import { compact } from "../../maintenance/idle.ts";
 import {
   allVotersAnswer,
   MaintainedCluster,
+  type MemberFacts,
   NOTHING_CHANGED,
   type Requirement,
   type Step,
 } from "../../maintenance/plan.ts";
-import { type Answering, rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
+import { type Answering, rootNeeded } from "../../maintenance/survey.ts";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
-import { disarmIsEnough, haveRoom, mayOutgrow, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { disarmIsEnough, haveRoom, mayOutgrow, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
+import { fullDiskWarnings, fullLearnerWarnings, noRoomNote, raisedAgain, stillFull } from "./recover-advice.ts";
 
 export const spaceRecover = () =>
   command("recover")
@@ -75,13 +77,14 @@ async function recover(context: CommandContext): Promise<void> {
     await Promise.all(answering.map(async (each) => [each.member.id, await cluster.factsOf(each)] as const)),
   );
   const quotaOf = ({ member }: Answering): number | undefined => facts.get(member.id)?.quota;
-  if (
-    haveRoom(
-      answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) })),
-      share,
-    )
-  ) {
-    io.err.write(`${disarmIsEnough(share)}.\n`);
+  const diskWarnings = answering.flatMap((each) => fullDiskWarnings(each, facts.get(each.member.id) as MemberFacts));
+  const sizes = answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) }));
+  io.err.write(diskWarnings.map((text) => `Warning: ${text}\n`).join(""));
+  if (diskWarnings.length === 0 && haveRoom(sizes, share)) {
+    const hasOwnServer = [...facts.values()].some(({ isOwnServer }) => isOwnServer);
+    io.err.write(
+      `${disarmIsEnough(share)}${hasOwnServer ? ", unless the disk of a separate --wal-dir is full" : ""}.\n`,
+    );
   }
   const found = await cluster.validate(canRecover);
   const revision = Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0));
@@ -92,12 +95,7 @@ async function recover(context: CommandContext): Promise<void> {
       status: { dbSize, dbSizeInUse },
     } = voter;
     const quota = quotaOf(voter);
-    const limit =
-      quota === undefined
-        ? "of an unknown quota"
-        : Number.isFinite(quota)
-          ? `of ${humanBytes(quota)}`
-          : "without a quota";
+    const limit = quotaText(quota);
     log(`${endpoint}: ${humanBytes(dbSize)} ${limit}, ${humanBytes(dbSizeInUse)} in use${isLeader ? ", leader" : ""}`);
     return { endpoint, isLeader, dbSize, dbSizeInUse, quota: Number.isFinite(quota) ? quota : undefined };
   });
@@ -107,9 +105,12 @@ async function recover(context: CommandContext): Promise<void> {
   if (found.voters.some((voter) => quotaOf(voter) === undefined)) {
     log("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");
   }
-  const warnings = fullLearnerWarnings(found, quotaOf);
+  const learnerWarnings = fullLearnerWarnings(found, quotaOf);
+  const warnings = [...diskWarnings, ...learnerWarnings];
   const notChecked = [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []);
-  io.err.write([...learnerNotes(found), ...[...notChecked, ...warnings].map((text) => `Warning: ${text}\n`)].join(""));
+  io.err.write(
+    [...learnerNotes(found), ...[...notChecked, ...learnerWarnings].map((text) => `Warning: ${text}\n`)].join(""),
+  );
   if (flags.bool("dry-run")) {
     printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
@@ -131,7 +132,15 @@ async function recover(context: CommandContext): Promise<void> {
     if (isAtRisk) io.err.write(outgrowNote(voter.endpoint));
     return isAtRisk;
   };
-  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, isSkipped });
+  const withoutRoom = new Set<bigint>();
+  // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
+  const isTolerated = ({ member, endpoint }: Answering, error: unknown): boolean => {
+    if (!facts.get(member.id)?.isOwnServer || !errorText(error).includes("no space left on device")) return false;
+    io.err.write(noRoomNote(endpoint));
+    withoutRoom.add(member.id);
+    return true;
+  };
+  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, isSkipped, isTolerated });
   let disarmed = 0;
   const disarming: Step = {
     title: "disarming the alarm",
@@ -141,7 +150,8 @@ async function recover(context: CommandContext): Promise<void> {
       for (const voter of voters) {
         const quota = quotaOf(voter);
         if (quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
-          throw stillFull(voter, `of ${humanBytes(quota)}`);
+          const room = ". First free space on its disk, so that the defragmentation fits";
+          throw stillFull(voter, quotaText(quota), withoutRoom.has(voter.member.id) ? room : "");
         }
       }
       // Other members may have raised the alarm in the meantime.
@@ -150,24 +160,19 @@ async function recover(context: CommandContext): Promise<void> {
         disarmed++;
       }
       // Even the test request would make a full learner raise the alarm again.
-      if (warnings.length > 0) return;
+      if (learnerWarnings.length > 0) return;
       for (const voter of voters) {
         if (await acceptsWrites(connected, voter.endpoint)) continue;
         const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
-        const learner = learners.find(({ member }) => owners.includes(member.id));
-        if (learner)
-          throw new ExitError(
-            ERROR,
-            `${titleOf(learner.member)} has raised the alarm again. ${learnerAdvice(learner)}`,
-          );
-        throw stillFull(voters.find(({ member }) => owners.includes(member.id)) ?? voter, "and refuses writes");
+        const owner = [...learners, ...voters].find(({ member }) => owners.includes(member.id)) ?? voter;
+        throw raisedAgain(owner, await cluster.factsOf(owner));
       }
     },
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover);
   const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
   const outlook =
-    warnings.length > 0
+    learnerWarnings.length > 0
       ? ", but the learner will raise it again: see the warning"
       : isLearnerUnknown
         ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
@@ -177,13 +182,6 @@ async function recover(context: CommandContext): Promise<void> {
     json: { revision, members, defragmented: [...done.values()], disarmed, warnings, notChecked },
   });
 }
-
-const stillFull = ({ endpoint, status }: Answering, limit: string): ExitError =>
-  new ExitError(
-    ERROR,
-    `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} ${limit}: the alarm remains. ` +
-      "Delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes, and run this again",
-  );
 
 /**
  * Sends a put in the branch of a transaction that is never taken. The member checks it against the alarm and its quota, and
@@ -214,23 +212,3 @@ async function hasSpaceAlarm(context: CommandContext): Promise<boolean> {
     );
   }
 }
-
-/** etcd's default for --max-request-bytes. */
-const WRITE_BYTES_MAX = 1.5 * 2 ** 20;
-
-/** A learner compares its own file with its quota at each write, and raises the alarm for the whole cluster. */
-const fullLearnerWarnings = (
-  { learners }: Survey,
-  quotaOf: (learner: Answering) => number | undefined,
-): readonly string[] =>
-  learners.flatMap((learner) => {
-    const { member, status } = learner;
-    const room = (quotaOf(learner) ?? Number.POSITIVE_INFINITY) - status.dbSize;
-    if (room > WRITE_BYTES_MAX) return [];
-    const write = room > 0 ? `a write of more than ${humanBytes(room)}` : "the next write";
-    return `${titleOf(member)} is full too, so it raises the alarm again at ${write}. ${learnerAdvice(learner)}`;
-  });
-
-const learnerAdvice = ({ member }: Answering): string =>
-  `Stop it, run \`etcdutl defrag\` and start it, or run \`etcdctl member remove ${hexId(member.id)}\`; ` +
-  "then disarm the alarm if it is back.";

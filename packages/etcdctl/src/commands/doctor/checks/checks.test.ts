@@ -287,3 +287,15 @@ test("checkDamage() takes the repair command from the member, and notices a fini
     { member: "c", severity: "notice", text: expect.stringContaining("has been repaired") },
   ]);
 });
+
+test("checkLeaderChanges() invents no start time", () => {
+  const metrics = [["etcd_server_leader_changes_seen_total 1"], ["etcd_server_leader_changes_seen_total 2"]] as const;
+  expect(found(examined({ b: { metrics } }))).toEqual([expect.stringMatching(/2 changes of leader since its start$/)]);
+});
+
+test("checkQuorum() names a learner's machine if no voter answers", () => {
+  const outage = { step: "tcp", problem: "", advice: "" } as const;
+  const d = { isLearner: true, status: { leader: 0n } };
+  const [finding] = checkQuorum(examined({ a: { outage }, b: { outage }, c: { outage, endpoint: undefined }, d }));
+  expect(finding?.nextOn).toBe("d, with etcd stopped");
+});

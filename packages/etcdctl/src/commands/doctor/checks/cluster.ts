@@ -38,7 +38,7 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
     // A member that has never started has no unit to look at.
     const next =
       isLost && silent.some(isUnstarted)
-        ? { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${answering[0]?.name}, with etcd stopped` }
+        ? { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${(answering[0] ?? leaderless[0])?.name}, with etcd stopped` }
         : { next: command, nextOn: first?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
@@ -161,12 +161,13 @@ export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination):
   }
   for (const member of members) {
     const changes = member.metrics?.last.value(LEADER_CHANGES) ?? 0;
-    const startSeconds = member.metrics?.last.value("process_start_time_seconds") ?? 0;
-    const hours = (nowMs / 1000 - startSeconds) / HOUR_SECONDS;
+    const startSeconds = member.metrics?.last.value("process_start_time_seconds");
+    const hours = (nowMs / 1000 - (startSeconds ?? 0)) / HOUR_SECONDS;
     const isRecent = (increase(member, LEADER_CHANGES) ?? 0) > 0;
     if (!isRecent && (changes <= USUAL_CHANGES || changes < hours)) continue;
     const severity = isRecent ? "problem" : "notice";
-    const text = `${member.name} has seen ${changes} changes of leader in ${Math.max(1, Math.round(hours))} h`;
+    const time = startSeconds === undefined ? "since its start" : `in ${Math.max(1, Math.round(hours))} h`;
+    const text = `${member.name} has seen ${changes} changes of leader ${time}`;
     return [{ ...finding, severity, text, source: `metrics page: ${LEADER_CHANGES}`, next, nextOn: member.name }];
   }
   return [];

@@ -2,39 +2,60 @@
 import { hexId } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
 import type { Finding } from "../finding.ts";
-import type { Difference, Examination } from "../measurements.ts";
+import { type Difference, type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
 
 const SOURCES = { revision: "Status: revision and raft applied index", hash: "HashKV" } as const;
 
-interface Listed {
-  readonly id: bigint;
-}
+const namesOf = (members: readonly MemberMeasurements[]): string => members.map(({ name }) => name).join(", ");
 
-/** Names a member only if it differs from a quorum of voters that do not differ from each other. */
-export function checkData({ members, differences }: Examination): readonly Finding[] {
+const isPair = (ids: Difference["ids"], a: MemberMeasurements, b: MemberMeasurements): boolean =>
+  a !== b && ids.every((id) => id === a.id || id === b.id);
+
+/**
+ * Names a member only if it differs from a quorum of voters that were seen to agree. A voter that has repaired itself does
+ * not count: it may have copied the wrong member while the right one was down.
+ */
+export function checkData({ members, differences, undecided = [] }: Examination): readonly Finding[] {
   const [first] = differences;
   if (!first) return [];
   const finding = { step: "data", severity: "problem", source: SOURCES[first.by] } as const;
-  const between = (a: Listed, b: Listed): Difference | undefined =>
-    differences.find(({ ids }) => a !== b && ids.includes(a.id) && ids.includes(b.id));
-  const listed = members.flatMap(({ id, name, isLearner }) => (id === undefined ? [] : { id, name, isLearner }));
-  const voters = listed.filter(({ isLearner }) => !isLearner);
-  const outliers = listed.flatMap((member): Finding[] => {
+  const between = (a: MemberMeasurements, b: MemberMeasurements): Difference | undefined =>
+    differences.find(({ ids }) => isPair(ids, a, b));
+  const agree = (a: MemberMeasurements, b: MemberMeasurements): boolean =>
+    !between(a, b) && !undecided.some((ids) => isPair(ids, a, b));
+  const voters = members.filter(({ id, isLearner }) => id !== undefined && !isLearner);
+  const outliers = members.flatMap((member): Finding[] => {
     const { id, name } = member;
-    const others = voters.filter((other) => between(member, other));
+    const others = voters.filter((other) => between(member, other) && !wasRepaired(other));
     const agreeing = others.filter(
-      (one) => others.filter((other) => !between(one, other)).length >= quorumOf(voters.length),
+      (one) => others.filter((other) => agree(one, other)).length >= quorumOf(voters.length),
     );
     const proof = between(member, agreeing[0] ?? member);
-    if (!proof) return [];
+    if (!proof || id === undefined) return [];
     const text =
-      `its data differs from that of ${agreeing.map((voter) => voter.name).join(", ")}: ${proof.evidence}. Save a snapshot of this member, which may ` +
+      `its data differs from that of ${namesOf(agreeing)}: ${proof.evidence}. Save a snapshot of this member, which may ` +
       "have writes that the others lack. Then replace it";
     return [{ ...finding, member: name, text, next: `etcdctl member replace ${hexId(id)} --dry-run` }];
   });
   if (outliers.length > 0) return outliers;
   const text =
     `the data of the members differs, and no majority is known to agree: ${differences.map(({ evidence }) => evidence).join("; ")}. ` +
-    "Save a snapshot of each member and compare them. Then restore the cluster from the right one";
+    `It is unknown which member is wrong. ${adviceWithoutMajority(voters)}`;
   return [{ ...finding, text, next: "etcdutl diff ONE.db OTHER.db --keys" }];
+}
+
+function adviceWithoutMajority(voters: readonly MemberMeasurements[]): string {
+  const repairing = voters.filter(({ outage }) => outage?.step === "repair");
+  const silent = voters.filter((voter) => !voter.status && !repairing.includes(voter));
+  const repaired = voters.filter(wasRepaired);
+  return [
+    ...(repaired.length > 0
+      ? [`The data of ${namesOf(repaired)} does not count, because a repair may have copied it from the wrong member`]
+      : []),
+    ...(silent.length > 0 ? [`Start ${namesOf(silent)} if you can, and run this again: that may decide it`] : []),
+    "Save a snapshot of each member and compare them",
+    repairing.length > 0
+      ? `Then stop the wrong member, so that ${namesOf(repairing)} can copy the right data. When that repair has ended, replace the stopped member`
+      : "Then restore the cluster from the right one",
+  ].join(". ");
 }

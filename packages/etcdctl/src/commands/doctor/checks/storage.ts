@@ -1,8 +1,10 @@
 // Checks for alarms, damaged or full databases and large values.
 import { hexId, humanBytes, percent } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../cluster/alarms.ts";
+import { DISK_ADVICE, diskOf, diskText, FREE_METRIC, mayRaiseAlarm } from "../../../cluster/disk.ts";
+import { isOwnServer } from "../../../cluster/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
-import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../cluster/quota.ts";
+import { disarmIsEnough, haveRoom, quotaText, ROOM_PERCENT } from "../../../cluster/quota.ts";
 import { DATA_DIR, type Finding } from "../finding.ts";
 import {
   type Examination,
@@ -11,7 +13,9 @@ import {
   isUnlisted,
   type MemberMeasurements,
   quotaOf,
+  REPAIRS_METRIC,
   reportedQuotaOf,
+  wasRepaired,
 } from "../measurements.ts";
 
 export function checkAlarms(examination: Examination): readonly Finding[] {
@@ -26,19 +30,45 @@ export function checkAlarms(examination: Examination): readonly Finding[] {
       const { advice, next } = corruptionAdvice(examination);
       return { ...finding, text: `${raised}: the cluster refuses reads and writes. ${advice}`, next };
     }
-    const sizes = members.flatMap((each) =>
-      each.status ? { size: each.status.last.dbSize, quota: reportedQuotaOf(each) } : [],
-    );
-    const enough = haveRoom(sizes, ROOM_PERCENT) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
-    const text = `${raised}: the cluster refuses writes${enough}`;
-    // `space recover` needs every voter.
-    const isVoterDown = members.some(({ status, isLearner }) => !status && !isLearner);
-    const next = enough && isVoterDown ? "etcdctl alarm disarm" : "etcdctl space recover --dry-run";
+    const refusal = `${raised}: the cluster refuses writes`;
+    const cramped = members.filter((each) => mayRaiseAlarm(diskOf(each.metrics?.last)));
+    if (owner && cramped.includes(owner) && isBelowQuota(owner)) {
+      const text =
+        `${refusal}. ${usageText(owner)}. ${DISK_ADVICE}. ` +
+        "If the database file itself fills the disk, run `etcdctl space recover`, which deletes the history";
+      const source = `Status: errors and size; metrics page: ${FREE_METRIC}`;
+      return { ...finding, text, source, cause: "space", next: "df -h", nextOn: owner.name };
+    }
+    const answering = members.filter(({ status }) => status);
+    const enough = cramped.length === 0 && answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
+    const down = members.filter(({ status, isLearner }) => !status && !isLearner).map(({ name }) => name);
+    const first =
+      down.length > 0 && !enough
+        ? `. \`etcdctl space recover\` needs every voter, so first start or remove ${down.join(", ")}`
+        : "";
+    const text = `${refusal}${enough}${first}${owner ? unseenDiskText(owner) : ""}`;
+    const next = enough && down.length > 0 ? "etcdctl alarm disarm" : "etcdctl space recover --dry-run";
     // It cannot shrink a learner, which would raise the alarm again.
     const remedy =
-      owner?.isLearner && isMostlyFree(owner) && learnerRemedy(owner.name, text, ", then run `etcdctl space recover`");
+      owner?.isLearner &&
+      isMostlyFree(owner, members) &&
+      learnerRemedy(owner.name, text, ", then run `etcdctl space recover`");
     return { ...finding, text, next, cause: "space", ...remedy };
   });
+}
+
+const isBelowQuota = (member: MemberMeasurements): boolean =>
+  haveRoom(member.status ? [{ size: member.status.last.dbSize, quota: reportedQuotaOf(member) }] : [], ROOM_PERCENT);
+
+const usageText = (member: MemberMeasurements): string =>
+  `Its database takes ${humanBytes(member.status?.last.dbSize ?? 0)} ${quotaText(reportedQuotaOf(member))}, and ${diskText(diskOf(member.metrics?.last))}`;
+
+/** Returns a hint if a disk that the member does not report may have raised the alarm. etcd raises none for a disk. */
+function unseenDiskText(owner: MemberMeasurements): string {
+  const { status, metrics } = owner;
+  const isQuotaFull = reportedQuotaOf(owner) !== undefined && !isBelowQuota(owner);
+  if (!status || isQuotaFull || (metrics && !isOwnServer(metrics.last))) return "";
+  return `. ${usageText(owner)}. If the alarm comes back, check its disks: ${DISK_ADVICE}`;
 }
 
 /** The alarm outlasts its cause, and even its member. */
@@ -54,8 +84,21 @@ function corruptionAdvice({ members, differences, areHashesEqual }: Examination)
   return { advice, next: "etcdctl doctor --hashes" };
 }
 
-const isMostlyFree = ({ status }: MemberMeasurements): boolean =>
-  status !== undefined && status.last.dbSizeInUse < status.last.dbSize / 2;
+/**
+ * etcd counts compacted pages as in use until later commits. So a learner, which is not defragmented with the voters, is
+ * also compared with those that run the same server.
+ */
+function isMostlyFree(member: MemberMeasurements, members: readonly MemberMeasurements[]): boolean {
+  if (!member.status) return false;
+  const { dbSize, dbSizeInUse } = member.status.last;
+  const isModel = ({ isLearner, metrics }: MemberMeasurements): boolean =>
+    member.isLearner &&
+    !isLearner &&
+    metrics !== undefined &&
+    isOwnServer(metrics.last) === isOwnServer(member.metrics?.last);
+  const sizes = members.filter(isModel).flatMap(({ status }) => status?.last.dbSize ?? []);
+  return Math.min(dbSizeInUse, ...sizes) < dbSize / 2;
+}
 
 /** A learner refuses a defragmentation while it runs. */
 const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "text" | "next" | "nextOn"> => ({
@@ -66,15 +109,17 @@ const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "te
 
 const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
 const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
-const REPAIRS = "etcd_ts_database_repairs_total";
+const DISAGREEMENT = /\bmembers disagree\b/;
 
 /** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
 export const checkDamage = ({ members }: Examination): readonly Finding[] =>
   members.flatMap(({ name: member, status, metrics, outage }): Finding[] => {
     const finding = { step: "damage", member, nextOn: member } as const;
     if (outage?.step === "repair") {
-      const next = /`([^`]+)`/.exec(outage.problem)?.[1] ?? "journalctl -u etcd -n 50";
-      return [{ ...finding, severity: "problem", text: outage.problem, source: "/readyz", next }];
+      const repair = { step: "damage", member, severity: "problem", text: outage.problem, source: "/readyz" } as const;
+      // Its advice is then about another member, and it does not know which.
+      if (DISAGREEMENT.test(outage.problem)) return [{ ...repair, next: "etcdctl doctor --hashes" }];
+      return [{ ...repair, next: /`([^`]+)`/.exec(outage.problem)?.[1] ?? "journalctl -u etcd -n 50", nextOn: member }];
     }
     const [, advice, next] = DAMAGE.exec(status?.last.errors.join("\n") ?? "") ?? [];
     if (next !== undefined) {
@@ -83,12 +128,20 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
     }
     const [difference] = DIVERGENCE.exec(status?.last.errors.join("\n") ?? "") ?? [];
     if (difference !== undefined) {
-      const next = "etcdctl endpoint hashkv --cluster";
-      return [{ step: "data", member, severity: "problem", text: difference, source: "Status: errors", next }];
+      const data = {
+        step: "data",
+        severity: "problem",
+        source: "Status: errors",
+        next: "etcdctl endpoint hashkv --cluster",
+      } as const;
+      if (!DISAGREEMENT.test(difference)) return [{ ...data, member, text: difference }];
+      return [{ ...data, text: `it is unknown which member is wrong. ${member} reports that ${difference}` }];
     }
-    if (!metrics?.last.value(REPAIRS)) return [];
+    if (!wasRepaired({ metrics })) return [];
     const text = "its database was damaged or had diverged, and has been repaired: its disk or memory may be failing";
-    return [{ ...finding, severity: "notice", text, source: `metrics page: ${REPAIRS}`, next: "dmesg --level=err" }];
+    return [
+      { ...finding, severity: "notice", text, source: `metrics page: ${REPAIRS_METRIC}`, next: "dmesg --level=err" },
+    ];
   });
 
 const FULL = "size > 95%";
@@ -106,8 +159,8 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     if (applies(NEARLY_FULL)) {
       const severity = applies(FULL) ? "problem" : "notice";
       const text = `the database takes ${humanBytes(size)}, ${percent(size, quota)} of its quota (${humanBytes(size - used)} free): at 100% the cluster refuses writes`;
-      const next = isMostlyFree(member) ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
-      const remedy = member.isLearner && isMostlyFree(member) && learnerRemedy(member.name, text);
+      const next = isMostlyFree(member, members) ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
+      const remedy = member.isLearner && isMostlyFree(member, members) && learnerRemedy(member.name, text);
       return [{ ...finding, cause: "space", severity, text, next, ...remedy }];
     }
     if (!applies(MOSTLY_FREE)) return [];

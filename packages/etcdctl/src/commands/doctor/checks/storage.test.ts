@@ -1,0 +1,36 @@
+import { expect, test } from "vitest";
+import { examined, type MemberChanges } from "../../../testing/examination.ts";
+import { checkAlarms, checkSpace } from "./storage.ts";
+
+const QUOTA = "etcd_server_quota_backend_bytes 1e9";
+const ofOurs = (free: number) => [QUOTA, `etcd_ts_disk_free_bytes ${free}`, "etcd_ts_database_file_bytes 1e6"];
+
+/** Returns the finding for the alarm of b. */
+function alarm(page: readonly string[] | undefined, changes: MemberChanges = {}) {
+  const status = { errors: ["memberID:2 alarm:NOSPACE "], ...changes.status };
+  const other = { status, metrics: [[QUOTA], [QUOTA]] } as const;
+  const found = examined({ a: other, b: { status, metrics: [page ?? [], page ?? []] }, c: other });
+  const members = found.members.map((each) => (each.name === "b" && !page ? { ...each, metrics: undefined } : each));
+  return checkAlarms({ ...found, members })[0];
+}
+
+test("checkAlarms() names a disk that is nearly full, and does not call disarming enough", () => {
+  expect(alarm(ofOurs(9e6))).toMatchObject({ next: "df -h", nextOn: "b" });
+  expect(alarm(ofOurs(9e6))?.text).toContain("takes 20 kB of 1.0 GB, and its disk has 9.0 MB free");
+  expect(alarm(ofOurs(9e6))?.text).not.toContain("is enough");
+});
+
+test("checkAlarms() says what it knows of the disk of a member that may be etcd-ts", () => {
+  expect(alarm(ofOurs(9e9))?.text).toMatch(/is enough.*9.0 GB free.*--wal-dir/);
+  expect(alarm(undefined)?.text).toContain("20 kB of an unknown quota, and the free space of its disk is unknown");
+});
+
+test("checkAlarms() does not speak of the disk for etcd, or for a full quota", () => {
+  expect(alarm([QUOTA])?.text).not.toContain("disk");
+  expect(alarm(ofOurs(9e9), { status: { dbSize: 1e9 } })?.text).not.toContain("disk");
+});
+
+test("checkSpace() sees from the voters that a learner can shrink, before it has counted its free pages", () => {
+  const d = { isLearner: true, status: { dbSize: 99e7, dbSizeInUse: 98e7 }, metrics: [[QUOTA], [QUOTA]] } as const;
+  expect(checkSpace(examined({ d }))).toMatchObject([{ next: "etcdutl defrag --data-dir /var/lib/etcd", nextOn: "d" }]);
+});
