@@ -1,91 +1,56 @@
 /** Stages faults on the original etcd, runs the commands that `doctor` prints, and then writes a key. */
-import { execFile } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { promisify } from "node:util";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
 import { Authority } from "../harness/certificates.ts";
-import {
-  cleanEnvironment,
-  freePort,
-  Member,
-  must,
-  ourBin,
-  realBin,
-  run,
-  temporaryFolder,
-  until,
-} from "../harness/processes.ts";
-import { type Slot, TestCluster } from "../harness/test-cluster.ts";
+import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
+import { bin, ctl, diverge, fill, finding, follow, replace, restartWith, shell, start, write } from "./advice.ts";
 
-interface Finding {
-  readonly step: string;
-  readonly member?: string;
-  readonly text: string;
-  readonly command: string;
+async function restoreEach(cluster: TestCluster, restore: (slot: Slot) => unknown): Promise<void> {
+  for (const slot of cluster.slots) {
+    await cluster.kill(slot);
+    fs.rmSync(slot.dataDir, { recursive: true });
+    await restore(slot);
+  }
+  await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
 }
 
-const bin = String(realBin);
-const start = (members: number, ...flags: string[]) =>
-  TestCluster.start({ bins: Array(members).fill(bin), flags: ["--unsafe-no-fsync", ...flags] });
-const ctl = (at: string, ...words: string[]) =>
-  must("etcdctl", [`--endpoints=${at}`, "--command-timeout=60s", ...words]);
-const write = (at: string, ...flags: string[]) =>
-  until(
-    "a key is written",
-    async () => (await run("etcdctl", [`--endpoints=${at}`, ...flags, "put", "k", "v"])).code === 0,
+const startRestored = (cluster: TestCluster) =>
+  restoreEach(cluster, ({ name, dataDir }) => fs.renameSync(path.join(cluster.folder.path, "restored", name), dataDir));
+
+it("doctor blames no member while one of etcd-ts repairs itself beside a diverged leader", async () => {
+  await using cluster = await TestCluster.start({ bins: threeOfOurs, flags: ["--unsafe-no-fsync"], electionMs: 2000 });
+  const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+  const folder = cluster.folder.path;
+  for (const value of ["wrong", "right"]) {
+    await using source = await Member.start({ dataDir: path.join(folder, `${value}-source`) });
+    await ctl(source.endpoint, "put", "account", value);
+    await ctl(source.endpoint, "snapshot", "save", path.join(folder, `${value}.db`));
+  }
+  const members = cluster.slots.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+  await restoreEach(cluster, ({ name, dataDir, peerUrl }) =>
+    must("etcdutl", [
+      ...["snapshot", "restore", path.join(folder, name === a.name ? "wrong.db" : "right.db"), `--data-dir=${dataDir}`],
+      ...[`--name=${name}`, `--initial-cluster=${members}`, `--initial-advertise-peer-urls=${peerUrl}`],
+    ]),
   );
-
-/** Waits until doctor has a finding with this text. */
-const finding = (at: string, text: RegExp, ...flags: string[]): Promise<Finding> =>
-  until(`doctor finds ${text}`, async () => {
-    const words = [`--endpoints=${at}`, "doctor", "--interval=10ms", "--command-timeout=2s", "-w", "json", ...flags];
-    const { findings = [] } = JSON.parse((await run("etcdctl", words)).stdout || "{}");
-    return findings.find((each: Finding) => text.test(each.text));
-  });
-
-async function shell(line: string, cwd?: string): Promise<string> {
-  const env = cleanEnvironment({
-    PATH: `${ourBin}:${process.env["PATH"]}`,
-    ETCDCTL_COMMAND_TIMEOUT: "20s",
-    ETCDCTL_DIAL_TIMEOUT: "20s",
-  });
-  const { stdout, stderr } = await promisify(execFile)("bash", ["-c", line], { env, cwd });
-  return stdout + stderr;
-}
-
-/** Runs the command with its placeholders filled in, and after a dry run the real one. */
-async function follow({ command }: Finding, values: Record<string, string> = {}, cwd?: string): Promise<string> {
-  const line = Object.entries(values).reduce((text, [name, value]) => text.replace(name, value), command);
-  if (line.includes(" --dry-run")) await shell(line, cwd);
-  return shell(line.replace(" --dry-run", ""), cwd);
-}
-
-async function fill({ endpoint }: Slot): Promise<void> {
-  const put = () => run("etcdctl", [`--endpoints=${endpoint}`, "put", "large", "v".repeat(100_000)]);
-  await until("the quota is reached", async () => (await put()).stderr.includes("space exceeded"));
-}
-
-async function restartWith(cluster: TestCluster, slot: Slot, ...flags: string[]): Promise<void> {
-  await slot.member?.stop();
-  slot.flags = [...slot.flags, ...flags];
-  await cluster.launch(slot);
-  await until("it serves", async () => (await run("etcdctl", [`--endpoints=${slot.endpoint}`, "get", "k"])).code === 0);
-}
-
-async function replace(cluster: TestCluster, slot: Slot, found: Finding): Promise<string> {
-  const output = await until("it is replaced", () => follow(found).catch(() => undefined));
-  await cluster.kill(slot);
-  fs.rmSync(slot.dataDir, { recursive: true });
-  slot.flags = [
-    ...slot.flags,
-    "--initial-cluster-state=existing",
-    `--initial-cluster=${/CLUSTER="(.*)"/.exec(output)?.[1]}`,
-  ];
-  await cluster.launch(slot);
-  return output;
-}
+  await c.member?.stop();
+  fs.rmSync(path.join(c.dataDir, "member/snap/db.lmdb"));
+  await cluster.launch(c);
+  const waiting = await finding(b.endpoint, /the other members disagree/);
+  expect([waiting.command, waiting.nextOn]).toEqual([expect.stringMatching(/ doctor --hashes$/), undefined]);
+  const data = await finding(
+    b.endpoint,
+    /unknown which member is wrong.*stop the wrong member, so that m3 can copy/,
+    "--hashes",
+  );
+  expect(data.member).toBeUndefined();
+  await cluster.kill(a);
+  await write(c.endpoint);
+  expect(await ctl(c.endpoint, "get", "account")).toBe("account\nright\n");
+});
 
 describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
   it("after NOSPACE, with the metrics on another port, and after the quota was raised", async () => {
@@ -114,13 +79,12 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     const [a, , c] = cluster.slots as [Slot, Slot, Slot];
     await ctl(a.endpoint, "put", "k", "the right value");
     await cluster.settledHash();
-    await c.member?.stop();
-    const database = path.join(c.dataDir, "member/snap/db");
-    fs.writeFileSync(database, fs.readFileSync(database, "latin1").replaceAll("right value", "wrong value"), "latin1");
-    await cluster.restart(c);
+    await diverge(cluster, c);
     const alarm = { action: AlarmAction.Activate, alarm: AlarmType.Corrupt, memberId: c.id };
     await (await cluster.client).call(Maintenance.methods.alarm, alarm, { timeoutMs: 60_000 });
     expect((await finding(a.endpoint, /CORRUPT/)).command).toMatch(/doctor --hashes$/);
+    const hashes = await follow(await finding(a.endpoint, /CORRUPT.*Repair that first/, "--hashes"));
+    expect(hashes.trim().split("\n")).toHaveLength(3);
     expect(await replace(cluster, c, await finding(a.endpoint, /its data differs/, "--hashes"))).toContain(
       "alarm disarm",
     );
@@ -128,6 +92,27 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     expect(agreed.member).toBe(c.id?.toString(16));
     await follow(agreed);
     await write(c.endpoint);
+  });
+
+  it("after different data without a majority", async () => {
+    await using cluster = await start(2);
+    const [a, b] = cluster.slots as [Slot, Slot];
+    const folder = cluster.folder.path;
+    await ctl(a.endpoint, "put", "account", "the right value");
+    await cluster.settledHash();
+    await diverge(cluster, b);
+    const found = await finding(a.endpoint, /It is unknown which member is wrong/, "--hashes");
+    expect(found.member).toBeUndefined();
+    await ctl(a.endpoint, "snapshot", "save", path.join(folder, "ONE.db"));
+    await ctl(b.endpoint, "snapshot", "save", path.join(folder, "OTHER.db"));
+    expect(await shell(`${found.command} || true`, folder)).toContain("~ account");
+    await shell(
+      `etcdutl snapshot restore ONE.db --all --data-dir restored --initial-cluster m1=${a.peerUrl},m2=${b.peerUrl}`,
+      folder,
+    );
+    await startRestored(cluster);
+    await write(b.endpoint);
+    expect(await ctl(b.endpoint, "get", "account")).toContain("the right value");
   });
 
   it("after a member has lost its data, a lost quorum, and a learner that was never promoted", async () => {
@@ -145,6 +130,9 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
 
     const learner = await cluster.addMember(bin, { isLearner: true });
     await cluster.launch(learner);
+    const unlisted = await finding(learner.endpoint, /a learner does not list the members/);
+    const voter = `${unlisted.command.replace("VOTER", a.endpoint)} --interval=10ms || true`;
+    expect(await shell(voter)).toContain(`${learner.name} (learner)`);
     const caughtUp = await finding(a.endpoint, /does not vote yet/);
     await until("it is promoted", () => follow(caughtUp).catch(() => undefined));
     await write(learner.endpoint);
@@ -170,15 +158,9 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     const [a, b] = cluster.slots as [Slot, Slot];
     const [snapshot, both] = [path.join(cluster.folder.path, "s.db"), `${a.endpoint},${b.endpoint}`];
     await ctl(a.endpoint, "snapshot", "save", snapshot);
-    const restoreEach = async (restore: (slot: Slot) => unknown) => {
-      for (const slot of [a, b]) {
-        await cluster.kill(slot);
-        fs.rmSync(slot.dataDir, { recursive: true });
-        await restore(slot);
-      }
-      await Promise.all([cluster.restart(a), cluster.restart(b)]);
-    };
-    await restoreEach(({ dataDir }) => must("etcdutl", ["snapshot", "restore", snapshot, `--data-dir=${dataDir}`]));
+    await restoreEach(cluster, ({ dataDir }) =>
+      must("etcdutl", ["snapshot", "restore", snapshot, `--data-dir=${dataDir}`]),
+    );
     const twin = await finding(both, /is a separate cluster/);
     const { stderr } = await run("etcdctl", [`--endpoints=${both}`, "defrag", "--cluster", "--dry-run"]);
     expect(stderr).toContain("the endpoints belong to different clusters");
@@ -194,9 +176,38 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
 
     const members = `${a.name}=${a.peerUrl},${b.name}=${b.peerUrl}`;
     await follow(twin, { "RIGHT.db": snapshot, "NAME=PEER_URL,...": members }, cluster.folder.path);
-    await restoreEach(({ name, dataDir }) => fs.renameSync(path.join(cluster.folder.path, "restored", name), dataDir));
+    await startRestored(cluster);
     await write(a.endpoint);
     expect(await ctl(b.endpoint, "get", "k")).toBe("k\nv\n");
+  });
+
+  it("after the loss of all voters, from the data directory of a learner", async () => {
+    await using cluster = await start(1);
+    const [voter] = cluster.slots as [Slot];
+    const folder = cluster.folder.path;
+    await ctl(voter.endpoint, "put", "account", "1000");
+    const learner = await cluster.addMember(bin, { isLearner: true });
+    await cluster.launch(learner);
+    await finding(voter.endpoint, /does not vote yet/);
+    await voter.member?.stop();
+    await learner.member?.stop();
+    const inspected = await run("etcdutl", ["inspect", learner.dataDir, "-w", "json"]);
+    const { text, commands } = JSON.parse(inspected.stdout).next;
+    expect([inspected.code, text]).toEqual([20, expect.stringContaining("its data is intact, up to revision 2")]);
+    await shell(commands.join(" && ").replace("NAME=URL,...", `m1=${voter.peerUrl}`), folder);
+
+    for (const program of [bin, ourBin]) {
+      const dataDir = path.join(folder, program === bin ? "forced" : "forced-ours");
+      fs.cpSync(learner.dataDir, dataDir, { recursive: true });
+      await using forced = await Member.launch({ bin: program, dataDir, flags: ["--force-new-cluster"] });
+      if (program === bin) await until("etcd panics", () => forced.log.includes("removed all voters"));
+      else await write(forced.endpoint);
+    }
+
+    voter.flags = [...voter.flags, `--data-dir=${folder}/NEW_DIR/m1`];
+    await cluster.restart(voter);
+    await write(voter.endpoint);
+    expect(await ctl(voter.endpoint, "get", "account")).toContain("1000");
   });
 
   it("after a user with too few rights", async () => {
