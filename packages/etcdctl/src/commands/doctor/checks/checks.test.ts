@@ -3,7 +3,8 @@ import { examined, histogram, type MemberChanges } from "../../../testing/examin
 import type { Certificate, Examination } from "../measurements.ts";
 import { checks } from "./index.ts";
 import { checkQuorum } from "./cluster.ts";
-import { checkAlarms, checkDamage } from "./storage.ts";
+import { checkAlarms } from "./alarms.ts";
+import { checkDamage } from "./storage.ts";
 
 /** Runs all checks, so that each test also shows that the other checks find nothing. */
 const found = (examination: Examination): readonly string[] =>

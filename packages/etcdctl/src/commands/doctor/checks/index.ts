@@ -15,7 +15,8 @@ import {
 import { checkData } from "./data.ts";
 import { checkDisk } from "./disk.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
-import { checkAlarms, checkDamage, checkRequests, checkSpace } from "./storage.ts";
+import { checkAlarms } from "./alarms.ts";
+import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
   checkQuorum,

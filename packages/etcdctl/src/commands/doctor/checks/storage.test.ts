@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { examined, type MemberChanges } from "../../../testing/examination.ts";
-import { checkAlarms, checkSpace } from "./storage.ts";
+import { checkAlarms } from "./alarms.ts";
+import { checkSpace } from "./storage.ts";
 
 const QUOTA = "etcd_server_quota_backend_bytes 1e9";
 const ofOurs = (free: number) => [QUOTA, `etcd_ts_disk_free_bytes ${free}`, "etcd_ts_database_file_bytes 1e6"];
