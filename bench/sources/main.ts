@@ -94,8 +94,10 @@ export async function measure(options: Options): Promise<void> {
   const oldest = (await findCompaction(client, { known: undefined, latest: header!.revision }, {})) ?? 1;
   const getAll = "get --prefix / --command-timeout=5m";
   if (parts.includes("cluster")) {
-    await live("real etcdctl snapshot save copy.db");
-    fs.rmSync(path.join(cwd, "copy.db"));
+    for (const line of ["real etcdctl snapshot save copy.db", "etcdctl snapshot save copy.db"]) {
+      await live(line);
+      fs.rmSync(path.join(cwd, "copy.db"), { force: true });
+    }
     await live(`real etcdctl ${getAll}`);
     for (const line of [
       getAll,
