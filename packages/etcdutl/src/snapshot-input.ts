@@ -103,7 +103,7 @@ export function restorePointOf(context: CommandContext, location: string): Selec
     return { location };
   }
   return context.command.findFlag("--to-time")
-    ? selectionOf(context.flags, location, revisionOf(context))
+    ? selectionOf(context.flags, location, () => revisionOf(context))
     : { location };
 }
 

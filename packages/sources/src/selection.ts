@@ -42,7 +42,8 @@ export function selectedRevision(flags: SelectionFlags): number | undefined {
 }
 
 /** Reads the flags of `momentFlags`. @throws ExitError if one does not apply to the source */
-export function selectionOf(flags: SelectionFlags, location: string, revision = selectedRevision(flags)): Selection {
+export function selectionOf(flags: SelectionFlags, location: string, revisionOf = selectedRevision): Selection {
+  const revision = revisionOf(flags);
   if (flags.changed("to-time") && revision !== undefined) {
     throw badArgs(`--to-time and --${flags.changed("to-revision") ? "to-revision" : "rev"} cannot be used together`);
   }
