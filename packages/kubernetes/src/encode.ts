@@ -89,6 +89,22 @@ export function withOwners(value: Uint8Array, owners: readonly KubernetesObject[
   return Buffer.concat([PROTOBUF, envelope]);
 }
 
+/** Returns false if a plain value has no deletionTimestamp. This is much cheaper than decoding it. */
+export function mayBeMarked(value: Uint8Array): boolean {
+  if (!startsWith(value, PROTOBUF))
+    return Buffer.from(value.buffer, value.byteOffset, value.length).includes("deletionTimestamp");
+  const inner = (message: Uint8Array, number: number): Uint8Array => {
+    for (const [each, content] of contentsOf(message))
+      if (each === number && content instanceof Uint8Array) return content;
+    return new Uint8Array(0);
+  };
+  try {
+    return [RAW, METADATA, DELETION_FIELDS.timestamp].reduce(inner, value.subarray(PROTOBUF.length)).length > 0;
+  } catch {
+    return false;
+  }
+}
+
 /** The API server adds these when a deletion begins. */
 const DELETION_FINALIZERS = ["customresourcecleanup.apiextensions.k8s.io", "foregroundDeletion", "orphan"];
 

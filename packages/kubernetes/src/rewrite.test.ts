@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { encodeObject, withOwners, withoutDeletionMark } from "./encode.ts";
+import { encodeObject, mayBeMarked, withOwners, withoutDeletionMark } from "./encode.ts";
 import { forApply } from "./for-apply.ts";
 import { storedObject } from "./object.ts";
 import { fieldAt, type KubernetesObject, listAt } from "./values.ts";
@@ -74,7 +74,9 @@ test("withoutDeletionMark() makes a terminating namespace active, and keeps its 
   const kind = { apiVersion: "v1", kind: "Namespace" };
   const marked = { ...kind, metadata: { ...kept, ...marks }, spec: {}, status: { phase: "Terminating" } };
   for (const like of ["k8s\0", "{"]) {
-    expect(storedObject(withoutDeletionMark(encodeObject(marked, Buffer.from(like))))).toEqual({
+    const value = encodeObject(marked, Buffer.from(like));
+    expect([value, withoutDeletionMark(value), value.subarray(0, 12)].map(mayBeMarked)).toEqual([true, false, false]);
+    expect(storedObject(withoutDeletionMark(value))).toEqual({
       ...kind,
       metadata: kept,
       spec: { finalizers: ["kubernetes"] },

@@ -20,14 +20,13 @@ export {
 } from "./losses/entry.ts";
 export { type Deletions, findDeletions, isCompared } from "./losses/find.ts";
 export { deletedKeys } from "./restore/deletion.ts";
-export { earlierKeys, type OpenSource } from "./restore/keys.ts";
+export { earlierKeys, type OpenSource, snapshotAdvice } from "./restore/keys.ts";
 export {
   CannotCheckError,
   type KubernetesOptions,
-  kubernetesOptions,
   readCluster,
   withChecks,
 } from "./restore/kubernetes.ts";
 export { missingObjects } from "./restore/rescue.ts";
-export { snapshotAdvice, warnOfVolumes } from "./restore/restore.ts";
+export { warnOfVolumes } from "./restore/restore.ts";
 export { parseRescueRecord, withoutRescue } from "./restore/undo.ts";

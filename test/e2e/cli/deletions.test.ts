@@ -190,3 +190,25 @@ it.for([
     expect(await entries("/registry/")).toEqual([]);
   },
 );
+
+it("a backup shows what was lost in its gap, and what has been replaced since", async () => {
+  const backUp = async () => expect((await ctl("backup", "run", at("gaps"), "--once")).code).toBe(0);
+  for (const key of ["/gap/early/a", "/gap/lost/a", "/gap/lost/b", "/gap/lost/later", "/gap/kept"])
+    await client.put(key, "old");
+  await backUp();
+  await client.delete("/gap/early/a");
+  await backUp();
+  for (const key of ["/gap/lost/a", "/gap/lost/b"]) await client.delete(key);
+  await client.put("/gap/early/a", "default");
+  await client.put("/gap/kept", "new");
+  await client.kv.compact(await revision(), { physical: true });
+  await backUp();
+  await client.delete("/gap/lost/later");
+  await backUp();
+  const list = () => entries("/gap/", `--from=${at("gaps")}`);
+  const [later, lost, early] = await list();
+  expect([later?.summary, lost?.summary]).toEqual(["key /gap/lost/later", "2 keys under /gap/lost/"]);
+  expect(early?.keys).toEqual([{ key: "/gap/early/a", state: "replaced" }]);
+  expect(await revert(lost!)).toMatchObject({ code: 0, stdout: "2 keys put, 0 keys deleted\n" });
+  expect(await list()).toEqual([later, early]);
+});

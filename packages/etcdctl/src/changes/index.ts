@@ -9,7 +9,15 @@ import {
   type Progress,
   startProgress,
 } from "@etcd-ts/cli";
-import { type ChangeOptions, type Connection, type Outcome, Run, type WantedState } from "@etcd-ts/undo";
+import { parseObjectName, readEncryptionConfig } from "@etcd-ts/kubernetes";
+import {
+  type ChangeOptions,
+  type Connection,
+  type KubernetesOptions,
+  type Outcome,
+  Run,
+  type WantedState,
+} from "@etcd-ts/undo";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import { requireNotBoth } from "../args/keys.ts";
 import { type CommandContext, type Connected, connectForBulk } from "../context.ts";
@@ -22,7 +30,7 @@ import type { changeFlags } from "./flags.ts";
 import { printPreview } from "./preview.ts";
 import { failureOf, verdictJson, verdictText } from "./verdict.ts";
 
-export interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstTimeoutMs"> {
+interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstTimeoutMs"> {
   /** Whether the user is asked before the first write. */
   readonly asks: boolean;
 }
@@ -48,6 +56,21 @@ export function changeOptions(context: CommandContext, { mayAsk }: { readonly ma
     unchangedSince: flags.changed("unchanged-since") ? flags.number("unchanged-since") : undefined,
     overwrites: flags.bool("overwrite"),
     asks: mayAsk && shouldConfirm(context),
+  };
+}
+
+/** Reads --etcd-prefix, and the file of --encryption-config. @param excluded the values of --exclude @throws ExitError */
+export async function kubernetesOptions(
+  { flags, io }: CommandContext,
+  excluded: readonly string[] = [],
+): Promise<KubernetesOptions> {
+  // The API server also accepts a prefix without the first slash, or with a last one.
+  const prefix = `/${flags.string("etcd-prefix")}`.replace(/\/+/g, "/").replace(/\/$/, "");
+  return {
+    report: (line) => io.err.write(`${line}\n`),
+    prefix: flags.changed("etcd-prefix") ? prefix : undefined,
+    excluded: excluded.map((text) => parseObjectName(text, { flag: "exclude", needsName: false })),
+    encryption: await readEncryptionConfig(flags.string("encryption-config")),
   };
 }
 

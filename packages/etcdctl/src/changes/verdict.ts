@@ -15,7 +15,7 @@ const NAMES_MAX = { unfulfilled: 20, fulfilled: 5 };
 const ADJACENT_MAX = 5;
 
 /** The keys with one result. */
-export interface VerdictRow {
+interface VerdictRow {
   readonly label: string;
   readonly isFulfilled: boolean;
   readonly keys: readonly Judged[];

@@ -1,15 +1,15 @@
 // Joins the deletions that one command has asked for into one accident, and describes it.
-import { isAlwaysRecreated, isPrecious } from "../rescue/verdict.ts";
+import { hasRole } from "../churn/index.ts";
+import { isAlwaysRecreated } from "../rescue/verdict.ts";
 import { scopeOf } from "../rescue/moment.ts";
 import { groupBy, listText } from "../rescue/stored.ts";
 import { type Cause, Causes, type DeletedObject, GAP_REVISIONS, type Lookups } from "./causes.ts";
 import { helmRecordOf } from "./facts.ts";
 
-export interface Accident<T extends DeletedObject> {
+interface Accident<T extends DeletedObject> {
   readonly start: number;
   /** When the deletion began, if an object tells. */
   readonly timeMs: number | undefined;
-  readonly isCompacted: boolean;
   readonly summary: string;
   /** Tells apart the accidents after the end of the source, which all have the same start. */
   readonly label?: string;
@@ -105,7 +105,7 @@ function accidentOf<T extends DeletedObject>(unsorted: readonly Cause<T>[]): Acc
         const { place, ownerUids, isTransient } = deleted.object;
         const isKept =
           (ownerUids.length === 0 && !isTransient && !isAlwaysRecreated(place)) ||
-          isPrecious(place) ||
+          hasRole(place, "precious") ||
           place.resource === "namespaces";
         return { deleted, start, isEssential: deleted === root || isKept };
       }),
@@ -114,7 +114,6 @@ function accidentOf<T extends DeletedObject>(unsorted: readonly Cause<T>[]): Acc
   return {
     start: first.start,
     timeMs: first.root.object.place.resource === "pods" ? undefined : first.root.object.markedMs,
-    isCompacted: causes.some(({ isCompacted }) => isCompacted),
     summary: summaryOf(causes, essential),
     members,
   };
@@ -137,7 +136,7 @@ function countsText(objects: readonly DeletedObject[]): string {
   const kinds = [...groupBy(objects, ({ object }) => object.place.resource).values()].sort(
     (a, b) => b.length - a.length,
   );
-  const shown = kinds.filter(([first], at) => at < KINDS_MAX || (first && isPrecious(first.object.place)));
+  const shown = kinds.filter(([first], at) => at < KINDS_MAX || (first && hasRole(first.object.place, "precious")));
   const others = objects.length - shown.flat().length;
   const counts = shown.map((same) => `${same.length} ${kindText(same[0] as DeletedObject, same.length)}`);
   return [...counts, ...(others > 0 ? [`${others} more`] : [])].join(", ");

@@ -21,11 +21,11 @@ export interface DeletedObject {
 export interface Lookups {
   /** The revision that stands for all deletions after the source's end. */
   readonly undated: number;
-  /** Returns an object at a revision; undefined if it did not exist, and `compacted` if the source cannot tell. */
+  /** Returns an object at a revision; undefined if it did not exist, or the source begins later. */
   stateAt(
     key: string,
     revision: number,
-  ): Promise<{ readonly modRevision: number; readonly object: ObjectFacts } | undefined | "compacted">;
+  ): Promise<{ readonly modRevision: number; readonly object: ObjectFacts } | undefined>;
   /** Returns the objects that exist now with this prefix. */
   objectsUnder(prefix: string): Promise<readonly Pick<DeletedObject, "createRevision" | "object">[]>;
 }
@@ -38,8 +38,6 @@ export interface Cause<T extends DeletedObject> {
   readonly root: T;
   /** The first revision that it has written. The one before has all its objects whole. */
   readonly start: number;
-  /** The source begins after that, so it may lack some of the objects. */
-  readonly isCompacted: boolean;
   /** With the root. */
   readonly members: T[];
 }
@@ -49,16 +47,15 @@ const RECORD_REVISIONS_MAX = 100;
 
 const isMarked = ({ markedMs, isUninstalling }: ObjectFacts): boolean => markedMs !== undefined || isUninstalling;
 
-/** Returns the revision of the write that began the deletion of an object. */
-async function startOf(deleted: DeletedObject, { stateAt }: Lookups): Promise<{ start: number; isCompacted: boolean }> {
+/** Returns the revision of the write that began the deletion of an object, or of the oldest that the source has. */
+async function startOf(deleted: DeletedObject, { stateAt }: Lookups): Promise<number> {
   let start = deleted.revision;
-  for (let state: Awaited<ReturnType<typeof stateAt>> = deleted; state; state = await stateAt(deleted.key, start - 1)) {
-    if (state === "compacted") return { start, isCompacted: true };
-    if (!isMarked(state.object)) break;
-    start = state.modRevision;
-  }
-  return { start, isCompacted: false };
+  let state: Awaited<ReturnType<typeof stateAt>> = deleted;
+  for (; state && isMarked(state.object); state = await stateAt(deleted.key, start - 1)) start = state.modRevision;
+  return start;
 }
+
+const versionOf = ({ place }: ObjectFacts): number => Number(/\d+$/.exec(place.name));
 
 export class Causes<T extends DeletedObject> {
   readonly #all: readonly T[];
@@ -66,6 +63,7 @@ export class Causes<T extends DeletedObject> {
   readonly #byKey: Map<string, T[]>;
   readonly #byUid: Map<string, T[]>;
   readonly #byOwner: Map<string, T[]>;
+  readonly #records: Map<string | undefined, T[]>;
   readonly #traced = new Map<T, Cause<T> | undefined>();
   readonly #releases: Cause<T>[] = [];
   readonly #found: Cause<T>[] = [];
@@ -76,6 +74,7 @@ export class Causes<T extends DeletedObject> {
     this.#byKey = groupBy(all, ({ key }) => key);
     this.#byUid = groupBy(all, ({ object }) => object.uid);
     this.#byOwner = groupBy(all, ({ object }) => `${object.ownerUids[0]} ${object.place.resource}`);
+    this.#records = groupBy(all, ({ object }) => helmRecordOf(object.place) && object.release);
   }
 
   /** @param all in the order of their revisions */
@@ -103,12 +102,11 @@ export class Causes<T extends DeletedObject> {
         !helmRecordOf(object.place),
     );
     if (!hasEmptied || (await this.#hasLaterRecord(deleted))) return;
-    const isCompacted = (await this.#lookups.stateAt(deleted.key, deleted.modRevision - 1)) === "compacted";
-    this.#releases.push(this.#add("release", deleted, { start: deleted.modRevision, isCompacted }));
+    this.#releases.push(this.#add("release", deleted, deleted.modRevision));
   }
 
-  #add(type: Cause<T>["type"], root: T, begun: Pick<Cause<T>, "start" | "isCompacted">): Cause<T> {
-    const cause = { type, root, ...begun, members: [] };
+  #add(type: Cause<T>["type"], root: T, start: number): Cause<T> {
+    const cause = { type, root, start, members: [] };
     this.#found.push(cause);
     this.#traced.set(root, cause);
     return cause;
@@ -152,11 +150,10 @@ export class Causes<T extends DeletedObject> {
       const isOwn =
         root.object.release === deleted.object.release ||
         (kind === "" && !isRecord && root.object.place.namespace === namespace);
-      return isOwn && start <= begun.start && begun.start <= root.revision + (isRecord ? RECORD_REVISIONS_MAX : 0);
+      return isOwn && start <= begun && begun <= root.revision + (isRecord ? RECORD_REVISIONS_MAX : 0);
     });
     if (release || (isTransient && !isRunning)) return release;
-    // Helm drops the records of old versions.
-    if (isRecord && (await this.#hasLaterRecord(deleted))) return undefined;
+    if (isRecord && (await this.#wasPruned(deleted))) return undefined;
     const type =
       resource === "namespaces" ? "namespace" : resource === "customresourcedefinitions" ? "definition" : "object";
     return this.#add(type, deleted, begun);
@@ -178,8 +175,20 @@ export class Causes<T extends DeletedObject> {
     return (await this.#lookups.objectsUnder(key.slice(0, key.lastIndexOf("/") + 1))).some(isSuccessor);
   }
 
-  async #hasLaterRecord({ object: { place }, revision }: T): Promise<boolean> {
-    const later = keyOf({ ...place, name: place.name.replace(/\d+$/, (version) => String(Number(version) + 1)) });
+  /** Helm deletes the oldest records of a release just before it writes the record of a new version. */
+  async #wasPruned({ key, revision, object }: T): Promise<boolean> {
+    const end = revision < this.#lookups.undated ? revision + RECORD_REVISIONS_MAX : Number.POSITIVE_INFINITY;
+    const isNew = (other: Pick<DeletedObject, "createRevision" | "object">): boolean =>
+      other.object.release === object.release &&
+      versionOf(other.object) > versionOf(object) &&
+      revision <= other.createRevision &&
+      other.createRevision <= end;
+    if (this.#records.get(object.release)?.some(isNew)) return true;
+    return (await this.#lookups.objectsUnder(key.replace(/\d+$/, ""))).some(isNew);
+  }
+
+  async #hasLaterRecord({ key, object, revision }: T): Promise<boolean> {
+    const later = key.replace(/\d+$/, String(versionOf(object) + 1));
     const isDeletedBefore = this.#byKey
       .get(later)
       ?.some((each) => each.revision < revision && each.revision > revision - RECORD_REVISIONS_MAX);

@@ -20,6 +20,8 @@ export interface ObjectFacts {
   readonly isUninstalling: boolean;
   /** Kubernetes or a tool deletes such an object when its work is done. */
   readonly isTransient: boolean;
+  /** Such as an event. */
+  readonly isNeverRestored: boolean;
   /** A Job that has neither completed nor failed. */
   readonly isRunning: boolean;
   readonly created: string;
@@ -79,6 +81,7 @@ export function factsOf(key: string, place: Place, value: Uint8Array, encryption
     release: record ? `${place.namespace}/${record}` : installed || undefined,
     isUninstalling: record !== undefined && textAt(object, "metadata", "labels", "status").startsWith("uninstall"),
     isTransient: isTransient(place, object),
+    isNeverRestored: hasRole(place, "neverRestored"),
     isRunning: place.resource === "jobs" && !hasFinished(object),
     created: textAt(object, "metadata", "creationTimestamp"),
     claim: place.resource === "persistentvolumes" ? claimOf(object) : undefined,

@@ -1,11 +1,12 @@
 // Recognizes the objects of Kubernetes among any keys, under whatever --etcd-prefix.
 import { toBytes } from "@etcd-ts/cli";
-import { hasRole, keysWithRole } from "../churn/index.ts";
+import { keysWithRole } from "../churn/index.ts";
+import { mayBeMarked } from "../encode.ts";
 import type { Encryption } from "../encryption.ts";
 import { isKubernetes, namespaceKey, type Place, placeOf, prefixesOf, USUAL_PREFIXES } from "../keys.ts";
 import { factsOf, type ObjectFacts } from "./facts.ts";
 
-const LINGERING = keysWithRole("lingering");
+const [LINGERING, CHURNING] = [keysWithRole("lingering"), keysWithRole("churning")];
 
 export class ObjectReader {
   readonly #encryption: Encryption;
@@ -24,12 +25,22 @@ export class ObjectReader {
     this.#prefixes = [...(prefix === undefined ? [] : prefixesOf(prefix)), ...USUAL_PREFIXES];
   }
 
+  /** Returns whether it matters if the object with this key is terminating. */
   mayLinger(key: string): boolean {
-    return LINGERING.test(key);
+    return LINGERING.test(key) || (placeOf(key, this.#prefixes) !== undefined && !CHURNING.test(key));
   }
 
-  isNeverRestored({ place }: ObjectFacts): boolean {
-    return hasRole(place, "neverRestored");
+  /** Like `mayLinger`, under any prefix, and false for most objects that are not terminating. */
+  mayBeTerminating(key: string, stored: { readonly key: Uint8Array; readonly value: Uint8Array }): boolean {
+    return (
+      isKubernetes(stored) && !CHURNING.test(key) && mayBeMarked(this.#encryption.opened(stored.key, stored.value))
+    );
+  }
+
+  /** The starts of the keys of namespaces, claims and volumes, which may be terminating for longer than a history lasts. */
+  get lingeringFolders(): string[] {
+    const prefixes = new Set(this.#prefixes.filter((each) => each !== "/openshift.io"));
+    return [...prefixes].flatMap((prefix) => [`${prefix}/namespaces/`, `${prefix}/persistentvolume`]);
   }
 
   /** Returns undefined for the key of another program. */

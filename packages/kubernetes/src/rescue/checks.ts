@@ -21,11 +21,8 @@ export async function checkNamespaces(outcome: Outcome): Promise<void> {
     const namespace = await outcome.object(key);
     const name = objects[0].place.namespace;
     if (!namespace) warnings.push(`the namespace ${name} does not exist; --namespace ${name} brings back all of it`);
-    else if (namespace.isTerminating && !puts.has(key)) {
-      const volumes = await deletableVolumes(outcome.cluster, namespace.place.prefix);
-      const own = volumes.filter(({ claim }) => claim.namespace === name).map((each) => each.name);
-      outcome.refuse(objects, stillTerminating(namespace.place, own));
-    }
+    else if (namespace.isTerminating && !puts.has(key))
+      outcome.refuse(objects, await stillTerminating(outcome.cluster, namespace.place));
   }
 }
 

@@ -13,7 +13,7 @@ import {
   prefixesOf,
   USUAL_PREFIXES,
 } from "../keys.ts";
-import { builtInResource, nameAndGroup, pluralOf } from "../kinds.ts";
+import { builtInResource, groupOf, nameAndGroup, pluralOf } from "../kinds.ts";
 import { storedObject } from "../object.ts";
 import { type KubernetesObject, listAt, textAt } from "../values.ts";
 import { describe, groupBy, listText, type Stored } from "./stored.ts";
@@ -44,7 +44,7 @@ export interface PlacedKey extends ListedKey {
 export const READ_KEYS = 64;
 
 /** Returns the prefixes of the control planes in a store. Each has the namespace `default`, which cannot be deleted. */
-export async function findPrefixes(reader: KeyReader, keys: readonly Pick<ListedKey, "key">[]): Promise<string[]> {
+async function findPrefixes(reader: KeyReader, keys: readonly Pick<ListedKey, "key">[]): Promise<string[]> {
   const END = "/namespaces/default";
   const candidates = keys.map(({ key }) => key).filter((key) => key.endsWith(END));
   const values = await reader.read(candidates);
@@ -85,6 +85,7 @@ export class Cluster {
   readonly #keys = new Map<string, PlacedKey>();
   readonly #byDirectory: Map<string, PlacedKey[]>;
   readonly #described = new Map<string, Stored | undefined>();
+  readonly #owning = new Map<string, string | undefined>();
 
   private constructor(reader: KeyReader, encryption: Encryption, found: readonly string[], keys: readonly ListedKey[]) {
     this.reader = reader;
@@ -168,6 +169,14 @@ export class Cluster {
   async wholeObject(key: string): Promise<KubernetesObject | undefined> {
     const [value] = await this.reader.read([key]);
     return value && storedObject(this.encryption.opened(toBytes(key), value));
+  }
+
+  /** Returns the keys that an object's owner may have; undefined if the cluster lacks its kind. */
+  async ownerKeys({ prefix, namespace }: Place, reference: KubernetesObject): Promise<string[] | undefined> {
+    const kind = `${textAt(reference, "kind")}.${groupOf(textAt(reference, "apiVersion"))}`;
+    if (!this.#owning.has(prefix + kind)) this.#owning.set(prefix + kind, await this.resourceOf(prefix, kind));
+    const [resource, name] = [this.#owning.get(prefix + kind), textAt(reference, "name")];
+    return resource ? [namespace, ""].map((each) => keyOf({ prefix, resource, namespace: each, name })) : undefined;
   }
 
   /** Returns the resource of a kind as kubectl takes it; undefined if the cluster lacks it. @throws ExitError */

@@ -1,8 +1,7 @@
 // The state of a cluster after a set of changes, which the checks examine, and what they find.
-import type { Place } from "../keys.ts";
-import { shortName } from "../keys.ts";
+import { type Place, shortName } from "../keys.ts";
 import type { Cluster } from "./cluster.ts";
-import type { Stored } from "./stored.ts";
+import { listText, type Stored } from "./stored.ts";
 
 /** Changes a key that others write too, starting from whatever value it has. */
 export interface Edit {
@@ -31,7 +30,6 @@ export class Outcome {
   readonly warnings: string[] = [];
 
   readonly #readSource: ReadSource | undefined;
-  readonly #resources = new Map<string, string | undefined>();
   #isOwnSource: Promise<boolean> | undefined;
 
   /** @param readSource undefined if the values come from the cluster's own history */
@@ -52,11 +50,11 @@ export class Outcome {
     this.stuck.set(problem, objects);
   }
 
-  /** Like that of the cluster, but asks once for each kind. */
-  async resourceOf(prefix: string, kind: string): Promise<string | undefined> {
-    const name = prefix + kind;
-    if (!this.#resources.has(name)) this.#resources.set(name, await this.cluster.resourceOf(prefix, kind));
-    return this.#resources.get(name);
+  /** Takes objects out, and names them in a warning. */
+  leaveOut(objects: ReadonlySet<Stored>, reason: string): void {
+    const names = Array.from(objects, ({ place }) => shortName(place));
+    for (const { key } of objects) this.puts.delete(key);
+    if (names.length > 0) this.warnings.push(`left out, because ${reason}: ${listText(names)}`);
   }
 
   putsOf(resource: string): Stored[] {

@@ -4,14 +4,13 @@ import { toBytes } from "@etcd-ts/cli";
 import { hasRole } from "../churn/index.ts";
 import { withOwners } from "../encode.ts";
 import { encrypt } from "../encryption.ts";
-import { directoryOf, keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
-import { groupOf } from "../kinds.ts";
+import { directoryOf, keyOf, namespaceKey, placeText } from "../keys.ts";
 import { fieldAt, type KubernetesObject, textAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace } from "./moment.ts";
 import { type Edit, type Outcome, orExclude } from "./outcome.ts";
 import type { Selection } from "./select.ts";
-import { describe, groupBy, listText, OwnerIndex, type Stored } from "./stored.ts";
+import { describe, groupBy, OwnerIndex, type Stored } from "./stored.ts";
 
 /** Other objects fail or are deleted without these, although these do not own them. */
 const FIRST_RESOURCES = new Set(["customresourcedefinitions", "serviceaccounts", "services"]);
@@ -21,14 +20,13 @@ const referenceText = (owner: KubernetesObject): string => `${textAt(owner, "kin
 /** Returns the owner that the cluster has after the changes; `unknown` if it does not know the owner's kind. */
 async function ownerOf(
   outcome: Outcome,
-  { place: { prefix, namespace } }: Stored,
+  { place }: Stored,
   reference: KubernetesObject,
 ): Promise<Stored | "unknown" | undefined> {
-  const kind = `${textAt(reference, "kind")}.${groupOf(textAt(reference, "apiVersion"))}`;
-  const resource = await outcome.resourceOf(prefix, kind);
-  if (resource === undefined) return "unknown";
-  for (const each of [namespace, ""]) {
-    const owner = await outcome.object(keyOf({ prefix, resource, namespace: each, name: textAt(reference, "name") }));
+  const keys = await outcome.cluster.ownerKeys(place, reference);
+  if (!keys) return "unknown";
+  for (const key of keys) {
+    const owner = await outcome.object(key);
     if (owner && (owner.isOpaque || owner.uid === textAt(reference, "uid"))) return owner;
   }
   return undefined;
@@ -37,39 +35,51 @@ async function ownerOf(
 /**
  * Takes the missing dependents out that a living owner has replaced, or no longer wants. A ReplicaSet would keep old Pods
  * that claim to be ready, and delete those that run.
+ * @param selection undefined for a plain revert of keys, which leaves out only what has a successor
  */
 export async function dropReplaced(
   outcome: Outcome,
-  { target, objects }: Selection,
+  selection: Selection | undefined,
   sourceRevision: number,
 ): Promise<void> {
-  const { cluster, puts } = outcome;
+  const { cluster, puts, deletes } = outcome;
+  const { target, objects } = selection ?? { objects: [...puts.values()] };
+  // The only key of a plain revert is what was asked for.
+  if (!selection && puts.size === 1) return;
   const isNew = (key: string): boolean => (cluster.listed(key)?.createRevision ?? 0) > sourceRevision;
   const oldUids = new Set(objects.map(({ uid }) => uid));
   const dependents = [...puts.values()].filter(
     ({ key, place, owners }) =>
       owners.length > 0 && key !== target?.key && !cluster.has(key) && !hasRole(place, "precious"),
   );
-  const dropped: string[] = [];
+  const dropped = new Set<Stored>();
   for (const same of groupBy(dependents, ({ place }) => `${directoryOf(place)}${place.namespace}`).values()) {
     const [{ place }] = same;
     const later = cluster.keysOf(place).filter((each) => each.place.namespace === place.namespace && isNew(each.key));
-    const successors = (await cluster.objects(later.map(({ key }) => key))).filter(({ uid }) => !oldUids.has(uid));
+    const kept = await cluster.objects(later.map(({ key }) => key).filter((key) => !deletes.has(key)));
+    const successors = kept.filter(({ uid }) => !oldUids.has(uid));
     const replacing = new Set(successors.flatMap(({ owners }) => owners.map((each) => textAt(each, "uid"))));
     for (const object of same) {
       for (const reference of object.owners) {
         const owner = await ownerOf(outcome, object, reference);
         if (typeof owner !== "object" || puts.has(owner.key)) continue;
         // An owner that is new has been restored by a run that did not finish.
-        const isUnwanted = replacing.has(owner.uid) || (hasRole(place, "scaled") && !isNew(owner.key));
-        if (isUnwanted && puts.delete(object.key)) dropped.push(shortName(object.place));
+        const isUnwanted = replacing.has(owner.uid) || (selection && hasRole(place, "scaled") && !isNew(owner.key));
+        if (isUnwanted && puts.delete(object.key)) dropped.add(object);
       }
     }
   }
-  if (dropped.length > 0)
-    outcome.warnings.push(
-      `left out, because their owners exist and have replaced or removed them: ${listText(dropped)}`,
-    );
+  outcome.leaveOut(dropped, "their owners exist and have replaced or removed them");
+}
+
+/** Takes out the Pods whose claims stay missing. A StatefulSet makes new claims only for a Pod that has not run yet. */
+export async function dropWithoutClaims(outcome: Outcome, { target }: Selection): Promise<void> {
+  const dropped = new Set<Stored>();
+  for (const pod of outcome.putsOf("pods").filter(({ key, owners }) => owners.length > 0 && key !== target?.key)) {
+    for (const name of pod.claims)
+      if (!(await outcome.object(keyOf({ ...pod.place, resource: "persistentvolumeclaims", name })))) dropped.add(pod);
+  }
+  outcome.leaveOut(dropped, "their claims are missing");
 }
 
 /**
@@ -84,7 +94,7 @@ export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored)
     // The garbage collector leaves an object alone if it does not know the owner's kind.
     return (planned && puts.has(planned.key)) || (await ownerOf(outcome, dependent, reference)) !== undefined;
   };
-  const dropped: string[] = [];
+  const dropped = new Set<Stored>();
   for (let size = -1; size !== puts.size; ) {
     size = puts.size;
     for (const object of puts.values()) {
@@ -93,7 +103,7 @@ export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored)
       if (hasOwner) continue;
       puts.delete(object.key);
       const owner = referenceText(object.owners[0] as KubernetesObject);
-      if (!isRequired(object)) dropped.push(shortName(object.place));
+      if (!isRequired(object)) dropped.add(object);
       else {
         const problem = `the owner ${owner} of ${placeText(object.place)} is gone, so Kubernetes would delete it again`;
         const cure = `bring back the owner with --object ${owner}, print this object with get -w yaml --for-apply`;
@@ -101,7 +111,7 @@ export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored)
       }
     }
   }
-  if (dropped.length > 0) outcome.warnings.push(`left out, because their owners are gone: ${listText(dropped)}`);
+  outcome.leaveOut(dropped, "their owners are gone");
 }
 
 /**

@@ -12,7 +12,7 @@ import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
 import { namedKeys } from "./named.ts";
 import { type Edit, Outcome, orExclude, type ReadSource } from "./outcome.ts";
-import { dropOrphans, dropReplaced, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
+import { dropOrphans, dropReplaced, dropWithoutClaims, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
 import { scopeOf } from "./moment.ts";
 import { type Selection, withContents } from "./select.ts";
 import { reserveForServices } from "./services.ts";
@@ -38,8 +38,10 @@ export interface ReviewOptions {
   readonly selection?: Selection | undefined;
   /** Undefined for the cluster's own history. */
   readonly readSource?: ReadSource | undefined;
-  /** The revision of the source at which the objects were whole; undefined if that is not known. */
+  /** The revision of the source at which the objects were whole; undefined if nothing is put. */
   readonly sourceRevision?: number | undefined;
+  /** Reported first if objects cannot be written yet. */
+  readonly delayAdvice?: string | undefined;
 }
 
 /** How to make changes that depend on each other. */
@@ -76,14 +78,18 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   }
   const planned = new Set([...outcome.puts.keys(), ...outcome.deletes]);
   const excluded = await exclude(outcome, options);
-  if (selection) await dropReplaced(outcome, selection, options.sourceRevision ?? 0);
+  await dropReplaced(outcome, selection, options.sourceRevision ?? 0);
+  if (selection) await dropWithoutClaims(outcome, selection);
+  let isDelayed = false;
   do {
     await dropOrphans(outcome, (object) => !selection || object.key === selection.target?.key);
     await checkNamespaces(outcome);
     await checkDefinitions(outcome);
     await checkVolumes(outcome);
     if (selection) await checkReplacedClaims(outcome);
+    isDelayed ||= outcome.stuck.size > 0;
   } while (selection && !selection.target && leaveOutStuck(outcome));
+  if (isDelayed && options.delayAdvice) options.report(options.delayAdvice);
   const before = await reserveForServices(outcome);
   const keys = await chooseKeys(outcome);
   // Leaving out the object that was asked for cures nothing.

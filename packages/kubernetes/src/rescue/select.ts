@@ -5,7 +5,7 @@ import type { ObjectName } from "../kinds.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace, type Target } from "./moment.ts";
 import { describe, listText, type Stored, withDependents } from "./stored.ts";
-import { retainCommand } from "./volumes.ts";
+import { deletableVolumes, retainCommand } from "./volumes.ts";
 
 /** @param namespace empty for an object of the whole cluster @throws ExitError */
 export async function findTarget(cluster: Cluster, namespace: string, object: ObjectName | undefined): Promise<Target> {
@@ -46,10 +46,11 @@ export function withContents(roots: readonly Stored[], all: readonly Stored[]): 
   return found;
 }
 
-/** @param volumes those whose disks go with it */
-export function stillTerminating(place: Place, volumes: readonly string[]): string {
+export async function stillTerminating(cluster: Cluster, place: Place): Promise<string> {
   const start = `${placeText(place)} is still terminating`;
   if (!holdsOthers(place)) return `${start}: add --replace ${shortName(place)} to take its deletion back`;
+  const all = isNamespace(place) ? await deletableVolumes(cluster, place.prefix) : [];
+  const volumes = all.filter(({ claim }) => claim.namespace === place.name).map(({ name }) => name);
   const first =
     volumes.length > 0 ? `save the disks of its volumes now with ${retainCommand(volumes)}, and only then ` : "";
   return (

@@ -29,6 +29,8 @@ export interface Stored {
   /** The object has a deletionTimestamp. */
   readonly isTerminating: boolean;
   readonly owners: readonly KubernetesObject[];
+  /** The names of the claims that a Pod mounts. */
+  readonly claims: readonly string[];
   /** Only for some resources. */
   readonly object: KubernetesObject | undefined;
 }
@@ -57,6 +59,9 @@ export function describe(key: string, place: Place, value: Uint8Array, encryptio
     hasSettings: Object.keys(settings).length > 0,
     isTerminating: Boolean(fieldAt(object, "metadata", "deletionTimestamp")),
     owners: listAt(object, "metadata", "ownerReferences").filter(isObject),
+    claims: listAt(object, "spec", "volumes").flatMap(
+      (each) => textAt(each, "persistentVolumeClaim", "claimName") || [],
+    ),
     object: KEPT_WHOLE.has(place.resource) ? object : undefined,
   };
 }

@@ -1,8 +1,7 @@
 // Compares the objects that a rescue should bring back with those that the cluster has.
 import { hasRole } from "../churn/index.ts";
-import { keyOf, type Place, placeText, shortName } from "../keys.ts";
-import { groupOf } from "../kinds.ts";
-import { fieldAt, textAt } from "../values.ts";
+import { type Place, placeText, shortName } from "../keys.ts";
+import { fieldAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace } from "./moment.ts";
 import { holdsOthers } from "./select.ts";
@@ -37,8 +36,6 @@ export interface Judging {
   readonly exact: ReadonlySet<string>;
 }
 
-export const isPrecious = (place: Place): boolean => hasRole(place, "precious");
-
 /** Controllers make these in every namespace, or for every Service, although they do not own them. */
 export const isAlwaysRecreated = (place: Place): boolean =>
   hasRole(place, "recreated") || ["configmaps/kube-root-ca.crt", "serviceaccounts/default"].includes(shortName(place));
@@ -58,12 +55,7 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
   /** An owner that exists, or is made again itself, makes a new dependent. */
   const isMadeAgain = async ({ place, owners }: Stored, seen: ReadonlySet<string> = new Set()): Promise<boolean> => {
     for (const owner of owners) {
-      const resource = await cluster.resourceOf(
-        place.prefix,
-        `${textAt(owner, "kind")}.${groupOf(textAt(owner, "apiVersion"))}`,
-      );
-      for (const namespace of resource === undefined ? [] : [place.namespace, ""]) {
-        const key = keyOf({ ...place, resource: resource as string, namespace, name: textAt(owner, "name") });
+      for (const key of (await cluster.ownerKeys(place, owner)) ?? []) {
         if (cluster.has(key) || (isDryRun && isWritten(key))) return true;
         const lost = seen.has(key) ? undefined : wanted.get(key);
         if (lost && (await isMadeAgain(lost, new Set([...seen, key])))) return true;
@@ -85,7 +77,7 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
   const judged: Judged[] = [];
   for (const old of objects) {
     const { key, place } = old;
-    const result = resultOf(old);
+    const [result, isPrecious] = [resultOf(old), hasRole(place, "precious")];
     const isEquivalent =
       existing.get(key)?.content === old.content || (isNamespace(place) && hasMarksOf(old, existing.get(key)));
     // The default ServiceAccount is made again, but without what was added to it, such as a pull secret.
@@ -94,14 +86,14 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
       result === "restored" ||
       result === "present" ||
       (result === "different" ? !exact.has(key) : (result === "replaced" && isEquivalent) || isRecreated) ||
-      (result !== "different" && !isPrecious(place) && (await isMadeAgain(old)));
+      (result !== "different" && !isPrecious && (await isMadeAgain(old)));
     judged.push({
       key,
       title: placeText(place),
       name: shortName(place),
       result,
       isFulfilled,
-      isPrecious: isPrecious(place),
+      isPrecious,
       isTerminating: existing.get(key)?.isTerminating === true && !holdsOthers(place),
       hasOwner: old.owners.length > 0,
     });

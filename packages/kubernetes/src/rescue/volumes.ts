@@ -19,7 +19,7 @@ export function retainCommand(names: readonly string[]): string {
   ]);
 }
 
-export interface ClaimedVolume {
+interface ClaimedVolume {
   readonly name: string;
   readonly claim: Place;
   readonly claimUid: string;

@@ -115,7 +115,7 @@ export class Plan implements Disposable {
   }
 }
 
-export interface CompareOptions {
+interface CompareOptions {
   /** The revision at which the run began. */
   readonly revision: number;
   readonly keepsExisting: boolean;

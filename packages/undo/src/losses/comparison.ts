@@ -36,7 +36,7 @@ export interface Comparison {
   readonly written: readonly Uint8Array[];
 }
 
-export interface Interest {
+interface Interest {
   /** Returns whether the source's history has a deletion of the key that has not been undone. */
   isOpen(key: Uint8Array): boolean;
   mayLinger(key: string): boolean;

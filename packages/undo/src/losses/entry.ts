@@ -1,6 +1,6 @@
 // An entry of `deletions`: keys that were lost together, and what has become of them.
 import { keyText, toBytes } from "@etcd-ts/cli";
-import { groupBy, listText, scopeOf } from "@etcd-ts/kubernetes";
+import { GAP_REVISIONS, groupBy, holdsOthers, listText, scopeOf } from "@etcd-ts/kubernetes";
 import type { Revisions, Source } from "@etcd-ts/sources";
 import { isSoonAfter } from "./runs.ts";
 import { type Deleted, isLock } from "./scan.ts";
@@ -13,6 +13,8 @@ export interface DeletedKey {
   readonly stateRevision: number;
   /** In the cluster if that was compared, and else at the end of the source. */
   readonly state: "missing" | "replaced" | "restored" | "terminating";
+  /** It is terminating, and that can be taken back. */
+  readonly isHeld: boolean;
   /** False for what Kubernetes makes again by itself, such as a Pod. */
   readonly isEssential: boolean;
   /** A Kubernetes object that could not be decrypted. Its owner is unknown, so it may belong to another entry. */
@@ -31,6 +33,8 @@ export interface Deletion {
   readonly revision: number;
   readonly lastRevision: number;
   readonly isUndated: boolean;
+  /** It was lost between this part of a backup and the next. */
+  readonly isInGap?: boolean;
   readonly timeMs: number | undefined;
   /** Set if it began between this time and `timeMs`, while the backup was stopped or behind. */
   readonly earliestMs: number | undefined;
@@ -60,7 +64,7 @@ export interface Member {
   readonly isEssential: boolean;
 }
 
-export interface Draft extends Pick<Deletion, "revision" | "timeMs" | "summary" | "isRoutine" | "isCut"> {
+export interface Draft extends Pick<Deletion, "revision" | "timeMs" | "summary" | "isRoutine"> {
   readonly label?: string | undefined;
   readonly members: readonly Member[];
 }
@@ -92,7 +96,7 @@ export function diskWarnings(entries: readonly Deletion[]): string[] {
 /** Returns whether a key of the deletion is still missing, or was replaced. */
 export const isOpen = ({ missing, replaced }: Deletion): boolean => missing + replaced > 0;
 
-export function countsOf(keys: readonly DeletedKey[]): Pick<Deletion, "missing" | "replaced"> {
+function countsOf(keys: readonly DeletedKey[]): Pick<Deletion, "missing" | "replaced"> {
   const count = (...states: readonly string[]): number =>
     keys.filter(({ state, isEssential }) => isEssential && states.includes(state)).length;
   return { missing: count("missing", "terminating"), replaced: count("replaced") };
@@ -125,6 +129,7 @@ export function entryOf(
       isEncrypted: object?.uid === "",
       namespace: object && scopeOf(object.place),
       state: Number.isFinite(revision) ? state : "terminating",
+      isHeld: !Number.isFinite(revision) && object !== undefined && !holdsOthers(object.place),
       disk: diskOf(deleted, last),
     };
   });
@@ -135,6 +140,8 @@ export function entryOf(
     ...rest,
     id: isUndated ? `${rest.revision}:${keyText(toBytes(label ?? ""))}` : String(rest.revision),
     isUndated,
+    // A script or a command may have begun before the oldest revision.
+    isCut: first > 1 && !isUndated && rest.revision < first + GAP_REVISIONS,
     lastRevision: Math.max(Math.min(last, latest.revision), rest.revision),
     timeMs: timeMs ?? earliest.timeMs,
     earliestMs: timeMs === undefined ? earliest.earliestMs : undefined,

@@ -4,7 +4,6 @@ import {
   type DeletedObject,
   type Encryption,
   findAccidents,
-  GAP_REVISIONS,
   groupBy,
   type Lookups,
   ObjectReader,
@@ -12,9 +11,9 @@ import {
 import {
   CompactedError,
   eachKey,
+  eachListedKey,
   isDenied,
   isInSpan,
-  type KeySource,
   type KeySpan,
   overlap,
   partsOf,
@@ -24,12 +23,12 @@ import {
   UnreadableError,
 } from "@etcd-ts/sources";
 import { changesSince, compare, type Kinship, type LiveCluster } from "./comparison.ts";
-import { countsOf, type DeletedKey, type Deletion, type Draft, entryOf, isOpen, type Member } from "./entry.ts";
+import { type Deletion, type Draft, entryOf, type Member } from "./entry.ts";
 import { routineAmong } from "./routine.ts";
 import { runSummary, runsOf } from "./runs.ts";
 import { type Deleted, labelOf, Recorder } from "./scan.ts";
 
-export interface DeletionsRequest {
+interface DeletionsRequest {
   readonly span: KeySpan;
   readonly encryption: Encryption;
   /** The API server's --etcd-prefix; undefined to find it. */
@@ -43,6 +42,8 @@ export interface DeletionsRequest {
   readonly cluster?: (() => Promise<LiveCluster>) | undefined;
   /** The keys that another cluster lacks are lost too, because they are going to be restored into it. */
   readonly takesAnyCluster?: boolean | undefined;
+  /** Does not compare the two sides of a backup's gaps, which needs two of its bases at a time. */
+  readonly omitsGaps?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -58,9 +59,13 @@ export interface Deletions {
   readonly compared?:
     | { readonly kinship?: Kinship; readonly revision?: number; readonly failure?: unknown }
     | undefined;
+  /** Why the two sides of a gap could not be compared. */
+  readonly gapFailure?: unknown;
   /** The parts of the source that were examined, newest first. */
   readonly parts: readonly Source[];
 }
+
+type State = Pick<LiveCluster, "keys" | "revision">;
 
 /** A compaction during the search ends it. It is then repeated with the history that is left. */
 const ATTEMPTS = 3;
@@ -68,37 +73,41 @@ const ATTEMPTS = 3;
 /** Examines a repository's parts before its gaps too, unless the request has a first revision. */
 export async function findDeletions(source: Source, request: DeletionsRequest): Promise<Deletions> {
   let found = await searchPart(source, request);
+  let comparesGaps = !request.omitsGaps;
   for await (const part of partsOf(source)) {
-    if (request.from !== undefined || (part.about.untilMs ?? Number.POSITIVE_INFINITY) < (request.sinceMs ?? 0)) break;
+    const next = found.parts.at(-1) as Source;
+    if (request.from !== undefined || (next.about.sinceMs ?? 0) < (request.sinceMs ?? 0)) break;
     if (part === source) continue;
-    const earlier = await searchPart(part, { ...request, cluster: undefined });
-    const latest = isCompared(found) && request.cluster ? (await request.cluster()).keys : source;
-    const entries = [...found.entries];
-    for (const each of earlier.entries) entries.push(isOpen(each) ? await withLatestState(each, latest) : each);
-    const routineKeys = found.routineKeys + earlier.routineKeys;
-    found = { ...found, entries, routineKeys, firstRevision: earlier.firstRevision, parts: [...found.parts, part] };
+    // What was lost in a gap is a difference between its two sides, unless the cluster was replaced in between.
+    const [{ last }, { first }, { clusterId }] = [await part.revisions(), await next.revisions(), source.about];
+    comparesGaps &&= last < first && part.about.clusterId === clusterId;
+    const cluster = comparesGaps
+      ? async () => ({ keys: next, id: BigInt(`0x${clusterId}`), revision: first })
+      : undefined;
+    const latest =
+      isCompared(found) && request.cluster ? await request.cluster() : { keys: source, revision: found.lastRevision };
+    const earlier = await searchPart(part, { ...request, cluster, takesAnyCluster: false }, latest);
+    found = {
+      ...found,
+      entries: [...found.entries, ...earlier.entries.map((each) => ({ ...each, isInGap: each.isUndated }))],
+      routineKeys: found.routineKeys + earlier.routineKeys,
+      firstRevision: earlier.firstRevision,
+      gapFailure: found.gapFailure ?? earlier.compared?.failure,
+      parts: [...found.parts, part],
+    };
   }
   return found;
-}
-
-/** A key that a later part or the cluster has is taken to be restored. */
-async function withLatestState(entry: Deletion, latest: KeySource): Promise<Deletion> {
-  const keys: DeletedKey[] = [];
-  for (const each of entry.keys) {
-    const isBack = each.state !== "restored" && (await readKey(latest, each.key, 0));
-    keys.push(isBack ? { ...each, state: "restored" } : each);
-  }
-  return { ...entry, keys, ...countsOf(keys) };
 }
 
 /** Returns whether the states of the keys are those in the cluster. */
 export const isCompared = ({ compared }: Deletions): boolean =>
   compared?.kinship === "same" || compared?.kinship === "unknown";
 
-async function searchPart(source: Source, request: DeletionsRequest): Promise<Deletions> {
+/** @param latest what has the latest state of the keys, if the source is an earlier part of a backup */
+async function searchPart(source: Source, request: DeletionsRequest, latest?: State): Promise<Deletions> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return await search(source, request);
+      return await search(source, request, latest);
     } catch (error) {
       if (!(error instanceof CompactedError) || attempt === ATTEMPTS) throw error;
     }
@@ -110,12 +119,12 @@ const ifReadable = (error: unknown): undefined => {
   if (!(error instanceof UnreadableError) && !isDenied(error)) throw error;
 };
 
-async function search(source: Source, request: DeletionsRequest): Promise<Deletions> {
+async function search(source: Source, request: DeletionsRequest, latest: State | undefined): Promise<Deletions> {
   const { span, sinceMs, signal, includesRoutine = false } = request;
   const { first, last } = await source.revisions();
   const [from, undated] = [Math.max(first + 1, request.from ?? 0), last + 1];
   /** What has the latest state. */
-  let now: Pick<LiveCluster, "keys" | "revision"> = { keys: source, revision: last };
+  let now: State = { keys: source, revision: last };
   const read = async (key: string, revision: number) => {
     const state = revision > last ? now : { keys: source, revision };
     return isInSpan(toBytes(key), span)
@@ -127,10 +136,21 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
     request.etcdPrefix,
     async (key) => (await read(key, last))?.value,
   );
-  const recorder = new Recorder({ objects, keepsRoutine: includesRoutine });
+  const recorder = new Recorder(objects, includesRoutine);
   const changes =
     from > last ? [] : source.changes({ ...span, from, to: last, sinceMs, signal, withPrevious: "deletions" });
   for await (const batch of changes) for (const change of batch) await recorder.add(change);
+  const keysUnder = (prefix: string) => {
+    const range = overlap(prefixSpan(toBytes(prefix)), span);
+    return range ? eachKey(now.keys, range, { revision: now.revision, keysOnly: false }) : [];
+  };
+  // An object that has been terminating since before a compaction has left no change.
+  const addOld = async (folder: string): Promise<void> => {
+    for await (const stored of keysUnder(folder))
+      if (stored.modRevision < from) await recorder.add({ revision: stored.modRevision, key: stored.key, stored });
+  };
+  if (first > 1 && from === first + 1 && source.about.kind !== "repository")
+    for (const folder of objects.lingeringFolders) await addOld(folder).catch(ifReadable);
 
   let compared: Deletions["compared"];
   const interest = {
@@ -154,13 +174,8 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
   recorder.finish();
 
   const listObjects = async (prefix: string) => {
-    const [range, listed] = [
-      overlap(prefixSpan(toBytes(prefix)), span),
-      [] as Pick<DeletedObject, "createRevision" | "object">[],
-    ];
-    for await (const { key, value, createRevision } of range
-      ? eachKey(now.keys, range, { ...now, keysOnly: false })
-      : []) {
+    const listed: Pick<DeletedObject, "createRevision" | "object">[] = [];
+    for await (const { key, value, createRevision } of keysUnder(prefix)) {
       const object = await objects.factsOf(fromBytes(key), value);
       if (object) listed.push({ createRevision, object });
     }
@@ -170,8 +185,7 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
   const lookups: Lookups = {
     undated,
     async stateAt(key, revision) {
-      if (revision < first) return "compacted";
-      const stored = await read(key, revision);
+      const stored = revision < first ? undefined : await read(key, revision);
       const object = stored && (await objects.factsOf(key, stored.value));
       return stored && object && { modRevision: Math.min(stored.modRevision, undated), object };
     },
@@ -197,17 +211,14 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
       ({ key }) => labelOf(key),
     );
     const runs = [...runsOf(deletions.filter(({ revision }) => revision < undated)), ...after.values()];
-    // A script may have begun before the oldest revision.
-    const mayBeCut = (revision: number): boolean => first > 1 && revision < Math.min(first + GAP_REVISIONS, undated);
-    return runs.map((run) => draftOf(run, isRoutine)).map((each) => ({ ...each, isCut: mayBeCut(each.revision) }));
+    return runs.map((run) => draftOf(run, isRoutine));
   };
   const drafts = withWholeRevisions(all, undated, [
-    ...accidents.map(({ start, summary, isCompacted, members, ...rest }) => ({
+    ...accidents.map(({ start, summary, members, ...rest }) => ({
       ...rest,
       revision: start,
       summary: terminalText(summary),
       isRoutine: false,
-      isCut: isCompacted,
       members: members.map((each) => ({ ...each, stateRevision: each.start - 1 })),
     })),
     ...draftsOf(
@@ -218,6 +229,15 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
   const listed = new Set(drafts.flatMap(({ members }) => members.map(({ deleted }) => deleted)));
   const routine = all.filter((each) => !listed.has(each) && Number.isFinite(each.revision));
   const shown = includesRoutine ? [...drafts, ...draftsOf(routine, true)] : drafts;
+  if (latest) {
+    const open = new Set(shown.flatMap(({ members }) => members.map(({ deleted }) => deleted.key)));
+    const names = [...open]
+      .sort()
+      .map(toBytes)
+      .filter((key) => recorder.isOpen(key));
+    for await (const stored of eachListedKey(latest.keys, names, latest.revision))
+      await recorder.add({ revision: undated, key: stored.key, stored });
+  }
   return {
     entries: shown.map((draft) => entryOf(draft, source, { first, last })).sort((a, b) => b.revision - a.revision),
     firstRevision: Math.min(from, last),
@@ -228,7 +248,7 @@ async function search(source: Source, request: DeletionsRequest): Promise<Deleti
   };
 }
 
-function draftOf(run: readonly Deleted[], isRoutine: boolean): Omit<Draft, "isCut"> {
+function draftOf(run: readonly Deleted[], isRoutine: boolean): Draft {
   const [{ revision, key }] = run as [Deleted];
   const summary = runSummary(
     run.map(({ key }) => key),

@@ -71,9 +71,14 @@ export async function routineAmong(
       for (const each of part.flatMap(([, own], at) => (ttls[at] ? [] : own.flat()))) routine.add(each);
     }
   }
-  // What went together with a loss was not replaced by its application, even in a folder where that is usual.
+  // What went together with a loss was not replaced by its application, even in a folder where that is usual. Nor does
+  // anything show that it is usual to lose more keys at once than at all other times together.
   const unleased = deletions.filter(({ lease }) => lease === 0n);
-  for (const sweep of sweepsOf(unleased, undated))
-    if (sweep.some((each) => !routine.has(each))) for (const each of sweep) routine.delete(each);
+  const byLabel = groupBy(unleased, ({ key }) => labelOf(key));
+  for (const sweep of sweepsOf(unleased, undated)) {
+    const others = (byLabel.get(labelOf((sweep[0] as Deleted).key))?.length ?? 0) - sweep.length;
+    if (sweep.length > others || sweep.some((each) => !routine.has(each)))
+      for (const each of sweep) routine.delete(each);
+  }
   return routine;
 }

@@ -1,14 +1,14 @@
 // Groups the deletions of any application's keys for display. A wrong group loses nothing: `revert` takes several groups,
 // or a part of one.
 import { GAP_REVISIONS, groupBy } from "@etcd-ts/kubernetes";
-import type { Deleted } from "./scan.ts";
+import { type Deleted, labelOf } from "./scan.ts";
 
 /**
  * On a busy cluster, a script's own pace shows how far apart its deletions are. A command that was printed for such a
  * script names only its first revision, so its group must not become smaller.
  */
 const PACE = { gapMax: 1_000, factor: 10, samplesMin: 5 };
-/** A request that goes on in another folder does so at once. */
+/** A request that goes on in another second-level folder does so at once. */
 const NEXT_FOLDER_REVISIONS = 2;
 const GAP_MS = 60_000;
 
@@ -55,17 +55,19 @@ export function runsOf(deletions: readonly Deleted[]): Deleted[][] {
     (run.last.backRevision ?? Number.POSITIVE_INFINITY) > step[0].revision &&
     !step.some(({ key }) => run.keys.has(key));
   const runs = new Set<Run>();
-  const [byFamily, byTop] = [new Map<string, Run>(), new Map<string, Run>()];
+  const [byFamily, byLabel, byTop] = [new Map<string, Run>(), new Map<string, Run>(), new Map<string, Run>()];
   for (const step of steps) {
-    const [family, top] = [familyOf(step[0].key), topOf(step[0].key)];
-    const [own, near] = [byFamily.get(family), byTop.get(top)];
+    const [family, label, top] = [familyOf(step[0].key), labelOf(step[0].key), topOf(step[0].key)];
+    const [own, sibling, near] = [byFamily.get(family), byLabel.get(label), byTop.get(top)];
     let run: Run = { keys: new Map(), last: step[0] };
     if (accepts(own, step, gaps.get(family))) run = own;
+    else if (accepts(sibling, step, GAP_REVISIONS)) run = sibling;
     else if (accepts(near, step, NEXT_FOLDER_REVISIONS)) run = near;
     for (const each of step) run.keys.set(each.key, each);
     run.last = step.at(-1) as Deleted;
     runs.add(run);
     byFamily.set(family, run);
+    byLabel.set(label, run);
     byTop.set(top, run).set(topOf(run.last.key), run);
   }
   return [...runs].map(({ keys }) => [...keys.values()]);

@@ -30,12 +30,6 @@ export interface Deleted {
   recreatedRevision?: number;
 }
 
-export interface ScanOptions {
-  readonly objects: ObjectReader;
-  /** Keep the deletions that are known to be routine before the others are. */
-  readonly keepsRoutine: boolean;
-}
-
 const OPEN_MAX = 8;
 
 /** The key of a lock or an election ends with its lease. Its owner may have moved on, and would never delete it. */
@@ -45,7 +39,8 @@ const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string 
   object?.uid || createHash("md5").update(value).digest("base64");
 
 export class Recorder {
-  readonly #options: ScanOptions;
+  readonly #objects: ObjectReader;
+  readonly #keepsRoutine: boolean;
   readonly all: Deleted[] = [];
   /** The deletions whose keys have not been restored. */
   readonly #open = new Map<string, Deleted[]>();
@@ -54,12 +49,13 @@ export class Recorder {
   readonly #created = new Map<string, number>();
   routineCount = 0;
 
-  constructor(options: ScanOptions) {
-    this.#options = options;
+  /** @param keepsRoutine keeps the deletions that are known to be routine before the others are */
+  constructor(objects: ObjectReader, keepsRoutine: boolean) {
+    this.#objects = objects;
+    this.#keepsRoutine = keepsRoutine;
   }
 
   async add(change: Change): Promise<void> {
-    const { objects, keepsRoutine } = this.#options;
     const { stored, previous } = change;
     const key = fromBytes(change.key);
     const label = labelOf(key);
@@ -68,11 +64,12 @@ export class Recorder {
     else if (created !== undefined && stored.createRevision === change.revision) this.#created.set(label, created + 1);
     if (stored) {
       const open = this.#open.get(key);
-      const mayLinger = objects.mayLinger(key);
-      if (!open && !mayLinger) return;
+      const mayBeTerminating = this.#objects.mayBeTerminating(key, stored);
+      if (!mayBeTerminating) this.#takeBack(key, change.revision);
+      if (!open && !mayBeTerminating) return;
       const now = await this.#record(key, change, stored);
-      if (mayLinger && now.object?.markedMs !== undefined) this.#terminating.set(key, now);
-      else this.#takeBack(now);
+      if (mayBeTerminating && now.object?.markedMs !== undefined) this.#terminating.set(key, now);
+      else this.#takeBack(key, change.revision);
       if (open) this.#settle(open, now);
       return;
     }
@@ -80,8 +77,8 @@ export class Recorder {
     for (const each of this.#open.get(key) ?? []) each.state = "missing";
     if (!previous) return;
     const deleted = await this.#record(key, change, previous);
-    deleted.isRoutine = isLock(deleted) || (deleted.object !== undefined && objects.isNeverRestored(deleted.object));
-    if (deleted.isRoutine && !keepsRoutine) this.routineCount++;
+    deleted.isRoutine = isLock(deleted) || deleted.object?.isNeverRestored === true;
+    if (deleted.isRoutine && !this.#keepsRoutine) this.routineCount++;
     else {
       this.all.push(deleted);
       this.#open.set(key, [...(this.#open.get(key) ?? []), deleted]);
@@ -95,7 +92,7 @@ export class Recorder {
 
   async #record(key: string, { revision, timeMs, earliestMs }: Change, state: StoredKey): Promise<Deleted> {
     const { createRevision, modRevision, lease, value } = state;
-    const object = await this.#options.objects.factsOf(key, value);
+    const object = await this.#objects.factsOf(key, value);
     const identity = identityOf(value, object);
     return {
       key,
@@ -114,7 +111,7 @@ export class Recorder {
   }
 
   /** Notes that an object that was terminating no longer is. */
-  #takeBack({ key, revision }: Deleted): void {
+  #takeBack(key: string, revision: number): void {
     const marked = this.#terminating.get(key);
     this.#terminating.delete(key);
     if (marked) this.all.push({ ...marked, revision, state: "restored", backRevision: revision });

@@ -7,7 +7,6 @@ import type { Connection } from "../connection.ts";
 import { liveCluster } from "../losses/comparison.ts";
 import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
 import { type Deletions, findDeletions } from "../losses/find.ts";
-import { keyReaderOf, type OpenSource } from "./keys.ts";
 import { readCluster } from "./kubernetes.ts";
 import { statesOf } from "./rescued-keys.ts";
 import { keysNamedBy, type Lost, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
@@ -15,7 +14,7 @@ import { keysNamedBy, type Lost, type RestoreOptions, restoredState, warnOfVolum
 /** The garbage collector usually deletes an owner's dependents within this many revisions. */
 const COLLECTED_REVISIONS_MAX = 1_000;
 
-export interface DeletionOptions extends RestoreOptions {
+interface DeletionOptions extends RestoreOptions {
   /** The IDs of the entries. A revision alone stands for all entries that have it. */
   readonly ids: readonly string[];
   /** The values of --only. */
@@ -27,8 +26,6 @@ export interface DeletionOptions extends RestoreOptions {
   readonly span: KeySpan;
   /** The time from which a repository was searched. */
   readonly sinceMs?: number | undefined;
-  /** Opens the cluster's own history. */
-  readonly openHistory: OpenSource;
 }
 
 /** @throws ExitError */
@@ -50,8 +47,8 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
     const chosen = options.ids
       .flatMap((id) => entriesOf(id, source, found, isRoutine))
       .sort((a, b) => a.revision - b.revision);
-    for (const { summary, revision, isUndated, part } of chosen) {
-      const end = `as at the end of ${part.about.name}`;
+    for (const { summary, revision, isUndated, isInGap, part } of chosen) {
+      const end = isInGap ? `as at revision ${revision - 1}` : `as at the end of ${part.about.name}`;
       report(`Restoring ${summary}, ${isUndated ? end : `as before revision ${revision}`}.`);
     }
     const isNearby = (other: Deletion): boolean =>
@@ -66,16 +63,14 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
     // A key that several entries have gets its state from before the first.
     const names = new Map<string, DeletedKey>();
     const keys: WantedKey[] = [];
-    for (const { part, isCut, keys: own } of chosen) {
+    for (const { part, keys: own } of chosen) {
       const fresh = own.filter(({ key, disk }) => disk !== "destroyed" && !names.has(fromBytes(key)));
       for (const each of fresh) names.set(fromBytes(each.key), each);
       for (const [revision, same] of groupBy(fresh, ({ stateRevision }) => stateRevision)) {
         const listed = same.map(({ key }) => key);
-        for (const each of await statesOf(part, listed, revision, {
-          spool,
-          unmarksWith: isCut ? encryption : undefined,
-        }))
-          keys.push(each);
+        // The source begins after their deletion has begun.
+        const unmarksWith = same.some((each) => each.revision <= revision) ? encryption : undefined;
+        for (const each of await statesOf(part, listed, revision, { spool, unmarksWith })) keys.push(each);
       }
     }
     if (keys.length === 0) throw new ExitError(ERROR, "that deletion has no key that can be restored");
@@ -148,8 +143,7 @@ async function withObjects(
     const selection = select(cluster, undefined, wanted);
     const namespaces = new Set(selection.objects.map(({ place }) => scopeOf(place)));
     const [namespace = ""] = namespaces.size === 1 ? namespaces : [];
-    const readSource = keyReaderOf(options.openSource, sourceRevision);
-    return { cluster, prefix: prefix ?? DEFAULT_PREFIX, selection, namespace, sourceRevision, readSource };
+    return { cluster, prefix: prefix ?? DEFAULT_PREFIX, selection, namespace, sourceRevision };
   };
   const { only = [] } = options;
   const part =

@@ -2,8 +2,15 @@
 import { fromBytes, keyText } from "@etcd-ts/cli";
 import type { Judged } from "@etcd-ts/kubernetes";
 import { Transactions } from "../changes/transactions.ts";
-import { inGroups, type Judging, type WantedKey } from "../changes/wanted.ts";
+import { inGroups, type Judging, type Verdict, type WantedKey } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
+
+/** Keys whose leases have ended may stay away, unless they are all that was asked for. */
+export function keysVerdict(keys: readonly Judged[]): Verdict {
+  const hasAllEnded = keys.every(({ result, isFulfilled }) => result === "missing" && isFulfilled);
+  const advice = "to restore them as keys that never expire, add --ended-leases=detach";
+  return { keys, problem: hasAllEnded ? `no key is back, because their leases have ended: ${advice}` : undefined };
+}
 
 /** Judges the keys of any application by their values. */
 export async function judgeKeys(connection: Connection, keys: readonly WantedKey[], run: Judging): Promise<Judged[]> {

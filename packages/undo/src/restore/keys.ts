@@ -1,5 +1,5 @@
 // A key or a prefix as it was at a revision.
-import { keyText, toBytes } from "@etcd-ts/cli";
+import { keyText, shellCommand, toBytes } from "@etcd-ts/cli";
 import type { ReadSource } from "@etcd-ts/kubernetes";
 import {
   comparedKeys,
@@ -24,7 +24,7 @@ import { type KubernetesOptions, withChecks } from "./kubernetes.ts";
 export type OpenSource = (scope?: KeySpan) => Promise<Source & AsyncDisposable>;
 
 /** Returns a function that opens the source for a single key at a revision, 0 for the selected one. Few runs need it. */
-export const keyReaderOf = (openSource: OpenSource | undefined, revision: number): ReadSource | undefined =>
+const keyReaderOf = (openSource: OpenSource | undefined, revision: number): ReadSource | undefined =>
   openSource &&
   (async (key) => {
     await using source = await openSource(onlyKey(toBytes(key)));
@@ -36,10 +36,29 @@ export const keyReaderOf = (openSource: OpenSource | undefined, revision: number
     return undefined;
   });
 
-export interface RevertOptions extends KubernetesOptions {
-  readonly span: KeySpan;
+export interface SourceOptions extends KubernetesOptions {
   /** Undefined for the cluster's own history. */
   readonly openSource: OpenSource | undefined;
+  /** The first words of a command that reaches this cluster. */
+  readonly program: readonly string[];
+}
+
+/** Returns the line that tells how to keep the cluster's history from the next compaction. */
+export function snapshotAdvice(program: readonly string[]): string {
+  // A snapshot comes from one member.
+  const words = program.map((word) => word.replace(/^(--endpoints=[^,]*),.*/s, "$1"));
+  const command = shellCommand([...words, "snapshot", "save", "history.db"]);
+  return `Without a backup, the cluster's history is the only copy of these keys, and the next compaction removes it. To keep it, run: ${command}`;
+}
+
+/** Returns what the checks of Kubernetes need to know of the source. @param revision 0 for the selected one */
+export const aboutSource = ({ openSource, program }: SourceOptions, revision: number) => ({
+  readSource: keyReaderOf(openSource, revision),
+  delayAdvice: openSource ? undefined : snapshotAdvice(program),
+});
+
+interface RevertOptions extends SourceOptions {
+  readonly span: KeySpan;
   /** 0 for the one at which the source was opened. */
   readonly revision: number;
   /** Writes Kubernetes objects without their checks. */
@@ -49,20 +68,21 @@ export interface RevertOptions extends KubernetesOptions {
 /** @throws ExitError */
 export async function earlierKeys(connection: Connection, options: RevertOptions): Promise<HeldState> {
   const { span, openSource, revision, skipsChecks, report } = options;
-  const keys = openSource && (await readKeys(openSource, span, revision));
+  const { keys, sourceRevision = revision } = openSource ? await readKeys(openSource, span, revision) : {};
   if (keys?.count === 0) report("Warning: the source has no such keys.");
   const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);
-  const readSource = keyReaderOf(openSource, revision);
-  const checked = skipsChecks ? wanted : withChecks(connection, wanted, { ...options, readSource });
+  const checked = skipsChecks
+    ? wanted
+    : withChecks(connection, wanted, { ...options, ...aboutSource(options, revision), sourceRevision });
   return { ...checked, [Symbol.dispose]: () => keys?.[Symbol.dispose]() };
 }
 
-async function readKeys(openSource: OpenSource, span: KeySpan, revision: number): Promise<SavedKeys> {
+async function readKeys(openSource: OpenSource, span: KeySpan, revision: number) {
   await using source = await openSource();
   const keys = new SavedKeys();
   try {
     await keys.copy(leasedKeys(source, span, revision));
-    return keys;
+    return { keys, sourceRevision: revision || (await source.revisions()).last };
   } catch (error) {
     keys[Symbol.dispose]();
     throw error;

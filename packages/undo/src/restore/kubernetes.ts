@@ -9,9 +9,7 @@ import {
   type KeyChange,
   type KeyReader,
   type ListedKey,
-  parseObjectName,
   type ReviewOptions,
-  readEncryptionConfig,
   readKubernetes,
   review,
 } from "@etcd-ts/kubernetes";
@@ -27,22 +25,6 @@ export interface KubernetesOptions {
   readonly excluded: ReviewOptions["excluded"];
   readonly encryption: Cluster["encryption"];
   readonly report: ReviewOptions["report"];
-}
-
-/** Checks the values of the flags, and reads the encryption configuration. @throws ExitError */
-export async function kubernetesOptions(given: {
-  readonly prefix: string | undefined;
-  readonly excluded: readonly string[];
-  readonly encryptionConfig: string;
-  readonly report: ReviewOptions["report"];
-}): Promise<KubernetesOptions> {
-  return {
-    report: given.report,
-    // The API server also accepts a prefix without the first slash, or with a last one.
-    prefix: given.prefix === undefined ? undefined : `/${given.prefix}`.replace(/\/+/g, "/").replace(/\/$/, ""),
-    excluded: given.excluded.map((text) => parseObjectName(text, { flag: "exclude", needsName: false })),
-    encryption: await readEncryptionConfig(given.encryptionConfig),
-  };
 }
 
 function keyReader(connection: Connection): KeyReader {
@@ -93,9 +75,9 @@ export async function readCluster(
 export function withChecks(
   connection: Connection,
   wanted: WantedState,
-  options: KubernetesOptions & Pick<ReviewOptions, "readSource">,
+  options: KubernetesOptions & Pick<ReviewOptions, "readSource" | "sourceRevision" | "delayAdvice">,
 ): WantedState {
-  const { encryption, excluded, report, readSource } = options;
+  const { encryption, excluded, report } = options;
   const firstObject = (changes: Iterable<KeyChange>): string | undefined => {
     for (const { key, value } of changes) {
       if (value && isKubernetes({ key, value }) && isApiServerValue(value) && readKubernetes(value))
@@ -110,12 +92,7 @@ export function withChecks(
       const sample = firstObject(changes());
       if (excluded.length === 0 && sample === undefined) return undefined;
       try {
-        return await review(changes(), {
-          cluster: await readCluster(connection, options, sample),
-          excluded,
-          report,
-          readSource,
-        });
+        return await review(changes(), { ...options, cluster: await readCluster(connection, options, sample) });
       } catch (error) {
         // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
         if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;

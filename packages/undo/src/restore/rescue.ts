@@ -6,18 +6,15 @@ import type { HeldState } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import { type Deletion, isOpen } from "../losses/entry.ts";
 import { findDeletions } from "../losses/find.ts";
-import { keyReaderOf, type OpenSource } from "./keys.ts";
 import { readCluster } from "./kubernetes.ts";
 import { type Rescued, rescuedKeys } from "./rescued-keys.ts";
 import { type Objects, type RestoreOptions, restoredState, terminatingError, warnOfVolumes } from "./restore.ts";
 
-export interface RescueOptions extends RestoreOptions {
+interface RescueOptions extends RestoreOptions {
   /** Empty for an object of the whole cluster. */
   readonly namespace: string;
   /** Undefined for the whole namespace. */
   readonly object: ReturnType<typeof parseObjectName> | undefined;
-  /** Opens the cluster's own history. */
-  readonly openHistory: OpenSource;
   /** 0 for the one at which the source was opened; undefined for the one before the deletion. */
   readonly revision: number | undefined;
 }
@@ -48,7 +45,6 @@ export function missingObjects(connection: Connection, options: RescueOptions): 
       selection,
       namespace: scopeOf(place),
       sourceRevision: rescued.revision,
-      readSource: keyReaderOf(openSource, rescued.revision),
     };
     const isSearched = options.revision === undefined;
     // Without a revision, --replace has nothing to put in the place of an object that was only overwritten.
@@ -81,13 +77,17 @@ async function noteEarlierDeletions(
   const span = prefixSpan(toBytes(`${prefix}/`));
   const from = rescued.isLatest ? undefined : rescued.revision - EMPTIED_REVISIONS_MAX;
   // The keys have been read, so a damaged part of a backup must not stop their rescue.
-  const { entries } = await findDeletions(source, { span, encryption, etcdPrefix: prefix, from }).catch(
-    (error: unknown) => {
-      if (error instanceof ExitError && error.exitCode !== ERROR) throw error;
-      report(`Warning: cannot tell whether objects were deleted before their namespace: ${errorText(error)}`);
-      return { entries: [] };
-    },
-  );
+  const { entries } = await findDeletions(source, {
+    span,
+    encryption,
+    etcdPrefix: prefix,
+    from,
+    omitsGaps: true,
+  }).catch((error: unknown) => {
+    if (error instanceof ExitError && error.exitCode !== ERROR) throw error;
+    report(`Warning: cannot tell whether objects were deleted before their namespace: ${errorText(error)}`);
+    return { entries: [] };
+  });
   const isLost = ({ key, state, isEssential, ...place }: Deletion["keys"][number]): boolean =>
     isEssential &&
     place.namespace === namespace &&

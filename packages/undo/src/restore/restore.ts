@@ -2,16 +2,14 @@
 // them, and end with a verdict.
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, ERROR, ExitError, fromBytes, keyText, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, fromBytes, keyText, terminalText, toBytes } from "@etcd-ts/cli";
 import {
   type Cluster,
-  deletableVolumes,
   holdsOthers,
   judge,
   namedKeys,
   type Place,
   parseObjectName,
-  type ReadSource,
   review,
   type Selection,
   stillTerminating,
@@ -30,21 +28,19 @@ import {
 } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import type { Deletion } from "../losses/entry.ts";
-import { judgeKeys } from "./judge.ts";
-import type { OpenSource } from "./keys.ts";
+import { judgeKeys, keysVerdict } from "./judge.ts";
+import { aboutSource, type OpenSource, type SourceOptions, snapshotAdvice } from "./keys.ts";
 import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
 import { rescueUndoText } from "./undo.ts";
 
 /** Time for the garbage collector to show whether it keeps the restored objects. */
 const SETTLE_MS = 1_000;
 
-export interface RestoreOptions extends KubernetesOptions {
+export interface RestoreOptions extends SourceOptions {
   /** The values of --replace. */
   readonly replaced?: readonly string[] | undefined;
-  /** Undefined for the cluster's own history. */
-  readonly openSource: OpenSource | undefined;
-  /** The first words of a command that reaches this cluster. */
-  readonly program: readonly string[];
+  /** Opens the cluster's own history. */
+  readonly openHistory: OpenSource;
   /** Returns the command that restores entries. */
   commandOf(entries: readonly Deletion[]): string;
 }
@@ -55,14 +51,6 @@ export interface Lost extends Pick<Verdict, "cutAtRevision" | "adjacent"> {
   readonly objects: Objects | undefined;
 }
 
-/** Returns the line that tells how to keep the cluster's history from the next compaction. */
-export function snapshotAdvice(program: readonly string[]): string {
-  // A snapshot comes from one member.
-  const words = program.map((word) => word.replace(/^(--endpoints=[^,]*),.*/s, "$1"));
-  const command = shellCommand([...words, "snapshot", "save", "history.db"]);
-  return `Without a backup, the cluster's history is the only copy of these keys, and the next compaction removes it. To keep it, run: ${command}`;
-}
-
 /** The objects of Kubernetes among the keys. */
 export interface Objects {
   readonly cluster: Cluster;
@@ -71,7 +59,6 @@ export interface Objects {
   /** The only namespace that holds them; else empty. */
   readonly namespace: string;
   readonly sourceRevision: number;
-  readonly readSource: ReadSource | undefined;
   /** Returns why the request is not fulfilled, although all keys may be back. */
   failureAfter?(run: Judging): string | undefined;
 }
@@ -89,9 +76,7 @@ export async function warnOfVolumes(
 
 export async function terminatingError(cluster: Cluster, place: Place, options: RestoreOptions): Promise<ExitError> {
   if (!options.openSource && holdsOthers(place)) options.report(snapshotAdvice(options.program));
-  const volumes = place.resource === "namespaces" ? await deletableVolumes(cluster, place.prefix) : [];
-  const own = volumes.filter(({ claim }) => claim.namespace === place.name).map(({ name }) => name);
-  return new ExitError(ERROR, terminalText(stillTerminating(place, own)));
+  return new ExitError(ERROR, terminalText(await stillTerminating(cluster, place)));
 }
 
 /** Returns the keys that a flag names by key, by folder, or by kind and name. @throws ExitError */
@@ -136,7 +121,7 @@ export async function restoredState(
     const hash = keys.reduce((sum, { key, state }) => sum.update(key).update(state?.value ?? ""), createHash("sha256"));
     for (const key of replaced) hash.update(key);
     const own = objects && (await forObjects(connection, { keys, replaced, ...objects }, options));
-    const judge = own?.judge ?? (async (run: Judging) => ({ keys: await judgeKeys(connection, keys, run) }));
+    const judge = own?.judge ?? (async (run: Judging) => keysVerdict(await judgeKeys(connection, keys, run)));
     return {
       id: `rescue ${hash.digest("hex")}`,
       readableKey: (keys[0] as WantedKey).key,
@@ -158,7 +143,7 @@ async function forObjects(
   objects: Objects & { readonly keys: readonly WantedKey[]; readonly replaced: ReadonlySet<string> },
   options: RestoreOptions,
 ): Promise<Partial<WantedState>> {
-  const { selection, prefix, namespace, sourceRevision, readSource, keys, replaced } = objects;
+  const { selection, prefix, namespace, sourceRevision, keys, replaced } = objects;
   const { encryption, excluded, report } = options;
   const { target } = selection;
   const guarded = selection.objects.filter(
@@ -170,7 +155,6 @@ async function forObjects(
   // The checks leave out what a stuck object holds, if there is anything else.
   const blocking = target || selection.objects.every(isHeld) ? stuck[0] : stuck.find(({ key }) => replaced.has(key));
   if (blocking) throw await terminatingError(objects.cluster, blocking.place, options);
-  if (stuck.length > 0 && !options.openSource) report(snapshotAdvice(options.program));
   const found = { ...options, prefix };
   const selected = new Set(selection.objects.map(({ key }) => key));
   // Deleting one that has taken the place of another would leave neither.
@@ -187,7 +171,7 @@ async function forObjects(
         excluded,
         report,
         selection,
-        readSource,
+        ...aboutSource(options, sourceRevision),
         sourceRevision,
       }),
     undoText: (before) =>

@@ -118,7 +118,7 @@ async function warnOfConsequences(
   );
 }
 
-export interface RescueRecord {
+interface RescueRecord {
   readonly ranges: readonly Revisions[];
   readonly digest: string | undefined;
 }

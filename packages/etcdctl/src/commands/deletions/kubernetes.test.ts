@@ -116,6 +116,87 @@ test.each([["--namespace=shop"], ["--deletion=3"]])(
   },
 );
 
+test("a plain revert of missing keys writes no Pod that has a successor", async () => {
+  const cluster = new Kubernetes(SETTINGS);
+  cluster.snapshot = cluster.store.snapshot();
+  cluster.remove(/^pods|settings/).write(NEW_POD);
+  const words = ["--prefix", "/registry/", "--from=night.db"];
+  expect((await cluster.revert(...words, "--keep-existing")).created).toEqual(["configmaps/shop/settings"]);
+  // This one deletes the successor.
+  expect((await cluster.remove(/settings/).revert(...words)).created).toContain("pods/shop/web-1-a");
+});
+
+test("a Pod is left to its owner if its claim does not come back", async () => {
+  const spec = { volumes: [{ persistentVolumeClaim: { claimName: "data" } }] };
+  const pod = { "pods/shop/web-1-a": object("Pod", "web-1-a", { ...ownedBy("ReplicaSet", "web-1"), spec }) };
+  const { exit, created } = await new Kubernetes(pod).deleteShop().revert("--namespace=shop", "--exclude=pvc");
+  expect([exit, created.filter((key) => key.includes("web"))]).toEqual([
+    0,
+    ["deployments/shop/web", "replicasets/shop/web-1"],
+  ]);
+  expect((await new Kubernetes(pod).deleteShop().revert("--namespace=shop")).created).toContain("pods/shop/web-1-a");
+});
+
+test.each([[[]], [["--from=night.db"]]])(
+  "any object that a finalizer holds is a loss, with what it owned %j",
+  async (from) => {
+    const cluster = new Kubernetes();
+    cluster.snapshot = cluster.store.snapshot();
+    cluster.write({ "deployments/shop/web": object("Deployment", "web", terminating) }).remove(/web-1/);
+    const [entry, ...others] = await cluster.deletions(...from);
+    expect([entry?.summary, others]).toEqual(["Deployment web in shop", []]);
+    const { exit, created } = await cluster.revert(...entry!.words);
+    expect([exit, created.length, cluster.value("deployments/shop/web")]).toEqual([0, 2, SHOP["deployments/shop/web"]]);
+    expect(await cluster.deletions(...from)).toEqual([]);
+  },
+);
+
+test("a claim that has been terminating since before a compaction is listed, and taken back", async () => {
+  const key = "persistentvolumeclaims/shop/data";
+  const cluster = new Kubernetes()
+    .write({ [key]: object("PersistentVolumeClaim", "data", terminating) })
+    .write(SETTINGS);
+  cluster.store.compactRevision = cluster.store.revision;
+  const [entry] = await cluster.deletions();
+  expect([entry?.summary, (await cluster.revert(...entry!.words)).exit]).toEqual(["claim data in shop", 0]);
+  expect(cluster.value(key)).not.toContain("deletionTimestamp");
+});
+
+test("a deletion of several objects that a compaction has cut in two says so", async () => {
+  const cluster = new Kubernetes({ ...SETTINGS, ...OTHER }).remove(/shop\/settings/);
+  cluster.store.compactRevision = cluster.store.revision;
+  const [entry] = await cluster.remove(/other\/settings/).deletions();
+  expect((await cluster.revert(...entry!.words)).err).toContain("may have been cut off");
+});
+
+test.each([
+  ["-n", "shop", "--object=cm/settings"],
+  ["/registry/configmaps/shop/settings", "--rev=2"],
+  ["--deletion=3"],
+])("revert %s says to save the history before it says to wait for a namespace", async (...words) => {
+  const cluster = new Kubernetes(SETTINGS).remove(/settings/);
+  for (let count = 0; count < 40; count++) cluster.write({ "ranges/other": `${count}` });
+  cluster.write({ "namespaces/shop": object("Namespace", "shop", terminating) });
+  expect(await cluster.refusal(...words)).toMatch(/snapshot save.*wait until/s);
+});
+
+test.each([[[]], [["--from=night.db"]]])(
+  "a record of Helm is routine only if an upgrade has pruned it %j",
+  async (from) => {
+    const record = (version: number) => {
+      const name = `sh.helm.release.v1.web.v${version}`;
+      return { [`secrets/shop/${name}`]: object("Secret", name) };
+    };
+    const cluster = new Kubernetes({ ...record(1), ...record(2), ...record(3) });
+    cluster.snapshot = cluster.store.snapshot();
+    cluster.remove(/web.v1$/).write(record(4));
+    expect(await summaries(cluster, ...from)).toEqual([]);
+    cluster.snapshot = cluster.store.snapshot();
+    for (const pattern of [/web.v2$/, /web.v3$/, /web.v4$/]) cluster.remove(pattern);
+    expect(await summaries(cluster, ...from)).toEqual(["3 Secrets in shop"]);
+  },
+);
+
 test("--replace of an object that was only overwritten asks for a revision", async () => {
   const cluster = new Kubernetes(SETTINGS).write({
     "configmaps/shop/settings": object("ConfigMap", "settings", { data: { a: "1" } }),

@@ -11,13 +11,12 @@ import {
   isCompared,
   isOpen,
   type KubernetesOptions,
-  kubernetesOptions,
   type LiveCluster,
   liveCluster,
   readCluster,
   warnOfVolumes,
 } from "@etcd-ts/undo";
-import { connectionOf } from "../../changes/index.ts";
+import { connectionOf, kubernetesOptions } from "../../changes/index.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { noteUnreadable } from "../../sources/cluster-keys.ts";
@@ -32,12 +31,7 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
   const needsSource = ["rev", "source-only"].find((name) => flags.changed(name));
   if (!selection && needsSource) throw badArgs(`--${needsSource} requires --from`);
   const sinceMs = flags.changed("since") ? parseTime(flags.string("since"), Date.now(), "--since") : undefined;
-  const kubernetes = await kubernetesOptions({
-    prefix: flags.changed("etcd-prefix") ? flags.string("etcd-prefix") : undefined,
-    excluded: [],
-    encryptionConfig: flags.string("encryption-config"),
-    report: (line) => io.err.write(`${line}\n`),
-  });
+  const kubernetes = await kubernetesOptions(context);
   const span = prefixSpan(toBytes(prefix));
   const search = { prefix, sinceMs: selection && isRepository(selection.location) ? sinceMs : undefined };
   const find = (source: Source, cluster?: () => Promise<LiveCluster>): Promise<Deletions> => {

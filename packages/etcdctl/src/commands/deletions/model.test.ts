@@ -12,6 +12,8 @@ const KEYS = FOLDERS.flatMap((folder) => ["a", "b", "c", "d"].map((name) => fold
 class World {
   readonly store = new Store();
   snapshot: Source | undefined;
+  /** The revisions at which an item of the queue was deleted. */
+  readonly consumed: number[] = [];
   #serial = 0;
 
   constructor() {
@@ -27,6 +29,7 @@ class World {
     const [item, service] = [left("/queue/"), left("/services/")];
     if (kind === 0) store.write({ "/heartbeat": `${id}` });
     if (kind === 1 && item) store.write({ [item]: undefined });
+    if (kind === 1 && item) this.consumed.push(store.revision);
     if (kind === 1) store.write({ [`/queue/${id}`]: "job" });
     if (kind === 2) {
       store.leases.add(id);
@@ -80,9 +83,12 @@ test("the entries are exactly the lost keys that the source holds, and reverting
       const { store } = world;
       const deletedAt = new Map<string, number>();
       let first = 1;
+      /** The revisions at which the source shows the deletion of an item. */
+      let consumed: number[] = [];
       for (const [at, event] of [...all, { traffic: 0 }].entries()) {
         if (at === compactAt) store.compactRevision = store.revision;
         if (!world.snapshot) first = store.compactRevision;
+        if (!world.snapshot) consumed = [...world.consumed];
         if (at === saveAt) world.snapshot = store.snapshot();
         if ("traffic" in event) world.traffic(event.traffic);
         const keys = "deleted" in event ? event.deleted.filter((key) => !deletedAt.has(key)) : [];
@@ -91,10 +97,11 @@ test("the entries are exactly the lost keys that the source holds, and reverting
       }
       const from = world.snapshot ? ["--from=night.db"] : [];
       const { deletions } = await world.list(...from);
-      // A compaction also removes the evidence that the queue's items come and go.
+      // Nothing tells the items of a queue from lost keys until the source shows three generations of them.
+      const isQueueKnown = consumed.filter((revision) => revision > first).length >= 3;
       const listed = deletions
         .flatMap(({ keys }) => keys.map(({ key }) => key))
-        .filter((key) => first <= 1 || !key.startsWith("/queue/"));
+        .filter((key) => isQueueKnown || !key.startsWith("/queue/"));
       const lost = KEYS.filter((key) => (deletedAt.get(key) ?? 0) > first);
       expect(listed.sort()).toEqual(lost.sort());
       for (const { command } of deletions) expect(await world.paste(command)).toMatchObject({ exit: 0 });
@@ -108,6 +115,7 @@ test("the entries are exactly the lost keys that the source holds, and reverting
 test.each<[string, (string | number)[], string[]]>([
   ["one request in any order of names", [7, 4, 9, 5], ["4 keys under /vault/logical/5d/versions/"]],
   ["a script among other writes", [0, "traffic", 1, "traffic", 2], ["3 keys under /config/"]],
+  ["two folders among other writes", [4, ...Array(5).fill("traffic"), 8], ["2 keys under /vault/logical/5d/versions/"]],
   ["two applications", [0, 1, 12, 13], ["2 keys under traefik/http/", "2 keys under /config/"]],
   ["one folder, long apart", [0, ...Array(40).fill("traffic"), 1], ["key /config/b", "key /config/a"]],
   ["a deletion after one that was undone", [0, "undo", 1], ["key /config/b"]],
@@ -162,6 +170,24 @@ test.each([[[]], [["--from=night.db"]]])(
   },
 );
 
+test.each([[[]], [["--from=night.db"]]])(
+  "a folder in which a few keys have come and gone is not emptied as routine %j",
+  async (from) => {
+    const world = new World();
+    const { store } = world;
+    const routes = Array.from({ length: 8 }, (_, i) => `/routes/${i}`);
+    for (let round = 0; round < 3; round++) {
+      store.write({ "/routes/trial": "1" });
+      for (let count = 0; count < 3; count++) world.traffic(0);
+      store.write({ "/routes/trial": undefined });
+    }
+    for (const key of routes) store.write({ [key]: "1" });
+    world.snapshot = store.snapshot();
+    for (const key of routes) store.write({ [key]: undefined });
+    expect((await world.list(...from)).deletions.map(({ summary }) => summary)).toEqual(["8 keys under /routes/"]);
+  },
+);
+
 test("a deletion that a compaction has cut in two says so", async () => {
   const world = new World();
   world.store.write({ "/config/a": undefined });
@@ -196,5 +222,9 @@ test("a key whose lease lives is a loss, and the keys of a revoked lease can be 
   store.revoke(901n);
   expect((await world.list()).deletions.map(({ summary }) => summary)).toEqual(["key /leader"]);
   const [revoked] = (await world.list("--all")).deletions;
+  expect(await world.run("revert", `--deletion=${revoked!.id}`, "--routine")).toMatchObject({
+    exit: 1,
+    err: expect.stringContaining("add --ended-leases=detach"),
+  });
   expect((await world.paste(revoked!.command)).out).toBe("2 keys put, 0 keys deleted\n");
 });

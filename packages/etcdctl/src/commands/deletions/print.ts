@@ -111,11 +111,12 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
   const notes = [
     kind === "cluster" && shown.some(isOpen) && snapshotAdvice(program),
     ...parts.flatMap(({ about }) => about.gaps ?? []).map((line) => `Warning: ${line}`),
+    found.gapFailure !== undefined && `Warning: what was lost in a gap is unknown: ${errorText(found.gapFailure)}`,
     encryptionWarning(listed),
     ...diskWarnings(shown),
     ...together.map((group) => {
       const relation = group.every(({ isUndated }) => isUndated)
-        ? "were lost after the end of the source"
+        ? `were lost after revision ${(group[0] as Deletion).revision - 1}`
         : "follow each other closely";
       return `${group.length} entries ${relation}. To restore them together, run: ${commandOf(group)}`;
     }),

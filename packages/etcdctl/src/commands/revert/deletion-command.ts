@@ -15,13 +15,9 @@ export interface Search {
   readonly sinceMs: number | undefined;
 }
 
-/** Returns the values of --replace for the claims and volumes of an entry that are still terminating. */
-export function terminatingClaims({ keys }: Deletion): string[] {
-  return keys
-    .filter(({ state }) => state === "terminating")
-    .map(({ key }) => fromBytes(key))
-    .filter((key) => /\/persistentvolume(?:claim)?s\//.test(key));
-}
+/** Returns the values of --replace for the terminating objects of an entry whose deletion can be taken back. */
+export const heldKeys = ({ keys }: Deletion): string[] =>
+  keys.filter(({ isHeld }) => isHeld).map(({ key }) => fromBytes(key));
 
 /** @param entries of one part of a source, and not empty @param more further flags */
 export function revertCommand(
@@ -33,8 +29,9 @@ export function revertCommand(
   const { flags, command } = context;
   const [{ part, isRoutine, isLeased }] = entries as [Deletion];
   const hasEtcdPrefix = command.findFlag("--etcd-prefix") && flags.string("etcd-prefix") !== "";
-  const { chain, isNewest } = part.about;
-  const claims = entries.flatMap(terminatingClaims);
+  // A loss in a gap is found only with the chains on both sides.
+  const { chain, isNewest } = entries.some(({ isInGap }) => isInGap) ? {} : part.about;
+  const held = entries.flatMap(heldKeys);
   const { prefix = "", sinceMs } = search ?? {};
   return shellCommand([
     ...[...programWords(context), "revert", `--deletion=${listWord(entries.map(({ id }) => id))}`],
@@ -45,7 +42,7 @@ export function revertCommand(
     ...(hasEtcdPrefix ? [`--etcd-prefix=${flags.string("etcd-prefix")}`] : []),
     ...(chain === undefined || isNewest ? [] : [`--chain=${chain}`]),
     ...(sinceMs === undefined ? [] : [`--since=${new Date(sinceMs).toISOString()}`]),
-    ...(claims.length > 0 ? [replaceWord(claims.map((key) => ({ key, name: "" })))] : []),
+    ...(held.length > 0 ? [replaceWord(held.map((key) => ({ key, name: "" })))] : []),
     ...more,
     ...(prefix === "" ? [] : [...(prefix.startsWith("-") ? ["--"] : []), prefix]),
   ]);

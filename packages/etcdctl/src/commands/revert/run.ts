@@ -6,14 +6,13 @@ import {
   type Deletion,
   deletedKeys,
   earlierKeys,
-  kubernetesOptions,
   missingObjects,
   type OpenSource,
   parseRescueRecord,
   withoutRescue,
 } from "@etcd-ts/undo";
 import { keyRange, listableRange, requireNotBoth } from "../../args/keys.ts";
-import { changeOptions, connectForChanges, makeChanges } from "../../changes/index.ts";
+import { changeOptions, connectForChanges, kubernetesOptions, makeChanges } from "../../changes/index.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { clusterSource } from "../../sources/cluster.ts";
@@ -58,12 +57,7 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
 export async function runRevert(context: CommandContext, args: readonly string[]): Promise<void> {
   const { flags, io } = context;
   const key = checkedKey(context, args);
-  const kubernetes = await kubernetesOptions({
-    prefix: flags.changed("etcd-prefix") ? flags.string("etcd-prefix") : undefined,
-    excluded: flags.list("exclude"),
-    encryptionConfig: flags.string("encryption-config"),
-    report: (line) => io.err.write(`${line}\n`),
-  });
+  const kubernetes = await kubernetesOptions(context, flags.list("exclude"));
   const selection = selectedSource(context);
   const mode = ["deletion", "undo", "namespace", "object"].find((name) => flags.changed(name));
   if (!selection && !mode && !flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');
@@ -121,6 +115,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
     const openSource = stored.opener({ scope: span, use: "state" });
     return earlierKeys(connection, {
       ...kubernetes,
+      program: programWords(context),
       span,
       openSource,
       revision,

@@ -4,7 +4,7 @@ import { ALL_KEYS, type Needs, type Selection, type Source } from "@etcd-ts/sour
 import type { OpenSource } from "@etcd-ts/undo";
 import { openStored } from "../../sources/stored.ts";
 
-export interface StoredSources extends AsyncDisposable {
+interface StoredSources extends AsyncDisposable {
   /** Returns undefined without --from. */
   opener(needs: Needs): OpenSource | undefined;
 }

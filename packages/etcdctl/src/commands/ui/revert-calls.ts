@@ -18,7 +18,7 @@ import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
 import { sourceWords } from "../../sources/flags.ts";
-import { revertCommand, terminatingClaims } from "../revert/deletion-command.ts";
+import { heldKeys, revertCommand } from "../revert/deletion-command.ts";
 import type { DeletionFinder } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
 import { planView, verdictView } from "./run-view.ts";
@@ -155,7 +155,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
             only,
             isRoutine: entry.isRoutine,
             span: prefixSpan(root),
-            replaced: terminatingClaims(chosen),
+            replaced: heldKeys(chosen),
           },
           found: { ...found, entries: found.entries.filter(({ part }) => part === entry.part) },
         }),

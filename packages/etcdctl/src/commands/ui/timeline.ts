@@ -1,13 +1,12 @@
 // A summary of each revision of a source: how many keys were put and deleted, and where.
 import { keyText } from "@etcd-ts/cli";
 import { latin1 } from "./names.ts";
+import { isRenewal } from "./renewals.ts";
 
 /** Older revisions are dropped. */
 const STEPS_MAX = 500_000;
 const BARS = 120;
 const LISTED_STEPS = 30;
-/** Kubernetes writes these keys every few seconds. */
-const RENEWAL = /\/(?:masterleases|leases\/[^/]+)\/[^/]+$/;
 
 interface Step {
   readonly revision: number;
@@ -104,7 +103,7 @@ export class Timeline {
       Math.floor((revision - from - 1) / width),
     );
     const telling = (moment ? this.#steps.filter(({ revision }) => revision > moment) : steps).filter(
-      ({ deletions, place }) => deletions > 0 || !RENEWAL.test(place),
+      ({ deletions, place }) => deletions > 0 || !isRenewal(place),
     );
     const listed = moment ? telling.slice(0, LISTED_STEPS) : telling.slice(-LISTED_STEPS).reverse();
     const timed = steps.find(({ timeMs }) => timeMs !== undefined);

@@ -111,7 +111,7 @@ function Level({ prefix, from, depth, ...shown }: Shown & { prefix: string; from
     jump.current = entry;
   return (
     <>
-      <Status of={loaded} />
+      <Status of={depth === 0 ? loaded : { ...loaded, isOutdated: false }} />
       {loaded.answer && entries.length === 0 && depth === 0 && <p class="faint">There are no keys.</p>}
       {entries.map((entry) => (
         <Row {...shown} key={entry.key} entry={entry} prefix={prefix} depth={depth} isOnly={entries.length === 1} />
