@@ -17,6 +17,8 @@ export interface DeletedObject {
   readonly object: ObjectFacts;
 }
 
+type Listed = Pick<DeletedObject, "createRevision" | "object">;
+
 /** What is read from the source, and from the cluster after the source's end. */
 export interface Lookups {
   /** The revision that stands for all deletions after the source's end. */
@@ -27,7 +29,7 @@ export interface Lookups {
     revision: number,
   ): Promise<{ readonly modRevision: number; readonly object: ObjectFacts } | undefined>;
   /** Returns the objects that exist now with this prefix. */
-  objectsUnder(prefix: string): Promise<readonly Pick<DeletedObject, "createRevision" | "object">[]>;
+  objectsUnder(prefix: string): Promise<readonly Listed[]>;
 }
 
 /** A command or a controller leaves at most this many revisions of other clients between two of its steps. */
@@ -162,11 +164,12 @@ export class Causes<T extends DeletedObject> {
   /** Returns whether the owner has made another object of the same kind, after the deletion or shortly before it. */
   async #hasSuccessor({ key, revision, createRevision, object }: T): Promise<boolean> {
     const [owner = ""] = object.ownerUids;
-    const isSuccessor = (other: Pick<DeletedObject, "createRevision" | "object">): boolean =>
+    const isSuccessor = (other: Listed): boolean =>
       other.createRevision > Math.max(createRevision, revision - GAP_REVISIONS) &&
       other.object.ownerUids.includes(owner) &&
       other.object.created >= object.created &&
-      other.object.uid !== object.uid;
+      other.object.uid !== object.uid &&
+      !this.#isRestored(other, revision);
     // Those that one command has deleted together do not succeed each other.
     const later = this.#byOwner
       .get(`${owner} ${object.place.resource}`)
@@ -175,14 +178,22 @@ export class Causes<T extends DeletedObject> {
     return (await this.#lookups.objectsUnder(key.slice(0, key.lastIndexOf("/") + 1))).some(isSuccessor);
   }
 
+  /** Returns whether an object that seems to be new had existed before a revision. */
+  #isRestored({ createRevision, object: { place, uid } }: Listed, before: number): boolean {
+    const isEarlier = (each: T): boolean =>
+      each.object.uid === uid && each.createRevision < before && each.revision <= createRevision;
+    return this.#byKey.get(keyOf(place))?.some(isEarlier) ?? false;
+  }
+
   /** Helm deletes the oldest records of a release just before it writes the record of a new version. */
   async #wasPruned({ key, revision, object }: T): Promise<boolean> {
     const end = revision < this.#lookups.undated ? revision + RECORD_REVISIONS_MAX : Number.POSITIVE_INFINITY;
-    const isNew = (other: Pick<DeletedObject, "createRevision" | "object">): boolean =>
+    const isNew = (other: Listed): boolean =>
       other.object.release === object.release &&
       versionOf(other.object) > versionOf(object) &&
       revision <= other.createRevision &&
-      other.createRevision <= end;
+      other.createRevision <= end &&
+      !this.#isRestored(other, revision);
     if (this.#records.get(object.release)?.some(isNew)) return true;
     return (await this.#lookups.objectsUnder(key.replace(/\d+$/, ""))).some(isNew);
   }

@@ -53,6 +53,11 @@ test("an owned object is routine only if its owner has made a successor", async 
   expect(await summaries(cluster)).toEqual([]);
 });
 
+test("a restored object is no successor of those that were lost with it", async () => {
+  const sibling = { "configmaps/shop/made-too": object("ConfigMap", "made-too", ownedBy("Toy", "toy")) };
+  expect(await summaries(new Kubernetes(sibling).remove(/made/).write(sibling))).toEqual(["2 ConfigMaps in shop"]);
+});
+
 test("a claim that goes with its Pod, and a volume that is held, are listed", async () => {
   const claim = object("PersistentVolumeClaim", "rows", ownedBy("Pod", "web-1-a"));
   const cluster = new Kubernetes({ "persistentvolumeclaims/shop/rows": claim }).remove(/^pods/).remove(/rows/);
@@ -194,6 +199,7 @@ test.each([[[]], [["--from=night.db"]]])(
     cluster.snapshot = cluster.store.snapshot();
     for (const pattern of [/web.v2$/, /web.v3$/, /web.v4$/]) cluster.remove(pattern);
     expect(await summaries(cluster, ...from)).toEqual(["3 Secrets in shop"]);
+    expect(await summaries(cluster.write(record(4)), ...from)).toEqual(["3 Secrets in shop"]);
   },
 );
 
