@@ -4,7 +4,7 @@ import { type Change, isDelete, type Plan, type Verdict, type WantedState } from
 import { verdictNotes, verdictRows } from "../../changes/verdict.ts";
 import { difference } from "./difference.ts";
 
-const LISTED = { changes: 200, keys: 20 };
+const LISTED = { changes: 200, keys: 20, fulfilledKeys: 6 };
 
 export function planView(plan: Plan, { contentOf }: WantedState) {
   const rowOf = (change: Change) => {
@@ -29,7 +29,7 @@ export const verdictView = (verdict: Verdict | undefined, isDryRun: boolean) =>
       label,
       isFulfilled,
       count: keys.length,
-      names: keys.slice(0, LISTED.keys).map(({ title }) => terminalText(title)),
+      names: keys.slice(0, isFulfilled ? LISTED.fulfilledKeys : LISTED.keys).map(({ title }) => terminalText(title)),
     })),
     notes: verdictNotes(verdict, isDryRun),
   };

@@ -11,8 +11,8 @@ type View = Answer<"chart">;
 const WHOLE_STEPS = Array.from({ length: 15 }, (_, power) => [1, 2, 5].map((each) => each * 10 ** power)).flat();
 const DAY_SECONDS = 86_400;
 const SERIES = {
-  deletions: { title: "Keys deleted", tone: "bad", height: 84 },
-  puts: { title: "Keys put", tone: "bar", height: 92 },
+  deletions: { title: "Keys deleted", tone: "bad", height: 92 },
+  puts: { title: "Keys put", tone: "bar", height: 104 },
 };
 
 /** Returns the bars on an axis of seconds if all changes have times, and otherwise on one of revisions. */
@@ -49,7 +49,7 @@ export function Bars({ view, moment, kind }: { view: View; moment: number; kind:
   const options: Omit<uPlot.Options, "width"> = {
     height,
     legend: { show: false },
-    padding: [8, 28, hasAxis ? 0 : 8, 0],
+    padding: [20, 28, hasAxis ? 0 : 8, 0],
     scales: {
       x: {
         time: isByTime,

@@ -1,6 +1,6 @@
 // Calls the server, and keeps the answers on the screen up to date.
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { isRenewal } from "../renewals.ts";
+import { isWorthNoting } from "../renewals.ts";
 import type { Calls } from "../serve.ts";
 
 export type Request<Name extends keyof Calls> =
@@ -122,8 +122,7 @@ export function useCall<Name extends keyof Calls>(
         const keys = (event as Changes).detail;
         if (under === undefined || (keys && !keys.some((key) => key.startsWith(under)))) return;
         onChange();
-        // On Kubernetes, these would mark every answer about more than the Leases all the time.
-        if (!under.includes("leases/") && keys?.every((key) => isRenewal(key) || !key.startsWith(under))) return;
+        if (keys && !isWorthNoting(keys, under)) return;
         outdating ??= setTimeout(
           () => signal.aborted || setState((old) => ({ ...old, isOutdated: true })),
           OUTDATED_MS + pauseMs,
