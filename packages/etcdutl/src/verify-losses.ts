@@ -1,8 +1,8 @@
 // Finds out what the damage that `verify` has found really costs, with a dry run of `salvage`.
-import { shellCommand, terminalText } from "@etcd-ts/cli";
+import { terminalText } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import type { JobOptions, Verified } from "@etcd-ts/server/storage";
-import { asOperand } from "./print.ts";
+import { SALVAGED_FILE, salvageCommand } from "./salvage-command.ts";
 
 export interface Checked {
   /** The file or data directory to read. */
@@ -41,15 +41,7 @@ export async function withLosses(
   const found = await salvage({ ...job, source, walDir: walDir || undefined }).catch(() => undefined);
   job.signal?.throwIfAborted();
   if (!found) return verified;
-  const walFlag = walDir ? ["--wal-dir", walDir] : [];
-  const command = shellCommand([
-    "etcdutl",
-    "salvage",
-    name === "-" ? name : asOperand(name),
-    ...walFlag,
-    "--output",
-    "salvaged.db",
-  ]);
+  const command = salvageCommand({ source: name, walDir, output: SALVAGED_FILE });
   const isOnlyVoter = found.dataDir !== undefined && !found.hasOtherVoters;
   const hasOtherCopies = found.dataDir !== undefined && found.hasOtherVoters;
   const summary: Finding = {

@@ -2,11 +2,11 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
+import { ERROR, ExitError } from "@etcd-ts/cli";
 import type { Needs, Selection, Source } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
-import { asOperand } from "../print.ts";
 import { runJob } from "../run-job.ts";
+import { salvageCommand } from "../salvage-command.ts";
 import { isPlainSource } from "../snapshot-input.ts";
 import { withFileSource } from "./file.ts";
 
@@ -45,7 +45,7 @@ async function withRemains(
       salvage({ ...job, source: location, output }).catch(() => Promise.reject(error)),
     );
     tool.logger.warn("reading what is left of a damaged database", { path: location, damage: found.damage[0] });
-    const report = shellCommand(["etcdutl", "salvage", asOperand(location), "--dry-run"]);
+    const report = salvageCommand({ source: location });
     const loss = found.isComplete ? "but no key is lost" : "so keys may be missing or outdated";
     const damage = `${location} is damaged, ${loss}; for details, run: ${report}`;
     await withFileSource(tool, { ...selection, location: output }, needs, (source) => {

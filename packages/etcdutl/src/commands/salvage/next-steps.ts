@@ -3,6 +3,7 @@ import path from "node:path";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { asOperand, hex } from "../../print.ts";
+import { SALVAGED_FILE, salvageCommand } from "../../salvage-command.ts";
 
 export interface Step {
   readonly text: string;
@@ -44,23 +45,16 @@ function betterWays({ hasOtherVoters, member, dataDir }: Salvaged): Step[] {
   ];
 }
 
-export function nextSteps(found: Salvaged, { source, walDir, output = "salvaged.db", isDryRun }: Paths): Steps {
-  const walFlag = walDir === undefined ? [] : ["--wal-dir", walDir];
+export function nextSteps(found: Salvaged, { source, walDir, output = SALVAGED_FILE, isDryRun }: Paths): Steps {
   if (isDryRun) {
-    const write = shellCommand([
-      "etcdutl",
-      "salvage",
-      source === "-" ? source : asOperand(source),
-      ...walFlag,
-      "--output",
-      output,
-    ]);
+    const write = salvageCommand({ source, walDir, output });
     return { betterWays: betterWays(found), steps: [{ text: "Write the snapshot:", commands: [write] }] };
   }
   const { member, members, alarms, hasOtherVoters } = found;
   const dataDir = found.dataDir === undefined ? "DATA_DIR" : path.resolve(found.dataDir);
   const name = member?.name || "NAME";
   const urls = member?.peerUrls.length ? member.peerUrls : ["PEER_URL"];
+  const walFlag = walDir === undefined ? [] : ["--wal-dir", walDir];
   const restore = [
     ...["etcdutl", "snapshot", "restore", asOperand(output), "--data-dir", dataDir, ...walFlag, "--name", name],
     ...["--initial-cluster", urls.map((url) => `${name}=${url}`).join(), "--initial-advertise-peer-urls", urls.join()],

@@ -1,0 +1,19 @@
+// The command line of `salvage`, for the commands that advise it.
+import { shellCommand } from "@etcd-ts/cli";
+import { asOperand } from "./print.ts";
+
+export const SALVAGED_FILE = "salvaged.db";
+
+interface SalvagePaths {
+  readonly source: string;
+  readonly walDir?: string | undefined;
+  /** Without it, the command is a dry run. */
+  readonly output?: string | undefined;
+}
+
+export const salvageCommand = ({ source, walDir, output }: SalvagePaths): string =>
+  shellCommand([
+    ...["etcdutl", "salvage", source === "-" ? source : asOperand(source)],
+    ...(walDir ? ["--wal-dir", walDir] : []),
+    ...(output === undefined ? ["--dry-run"] : ["--output", output]),
+  ]);
