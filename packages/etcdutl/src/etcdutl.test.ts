@@ -57,7 +57,9 @@ describe("etcdutl", () => {
     });
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);
-    expect(verified.err).toMatch(/^The hash covers all data of this member/);
+    expect(verified.err.replaceAll("\n", " ")).toMatch(
+      /^The values were not checked, .* `etcdutl salvage \S*restored --dry-run` .* The hash covers all data of this member/,
+    );
   });
 
   it("hashkv prints the hash and revisions", async () => {

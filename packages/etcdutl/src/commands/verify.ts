@@ -15,6 +15,7 @@ import { LOST, REPAIRABLE } from "../exit.ts";
 import { printAnswer, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
 import { runJob } from "../run-job.ts";
+import { salvageCommand } from "../salvage-command.ts";
 import { sourceName, withDatabase } from "../snapshot-input.ts";
 import { withLosses } from "../verify-losses.ts";
 
@@ -47,6 +48,16 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
   }
 }
 
+const HASH_NOTE =
+  "The hash covers all data of this member and differs between members. To compare members, use `etcdutl hashkv` on the database.";
+
+/** Says what "clean" does not cover in a member of etcd. A snapshot has its sha256, or a note that it has none. */
+function uncheckedNote({ flags }: CommandContext, source: string, { verdict, backend, memberId }: Verified): string {
+  if (verdict !== "clean" || backend !== "bbolt" || memberId === undefined) return "";
+  const command = salvageCommand({ source: flags.string("data-dir") || source, walDir: flags.string("wal-dir") });
+  return `The values were not checked, because etcd's database has no checksums. \`${command}\` compares them with the log. `;
+}
+
 export const verify = () =>
   command("verify", "[<filename or data dir>]")
     .summary("Check a snapshot, or all files of a stopped member, for damage")
@@ -58,7 +69,9 @@ export const verify = () =>
     .description(
       "Reads the log, the snapshots, and the pages, rows, checksums and index of the database, and compares them. Reports\n" +
         "each damaged record with its consequence. Of a snapshot, it checks the sha256, pages and rows. Of a backup\n" +
-        "repository, it reads every object and compares a restore from each base with the cluster's hash. Changes nothing.",
+        "repository, it reads every object and compares a restore from each base with the cluster's hash. Changes nothing.\n" +
+        "A member of etcd has no checksums for its values, so a changed one is not found: `salvage --dry-run` compares them\n" +
+        "with the log.",
     )
     .examples("etcdutl verify backup.db.gz", "etcdutl verify --data-dir /var/lib/etcd")
     .completes("file")
@@ -112,7 +125,7 @@ export const verify = () =>
           row: [verdict, ...[findings.length, rest.rows, rest.revision, rest.consistentIndex].map(String), hashText],
         },
         colors,
-        note: "The hash covers all data of this member and differs between members. To compare members, use `etcdutl hashkv` on the database.",
+        note: `${uncheckedNote(context, source, found)}${HASH_NOTE}`,
       });
       if (verdict !== "clean") throw exitSilently(verdict === "repairable" ? REPAIRABLE : LOST, verdict);
     });

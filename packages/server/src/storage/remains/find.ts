@@ -14,7 +14,7 @@ import { decodeV2Store } from "../schema/index.ts";
 import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
 import { openBoltRemains } from "./bolt.ts";
 import { LmdbRemains } from "./lmdb.ts";
-import { LogRemains, segmentsIn } from "./log.ts";
+import { findCutSegments, LogRemains, segmentsIn } from "./log.ts";
 import type { DatabaseRemains } from "./types.ts";
 
 const HASH_BYTES = 32;
@@ -137,13 +137,7 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
     if (databases.length === 0) throw new OfflineError(`${dataDir} has neither a database nor a log that can be read`);
     problems.push(`${paths.walDir}: it has no entries`);
   }
-  const cutSegments: string[] = [];
-  for (const file of segmentsIn(paths.walDir, ".broken")) {
-    using copy = await LogRemains.read([file], job);
-    const isCut = (index: number): boolean =>
-      index <= copy.commit && index >= (log.indexes[0] ?? 0) && copy.termOf(index) !== log.termOf(index);
-    if (copy.indexes.some(isCut)) cutSegments.push(file);
-  }
+  const cutSegments = await findCutSegments(paths.walDir, job, log);
   const snapNames = names.filter(isSnapFile);
   let snap: Snapshot | undefined;
   for (const file of snapNames.map(inSnapDir)) {

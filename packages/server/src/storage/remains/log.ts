@@ -37,6 +37,26 @@ export function segmentsIn(dir: string, ending = ""): string[] {
   }
 }
 
+/**
+ * Returns the `.wal.broken` files with committed entries that the log lacks. A start that takes damage for a torn end
+ * makes such a copy of the segment, and cuts the log.
+ * @param known the log, if it has been read
+ */
+export async function findCutSegments(dir: string, job: Job, known?: LogRemains): Promise<string[]> {
+  const copies = segmentsIn(dir, ".broken");
+  if (copies.length === 0) return [];
+  using read = known ? undefined : await LogRemains.read(segmentsIn(dir), job);
+  const log = known ?? (read as LogRemains);
+  const cut: string[] = [];
+  for (const file of copies) {
+    using copy = await LogRemains.read([file], job);
+    const isCut = (index: number): boolean =>
+      index <= copy.commit && index >= (log.indexes[0] ?? 0) && copy.termOf(index) !== log.termOf(index);
+    if (copy.indexes.some(isCut)) cut.push(file);
+  }
+  return cut;
+}
+
 export class LogRemains implements Disposable {
   readonly problems: string[] = [];
   /** The indexes of the entries, ascending. */

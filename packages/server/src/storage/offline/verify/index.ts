@@ -7,6 +7,7 @@ import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
 import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
 import { refuseIfInUse } from "../../data-dir/lock.ts";
+import { findCutSegments } from "../../remains/log.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { hasRightHash } from "../database-file.ts";
 import { NoDatabaseError, OfflineError } from "../../convert/errors.ts";
@@ -144,7 +145,8 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
 /** Throws if there is no member, or if it is running. */
 export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<Verified> {
   const paths = dataDirPaths(options.dataDir, options.walDir);
-  const { progress } = jobOf(options);
+  const job = jobOf(options);
+  const { progress } = job;
   const backend = backendOf(paths);
   const database = databaseFile(paths, backend ?? "lmdb");
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
@@ -216,6 +218,13 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const isOnlyVoter = isKnownFromLog
     ? !hasOtherVoters(snap, log)
     : (content?.facts.memberIds.size ?? snap?.voters.length ?? 0) <= 1;
+  for (const file of log ? await findCutSegments(paths.walDir, job) : []) {
+    const problem = "it has committed entries that a start of the member has cut off the log";
+    const lost =
+      "the member starts without their writes. Move this file away once you have them back or accept the loss";
+    if (isOnlyVoter) report.on(file).lost(problem, lost);
+    else report.on(file).note(problem, "the member needs them from the other voters");
+  }
   if (isOnlyVoter) report.replaceAdvice(LOST_UNTIL_SALVAGE);
   return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);
 }
