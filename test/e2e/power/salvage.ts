@@ -17,7 +17,7 @@ import { nowNs, valueText, type Write, writeUntil } from "./writes.ts";
 
 /** Each recording has one of these times that a synced write stays in the cache of the disk. */
 const CACHE_MS = [50, 300, 1500, 5000];
-const CUTS_PER_RECORDING = 25;
+const CUTS_PER_RECORDING_MAX = 25;
 const OLD_WRITERS = 10;
 const START_LIMIT_MS = 30_000;
 
@@ -173,15 +173,13 @@ export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) 
   const tallies = new Map(
     CACHE_MS.map((ms) => [ms, { cuts: 0, stopped: 0, complete: 0, doubtful: 0, keys: 0, wrongKeys: 0 }]),
   );
-  for (let first = 0; first < cuts; first += CUTS_PER_RECORDING) {
-    const [cacheMs, tally] = [...tallies][(first / CUTS_PER_RECORDING) % tallies.size] as [
-      number,
-      Tally & { cuts: number },
-    ];
+  const perRecording = Math.min(CUTS_PER_RECORDING_MAX, Math.ceil(cuts / CACHE_MS.length));
+  for (let first = 0; first < cuts; first += perRecording) {
+    const [cacheMs, tally] = [...tallies][(first / perRecording) % tallies.size] as [number, Tally & { cuts: number }];
     const cacheNs = cacheMs * 1e6;
     const recording = await record(bin, seed + first, cacheNs);
     const log = readLarge(path.join(recording.folder, "log"));
-    const numbers = Array.from({ length: Math.min(CUTS_PER_RECORDING, cuts - first) }, (_, i) => first + i);
+    const numbers = Array.from({ length: Math.min(perRecording, cuts - first) }, (_, i) => first + i);
     const pending = chooseCuts(recording, log, seed, numbers);
     tally.cuts += pending.length;
     const disks = new Disks({ syncDelayNs: cacheNs });

@@ -4,11 +4,16 @@ import fs from "node:fs";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
 import { connect } from "@etcd-ts/client";
+import { KeyValue } from "@etcd-ts/client/wire";
+import { revisionKey } from "@etcd-ts/server/storage";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { allocateMembers, ctl, launchAt, type MemberConfig, tryCtl } from "../harness/cluster.ts";
 import { type Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { recordOffsets } from "./aged-member.ts";
+import { readSnapshot } from "./snapshot-state.ts";
 
 const PAGE_BYTES = 4096;
+const SECTOR_BYTES = 512;
 const ROOT = "--user=root:secret";
 const bin34 = process.env["ETCD_REAL_34_BIN"];
 
@@ -32,6 +37,23 @@ function zeroPagesWith(bytes: Buffer, text: string): void {
   for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text)) {
     bytes.fill(0, at - (at % PAGE_BYTES), at - (at % PAGE_BYTES) + PAGE_BYTES);
   }
+}
+
+/** For each copy of a text, overwrites the sector with the byte that is `bytesAfter` its start. */
+function fillSectorAt(bytes: Buffer, text: string, bytesAfter: number, byte: number): void {
+  expect(bytes.includes(text)).toBe(true);
+  for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + 1)) {
+    const sector = Math.floor((at + bytesAfter) / SECTOR_BYTES) * SECTOR_BYTES;
+    // A copy in a free page may go on in a page that is in use again.
+    if (bytes[sector] === bytes[at + text.length]) bytes.fill(byte, sector, sector + SECTOR_BYTES);
+  }
+}
+
+/** Erases the entry with a text and all records up to the entry with another, which then has no verifiable checksum. */
+function eraseEntries(segment: Buffer, from: string, to: string): void {
+  const offsets = recordOffsets(segment);
+  const startOf = (text: string) => offsets.findLast((at) => at < segment.indexOf(text));
+  segment.fill(0, startOf(from), startOf(to));
 }
 
 async function salvage(...args: string[]) {
@@ -158,7 +180,10 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     ];
     await must("etcdutl", ["snapshot", "restore", snapshot, "--data-dir", dataDir, ...cluster]);
     oldDatabase = fs.readFileSync(databaseOf(dataDir));
-    await (await write("new")).stop();
+    await using second = await write("new");
+    await ctl(second, "put", "/new/5", "again-5-".padEnd(1500, "x"));
+    await ctl(second, "put", "/new/6", "again-6-".padEnd(1500, "x"));
+    await second.stop();
   });
 
   afterAll(() => folder?.[Symbol.dispose]());
@@ -182,6 +207,28 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     expect(await must("etcdutl", ["get", output, "/new/7"])).toContain("new-7-");
   });
 
+  it("has the previous value of a key whose last write is torn in both files, and the key named", async () => {
+    const dataDir = copy("torn");
+    edit(databaseOf(dataDir), (bytes) => fillSectorAt(bytes, "again-5-", 700, 0));
+    edit(segmentOf(dataDir), (bytes) => eraseEntries(bytes, "again-5-", "again-6-"));
+    const output = path.join(folder.path, "torn.db");
+    const doubtfulKeys = expect.arrayContaining([{ key: "/new/5", doubt: "outdated" }]);
+    expect(await salvage(dataDir, "--output", output)).toMatchObject({ code: 20, keys: 60, doubtfulKeys });
+    expect(await must("etcdutl", ["get", output, "/new/5"])).toBe(`/new/5\n${"new-5-".padEnd(1500, "x")}\n`);
+  });
+
+  it("has the writes between an old tree and a later row taken from a damaged log", async () => {
+    const dataDir = copy("between");
+    const [key, value] = [Buffer.from("/new/6"), Buffer.from("again-6-".padEnd(1500, "x"))];
+    const stored = KeyValue.encode({ key, value, createRevision: 38, modRevision: 63, version: 2, lease: 0n });
+    const rowAlone = Buffer.concat([revisionKey(63, 0), stored], PAGE_BYTES);
+    fs.writeFileSync(databaseOf(dataDir), Buffer.concat([oldDatabase, rowAlone]).fill(0, 0, 2 * PAGE_BYTES));
+    edit(segmentOf(dataDir), (bytes) => eraseEntries(bytes, "new-20-", "new-21-"));
+    const output = path.join(folder.path, "between.db");
+    expect(await salvage(dataDir, "--output", output)).toMatchObject({ code: 20, keys: 59, revision: 63 });
+    expect(readSnapshot(output).pairs.has("/new/20")).toBe(false);
+  });
+
   it("is not told by verify to start on a hole in its log, as if that were a torn end", async () => {
     const dataDir = copy("hole");
     fs.writeFileSync(databaseOf(dataDir), oldDatabase);
@@ -195,6 +242,11 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     await (await start({ ...config, dataDir })).stop();
     const doubts = expect.arrayContaining([expect.stringContaining(".wal.broken has writes that etcd has cut off")]);
     expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, doubts });
+    const afterStart = await run("etcdutl", ["verify", dataDir]);
+    expect([afterStart.code, afterStart.stdout]).toEqual([
+      20,
+      expect.stringMatching(/^lost: .*\.wal\.broken: it has committed entries/),
+    ]);
   });
 
   it("is not complete after etcd has begun a new log beside its database", async () => {
@@ -261,6 +313,20 @@ describe("a damaged snapshot", () => {
     const verified = await run("etcdutl", ["verify", file]);
     expect(verified.stdout).toContain(`the keys of revisions between ${from} and ${to}`);
     expect(verified.stdout).toContain(`revision ${KEYS + 2},`);
+  });
+
+  it("with the first sector of a leaf lost has the rows of its other sectors", async () => {
+    const file = damaged("sector.db", (bytes) => {
+      const leaf = bytes.indexOf("value-100-") - (bytes.indexOf("value-100-") % PAGE_BYTES);
+      bytes.fill(0, leaf, leaf + SECTOR_BYTES);
+    });
+    expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, keys: KEYS });
+  });
+
+  it("without its sha256 has a key named whose value ends in a sector of another write", async () => {
+    const file = damaged("end.db", (bytes) => fillSectorAt(bytes, "large", 9004, 0x7a));
+    fs.truncateSync(file, whole.length - 32);
+    expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, doubtfulKeys: [{ doubt: "damaged" }] });
   });
 
   it("is read by the commands that print keys, which then fail, and refused by revert", async () => {

@@ -2,13 +2,14 @@
 import type { Base } from "./base.ts";
 import { appliedOf, type Candidate, compactRevisionOf } from "./candidate.ts";
 import { crossCheck } from "./cross-check.ts";
-import { Doubts } from "./doubts.ts";
+import { appendSpan, Doubts } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
 import { type History, readHistory } from "./history.ts";
 import { Leases } from "./leases.ts";
 import { type Replayed, replay } from "./replay.ts";
 import { UNSURE } from "./rows.ts";
 import { Scratch, type Tables } from "./scratch.ts";
+import { substitute } from "./substitutes.ts";
 import type { Match } from "./timeline.ts";
 import { confirm, doubtEnd, doubtRows, doubtTree } from "./verdict.ts";
 
@@ -132,13 +133,17 @@ async function run(plan: Plan, start: Start, doubts: Doubts): Promise<Attempt> {
   const scratch = await Scratch.open(evidence.folder, tree?.tables ?? NO_TABLES);
   try {
     const hasRules = tree ? !RULE_TABLES.some((name) => tree.damagedTables.has(name)) : isLogAlone === true;
-    const newest = rows.newestOfEachKey(history.order, revision);
     const compactRevision = Math.min(plan.compactRevision, revision);
-    const base = { ...plan, scratch, doubts, keysIndex: start.index, revision, compactRevision, hasRules, newest };
+    const holes = [...history.holes];
+    if (start.isEstimate) appendSpan(holes, { from: history.lastOfTree, to: Number.POSITIVE_INFINITY });
+    const substitutes = substitute(evidence, history, { revision, index: start.index, holes });
+    const newest = rows.newestOfEachKey(substitutes.order);
+    const ofKeys = { keysIndex: start.index, revision, compactRevision, holes, substitutes, newest };
+    const base = { ...plan, ...ofKeys, scratch, doubts, hasRules };
     const leases = new Leases(base, tree !== undefined && appliedOf(tree).term > 0);
     const added = await crossCheck(base, leases.ids);
     const revoked = leases.matchKeys();
-    let order = history.order.filter((row) => rows.mainOf(row) <= revision);
+    let { order } = substitutes;
     if (added.length > 0) order = order.concat(added).sort((a, b) => rows.compare(a, b));
     if (revoked.size > 0) order = order.filter((row) => !revoked.has(rows.keyIdOf(row)));
     const incompleteUpTo = Math.max(doubtRows(base, order, start.isEstimate === true), revoked.size > 0 ? revision : 0);

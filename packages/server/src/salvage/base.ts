@@ -6,6 +6,8 @@ import type { Evidence } from "./evidence.ts";
 import type { History } from "./history.ts";
 import { countBetween } from "./requests.ts";
 import type { Scratch } from "./scratch.ts";
+import type { Substitutes } from "./substitutes.ts";
+import type { Span } from "./timeline.ts";
 
 export interface Base {
   readonly evidence: Evidence;
@@ -19,6 +21,9 @@ export interface Base {
   /** The leases, users and alarms are those after this entry. */
   readonly tablesIndex: number;
   readonly compactRevision: number;
+  /** The holes of the history. If `revision` is an estimate, all revisions after the tree are one too. */
+  readonly holes: readonly Span[];
+  readonly substitutes: Substitutes;
   /** Whether the users, roles and alarms of the tables can be relied on. */
   readonly hasRules: boolean;
   /** For each key, its last row up to `revision`, or -1. */

@@ -85,7 +85,9 @@ class CrossCheck {
     const { keys, remains } = evidence;
     const index = remains.log.indexes[at] as number;
     const revisions = history.timeline.revisionsOf(index);
-    const found = revisions.from <= revisions.to && remains.log.isUnbroken(index - 1, index) && this.#writesAt(at);
+    // An entry without a verified checksum is better than a hole, but proves nothing against the tree.
+    const isUsable = remains.log.isUnbroken(index - 1, index) || overlaps(this.#base.holes, revisions);
+    const found = revisions.from <= revisions.to && isUsable && this.#writesAt(at);
     if (!found) return;
     const { request, writes } = found;
     const targets = writes.map((write) => this.#openKeysOf(write));
@@ -129,8 +131,8 @@ class CrossCheck {
 
   /** Returns whether rows of these revisions can be absent from the database. */
   #hasRoom(revisions: Span): boolean {
-    const { compactRevision, history, revision } = this.#base;
-    return revisions.from <= compactRevision || revisions.to > revision || overlaps(history.holes, revisions);
+    const { compactRevision, holes, revision } = this.#base;
+    return revisions.from <= compactRevision || revisions.to > revision || overlaps(holes, revisions);
   }
 
   /** Returns whether the keys of a lease have been deleted after an entry, or the lease did not exist. */
@@ -230,11 +232,13 @@ class CrossCheck {
     const seen = seenRevisionOf(write);
     const finding = { at, ordinal, revisions, seen };
     // A lost entry may have deleted the key again, but after the last compaction that would have left a row.
-    const uncompacted = history.holes.length === 0 ? history.timeline.around(this.#base.compactRevision)[1] : undefined;
+    const uncompacted =
+      this.#base.holes.length === 0 ? history.timeline.around(this.#base.compactRevision)[1] : undefined;
     const isUnbroken =
       isLive || evidence.remains.log.isUnbroken(index, Math.min(keysIndex, uncompacted?.index ?? keysIndex));
     if (outcome === true && isUnbroken) {
-      this.#findings.set(keyId, { ...(known?.certainty === "likely" ? known : finding), certainty: "certain" });
+      const certainty = evidence.remains.log.isUnbroken(index - 1, index) ? "certain" : "likely";
+      this.#findings.set(keyId, { ...(known?.certainty === "likely" ? known : finding), certainty });
       this.#isClosed[keyId] = 1;
       return;
     }
@@ -252,19 +256,21 @@ class CrossCheck {
   }
 
   finish(): number[] {
-    const { history, newest, doubts } = this.#base;
-    const { rows, holes } = history;
+    const { history, newest, doubts, holes, substitutes } = this.#base;
+    const { rows } = history;
+    const { tornKeys } = substitutes;
     const added: number[] = [];
     for (const [keyId, finding] of this.#findings) {
       const { certainty, revisions, isTorn } = finding;
       const row = newest[keyId] as number;
-      const isInHole = overlaps(holes, revisions);
+      const isInHole = overlaps(holes, revisions) || tornKeys.has(keyId);
       if (certainty === "possible" && !isInHole) continue;
       const write = this.#writesAt(finding.at)?.writes[finding.ordinal] as Write;
       // Most transactions succeed.
       const isGuessed = isInHole && (certainty === "likely" || write.branch?.isSuccess !== false);
       const isUsed = isTorn ? rows.has(row, UNSURE) : certainty === "certain" || isGuessed;
-      if (write.put && !isTorn && !isInHole) doubts.hasHiddenHoles = true;
+      if (write.put && !isTorn && !overlaps(history.holes, revisions) && !tornKeys.has(keyId))
+        doubts.hasHiddenHoles = true;
       const wasLive = rows.isPut(row);
       if (isUsed && !write.put?.ignoreValue) {
         newest[keyId] = this.#addRow(keyId, finding, write, FIRST_SUB + added.length);

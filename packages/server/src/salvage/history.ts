@@ -8,7 +8,7 @@
 import type { DatabaseRemains, RowSink, Tree } from "../storage/internal.ts";
 import { appendSpan, type KeyDoubt, overlaps } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
-import { FOLLOWS, LOOSE, MARKER, Rows, TOMBSTONE, UNSURE } from "./rows.ts";
+import { FOLLOWS, LOOSE, MARKER, Rows, STRAY, TOMBSTONE, UNSURE } from "./rows.ts";
 import { type Span, Timeline } from "./timeline.ts";
 
 const PROBLEMS_MAX = 20;
@@ -28,6 +28,10 @@ export interface History {
   readonly uncovered: readonly Span[];
   /** What loose leaves say about keys, with the revision of the row in question. */
   readonly keyDoubts: readonly { readonly keyId: number; readonly doubt: KeyDoubt; readonly revision: number }[];
+  /** The last known puts of keys, if a compaction has removed them and the log is damaged after them. */
+  readonly removedByLostEntries: readonly number[];
+  /** The revision of the last row of the tree. */
+  readonly lastOfTree: number;
   /** The highest revision that some leaf shows to have been removed. */
   readonly removedUpTo: number;
   readonly problems: readonly string[];
@@ -53,7 +57,8 @@ interface Found {
   readonly problems: string[];
 }
 
-async function findRows({ keys, pace, remains }: Evidence, { database, tree }: HistorySource): Promise<Found> {
+async function findRows({ keys, pace, remains }: Evidence, source: HistorySource): Promise<Found> {
+  const { database, tree, isDistrusted } = source;
   const rows = new Rows(keys, database);
   const holesBefore = new Set<number>(tree ? [] : [0]);
   const problems: string[] = [];
@@ -93,6 +98,9 @@ async function findRows({ keys, pace, remains }: Evidence, { database, tree }: H
   origin = LOOSE;
   // While a member sends a snapshot, it goes on writing to the free pages, which then have rows of a later time.
   if (!isHashed || holesBefore.size > 0) await run(database.scan(sink, accepted));
+  origin = LOOSE | STRAY;
+  const isTreeWhole = holesBefore.size === 0 && !isDistrusted && (isHashed || tree?.origin === "newest");
+  if (database.strays && !isTreeWhole) await run(database.strays(sink, rows.positions()));
   return { rows, treeCount, holesBefore, problems };
 }
 
@@ -130,7 +138,8 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
   const { requests, remains, keys } = evidence;
   const sorted = Array.from({ length: rows.count }, (_, row) => row).sort((a, b) => rows.compare(a, b));
   const timeline = new Timeline(rows, sorted, requests, remains.log.isFromEmpty);
-  const treeHead = Math.max(treeCount > 0 ? rows.mainOf(treeCount - 1) : 1, source.tree ? compactRevision : 0);
+  const lastOfTree = treeCount > 0 ? rows.mainOf(treeCount - 1) : 1;
+  const treeHead = Math.max(lastOfTree, source.tree ? compactRevision : 0);
   for (let row = 0; row < treeCount; row++) {
     if (holesBefore.has(row) || !hasGap(rows, row - 1, row, compactRevision)) continue;
     holesBefore.add(row);
@@ -178,7 +187,7 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
       order.push(row);
       if (isRemoved) lastRemoved[rows.keyIdOf(row)] = row;
     } else if (isInHole && !isRemoved) order.push(row);
-    else if (main <= compactRevision) lastRemoved[rows.keyIdOf(row)] = row;
+    else if (main <= removableUpTo) lastRemoved[rows.keyIdOf(row)] = row;
   }
   const lastFound = sorted.length > 0 ? rows.mainOf(sorted.at(-1) as number) : 1;
   if (holesBefore.has(treeCount) && source.tree) appendSpan(uncovered, { from: lastFound + 1, to: compactRevision });
@@ -186,6 +195,7 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
   // A key whose last known row was removed has been deleted, unless a later row is lost.
   const newest = rows.newestOfEachKey(order);
   const deleted = new Set<number>();
+  const removedByLostEntries: number[] = [];
   for (const [keyId, removed] of lastRemoved.entries()) {
     const row = newest[keyId] as number;
     if (removed < 0 || (row >= 0 && (rows.compare(removed, row) < 0 || !rows.isPut(row)))) continue;
@@ -197,6 +207,7 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
     const isLaterRowLost = overlaps(uncovered, { from: revision, to: Number.POSITIVE_INFINITY });
     const [before] = timeline.around(revision);
     const isInLog = before !== undefined && remains.log.isUnbroken(before.index, remains.log.lastIndex);
+    if (before && !isInLog && rows.isPut(removed)) removedByLostEntries.push(removed);
     if (isLaterRowLost && !isInLog && !rows.has(removed, TOMBSTONE))
       keyDoubts.push({ keyId, doubt: "missing", revision });
   }
@@ -210,6 +221,8 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
     holes,
     uncovered,
     keyDoubts,
+    removedByLostEntries,
+    lastOfTree,
     removedUpTo,
     problems,
   };
@@ -229,14 +242,18 @@ function bestCopy(
   const isOfTree = !rows.has(first, LOOSE);
   const ofKey = isOfTree ? copies.filter((row) => rows.keyIdOf(row) === rows.keyIdOf(first)) : copies;
   const votes = new Map<number, number>();
-  const plausible = ofKey.filter((row) => !rows.has(row, UNSURE));
+  // Nothing but its form speaks for a stray row, so it neither outvotes nor questions the row of a leaf.
+  const intact = ofKey.filter((row) => !rows.has(row, UNSURE));
+  const plausible = intact.some((row) => !rows.has(row, STRAY))
+    ? intact.filter((row) => !rows.has(row, STRAY))
+    : intact;
   for (const row of plausible) votes.set(rows.digest(row), (votes.get(rows.digest(row)) ?? 0) + 1);
   const votesOf = (row: number): number => votes.get(rows.digest(row)) ?? 0;
   const byVotes = (hasLostWrites ? plausible.toReversed() : plausible).sort((a, b) => votesOf(b) - votesOf(a));
   const best = ofKey.find(isLogged) ?? byVotes[0] ?? first;
   const differs = (row: number): boolean =>
     rows.digest(row) !== rows.digest(best) && rows.bytes[row] === rows.bytes[best];
-  if (copies.some((row) => differs(row) && !rows.has(row, UNSURE))) rows.set(best, UNSURE);
+  if (copies.some((row) => differs(row) && !rows.has(row, UNSURE | STRAY))) rows.set(best, UNSURE);
   if (isOfTree) rows.set(best, LOOSE, false);
   return best;
 }

@@ -111,6 +111,7 @@ export interface NameEvent {
 export class Requests {
   /** The index of the entry that has a put, by the digest of the put. */
   readonly puts = new Map<number, number>();
+  readonly putKeys = new Set<number>();
   /** Keys of puts that keep the value or the lease, whose rows therefore have another digest. */
   readonly inheriting = new Set<number>();
   readonly leaseEvents = new Map<bigint, LeaseEvent[]>();
@@ -152,6 +153,7 @@ export class Requests {
     for (const { key, put } of writes) {
       const keyId = keys.idOf(key);
       if (!put) continue;
+      this.putKeys.add(keyId);
       if (put.ignoreValue || put.ignoreLease) this.inheriting.add(keyId);
       const digest = digestOf(keyId, sumOfPut(put));
       this.puts.set(digest, (this.puts.get(digest) ?? index) === index ? index : SEVERAL);

@@ -1,5 +1,6 @@
 /** The rows of the bucket `key` that were found, as columns of numbers. Their values stay in the file. */
 import type { KeyValue } from "@etcd-ts/client/wire";
+import { countUpTo } from "../lib/sort.ts";
 import {
   isTombstoneKey,
   keyValueLength,
@@ -22,6 +23,8 @@ export const UNSURE = 4;
 export const LOOSE = 8;
 /** The row before it was its predecessor in the same leaf. */
 export const FOLLOWS = 16;
+/** The row is loose, and in no readable leaf. */
+export const STRAY = 32;
 
 const SUB_MAX = 2 ** 32 - 1;
 
@@ -113,6 +116,12 @@ export class Rows {
     this.#position = grown(this.#position);
   }
 
+  /** Returns a test of whether a row so far has its value at an offset of the database. */
+  positions(): (position: number) => boolean {
+    const sorted = this.#position.slice(0, this.count).sort();
+    return (position) => sorted[countUpTo(sorted, position) - 1] === position;
+  }
+
   mainOf(row: number): number {
     return this.main[row] as number;
   }
@@ -156,13 +165,10 @@ export class Rows {
     return [keyOf(this.mainOf(row), this.sub[row] as number), this.value(row)];
   }
 
-  /** Returns for each key the last of its rows in `order` up to a revision, or -1. */
-  newestOfEachKey(order: readonly number[], revision = Number.POSITIVE_INFINITY): Int32Array {
+  /** Returns for each key the last of its rows in `order`, or -1. */
+  newestOfEachKey(order: readonly number[]): Int32Array {
     const newest = new Int32Array(this.#keys.count).fill(-1);
-    for (const row of order) {
-      if (this.mainOf(row) > revision) break;
-      newest[this.keyIdOf(row)] = row;
-    }
+    for (const row of order) newest[this.keyIdOf(row)] = row;
     return newest;
   }
 }

@@ -18,6 +18,8 @@ const TABLE_CONTENTS: Readonly<Record<string, string>> = {
   lease: "leases",
 };
 
+const FROM_OLDER_PAGES = "some keys are from older pages, and may have been deleted since";
+
 /** Adds the doubts about the rows of the base. Returns the revision up to which their history is incomplete. */
 export function doubtRows(base: Base, order: readonly number[], isEstimate: boolean): number {
   const { history, doubts, newest, revision, compactRevision, evidence, keysIndex } = base;
@@ -32,12 +34,21 @@ export function doubtRows(base: Base, order: readonly number[], isEstimate: bool
   }
   if (isEstimate) doubt(revision, "the last revision of the database is unknown, so later revisions are estimates");
   for (const { from, to } of history.uncovered) appendSpan(doubts.revisions, { from, to: Math.min(to, revision) });
+  for (const row of base.substitutes.restored) {
+    if (newest[rows.keyIdOf(row)] === row) doubts.addKey(rows.keyIdOf(row), "revived", FROM_OLDER_PAGES);
+  }
   for (const each of history.keyDoubts) {
     const isLive = rows.isPut(newest[each.keyId] as number);
     const reason = "older pages contradict the database about some keys";
     if (each.revision > revision || (each.doubt === "missing" && isLive)) continue;
     doubts.addKey(each.keyId, isLive ? each.doubt : "missing", reason);
     doubt(each.revision, reason);
+  }
+  for (const keyId of base.substitutes.tornKeys) {
+    const reason =
+      "the last write of some keys is torn in the database and lost in the log, so an earlier one was used";
+    doubts.addKey(keyId, rows.isPut(newest[keyId] as number) ? "outdated" : "missing", reason);
+    doubt(revision, reason);
   }
   for (const row of order) {
     const [keyId, main] = [rows.keyIdOf(row), rows.mainOf(row)];
@@ -50,7 +61,7 @@ export function doubtRows(base: Base, order: readonly number[], isEstimate: bool
     } else if (isNewest && rows.has(row, LOOSE) && rows.isPut(row) && main <= compactRevision) {
       const [before] = timeline.around(main);
       if (before && evidence.remains.log.isUnbroken(before.index, keysIndex)) continue;
-      doubts.addKey(keyId, "revived", "some keys are from older pages, and may have been deleted since");
+      doubts.addKey(keyId, "revived", FROM_OLDER_PAGES);
     }
   }
   return incompleteUpTo;

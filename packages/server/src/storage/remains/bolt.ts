@@ -18,6 +18,7 @@ import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { compareRanges, PageFile, viewOf } from "../pages/page-file.ts";
 import { RowCursor } from "../pages/rows.ts";
 import { REVISION_BYTES, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
+import { endOfLease, LEASE_BYTES_MAX, looksTorn, nextRowPlace, SECTOR_BYTES } from "./row-bytes.ts";
 import { readTables } from "./tables.ts";
 import {
   type DatabaseRemains,
@@ -28,15 +29,11 @@ import {
   type Tree,
 } from "./types.ts";
 
-const SECTOR_BYTES = 512;
-/**
- * Zeros follow the last value of a leaf, and many values end with a zero. So a sector of zeros counts as damage only if
- * it has this many bytes of the value. Fewer count at the start of a page, where few values end.
- */
-const ZEROS_IN_SECTOR_MIN = 16;
-const ZEROS_IN_PAGE_MIN = 2;
 const PAGE_SIZES = [4096, 8192, 16_384, 32_768, 65_536];
 const SAMPLED_PAGES_MAX = 4096;
+/** The search for rows reads this much at a time. Its reads overlap by the longest key that it finds anywhere. */
+const SEARCH_BYTES = 1000 * 1024;
+const SEARCH_OVERLAP_BYTES = 8 * 1024;
 
 /** A leaf in memory. `number` is 0 for an inline bucket. */
 type Leaf = Pick<LeafWalk, "buffer" | "at" | "bytes" | "count" | "number">;
@@ -79,6 +76,13 @@ class LeafRows extends RowCursor {
   }
 }
 
+/** Cursor on one row that its user places. */
+class PlacedRow extends RowCursor {
+  next(): boolean {
+    return false;
+  }
+}
+
 /** Returns why a leaf cannot be the one that its parents refer to. */
 function leafProblem(leaf: LeafWalk): string | undefined {
   const { buffer, low, high, count } = leaf;
@@ -100,11 +104,6 @@ function isPageHeader(buffer: Buffer, at: number, number: number): boolean {
   if (!hasNumber(buffer, at, number)) return false;
   const flags = buffer.readUInt16LE(at + 8);
   return flags === FLAG_LEAF || flags === FLAG_BRANCH || flags === FLAG_FREELIST;
-}
-
-function isZeroSector(buffer: Buffer, at: number): boolean {
-  for (let i = at; i < at + SECTOR_BYTES; i++) if (buffer[i] !== 0) return false;
-  return true;
 }
 
 /** Returns the page size at which most pages have their own number; undefined if none has. */
@@ -144,6 +143,8 @@ class BoltRemains implements DatabaseRemains {
   readonly trees: Tree[] = [];
   readonly #pages: BoltPages;
   readonly #pageBytes: number;
+  /** The three offsets of each row in the file that no other row begins in. */
+  #places: number[] | undefined;
 
   constructor(path: string, pages: BoltPages, metas: readonly Meta[]) {
     this.path = path;
@@ -220,17 +221,12 @@ class BoltRemains implements DatabaseRemains {
     return at + bytes;
   }
 
-  #emit({ buffer, at, number }: Leaf, row: RowCursor, foreignFrom: number, sink: RowSink): void {
+  #emit({ at, number }: Leaf, row: RowCursor, foreignFrom: number, sink: RowSink): void {
     if (number === 0) {
       sink.row(row, undefined, false);
       return;
     }
-    let isSuspect = row.valueEnd > foreignFrom;
-    const firstSector = at + Math.ceil((row.valueAt - at) / SECTOR_BYTES) * SECTOR_BYTES;
-    for (let sector = firstSector; sector < row.valueEnd && !isSuspect; sector += SECTOR_BYTES) {
-      const zerosMin = (sector - at) % this.#pageBytes === 0 ? ZEROS_IN_PAGE_MIN : ZEROS_IN_SECTOR_MIN;
-      isSuspect = sector + zerosMin <= row.valueEnd && isZeroSector(buffer, sector);
-    }
+    const isSuspect = row.valueEnd > foreignFrom || looksTorn(row, at, this.#pageBytes);
     sink.row(row, number * this.#pageBytes + row.valueAt - at, isSuspect);
   }
 
@@ -264,6 +260,40 @@ class BoltRemains implements DatabaseRemains {
         if (skipped.has(number + (at - leaf.at) / this.#pageBytes)) end = at;
       }
       for (const rows = new LeafRows(leaf); rows.next() && rows.valueEnd <= end; ) this.#emit(leaf, rows, end, sink);
+      sink.endLeaf();
+    }
+  }
+
+  *#findPlaces(): Generator<void, number[]> {
+    const places: number[] = [];
+    for (let start = 0; start < this.sizeBytes; start += SEARCH_BYTES) {
+      const bytes = this.read(start, Math.min(SEARCH_BYTES + SEARCH_OVERLAP_BYTES, this.sizeBytes - start));
+      for (let row = nextRowPlace(bytes, 0); row && row.at < SEARCH_BYTES; row = nextRowPlace(bytes, row.valueAt)) {
+        if ((places.at(-1) ?? 0) > start + row.at) places.length -= 3;
+        if (start + row.end <= this.sizeBytes) places.push(start + row.at, start + row.valueAt, start + row.end);
+      }
+      yield;
+    }
+    return places;
+  }
+
+  *strays(sink: RowSink, isKnown: (position: number) => boolean): Generator<void> {
+    this.#places ??= yield* this.#findPlaces();
+    const row = new PlacedRow();
+    for (let i = 0; i < this.#places.length; i += 3) {
+      if (i % SLICE_PAGES === 0) yield;
+      const [at, valueAt, end] = this.#places.slice(i, i + 3) as [number, number, number];
+      if (isKnown(valueAt)) continue;
+      const number = Math.floor(at / this.#pageBytes);
+      const start = number * this.#pageBytes;
+      const buffer = this.read(start, Math.min(end + LEASE_BYTES_MAX + SECTOR_BYTES, this.sizeBytes) - start);
+      const valueEnd = endOfLease(buffer, end - start);
+      Object.assign(row, { keyIn: buffer, keyAt: at - start, keyEnd: valueAt - start });
+      Object.assign(row, { valueIn: buffer, valueAt: valueAt - start, valueEnd });
+      const bytes = Math.min(valueEnd, buffer.length - PAGE_HEADER_BYTES);
+      const isForeign = this.#foreignFrom({ buffer, at: 0, bytes, count: 1, number }) < bytes;
+      if (isForeign || looksTorn(row, 0, this.#pageBytes)) continue;
+      sink.row(row, valueAt, false);
       sink.endLeaf();
     }
   }

@@ -5,7 +5,7 @@ import type { Row, RowCursor } from "../pages/rows.ts";
 export interface RowSink {
   /**
    * @param position offset of the value in the file; undefined if the row must be copied
-   * @param isSuspect the value contains what a lost write leaves: a sector of zeros, or the header of another page
+   * @param isSuspect the value contains what a lost write leaves: a sector of zeros, or a part of another page
    */
   row(row: RowCursor, position: number | undefined, isSuspect: boolean): void;
   /** The next row is not from the same leaf, or not the next one in it. */
@@ -42,6 +42,11 @@ export interface DatabaseRemains extends Disposable {
   searchTrees(indexMax: number): Tree[];
   /** Reads every leaf that is not in `skipped`. Such a page is free, so it has rows of an unknown earlier time. */
   scan(sink: RowSink, skipped: PageFilter): Generator<void>;
+  /**
+   * Finds intact rows by their form alone, wherever they are. The first sector of their leaf may be lost.
+   * @param isKnown whether the row with its value at this offset has been read already
+   */
+  strays?(sink: RowSink, isKnown: (position: number) => boolean): Generator<void>;
   /** Returns bytes of the file, valid until the next read. */
   read(position: number, length: number): Buffer;
 }

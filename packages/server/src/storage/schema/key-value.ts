@@ -6,12 +6,12 @@ import type { KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { int64Length, VarintCursor, varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
 
-const TAG_KEY = 0x0a;
-const TAG_CREATE_REVISION = 0x10;
-const TAG_MOD_REVISION = 0x18;
-const TAG_VERSION = 0x20;
-const TAG_VALUE = 0x2a;
-const TAG_LEASE = 0x30;
+export const TAG_KEY = 0x0a;
+export const TAG_CREATE_REVISION = 0x10;
+export const TAG_MOD_REVISION = 0x18;
+export const TAG_VERSION = 0x20;
+export const TAG_VALUE = 0x2a;
+export const TAG_LEASE = 0x30;
 
 /** Encodes a KeyValue; omits zero and empty fields, as etcd does. The caller owns the result. */
 export function encodeKeyValue(fields: KeyValue): Buffer {

@@ -12,8 +12,8 @@ export interface Revision {
 export const REVISION_BYTES = 17;
 export const TOMBSTONE_REVISION_BYTES = 18;
 
-const SEPARATOR = 0x5f;
-const TOMBSTONE = 0x74;
+export const SEPARATOR = 0x5f;
+export const TOMBSTONE = 0x74;
 
 /** Writes `value` (an integer, 0 to 2^53 - 1) as 8 bytes, big endian. */
 export function writeCounter(into: Uint8Array, offset: number, value: number): void {
