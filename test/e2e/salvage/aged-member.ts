@@ -29,6 +29,8 @@ export interface AgedMember {
   readonly states: ReadonlyMap<number, State>;
   readonly revision: number;
   readonly leases: readonly bigint[];
+  /** The values that are older than the log, and that a database without checksums has. */
+  readonly uncheckedValues: readonly Uint8Array[];
 }
 
 export interface AgeOptions {
@@ -174,6 +176,8 @@ export async function ageMember({ bin, folder, seed, isRestored, steps }: AgeOpt
     await client.call(Maintenance.methods.hash, {});
     images.push(fs.readFileSync(path.join(dataDir, database as string)));
   };
+  const { kvs: restored } = await client.call(KV.methods.range, { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) });
+  const uncheckedValues = database?.endsWith(".lmdb") ? [] : restored.map(({ value }) => value);
   await traffic.observe();
   // Most damage hits the pages of the last commits, so one compaction is among these.
   const compactions = [Math.floor(steps / 3), Math.floor((2 * steps) / 3), steps - 1 - random.below(30)];
@@ -187,5 +191,5 @@ export async function ageMember({ bin, folder, seed, isRestored, steps }: AgeOpt
   await member.kill();
   trimLog(dataDir);
   const { states, revision, leases } = traffic;
-  return { dataDir, database: database as string, images, states, revision, leases };
+  return { dataDir, database: database as string, images, states, revision, leases, uncheckedValues };
 }

@@ -39,20 +39,52 @@ function partOf(image: Buffer, at: number, bytes: number): Buffer {
   return Buffer.concat([image.subarray(at, at + bytes)], bytes);
 }
 
+/** Returns the offsets of the start and the end of each copy of some values. */
+function placesOf(values: readonly Uint8Array[], bytes: Buffer): [from: number, to: number][] {
+  const places: [number, number][] = [];
+  for (const value of values) {
+    for (let at = bytes.indexOf(value); at >= 0; at = bytes.indexOf(value, at + 1))
+      places.push([at, at + value.length]);
+  }
+  return places;
+}
+
+/**
+ * Returns whether an earlier content of a part would turn one value into another, and change nothing else. If that
+ * value has no checksum and no log entry, the files are those of a member to which a client has written the other.
+ * Whether a lost write does this depends on the pages that etcd happens to choose. A sector of zeros is never excused.
+ */
+function onlyChangesValue(now: Buffer, earlier: Buffer, at: number, places: readonly [number, number][]): boolean {
+  const differs = (byte: number, i: number): boolean => byte !== earlier[i];
+  const [first, last] = [at + now.findIndex(differs), at + now.findLastIndex(differs)];
+  const hasZeros = last - first >= SECTOR_BYTES - 8 && earlier.subarray(0, SECTOR_BYTES).every((byte) => byte === 0);
+  return !hasZeros && places.some(([from, to]) => from <= first && last < to);
+}
+
 /** Gives some of the parts that were written after an image their earlier content. */
 function loseWrites(target: Target, partBytes: number, choose: (offsets: number[]) => number[]): void {
   const image = imageOf(target);
   change(databaseOf(target), (bytes) => {
     const written: number[] = [];
+    const unchecked = placesOf(target.aged.uncheckedValues, bytes.subarray(0, usedPages(bytes) * PAGE_BYTES));
     for (let at = 2 * PAGE_BYTES; at + partBytes <= bytes.length; at += partBytes) {
-      if (!partOf(image, at, partBytes).equals(bytes.subarray(at, at + partBytes))) written.push(at);
+      const [now, earlier] = [bytes.subarray(at, at + partBytes), partOf(image, at, partBytes)];
+      if (!earlier.equals(now) && !onlyChangesValue(now, earlier, at, unchecked)) written.push(at);
     }
     for (const at of written.length > 0 ? choose(written) : []) partOf(image, at, partBytes).copy(bytes, at);
     return bytes;
   });
 }
 
-const usedPages = (bytes: Buffer): number => Math.ceil((bytes.findLastIndex((byte) => byte !== 0) + 1) / PAGE_BYTES);
+const ZERO_PAGE = Buffer.alloc(PAGE_BYTES);
+
+/** etcd preallocates 16 MB of zeros. */
+function usedPages(bytes: Buffer): number {
+  const isZero = (page: Buffer): boolean => page.equals(ZERO_PAGE.subarray(0, page.length));
+  let pages = Math.ceil(bytes.length / PAGE_BYTES);
+  while (pages > 0 && isZero(bytes.subarray((pages - 1) * PAGE_BYTES, pages * PAGE_BYTES))) pages--;
+  return pages;
+}
 
 function fill(bytes: Buffer, at: number, length: number, byte: () => number): undefined {
   for (let i = at; i < Math.min(at + length, bytes.length); i++) bytes[i] = byte();
