@@ -137,7 +137,7 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
     if (databases.length === 0) throw new OfflineError(`${dataDir} has neither a database nor a log that can be read`);
     problems.push(`${paths.walDir}: it has no entries`);
   }
-  const cutSegments = await findCutSegments(paths.walDir, job, log);
+  const cutSegments = (await findCutSegments(paths.walDir, job, log)).map(({ file }) => file);
   const snapNames = names.filter(isSnapFile);
   let snap: Snapshot | undefined;
   for (const file of snapNames.map(inSnapDir)) {

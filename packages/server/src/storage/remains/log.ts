@@ -37,22 +37,29 @@ export function segmentsIn(dir: string, ending = ""): string[] {
   }
 }
 
+export interface CutSegment {
+  readonly file: string;
+  /** False if the entries may be those of a last, torn write, which etcd marks as committed before it syncs them. */
+  readonly wasSynced: boolean;
+}
+
 /**
  * Returns the `.wal.broken` files with committed entries that the log lacks. A start that takes damage for a torn end
  * makes such a copy of the segment, and cuts the log.
  * @param known the log, if it has been read
  */
-export async function findCutSegments(dir: string, job: Job, known?: LogRemains): Promise<string[]> {
+export async function findCutSegments(dir: string, job: Job, known?: LogRemains): Promise<CutSegment[]> {
   const copies = segmentsIn(dir, ".broken");
   if (copies.length === 0) return [];
   using read = known ? undefined : await LogRemains.read(segmentsIn(dir), job);
   const log = known ?? (read as LogRemains);
-  const cut: string[] = [];
+  const cut: CutSegment[] = [];
   for (const file of copies) {
     using copy = await LogRemains.read([file], job);
     const isCut = (index: number): boolean =>
       index <= copy.commit && index >= (log.indexes[0] ?? 0) && copy.termOf(index) !== log.termOf(index);
-    if (copy.indexes.some(isCut)) cut.push(file);
+    const first = copy.indexes.find(isCut);
+    if (first !== undefined) cut.push({ file, wasSynced: first <= copy.commitBeforeLastEntry });
   }
   return cut;
 }
@@ -64,6 +71,8 @@ export class LogRemains implements Disposable {
   memberId: bigint | undefined;
   /** The highest index that is known to have been committed. */
   commit = 0;
+  /** One write has its entries first, so an earlier write has had this commit index. */
+  commitBeforeLastEntry = 0;
   /** Whether damage after the last entry may have had further entries: `one`, or `any` number. */
   lostAtEnd: "none" | "one" | "any" = "none";
   /** Whether the log begins with an empty database, and not with a restored one. */
@@ -228,6 +237,7 @@ export class LogRemains implements Disposable {
     // Among the lost records, a new leader may have replaced entries that were not committed.
     const mayBeReplaced = this.#damagedBytes > 0 && term > lastTerm && isVerified;
     this.#dropAfter(mayBeReplaced ? Math.min(this.commit, index - 1) : index - 1);
+    this.commitBeforeLastEntry = this.commit;
     this.indexes.push(index);
     this.#terms.push(term);
     this.#segments.push(this.#descriptors.length - 1);

@@ -218,7 +218,8 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const isOnlyVoter = isKnownFromLog
     ? !hasOtherVoters(snap, log)
     : (content?.facts.memberIds.size ?? snap?.voters.length ?? 0) <= 1;
-  for (const file of log ? await findCutSegments(paths.walDir, job) : []) {
+  for (const { file, wasSynced } of log ? await findCutSegments(paths.walDir, job) : []) {
+    if (!wasSynced) continue;
     const problem = "it has committed entries that a start of the member has cut off the log";
     const lost =
       "the member starts without their writes. Move this file away once you have them back or accept the loss";
