@@ -329,6 +329,24 @@ describe("a damaged snapshot", () => {
     expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, doubtfulKeys: [{ doubt: "damaged" }] });
   });
 
+  it("whose root of the keys reaches neither end has the earlier keys too", async () => {
+    const file = inFolder("middle.db");
+    await ctl(member, "compaction", `${KEYS + 2}`, "--physical");
+    await ctl(member, "snapshot", "save", file);
+    edit(file, (bytes) => {
+      const pages = Array.from({ length: bytes.length / PAGE_BYTES }, (_, i) => bytes.subarray(i * PAGE_BYTES));
+      const branch = pages.find((page, i) => page.readUInt32LE(0) === i && page[8] === 1) as Buffer;
+      // Drops the first child. Each element has the distance to its key.
+      const count = branch.readUInt16LE(10) - 1;
+      branch.writeUInt16LE(count, 10);
+      branch.copy(branch, 16, 32, 32 + 16 * count);
+      for (let at = 16; at <= 16 * count; at += 16) branch.writeUInt32LE(branch.readUInt32LE(at) + 16, at);
+      zeroPagesWith(bytes, "/registry/secrets/");
+    });
+    const doubtfulKeys = expect.arrayContaining([{ key: keyOf(0), doubt: "revived" }]);
+    expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, doubtfulKeys });
+  });
+
   it("is read by the commands that print keys, which then fail, and refused by revert", async () => {
     const file = damaged("read.db", (bytes) => zeroPagesWith(bytes, "value-100-"));
     for (const [program, ...args] of [
@@ -382,6 +400,7 @@ describe("a damaged snapshot", () => {
 
   it("is not salvaged over a file, into its source, from a running member, or from something else", async () => {
     fs.writeFileSync(inFolder("text"), "<html>".padEnd(20_000));
+    fs.writeFileSync(inFolder("crlf.db"), whole.toString("latin1").replaceAll("\n", "\r\n"), "latin1");
     const before = fs.readdirSync(folder.path);
     for (const [source, output, message] of [
       [inFolder("whole.db"), inFolder("whole.db"), "exists"],
@@ -389,6 +408,7 @@ describe("a damaged snapshot", () => {
       [member.dataDir, inFolder("out.db"), "in use"],
       [databaseOf(member.dataDir), inFolder("out.db"), "in use"],
       [inFolder("text"), inFolder("out.db"), "HTML page"],
+      [inFolder("crlf.db"), inFolder("out.db"), "converted to CRLF"],
       [inFolder("none"), inFolder("out.db"), "no such file"],
       [inFolder("whole.db"), inFolder("none/out.db"), "no such file"],
     ] as const) {

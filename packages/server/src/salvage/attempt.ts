@@ -7,7 +7,7 @@ import type { Evidence } from "./evidence.ts";
 import { type History, readHistory } from "./history.ts";
 import { Leases } from "./leases.ts";
 import { type Replayed, replay } from "./replay.ts";
-import { UNSURE } from "./rows.ts";
+import { LOOSE, UNSURE } from "./rows.ts";
 import { Scratch, type Tables } from "./scratch.ts";
 import { substitute } from "./substitutes.ts";
 import type { Match } from "./timeline.ts";
@@ -30,11 +30,26 @@ export async function attempt(evidence: Evidence, candidate: Candidate): Promise
   const first = await attemptWith(evidence, candidate, false);
   const { doubts, history } = first.base;
   // After one stale page, the log replaces what it hides. After many, only loose leaves have the older rows.
-  if (!doubts.hasHiddenHoles || (candidate.tree?.origin === "newest" && history.holes.length === 0)) return first;
+  const isWhole = candidate.tree?.origin === "newest" && history.holes.length === 0;
+  if (isWhole || !(doubts.hasHiddenHoles || mayHaveStaleRoot(first))) return first;
   await first[Symbol.asyncDispose]();
   const second = await attemptWith(evidence, candidate, true);
-  second.base.doubts.reasons.add("the database has stale pages that look valid, so rows may be missing anywhere");
+  const cause = doubts.hasHiddenHoles ? "has" : "may have";
+  second.base.doubts.reasons.add(`the database ${cause} stale pages that look valid, so rows may be missing anywhere`);
   return second;
+}
+
+/**
+ * Returns whether a tree lacks its end, and other leaves have rows from before its start. Its root may then be a stale
+ * page that was once a lower branch. No entry can show that, because the missing keys may be older than the log.
+ */
+function mayHaveStaleRoot({ base: { history, holes, doubts } }: Attempt): boolean {
+  const { rows, order, foundCount } = history;
+  const [first] = order;
+  if (doubts.isEmpty) return false;
+  if (first === undefined || holes.at(-1)?.to !== Number.POSITIVE_INFINITY || rows.has(first, LOOSE)) return false;
+  const isEarlier = (main: number): boolean => main < rows.mainOf(first);
+  return rows.main.subarray(0, foundCount).some(isEarlier);
 }
 
 async function attemptWith(evidence: Evidence, candidate: Candidate, isDistrusted: boolean): Promise<Attempt> {

@@ -208,7 +208,7 @@ export async function readHistory(evidence: Evidence, source: HistorySource): Pr
     const [before] = timeline.around(revision);
     const isInLog = before !== undefined && remains.log.isUnbroken(before.index, remains.log.lastIndex);
     if (before && !isInLog && rows.isPut(removed)) removedByLostEntries.push(removed);
-    if (isLaterRowLost && !isInLog && !rows.has(removed, TOMBSTONE))
+    if (isLaterRowLost && !isInLog && !rows.has(removed, TOMBSTONE | STRAY))
       keyDoubts.push({ keyId, doubt: "missing", revision });
   }
   const kept = deleted.size > 0 ? order.filter((row) => !deleted.has(rows.keyIdOf(row))) : order;

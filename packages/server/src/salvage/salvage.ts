@@ -5,7 +5,7 @@ import path from "node:path";
 import { AlarmType } from "@etcd-ts/client/wire";
 import { alarmName } from "../etcdserver/internal.ts";
 import { compareBytes } from "../lib/bytes.ts";
-import { type JobOptions, type Member, OfflineError } from "../storage/index.ts";
+import { identifyDatabase, type JobOptions, type Member, OfflineError } from "../storage/index.ts";
 import { findRemains, type Job, jobOf, type Remains, requireSnapshotPath, writeSnapshot } from "../storage/internal.ts";
 import { type Attempt, attempt } from "./attempt.ts";
 import { appliedOf, type Candidate } from "./candidate.ts";
@@ -95,7 +95,11 @@ async function salvageRemains(
   const { candidate, base } = best;
   const { doubts, scratch } = base;
   const content = contentOf(best, members);
-  if (content.keys === 0 && !doubts.isEmpty) throw new OfflineError(`no key of ${source} can be read`);
+  if (content.keys === 0 && !doubts.isEmpty) {
+    // It names the cause if it knows one, such as a transfer in text mode.
+    if (remains.dataDir === undefined) identifyDatabase(source, { acceptsDamagedHash: true });
+    throw new OfflineError(`no key of ${source} can be read`);
+  }
   const temporary = path.join(folder, "snapshot");
   const sizeBytes = output === undefined ? undefined : await writeSnapshot(content, { file: output, temporary }, job);
   const { database, tree, isLogAlone } = candidate;

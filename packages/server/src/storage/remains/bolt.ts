@@ -18,7 +18,7 @@ import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { compareRanges, PageFile, viewOf } from "../pages/page-file.ts";
 import { RowCursor } from "../pages/rows.ts";
 import { REVISION_BYTES, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
-import { endOfLease, LEASE_BYTES_MAX, looksTorn, nextRowPlace, SECTOR_BYTES } from "./row-bytes.ts";
+import { endOfLease, isSplitTombstone, LEASE_BYTES_MAX, looksTorn, nextRowPlace, SECTOR_BYTES } from "./row-bytes.ts";
 import { readTables } from "./tables.ts";
 import {
   type DatabaseRemains,
@@ -283,7 +283,7 @@ class BoltRemains implements DatabaseRemains {
     for (let i = 0; i < this.#places.length; i += 3) {
       if (i % SLICE_PAGES === 0) yield;
       const [at, valueAt, end] = this.#places.slice(i, i + 3) as [number, number, number];
-      if (isKnown(valueAt)) continue;
+      if (isKnown(valueAt) || isSplitTombstone({ at, valueAt, end })) continue;
       const number = Math.floor(at / this.#pageBytes);
       const start = number * this.#pageBytes;
       const buffer = this.read(start, Math.min(end + LEASE_BYTES_MAX + SECTOR_BYTES, this.sizeBytes) - start);

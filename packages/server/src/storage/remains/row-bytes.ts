@@ -53,6 +53,10 @@ function placeAt(bytes: Buffer, at: number): RowPlace | undefined {
   }
 }
 
+/** Returns whether a row is a deletion whose revision may be torn. Unlike a put, it does not repeat its revision. */
+export const isSplitTombstone = ({ at, valueAt }: RowPlace): boolean =>
+  valueAt - at > REVISION_BYTES && (at % SECTOR_BYTES) + REVISION_BYTES > SECTOR_BYTES;
+
 /** Returns the first row that begins at or after an offset. */
 export function nextRowPlace(bytes: Buffer, from: number): RowPlace | undefined {
   for (let mark = bytes.indexOf(MARK, from + SEPARATOR_AT); mark >= 0; mark = bytes.indexOf(MARK, mark + 1)) {
