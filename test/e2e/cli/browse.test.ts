@@ -155,6 +155,8 @@ it.skipIf(!hasScript)("bash completes keys with spaces and colons, at the endpoi
     HISTFILE: "",
     PATH: `${ourBin}:${process.env["PATH"]}`,
     PS1: "ready> ",
+    // HOME is set to the folder of the programs below.
+    NODE_DISABLE_COMPILE_CACHE: "1",
   });
   await bash.answer("ready> ", "source <(etcdctl completion bash)\n");
   const get = `etcdctl get --endpoints=${member.clientUrl}`;
@@ -167,6 +169,7 @@ it.skipIf(!hasScript)("bash completes keys with spaces and colons, at the endpoi
   await bash.answer(/set0\n[\s\S]*of a:b:c\n.*ready> /, "e get :\t\n");
   await bash.answer(/set0\n[\s\S]*of :x\n.*ready> /, "exit\n");
   expect(await bash.end()).toBe(0);
+  expect(fs.readdirSync(ourBin)).not.toContain(".cache");
 });
 
 /** Returns an editor that runs these commands of the shell on the file `$1`. */
