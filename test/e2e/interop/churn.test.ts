@@ -1,7 +1,7 @@
 /** The same writes and compactions against etcd and this server, each on a disk of the recommended size. */
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
-import { KV } from "@etcd-ts/client/wire";
+import { Auth, KV, type Init, type RequestOp } from "@etcd-ts/client/wire";
 import { expect, onTestFinished, test } from "vitest";
 import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
 import { Member, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
@@ -23,11 +23,25 @@ async function memberOnDisk(bin: string) {
   const client = await connect({ endpoints: member.endpoint });
   onTestFinished(() => client.close());
   const at = { ...CALL, endpoint: member.endpoint };
+  let roles = 0;
   return {
     member,
     client,
     defragment: () => client.maintenance.defragment(at),
+    async compact() {
+      const { header } = await client.maintenance.status(at);
+      await client.call(KV.methods.compact, { revision: header?.revision, physical: true }, CALL);
+    },
+    async disarm() {
+      const { alarms } = await client.maintenance.alarmList(CALL);
+      for (const { memberId, alarm } of alarms) await client.maintenance.alarmDisarm(memberId, alarm, CALL);
+    },
     async sizes() {
+      // etcd counts released pages as free only after later commits. No quota refuses a new role, and a hash commits it.
+      for (let commits = 0; commits < 3; commits++) {
+        await client.call(Auth.methods.roleAdd, { name: `role-${roles++}` }, CALL);
+        await client.maintenance.hash(at);
+      }
       const { dbSize, dbSizeInUse } = await client.maintenance.status(at);
       return { size: dbSize, free: dbSize - dbSizeInUse };
     },
@@ -58,8 +72,9 @@ test.runIf(realBin && hasSmallDisks).each(MIXES)(
     const random = new SeededRandom(SEED);
     const values = sizes.map((size) => Buffer.alloc(size, "x"));
     let [written, compactedAt, batch, selections, isFull] = [0, 0, 0, 0, false];
+    let success: Init<RequestOp>[] = [];
     while (written < 2 * QUOTA_BYTES && !isFull) {
-      const success = Array.from({ length: 50 }, (_, i) => {
+      success = Array.from({ length: 50 }, (_, i) => {
         const key = Buffer.from(random.below(100) < lasting ? `/lasting/${batch}/${i}` : `/renewed/${i}`);
         const value = values[random.below(values.length)] as Buffer;
         written += key.length + value.length + 50;
@@ -75,15 +90,20 @@ test.runIf(realBin && hasSmallDisks).each(MIXES)(
       }
       if (isFull || written - compactedAt < history * QUOTA_BYTES) continue;
       compactedAt = written;
-      await Promise.all(
-        both.map(({ client }) => client.call(KV.methods.compact, { revision: batch + 1, physical: true }, CALL)),
-      );
+      await Promise.all(both.map(({ compact }) => compact()));
       const [etcd, own] = [await theirs.sizes(), await ours.sizes()];
       for (const rule of RULES) if (rule(etcd)) expect(own, `${rule} at ${JSON.stringify(etcd)}`).toSatisfy(rule);
       selections += RULES.filter((rule) => rule(etcd)).length;
     }
     expect(selections).toBeGreaterThan(0);
-    for (const { defragment } of both) await defragment();
+    // One server may have refused the last batch, so both get it again before their sizes are compared.
+    for (const { client, compact, defragment, disarm } of both) {
+      await defragment();
+      await disarm();
+      await client.call(KV.methods.txn, { success }, CALL);
+      await compact();
+      await defragment();
+    }
     expect((await ours.sizes()).size).toBeLessThanOrEqual((await theirs.sizes()).size);
     expect(both.map(({ member }) => member.isRunning)).toEqual([true, true]);
   },
