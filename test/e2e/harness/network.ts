@@ -180,8 +180,8 @@ export class Network {
     }
   }
 
-  /** Blocks traffic from `from` to `to`; the other direction is not affected. */
-  cut(from: string, to: string, kind: CutKind): void {
+  /** Blocks traffic from `from` to `to`; the other direction is not affected. Undefined: requests without a sender. */
+  cut(from: string | undefined, to: string, kind: CutKind): void {
     this.#link(from, to).cut = kind;
     this.#changed();
   }

@@ -37,6 +37,8 @@ export interface Transport {
   activeSinceMs(id: bigint): number | undefined;
   /** Requests another member's version on its peer port. Undefined if no URL answered; `failed` gets each reason. */
   memberVersion(id: bigint, failed?: (address: string, error: string) => void): Promise<PeerVersion | undefined>;
+  /** Asks another member whether it runs on a database without known damage. Undefined without an answer. */
+  isSound(id: bigint): Promise<boolean | undefined>;
   /** Asks another member, which answers after a linearizable read. Undefined without an answer. */
   isDowngradeEnabled(id: bigint): Promise<boolean | undefined>;
   /** Requests a hash from one peer URL: see CorruptionDeps.peerHashKv. */

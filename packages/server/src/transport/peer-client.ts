@@ -49,6 +49,8 @@ interface MemberList {
 /** Wait for a member list before the next URL is asked too. */
 const NEXT_URL_MS = 100;
 
+const VERSION_REQUEST = { path: "/version", method: "GET", isFrequent: true } as const;
+
 /** Returns the decoded body of a successful response; undefined for all others, and if `decode` throws. */
 function decodeIfOk<T>(response: PeerResponse | undefined, decode: (body: Buffer) => T): T | undefined {
   try {
@@ -147,11 +149,7 @@ export class PeerClient {
     signal?: AbortSignal,
     onFailure?: (address: string, error: string) => void,
   ): Promise<PeerVersion | undefined> {
-    const answer = await this.#requestAny(
-      urls,
-      { path: "/version", method: "GET", signal, isFrequent: true },
-      onFailure,
-    );
+    const answer = await this.#requestAny(urls, { ...VERSION_REQUEST, signal }, onFailure);
     const value = decodeIfOk(answer, (body) => parseJson(body.toString("utf8")));
     if (!isJsonObject(value)) return undefined;
     const { etcdserver: server, etcdcluster: cluster } = value;
@@ -163,6 +161,12 @@ export class PeerClient {
       ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }),
       ...(typeof defragTurn === "string" && { defragTurn }),
     };
+  }
+
+  /** Returns undefined if the peer does not respond. One that is being repaired responds with 404. */
+  async isSound(urls: readonly string[], signal?: AbortSignal): Promise<boolean | undefined> {
+    const answer = await this.#requestAny(urls, { ...VERSION_REQUEST, signal });
+    return answer && answer.status === 200 && answer.headers[DAMAGED_HEADER] === undefined;
   }
 
   /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */

@@ -170,6 +170,10 @@ export class HttpTransport implements Transport {
     return this.#client.versions(this.#urls(id), this.#stopping.signal, failed);
   }
 
+  isSound(id: bigint): Promise<boolean | undefined> {
+    return this.#client.isSound(this.#urls(id), this.#stopping.signal);
+  }
+
   isDowngradeEnabled(id: bigint): Promise<boolean | undefined> {
     return this.#client.isDowngradeEnabled(this.#urls(id), this.#stopping.signal);
   }

@@ -41,7 +41,7 @@ interface DamageDeps {
   readonly cluster: Cluster;
   readonly backend: Pick<Backend, "fileSizes">;
   readonly leadership: Pick<Leadership, "isLocal" | "leaderId" | "progress" | "transferInTime">;
-  readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
+  readonly transport: Pick<Transport, "activeSinceMs" | "isSound">;
   readonly storage: LocalRaft["storage"];
   committedIndex(): number;
   otherMembers(): readonly Member[];
@@ -140,9 +140,7 @@ export class Damage {
     const { leadership, transport } = this.#deps;
     // A failed snapshot marks the peer as inactive, although it answers heartbeats.
     if (transport.activeSinceMs(id) === undefined && !leadership.progress().get(id)?.isRecentlyActive) return false;
-    // A member that is being repaired reports no version.
-    const answer = await transport.memberVersion(id);
-    return answer !== undefined && !answer.isDamaged;
+    return (await transport.isSound(id)) === true;
   }
 
   /** Hands over to a sound voter that has what is committed now: writes are dropped while it gets the rest. */

@@ -255,8 +255,9 @@ class StateFetch {
       const { isLeader, leaderId } = this.#loop;
       if (isLeader || leaderId === 0n || this.#isLeaderASource || this.#shortage !== undefined) continue;
       const voters = this.#others.filter(({ id, isLearner }) => !isLearner || id === leaderId);
-      const answers = await Promise.all(voters.map(({ id }) => this.#transport.memberVersion(id)));
-      const sound = voters.filter((_, at) => answers[at] && !answers[at].isDamaged);
+      const soundIds = await this.#soundAmong(voters.map(({ id }) => id));
+      if (!soundIds) continue;
+      const sound = voters.filter(({ id }) => soundIds.includes(id));
       const groups = sound.length < 2 ? [] : await survey.groupsOf(sound.map((voter) => survey.witnessOf(voter)));
       if (!groups) continue;
       const [largest = [], ...rest] = groups.map(({ ids }) => ids);
@@ -305,9 +306,16 @@ class StateFetch {
     if (start.baseIndex > 0 || knownDamage instanceof DivergenceError) return false;
     if (this.#shortage !== undefined || this.#transfers > 0 || this.#loop.leaderId === 0n) return false;
     const voters = new Set([...others.filter(({ isLearner }) => !isLearner).map(({ id }) => id), this.#loop.leaderId]);
-    // A member that is being repaired reports no version.
-    const answers = await Promise.all([...voters].map((id) => this.#transport.memberVersion(id)));
-    return answers.every((answer) => answer === undefined || answer.isDamaged);
+    return (await this.#soundAmong([...voters]))?.length === 0;
+  }
+
+  /** Returns those that could send a snapshot; undefined if one is silent although it leads or is connected. */
+  async #soundAmong(ids: readonly bigint[]): Promise<bigint[] | undefined> {
+    const others = ids.filter((id) => id !== this.#cluster.localId);
+    const answers = await Promise.all(others.map((id) => this.#transport.isSound(id)));
+    const runs = (id: bigint): boolean => id === this.#loop.leaderId || this.#transport.activeSinceMs(id) !== undefined;
+    if (others.some((id, at) => answers[at] === undefined && runs(id))) return undefined;
+    return others.filter((_, at) => answers[at]);
   }
 
   /** The leader may have joined or moved after the end of the log. */
