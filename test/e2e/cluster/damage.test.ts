@@ -292,29 +292,38 @@ describe("a member with peers", () => {
     expect(b.member?.log).toMatch(/verified the database against other members.*ready to serve client requests/s);
   }, 240_000);
 
-  test("does not take the data of a diverged leader while a connected voter is slow to answer", async () => {
-    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, hasProxies: true });
-    const [a, odd, slow] = cluster.slots as [Slot, Slot, Slot];
-    await fill(a);
-    await cluster.settledHash();
-    await odd.member?.stop();
-    await diverge(odd);
-    await cluster.restart(odd);
-    await a.member?.stop();
-    await cluster.moveLeader(odd);
-    expect(damage(a)).toBe(true);
-    // Raft's messages still pass.
-    cluster.network.cut(undefined, slow.name, "hold");
-    await cluster.launch(a);
-    const log = () => a.member?.log ?? "";
-    const hasWaited = () => log().split("the database is not repaired yet").length > 2;
-    await until("the member has waited, or serves", () => hasWaited() || log().includes("ready to serve"), 120_000);
-    expect(fs.existsSync(`${databaseOf(a)}.damaged`), "the database was replaced").toBe(false);
-    cluster.network.heal();
-    await until("the member names the disagreement", async () =>
-      (await httpGet(`http://${a.endpoint}/health`)).includes("the other members disagree"),
-    );
-  }, 240_000);
+  test.for(["answers only Raft's messages", "cannot catch up"])(
+    "takes no data without a comparison while a connected voter %s",
+    { timeout: 240_000 },
+    async (fault) => {
+      await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, hasProxies: true });
+      const [a, odd, slow] = cluster.slots as [Slot, Slot, Slot];
+      await fill(a);
+      await cluster.settledHash();
+      await odd.member?.stop();
+      await diverge(odd);
+      await cluster.restart(odd);
+      await a.member?.stop();
+      await cluster.moveLeader(odd);
+      expect(damage(a)).toBe(true);
+      if (fault === "cannot catch up") {
+        cluster.network.cut(odd.name, slow.name, "hold");
+        cluster.network.cut(slow.name, odd.name, "hold");
+      } else cluster.network.cut(undefined, slow.name, "hold");
+      await cluster.launch(a);
+      const log = () => a.member?.log ?? "";
+      await until(
+        "the member waits, or serves",
+        () => /stop one that does not answer|ready to serve/.test(log()),
+        120_000,
+      );
+      expect(fs.existsSync(`${databaseOf(a)}.damaged`), "the database was replaced").toBe(false);
+      cluster.network.heal();
+      await until("the member names the disagreement", async () =>
+        (await httpGet(`http://${a.endpoint}/health`)).includes("the other members disagree"),
+      );
+    },
+  );
 
   test("founds no cluster if its log has disappeared before its repair", async () => {
     await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });

@@ -255,19 +255,20 @@ class StateFetch {
       const { isLeader, leaderId } = this.#loop;
       if (isLeader || leaderId === 0n || this.#isLeaderASource || this.#shortage !== undefined) continue;
       const voters = this.#others.filter(({ id, isLearner }) => !isLearner || id === leaderId);
-      const soundIds = await this.#soundAmong(voters.map(({ id }) => id));
-      if (!soundIds) continue;
-      const sound = voters.filter(({ id }) => soundIds.includes(id));
-      const groups = sound.length < 2 ? [] : await survey.groupsOf(sound.map((voter) => survey.witnessOf(voter)));
+      const ids = await this.#mayBeSound(voters.map(({ id }) => id));
+      const witnesses = voters.filter(({ id }) => ids.includes(id)).map((voter) => survey.witnessOf(voter));
+      const groups = ids.length < 2 ? [] : await survey.groupsOf(witnesses);
       if (!groups) continue;
-      const [largest = [], ...rest] = groups.map(({ ids }) => ids);
-      if (rest.length === 0) this.#sources = [leaderId, ...largest];
-      else this.#sources = largest.length > rest.flat().length ? largest : [];
+      const largest = groups[0]?.ids ?? [];
+      if (ids.length < 2 || largest.length === ids.length) this.#sources = [leaderId, ...largest];
+      else this.#sources = 2 * largest.length > ids.length ? largest : [];
       this.#disagreement = undefined;
       if (this.#sources.includes(leaderId)) continue;
       this.#disagreement =
-        `the other members disagree: ${groupsText(groups)}; stop the member whose keys are wrong, ` +
-        "and later run `etcdctl member replace` for it";
+        groups.length < 2
+          ? `it is waiting for the hashes of the members ${ids.map(hexId).join(" and ")}; stop one that does not answer`
+          : `the other members disagree: ${groupsText(groups)}; stop the member whose keys are wrong, ` +
+            "and later run `etcdctl member replace` for it";
       await env.clock.sleep(Math.min(env.config.tickMs * 2 ** ++disagreements, VERIFICATION_PAUSE_MS), stop);
     }
   }
@@ -306,16 +307,15 @@ class StateFetch {
     if (start.baseIndex > 0 || knownDamage instanceof DivergenceError) return false;
     if (this.#shortage !== undefined || this.#transfers > 0 || this.#loop.leaderId === 0n) return false;
     const voters = new Set([...others.filter(({ isLearner }) => !isLearner).map(({ id }) => id), this.#loop.leaderId]);
-    return (await this.#soundAmong([...voters]))?.length === 0;
+    return (await this.#mayBeSound([...voters])).length === 0;
   }
 
-  /** Returns those that could send a snapshot; undefined if one is silent although it leads or is connected. */
-  async #soundAmong(ids: readonly bigint[]): Promise<bigint[] | undefined> {
+  /** Leaves out those that are damaged or down. One that leads or is connected is not down, even if it is silent. */
+  async #mayBeSound(ids: readonly bigint[]): Promise<bigint[]> {
     const others = ids.filter((id) => id !== this.#cluster.localId);
     const answers = await Promise.all(others.map((id) => this.#transport.isSound(id)));
     const runs = (id: bigint): boolean => id === this.#loop.leaderId || this.#transport.activeSinceMs(id) !== undefined;
-    if (others.some((id, at) => answers[at] === undefined && runs(id))) return undefined;
-    return others.filter((_, at) => answers[at]);
+    return others.filter((id, at) => answers[at] ?? runs(id));
   }
 
   /** The leader may have joined or moved after the end of the log. */
