@@ -234,3 +234,14 @@ it("a restore by revision has the compaction that came while that revision was t
   const { stdout } = await utl("hashkv", s.repository, `--to-revision=${modRevision}`, "-w", "json");
   expect(JSON.parse(stdout).compactRevision).toBe(modRevision);
 });
+
+it("the hash of a repository up to a revision is the cluster's", async () => {
+  await using s = await stage();
+  await s.once();
+  const { modRevision: revision } = await s.client.put("key", "old");
+  await s.client.put("key", "new");
+  await s.once();
+  const { hash } = await s.client.maintenance.hashKv({ revision });
+  const { stdout } = await utl("hashkv", s.repository, `--rev=${revision}`, "-w", "json");
+  expect(JSON.parse(stdout)).toMatchObject({ hash, hashRevision: revision });
+});
