@@ -122,13 +122,20 @@ export interface Ended {
   readonly stderr: string;
 }
 
+export interface RunOptions {
+  bin?: string;
+  cwd?: string;
+  stdin?: string | Uint8Array;
+  env?: Record<string, string>;
+}
+
 /** Runs a program to its end. Does not throw for a non-zero exit code. */
-export async function run(
-  program: Program,
-  args: readonly string[],
-  options: { bin?: string; cwd?: string; stdin?: string | Uint8Array; env?: Record<string, string> } = {},
-): Promise<Ended> {
-  const child = spawn(path.join(options.bin ?? ourBin, program), args, {
+export const run = (program: Program, args: readonly string[], options: RunOptions = {}): Promise<Ended> =>
+  runFile(path.join(options.bin ?? ourBin, program), args, options);
+
+/** Like {@link run}, for any executable file. */
+export async function runFile(file: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
+  const child = spawn(file, args, {
     cwd: options.cwd ?? os.tmpdir(),
     env: cleanEnvironment(options.env ?? {}),
     stdio: "pipe",

@@ -1,0 +1,123 @@
+/**
+ * Runs the commands that a program or the manual prints, as an operator would after the README's install: with `sh`,
+ * and with the tools under their `-ts` names only.
+ *
+ *     const { stderr } = await runInstalled("etcdutl", ["verify", dataDir]);
+ *     await followAdvice(stderr, { only: /salvage/, check: () => serves(member) });
+ */
+import fs from "node:fs";
+import path from "node:path";
+import { type Ended, must, ourBin, repoRoot, type RunOptions, runFile, temporaryFolder, until } from "./processes.ts";
+
+const TOOLS = ["etcdctl", "etcdutl"] as const;
+/** Where the manual expects the tools. */
+const INSTALL_FOLDER = "/usr/local/bin/";
+const CRON_PATH = ["/usr/bin", "/bin"];
+const SCHEDULE = /^(?:[\d*][\d*/,-]* +){5}/;
+const TOOL = String.raw`(?:[A-Z_]+=\S* )*(?:/\S*/)?etcd[cu]tl(?:-ts)? `;
+const SHELL_PROGRAM = "(?:mv|cp|rm|mkdir|chown|chmod) ";
+/** A command has an indented line of its own, ends a line after a colon, or stands in backticks. */
+const PRINTED = new RegExp(
+  String.raw`^[ \t]+(?:\$ )?((?:${TOOL}|${SHELL_PROGRAM}).*)|(?<!Error): (${TOOL}.*)|\x60(${TOOL}[^\x60\n]*)\x60`,
+  "gm",
+);
+
+/** A program's output, a page such as `docs/operating/defragment.md`, or the commands in a program's JSON. */
+export type Advice = string | { readonly page: string } | readonly string[];
+
+export interface FollowOptions extends Pick<RunOptions, "cwd" | "env" | "stdin"> {
+  /** Checks the cluster after the last command, for example with {@link serves}. */
+  check(output: string): unknown;
+  /** Chooses among the commands, where the advice offers several ways. */
+  readonly only?: RegExp;
+  /** Replaces placeholders, and the manual's paths and addresses. */
+  readonly values?: Readonly<Record<string, string>>;
+  /** Takes the steps that the advice gives in words, such as starting etcd. */
+  before?(command: string): unknown;
+  /** For commands that report a finding with their exit code. The default is only 0. */
+  readonly exitCodes?: readonly number[];
+}
+
+const joinContinued = (text: string): string => text.replaceAll(/ *\\\n\s*/g, " ");
+
+/** Returns the indented command lines and cron lines of a page. The tests of the pages run the fenced blocks. */
+export function indentedCommands(page: string): string[] {
+  const text = fs.readFileSync(path.resolve(repoRoot, page), "utf8").replaceAll(/^```[\s\S]*?^```$/gm, "");
+  const lines = joinContinued(text).match(/(?<=^ {3,})\S.*/gm) ?? [];
+  return lines.filter((line) => SCHEDULE.test(line) || new RegExp(`^${TOOL}`).test(line));
+}
+
+/** Returns the commands of the advice. A reader adds `-ts` to those of the manual; a program must print it. */
+export function commandsIn(advice: Advice): readonly string[] {
+  if (typeof advice === "string") return [...joinContinued(advice).matchAll(PRINTED)].map((m) => m.slice(1).join(""));
+  if (!("page" in advice)) return advice;
+  return indentedCommands(advice.page).map((line) => line.replaceAll(/\betcd[cu]tl(?= )/g, "$&-ts"));
+}
+
+/** Links the tools into `tools`. The folder `system` has Node, and hides any stock tools of this machine. */
+function install(): Disposable & { readonly tools: string; readonly system: string } {
+  const folder = temporaryFolder("installed");
+  const [tools, system] = [path.join(folder.path, "tools"), path.join(folder.path, "system")];
+  for (const each of [tools, system]) fs.mkdirSync(each);
+  fs.symlinkSync(process.execPath, path.join(system, "node"));
+  for (const name of TOOLS) {
+    fs.symlinkSync(path.join(ourBin, name), path.join(tools, `${name}-ts`));
+    fs.writeFileSync(path.join(system, name), `#!/bin/sh\necho ${name}: not found >&2\nexit 127\n`, { mode: 0o755 });
+  }
+  return { ...folder, tools, system };
+}
+
+/** Runs a tool under its `-ts` name, so that its advice has that name too. Does not throw for a non-zero exit code. */
+export async function runInstalled(
+  tool: (typeof TOOLS)[number],
+  args: readonly string[],
+  options: Omit<RunOptions, "bin"> = {},
+): Promise<Ended> {
+  using installed = install();
+  return await runFile(path.join(installed.tools, `${tool}-ts`), args, options);
+}
+
+/** Returns what cron passes to the shell: the command ends at the first percent sign that is not escaped. */
+export const shellLineOf = (line: string): string =>
+  SCHEDULE.test(line)
+    ? line
+        .replace(SCHEDULE, "")
+        .replace(/(?<!\\)%.*/, "")
+        .replaceAll("\\%", "%")
+    : line;
+
+/**
+ * Runs the commands of the advice in order, and then the check. Returns their output. A cron line gets cron's PATH.
+ * `env.PATH` adds folders, for stand-ins of programs such as `ssh`.
+ * @throws if the advice has no command, or one fails
+ */
+export async function followAdvice(advice: Advice, options: FollowOptions): Promise<string> {
+  const { only = /./, values = {}, exitCodes = [0], env = {} } = options;
+  const commands = commandsIn(advice).filter((command) => only.test(command));
+  if (commands.length === 0) throw new Error(`no command matches ${only} in ${JSON.stringify(advice)}`);
+  using installed = install();
+  const replacements = Object.entries({ ...values, [INSTALL_FOLDER]: `${installed.tools}/` });
+  let output = "";
+  for (const command of commands) {
+    await options.before?.(command);
+    const line = replacements.reduce((text, [name, value]) => text.replaceAll(name, () => value), shellLineOf(command));
+    const folders = [env["PATH"] ?? [], SCHEDULE.test(command) ? [] : installed.tools, installed.system, CRON_PATH];
+    const ended = await runFile("/bin/sh", ["-c", line], {
+      ...options,
+      env: { ...env, PATH: folders.flat().join(":") },
+    });
+    output += ended.stdout + ended.stderr;
+    if (!exitCodes.includes(ended.code ?? -1)) {
+      throw new Error(`${line}\nended with ${ended.code ?? ended.signal}:\n${output}`);
+    }
+  }
+  await options.check(output);
+  return output;
+}
+
+/** Waits until the member takes a write, which needs a quorum and no alarm. It writes the key `k`. */
+export async function serves({ endpoint }: { readonly endpoint: string }, ...flags: string[]): Promise<void> {
+  await until(`${endpoint} takes a write`, () =>
+    must("etcdctl", [`--endpoints=${endpoint}`, ...flags, "put", "k", "v"]),
+  );
+}
