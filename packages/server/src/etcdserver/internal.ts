@@ -3,4 +3,3 @@ export { disputedRefusal, OWN_RULES, refusalBy, withoutRanges } from "./apply/ad
 export { AlarmStore, alarmName } from "./apply/alarms.ts";
 export { type ApplyDeps, applyRequest } from "./apply/applier.ts";
 export { applyV2Request, asV2Request, v2ChangeOf } from "./apply/v2-request.ts";
-export { membersOfLog } from "./bootstrap/members-of-log.ts";

@@ -7,13 +7,13 @@
  * undefined: they only change the state in memory.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
-import { assert, assertNever } from "../lib/assert.ts";
+import { assert } from "../lib/assert.ts";
 import { hexId, utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
 import { type EmulatedVersion, OLDEST_RELEASE, type Release, releaseNamed } from "../lib/releases.ts";
-import { type ConfChange, ConfChangeType } from "../pb/raftpb.ts";
+import type { ConfChange } from "../pb/raftpb.ts";
 import {
   type Attributes,
   type BackendReader,
@@ -21,7 +21,6 @@ import {
   compareIds,
   computeClusterId,
   computeMemberId,
-  decodeConfChangeContext,
   decodeV2Store,
   emptyV2Content,
   encodeV2Store,
@@ -38,6 +37,7 @@ import {
   writeDowngradeJson,
   writeStorageVersion,
 } from "../storage/index.ts";
+import { refusalOfConfChange } from "../storage/internal.ts";
 import {
   compareVersions,
   formatVersion,
@@ -263,45 +263,8 @@ export class Cluster {
    * `learnersMax`, which must be equal on all members. A malformed context throws another error and ends the process.
    */
   validateConfChange(change: ConfChange, learnersMax: number): void {
-    const id = change.nodeId;
-    if (this.#removed.has(id)) throw new EtcdError("MemberNotFound");
-    switch (change.type) {
-      case ConfChangeType.ConfChangeAddNode:
-      case ConfChangeType.ConfChangeAddLearnerNode: {
-        const { member, isPromote } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        const existing = this.#members.get(id);
-        if (isPromote) {
-          if (!existing) throw new EtcdError("MemberNotFound");
-          if (!existing.isLearner) throw new EtcdError("MemberNotLearner");
-          return;
-        }
-        if (existing) throw new EtcdError("MemberExist");
-        this.#checkUrlsUnused(member.peerUrls, undefined);
-        if (member.isLearner) {
-          const learners = this.members().filter((other) => other.isLearner).length;
-          if (learners + 1 > learnersMax) throw new EtcdError("TooManyLearners");
-        }
-        return;
-      }
-      case ConfChangeType.ConfChangeRemoveNode:
-        if (!this.#members.has(id)) throw new EtcdError("MemberNotFound");
-        return;
-      case ConfChangeType.ConfChangeUpdateNode: {
-        if (!this.#members.has(id)) throw new EtcdError("MemberNotFound");
-        const { member } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        this.#checkUrlsUnused(member.peerUrls, id);
-        return;
-      }
-      default:
-        assertNever(change.type as never, "ConfChange type");
-    }
-  }
-
-  #checkUrlsUnused(urls: readonly string[], except: bigint | undefined): void {
-    for (const member of this.#members.values()) {
-      if (member.id === except) continue;
-      if (member.peerUrls.some((url) => urls.includes(url))) throw new EtcdError("PeerURLExist");
-    }
+    const refusal = refusalOfConfChange({ members: this.#members, removed: this.#removed }, change, learnersMax);
+    if (refusal) throw new EtcdError(refusal);
   }
 
   /**

@@ -14,3 +14,8 @@ export type { DatabaseRemains, RowSink, Tree } from "./remains/types.ts";
 export { metaKeys } from "./schema/meta.ts";
 export { nameOfRow } from "./schema/names.ts";
 export { isAboutDamage } from "./convert/store.ts";
+export { membersOfDataDir, membersOfSnapshot } from "./members/read.ts";
+export { refusalOfConfChange } from "./members/refusal.ts";
+export { memberTableOf } from "./members/table.ts";
+export { trueMembers } from "./members/true-members.ts";
+export { asV2Request, attributesPath, type V2Change, v2ChangeOf, VERSION_PATH } from "./schema/requests.ts";

@@ -1,6 +1,7 @@
 // Warnings about the content of a restored database.
-import { DEFAULT_PEER_URL, fromBytes, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, memberFromJson, openStore, readKeyValue } from "@etcd-ts/server/storage";
+import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
+import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
+import { membersOfSnapshot } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { restoreCommand } from "./restore-advice.ts";
 import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
@@ -58,19 +59,9 @@ export function warnOfLostMembers(context: CommandContext, file: string): void {
 }
 
 function votersOf(file: string): { readonly name: string; readonly peerUrls: readonly string[] }[] {
-  try {
-    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
-    const voters = [];
-    for (const rows = store.cursor("members"); rows.next(); ) {
-      const { id, name, peerUrls, isLearner } = memberFromJson(fromBytes(rows.value));
-      // A snapshot that is taken right after the start may lack the names.
-      if (!isLearner) voters.push({ name: name || id.toString(16), peerUrls });
-    }
-    return voters;
-  } catch {
-    // The restore has replaced these rows, so their damage does not matter.
-    return [];
-  }
+  const voters = membersOfSnapshot(file).filter(({ isLearner }) => !isLearner);
+  // A snapshot may lack the names of members that were added to a running cluster.
+  return voters.map(({ id, name, peerUrls }) => ({ name: name || id.toString(16), peerUrls }));
 }
 
 function hasValue(file: string, test: (value: Uint8Array) => boolean): boolean {

@@ -5,6 +5,7 @@ import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../../pb/raftpb.ts";
 import { BoltError, openBolt } from "../bolt/index.ts";
 import { realPath } from "../file-system.ts";
+import { membersOfFiles } from "../members/read.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
@@ -38,8 +39,8 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
     return undefined;
   });
   if (!log || log.last <= index) return;
-  const { isIndexExact, isOnlyMember } = factsOf(database.path);
-  if (isIndexExact && (isOnlyMember || log.committed > index)) {
+  const isCommitted = log.committed > index || (await isOnlyMember(database.path, walDir.path));
+  if (isCommitted && isIndexExact(database.path)) {
     refuseIfDamaged(database);
     const bySalvage = "`etcdutl salvage` on the data directory writes a snapshot with all writes";
     const advice =
@@ -85,12 +86,15 @@ async function lastRequests(walDir: string): Promise<Record<"last" | "committed"
   };
 }
 
-function factsOf(file: string): { readonly isIndexExact: boolean; readonly isOnlyMember: boolean } {
+async function isOnlyMember(database: string, walDir: string): Promise<boolean> {
+  const { members } = await membersOfFiles({ database, snapDir: path.dirname(database), walDir });
+  return members.length === 1;
+}
+
+/** etcd 3.4, which stores no term, stores the index only with changes of keys. */
+function isIndexExact(file: string): boolean {
   using store = openStore(file, kindOfFile(file));
-  let members = 0;
-  for (const rows = store.cursor("members"); rows.next(); ) members++;
-  // etcd 3.4, which stores no term, stores the index only with changes of keys.
-  return { isIndexExact: store.get("meta", metaKeys.term) !== undefined, isOnlyMember: members === 1 };
+  return store.get("meta", metaKeys.term) !== undefined;
 }
 
 /** Returns whether an entry is a client's request; those of the members themselves change no data. */

@@ -2,12 +2,11 @@
  * `inspect`: compares the remaining data directories of a cluster, to find the one to recover the cluster from. Reads
  * each directory completely, like `verify`, and modifies nothing.
  */
-import { utf8Text } from "../../lib/bytes.ts";
 import { quorumOf } from "../../lib/quorum.ts";
-import { type Member, memberFromJson } from "../schema/index.ts";
+import type { Member } from "../schema/index.ts";
 import type { JobOptions } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
-import { openStore } from "../convert/store.ts";
+import { membersOfDataDir } from "../members/read.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
 /**
@@ -18,7 +17,7 @@ export type CopyProblem = "damaged" | "other cluster" | "removed" | "learner";
 
 export interface Copy extends MemberDirs {
   readonly verified: Verified;
-  /** Empty if the database does not name the member. */
+  /** Empty if no file names the member. */
   readonly name: string;
   readonly problem: CopyProblem | undefined;
   /** The copy has all entries up to this index, and they are committed; `--force-new-cluster` continues from here. */
@@ -51,18 +50,10 @@ export async function inspectDataDirs(
   const found: Found[] = [];
   for (const dir of dirs) {
     const verified = await verifyDataDir({ ...options, ...dir });
-    found.push({ ...dir, verified, members: membersOf(verified) });
+    const { members } = await membersOfDataDir(dir);
+    found.push({ ...dir, verified, members });
   }
   return compareCopies(found);
-}
-
-/** Returns the members of the cluster according to the database; none if it is damaged. */
-function membersOf({ database, backend, verdict }: Verified): readonly Member[] {
-  if (backend === "none" || verdict === "lost") return [];
-  const members: Member[] = [];
-  using store = openStore(database, backend);
-  for (const rows = store.cursor("members"); rows.next(); ) members.push(memberFromJson(utf8Text(rows.value)));
-  return members;
 }
 
 function compareCopies(found: readonly Found[]): Inspected {
@@ -105,7 +96,7 @@ function problemOf(
 ): CopyProblem | undefined {
   if (clusterId !== undefined && clusterId !== expected) return "other cluster";
   if (clusterId === undefined || verdict === "lost") return "damaged";
-  // Without a database there is no list of members; the next start rebuilds the database from the log.
+  // A member that has not yet heard from its cluster knows no members.
   if (!self) return members.length > 0 ? "removed" : undefined;
   return self.isLearner ? "learner" : undefined;
 }

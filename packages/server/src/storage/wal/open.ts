@@ -1,6 +1,6 @@
 /** Creates, opens, repairs and reads a WAL directory. */
 import path from "node:path";
-import { equalBytes } from "../../lib/bytes.ts";
+import { copyBytes, equalBytes } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
@@ -101,7 +101,12 @@ function plainEntryIndex(data: Uint8Array): number | undefined {
 }
 
 /** Reads all records from `start` on. `tolerateTornEnd`: treat a torn write as the end, for read-only access. */
-async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateTornEnd: boolean): Promise<Scan> {
+async function scan(
+  segments: readonly SegmentFile[],
+  start: WalStart,
+  tolerateTornEnd: boolean,
+  keep = (entry: Entry): Entry => entry,
+): Promise<Scan> {
   const reader = new RecordReader(segments);
   const entries: Entry[] = [];
   let metadata: Uint8Array | undefined;
@@ -149,7 +154,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         }
         // An entry of a later leader replaces the previous one at its index, and all entries after it.
         if (at < entries.length) entries.length = at;
-        entries.push(entry);
+        entries.push(keep(entry));
         break;
       }
       case RecordType.state:
@@ -261,6 +266,16 @@ export async function readWal(dir: string, start: WalStart, options: WalReadOpti
   const segments = selectSegments(await listSegments(files, dir, options.logger ?? silentLogger), start.index);
   const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, true));
   return { metadata: found.metadata, hardState: found.hardState, entries: found.entries };
+}
+
+/** Like {@link readWal}, but returns the entries that are not wanted without their data, which may be gigabytes. */
+export async function skimWal(dir: string, start: WalStart, isWanted: (entry: Entry) => boolean): Promise<WalContent> {
+  const segments = selectSegments(await listSegments(systemFiles, dir, silentLogger), start.index);
+  const keep = (entry: Entry): Entry => ({
+    ...entry,
+    data: entry.data && isWanted(entry) ? copyBytes(entry.data) : undefined,
+  });
+  return withSegments(systemFiles, dir, segments, (opened) => scan(opened, start, true, keep));
 }
 
 /** Returns the recorded snapshots up to the last saved commit index, oldest first. */

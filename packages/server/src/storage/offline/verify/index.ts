@@ -7,6 +7,8 @@ import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
 import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
 import { refuseIfInUse } from "../../data-dir/lock.ts";
+import { memberTableOfFile } from "../../members/read.ts";
+import { trueMembers } from "../../members/true-members.ts";
 import { findCutSegments } from "../../remains/log.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { hasRightHash } from "../database-file.ts";
@@ -23,7 +25,7 @@ import {
 } from "../../convert/member-dir.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
-import { hasOtherVoters, type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
+import { type LogContent, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
 import {
   type FileReport,
   type Finding,
@@ -154,7 +156,10 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const report = new Report();
   const log = await verifyLog(paths.walDir, report);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
-  const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters(snap, log);
+  const sources = { from: snap?.snapshot ?? "first entry", table: memberTableOfFile(database) } as const;
+  const { members } = trueMembers({ ...sources, entries: log?.confEntries ?? [] });
+  const hasOtherVoters = [...members.values()].some(({ id, isLearner }) => !isLearner && id !== log?.memberId);
+  const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters;
   const canRebuild = backend === "lmdb" && !report.isLost(paths.walDir) && hasEveryEntry(log, snap);
   const advice = repairsItself ? LOST_UNTIL_START : canRebuild ? LOST_UNTIL_REBUILD : LOST;
   const onDatabase = withAdvice(report.on(database), advice);
@@ -201,11 +206,12 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     else onDatabase.lost(problem, `the changes between the two are ${LOST}`);
   }
   if (content && !content.isPartial && log && (snap || log.firstIndex === 1)) {
-    const expected = membersAt(index, snap, log);
+    const entries = log.confEntries.filter((entry) => entry.index <= index);
+    const expected = trueMembers({ ...sources, entries }).members;
     const { memberIds } = content.facts;
     const add = (problem: string) =>
       onDatabase.repairable(problem, "the server restores the members from the snapshot and the log");
-    for (const id of expected) {
+    for (const id of expected.keys()) {
       if (!memberIds.delete(id)) add(`member ${hexId(id)} is in the log but not in the database`);
     }
     for (const id of memberIds) add(`member ${hexId(id)} is in the database but not in the log`);
@@ -216,7 +222,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   }
   const isKnownFromLog = log !== undefined && (snap !== undefined || log.firstIndex === 1);
   const isOnlyVoter = isKnownFromLog
-    ? !hasOtherVoters(snap, log)
+    ? !hasOtherVoters
     : (content?.facts.memberIds.size ?? snap?.voters.length ?? 0) <= 1;
   for (const { file, wasSynced } of log ? await findCutSegments(paths.walDir, job) : []) {
     if (!wasSynced) continue;

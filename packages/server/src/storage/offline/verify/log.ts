@@ -1,10 +1,18 @@
 /** Verifies the log, record by record from the first segment present, and the `.snap` files. */
 import fs from "node:fs";
 import path from "node:path";
-import { equalBytes, hexId } from "../../../lib/bytes.ts";
+import { copyBytes, EMPTY_BYTES, equalBytes, hexId } from "../../../lib/bytes.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { Metadata } from "../../../pb/etcdserverpb.ts";
-import { ConfChange, ConfChangeType, ConfChangeV2, Entry, EntryType, HardState } from "../../../pb/raftpb.ts";
+import {
+  ConfChange,
+  ConfChangeType,
+  ConfChangeV2,
+  Entry,
+  EntryType,
+  HardState,
+  type Snapshot,
+} from "../../../pb/raftpb.ts";
 import { type Record, Snapshot as WalSnapshot } from "../../../pb/walpb.ts";
 import { type OpenFile, systemFiles } from "../../file-system.ts";
 import { decodeConfChangeContext, decodeV2Store, type V2Content } from "../../schema/index.ts";
@@ -15,12 +23,6 @@ import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
 import { type FileReport, LOST, type Report } from "./report.ts";
-
-interface ConfEntry {
-  readonly index: number;
-  readonly type: ConfChangeType;
-  readonly nodeId: bigint;
-}
 
 /** What has been read of the log so far. */
 class State {
@@ -33,7 +35,7 @@ class State {
   crc = 0;
   snapshots: { readonly index: number; readonly term: number }[] = [];
   /** Membership changes, in order. */
-  confEntries: ConfEntry[] = [];
+  confEntries: Entry[] = [];
 }
 
 /** The whole log. Lists only the snapshots and membership changes that are committed. */
@@ -273,18 +275,14 @@ function checkEntry(data: Uint8Array, state: State): string | undefined {
   state.lastIndex = entry.index;
   state.lastTerm = entry.term;
   state.confEntries = state.confEntries.filter(({ index }) => index < entry.index);
-  for (const change of confChangesOf(entry)) state.confEntries.push({ index: entry.index, ...change });
+  if (entry.type === EntryType.EntryConfChangeV2) ConfChangeV2.decode(entry.data ?? EMPTY_BYTES);
+  if (entry.type !== EntryType.EntryConfChange) return undefined;
+  const change = copyBytes(entry.data ?? EMPTY_BYTES);
+  const { type, context = EMPTY_BYTES } = ConfChange.decode(change);
+  // Throws if the change is malformed.
+  if (type !== ConfChangeType.ConfChangeRemoveNode) decodeConfChangeContext(context);
+  state.confEntries.push({ ...entry, data: change });
   return undefined;
-}
-
-/** Omits promotions, which do not change who is a member. */
-function confChangesOf({ type, data = new Uint8Array(0) }: Entry): readonly Omit<ConfEntry, "index">[] {
-  if (type === EntryType.EntryConfChange) {
-    const { type: change, nodeId, context } = ConfChange.decode(data);
-    const isPromote = context !== undefined && context.length > 0 && decodeConfChangeContext(context).isPromote;
-    return isPromote ? [] : [{ type: change, nodeId }];
-  }
-  return type === EntryType.EntryConfChangeV2 ? ConfChangeV2.decode(data).changes : [];
 }
 
 export interface SnapContent {
@@ -293,6 +291,7 @@ export interface SnapContent {
   readonly voters: readonly bigint[];
   readonly learners: readonly bigint[];
   readonly store: V2Content;
+  readonly snapshot: Snapshot;
 }
 
 /** Returns the newest snapshot that the log confirms. */
@@ -313,7 +312,7 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
         report.on(file).note("the log does not record this snapshot", "the server ignores it");
         continue;
       }
-      newest = { index, term, voters: confState.voters, learners: confState.learners, store };
+      newest = { index, term, voters: confState.voters, learners: confState.learners, store, snapshot };
     } catch (error) {
       damaged.push({ file, problem: (error as Error).message });
     }
@@ -339,27 +338,4 @@ function verifyMembershipOf(snap: SnapContent, report: FileReport): void {
     if (!members.delete(id)) add(`member ${hexId(id)} is in the Raft configuration but not in the member list`);
   }
   for (const id of members) add(`member ${hexId(id)} is in the member list but not in the Raft configuration`);
-}
-
-/** Returns whether the cluster has a voter besides this member. */
-export function hasOtherVoters(snap: SnapContent | undefined, log: LogContent): boolean {
-  const voters = new Set([...(snap?.store.members.values() ?? [])].filter((m) => !m.isLearner).map(({ id }) => id));
-  for (const { index, type, nodeId } of log.confEntries) {
-    if (index <= (snap?.index ?? 0)) continue;
-    if (type === ConfChangeType.ConfChangeRemoveNode) voters.delete(nodeId);
-    else if (type === ConfChangeType.ConfChangeAddNode) voters.add(nodeId);
-  }
-  voters.delete(log.memberId);
-  return voters.size > 0;
-}
-
-/** Returns the members after applying the entries up to `index`. */
-export function membersAt(index: number, snap: SnapContent | undefined, log: LogContent): Set<bigint> {
-  const members = new Set(snap?.store.members.keys() ?? []);
-  for (const { index: at, type, nodeId } of log.confEntries) {
-    if (at <= (snap?.index ?? 0) || at > index) continue;
-    if (type === ConfChangeType.ConfChangeRemoveNode) members.delete(nodeId);
-    else if (type !== ConfChangeType.ConfChangeUpdateNode) members.add(nodeId);
-  }
-  return members;
 }

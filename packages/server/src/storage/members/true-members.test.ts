@@ -1,0 +1,78 @@
+import { expect, it } from "vitest";
+import { Request } from "../../pb/etcdserverpb.ts";
+import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
+import { encodeConfChangeContext, type Member } from "../schema/index.ts";
+import type { MemberTable } from "./table.ts";
+import { type MemberSources, trueMembers } from "./true-members.ts";
+
+const voter = (id: number, url = `u${id}`): Member => ({
+  id: BigInt(id),
+  name: "",
+  peerUrls: [url],
+  clientUrls: [],
+  isLearner: false,
+});
+const learner = (id: number): Member => ({ ...voter(id), isLearner: true });
+const change =
+  (type: ConfChangeType, isPromote = false) =>
+  (member: Member) => ({
+    type: EntryType.EntryConfChange,
+    data: ConfChange.encode({
+      id: 0n,
+      type,
+      nodeId: member.id,
+      context: encodeConfChangeContext({ member, isPromote }),
+    }),
+  });
+const add = change(ConfChangeType.ConfChangeAddNode);
+const promote = change(ConfChangeType.ConfChangeAddNode, true);
+const update = change(ConfChangeType.ConfChangeUpdateNode);
+const remove = change(ConfChangeType.ConfChangeRemoveNode);
+
+const tableOf = (members: Member[], rest: Partial<MemberTable> = {}): MemberTable => ({
+  index: 100,
+  members: new Map(members.map((member) => [member.id, member])),
+  removed: new Set(),
+  voters: [],
+  ...rest,
+});
+
+function membersOf(from: MemberSources["from"], table: MemberTable, ...log: Partial<Entry>[]): Member[] {
+  const entries = log.map((entry, i) => Entry.create({ ...entry, term: 1, index: i + 1 }));
+  return [...trueMembers({ from, table, entries }).members.values()];
+}
+
+it("trueMembers() takes promotions, URLs and names from the log, where the table is outdated", () => {
+  const data = Request.encode(
+    Request.create({ id: 1n, method: "PUT", path: "/0/members/2/attributes", val: '{"name":"b"}' }),
+  );
+  const log = [add(voter(1)), add(learner(2)), { data }, promote(voter(2)), update(voter(1, "new"))];
+  expect(membersOf("first entry", tableOf([voter(1), learner(2), voter(9)]), ...log)).toEqual([
+    voter(1, "new"),
+    { ...voter(2), name: "b" },
+  ]);
+});
+
+it("trueMembers() omits the changes that the cluster has refused", () => {
+  const members = [voter(1), learner(2)];
+  const refused = [add(learner(3)), add(voter(4, "u1")), update(voter(1, "u2")), promote(voter(3)), remove(voter(1))];
+  expect(membersOf("first entry", tableOf(members), ...members.map(add), ...refused)).toEqual(members);
+});
+
+it("trueMembers() keeps a second learner that the cluster has accepted", () => {
+  const members = [voter(1), learner(2), learner(3)];
+  expect(membersOf("first entry", tableOf(members), ...members.map(add))).toEqual(members);
+});
+
+it("trueMembers() corrects a table without a log by its voters and its removed members", () => {
+  const table = tableOf([voter(1), learner(2), learner(3), voter(4), voter(5, "u1")], {
+    voters: [1n, 2n],
+    removed: new Set([4n]),
+  });
+  expect(membersOf("table", table)).toEqual([voter(1), voter(2), learner(3)]);
+});
+
+it("trueMembers() keeps the members that a restore has added to the stored voters", () => {
+  const members = [voter(1), voter(2), voter(3)];
+  expect(membersOf("table", tableOf(members, { voters: [1n] }))).toEqual(members);
+});
