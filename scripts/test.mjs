@@ -74,7 +74,7 @@ check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
 check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
 check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
-check("types of the page", bin("tsc"), ["-p", "packages/etcdctl/src/commands/ui/page"]);
+check("types of the page", bin("tsc"), ["-p", "packages/web"]);
 process.env.ETCD_TS_LEVEL = options.all ? "all" : "quick";
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests("unit", "e2e", ...(options.all ? ["conformance"] : []));

@@ -11,7 +11,7 @@ import { rolldown } from "rolldown";
  * @returns {Promise<{ files: Record<string, string>, modules: readonly string[] }>}
  */
 export async function bundlePage(root) {
-  const folder = path.join(root, "packages/etcdctl/src/commands/ui/page");
+  const folder = path.join(root, "packages/web/src");
   /** @param {string} file */
   const read = (file) => fs.readFileSync(path.resolve(folder, file), "utf8");
   const build = await rolldown({
@@ -20,7 +20,7 @@ export async function bundlePage(root) {
     // The page takes a few formats from modules whose other functions need Node.
     external: [/^node:/],
     treeshake: { moduleSideEffects: false },
-    tsconfig: path.join(folder, "tsconfig.json"),
+    tsconfig: path.join(folder, "../tsconfig.json"),
     resolve: { conditionNames: ["etcd-ts-source", "browser", "import", "default"] },
     transform: { target: "es2022" },
   });

@@ -61,6 +61,7 @@ const MAY_IMPORT = {
     "client/src/wire",
     "client/src/concurrency",
   ],
+  "web/src": ["etcdctl/src", "formats/src/go"],
   "etcd-ts/src": ["client/src"],
   "etcdutl/src": [
     ...CLI,
@@ -146,7 +147,7 @@ function sources(folder) {
   return fs.readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
     const file = path.join(folder, entry.name);
     if (entry.isDirectory()) return entry.name === "testdata" ? [] : sources(file);
-    return entry.name.endsWith(".ts") ? [file] : [];
+    return /\.tsx?$/.test(entry.name) ? [file] : [];
   });
 }
 

@@ -1,6 +1,6 @@
 // Edits the value of a key, or of a new one, and shows the difference before it saves.
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Layout } from "../../edit/layout.ts";
+import type { Layout } from "@etcd-ts/etcdctl/page-api";
 import { go, selecting } from "./address.ts";
 import { Change } from "./change.tsx";
 import type { Editor, Language } from "./code-mirror.ts";

@@ -2,7 +2,7 @@
 import { humanBytes } from "@etcd-ts/formats/go/strconv";
 import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type uPlot from "uplot";
-import { formatMs } from "../../doctor/finding.ts";
+import { formatMs } from "@etcd-ts/etcdctl/page-api";
 import { type Answer, useCall } from "./calls.ts";
 import { Button, clockText, count, SCROLLS, Session, Status } from "./parts.tsx";
 import { colour, Plot } from "./plot.tsx";

@@ -1,7 +1,6 @@
 // Calls the server, and keeps the answers on the screen up to date.
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { isWorthNoting } from "../renewals.ts";
-import type { Calls } from "../serve.ts";
+import { type Calls, isWorthNoting } from "@etcd-ts/etcdctl/page-api";
 
 export type Request<Name extends keyof Calls> =
   Parameters<Calls[Name]> extends [infer First, ...unknown[]] ? First : Record<string, never>;
