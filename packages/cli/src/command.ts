@@ -64,6 +64,13 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   argumentKinds: readonly string[] = [];
   /** True if etcd's own tool lacks this command. Help lists it separately; an ambiguous prefix never selects it. */
   isExtra = false;
+  positionInGroup = Number.MAX_SAFE_INTEGER;
+  /** True if a read-only context permits the command. Any other command counts as a change. */
+  isReadOnly = false;
+  /** With one of these flags, the command only reads. */
+  readOnlyFlags: readonly string[] = ["dry-run"];
+  /** True if the command gains nothing from a client that starts quickly, and so gets the full client library. */
+  isLongJob = false;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
   /** Flags that are accepted, but not listed. The action warns that they have no effect. */
@@ -116,6 +123,27 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   extra(): this {
     this.isExtra = true;
+    return this;
+  }
+
+  /** Lists the command under this title in the help on a terminal. Commands without a position come last. */
+  group(title: string, position = this.positionInGroup): this {
+    this.positionInGroup = position;
+    return this.helpGroup(title);
+  }
+
+  readsOnly(): this {
+    this.isReadOnly = true;
+    return this;
+  }
+
+  readsOnlyWith(flag: string): this {
+    this.readOnlyFlags = [...this.readOnlyFlags, flag];
+    return this;
+  }
+
+  longJob(): this {
+    this.isLongJob = true;
     return this;
   }
 

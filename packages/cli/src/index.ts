@@ -76,7 +76,6 @@ export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";
 export {
-  type CommandGroup,
   shortUsage,
   type TerminalHelpOptions,
   terminalHelp,

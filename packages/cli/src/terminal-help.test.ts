@@ -11,11 +11,15 @@ const tool = () =>
     .flags(...["one", "two", "three", "four"].map((name) => flag.string(name, `option ${name}`)))
     .subcommands(
       new Command("read", "<name> [flags]")
+        .group("Things")
         .summary("Read a thing")
         .examples("tool read book", `tool read book ${"--page=100000 ".repeat(5)}--last`)
         .flags(flag.string("a-name-that-takes-more-than-its-share", "text that continues on the next line"))
         .run(() => {}),
-      new Command("write").summary("Write a thing").run(() => {}),
+      new Command("write")
+        .group("Things", 1)
+        .summary("Write a thing")
+        .run(() => {}),
       new Command("list").summary("List all things").run(() => {}),
       new Command("gone").summary("Do nothing").deprecated("use write"),
       new Command("shelf")
@@ -24,7 +28,7 @@ const tool = () =>
         .subcommands(new Command("count").summary("Count shelves").run(() => {})),
     );
 
-const options = { columns: 50, colors: noColors, groups: [{ title: "Things", names: ["write", "read"] }] };
+const options = { columns: 50, colors: noColors, groups: ["Things"] };
 const find = (name: string) => tool().resolve([name]).command;
 
 test("terminalHelp() lists commands by group, then the ungrouped ones", () => {

@@ -5,16 +5,11 @@ import type { AnyCommand } from "./command.ts";
 import { type Flag, UNGROUPED } from "./flag.ts";
 import { flagRows, sortedByName } from "./usage.ts";
 
-export interface CommandGroup {
-  readonly title: string;
-  readonly names: readonly string[];
-}
-
 export interface TerminalHelpOptions {
   readonly columns: number;
   readonly colors: Colors;
-  /** Groups of the program's commands; commands in no group are listed under "Other". */
-  readonly groups: readonly CommandGroup[];
+  /** The titles that commands name with `group()`, in order. The other commands are listed under "Other". */
+  readonly groups: readonly string[];
   /** For the help of the program itself. */
   readonly ending?: { readonly examples: readonly string[]; readonly hint: string };
 }
@@ -44,11 +39,11 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
   if (command.description() !== "") sections.push(paragraphs(command.description(), columns));
   if (below.length > 0) sections.push(section("Commands", rowsOf(listed)));
   else {
-    const grouped = new Set(groups.flatMap(({ names }) => names));
-    for (const { title, names } of groups) {
-      sections.push(section(title, rowsOf(names.flatMap((name) => listed.find((each) => each.name() === name) ?? []))));
+    const ordered = listed.toSorted((a, b) => a.positionInGroup - b.positionInGroup);
+    for (const title of groups) {
+      sections.push(section(title, rowsOf(ordered.filter((each) => each.helpGroup() === title))));
     }
-    sections.push(section("Other", rowsOf(listed.filter((each) => !grouped.has(each.name())))));
+    sections.push(section("Other", rowsOf(listed.filter((each) => !groups.includes(each.helpGroup())))));
   }
   const ending = below.length === 0 ? options.ending : undefined;
   const examples = (command.isRunnable ? command.exampleLines : (ending?.examples ?? [])).map(

@@ -2,7 +2,6 @@
 // in capitals, tab stops every 8 columns.
 import {
   type Command,
-  type CommandGroup,
   type Flag,
   Flags,
   type Io,
@@ -16,32 +15,7 @@ import { version } from "./version.ts";
 
 type EtcdctlCommand = Command<CommandContext>;
 
-const groups: readonly CommandGroup[] = [
-  {
-    title: "Keys",
-    names: ["get", "ls", "put", "edit", "del", "txn", "watch", "history", "ui", "compaction"],
-  },
-  { title: "Backup and recovery", names: ["backup", "snapshot", "deletions", "revert", "export", "import"] },
-  {
-    title: "Cluster",
-    names: [
-      "context",
-      "doctor",
-      "top",
-      "endpoint",
-      "member",
-      "move-leader",
-      "alarm",
-      "space",
-      "defrag",
-      "check",
-      "downgrade",
-      "make-mirror",
-    ],
-  },
-  { title: "Users", names: ["auth", "user", "role"] },
-  { title: "Coordination", names: ["lease", "lock", "elect"] },
-];
+const groups = ["Keys", "Backup and recovery", "Cluster", "Users", "Coordination"];
 
 export const ending = {
   examples: [

@@ -100,6 +100,12 @@ test("help on a terminal fits 80 columns and lists the commands in groups", asyn
   const person = { isTerminal: true, columns: 80, env: { NO_COLOR: "1" } };
   const { out } = await etcdctl(["help"], person);
   expect(out).toMatch(/^Keys\n {2}get +Get a key/m);
+  expect(/^Other\n.*?\n\n/ms.exec(out)?.[0].match(/(?<=^ {2})\S+/gm)).toEqual([
+    "completion",
+    "help",
+    "options",
+    "version",
+  ]);
   const options = { columns: 80, colors: noColors, groups: [] };
   for (const command of [program(), ...program().leaves]) {
     const text = terminalHelp(command, options) + terminalOptions(program(), options);

@@ -1,14 +1,8 @@
 // Prints help. On a terminal, the commands are listed in groups. Otherwise the help has cobra's layout.
-import { type Command, type CommandGroup, openColors, terminalHelp, usageText } from "@etcd-ts/cli";
+import { type Command, openColors, terminalHelp, usageText } from "@etcd-ts/cli";
 import type { CommandContext, ToolIo } from "./context.ts";
 
-const groups: readonly CommandGroup[] = [
-  { title: "Snapshots and backups", names: ["snapshot", "ls", "get", "history", "export", "hashkv", "diff", "backup"] },
-  {
-    title: "Files of a stopped member",
-    names: ["inspect", "verify", "salvage", "space", "defrag", "migrate", "check"],
-  },
-];
+const groups = ["Snapshots and backups", "Files of a stopped member"];
 
 export const ending = {
   examples: [

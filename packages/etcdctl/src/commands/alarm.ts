@@ -5,6 +5,7 @@ import { command } from "../context.ts";
 
 export const alarm = () =>
   command("alarm", "<subcommand>")
+    .group("Cluster", 7)
     .summary("Manage alarms")
     .examples("etcdctl alarm list", "etcdctl alarm disarm")
     .subcommands(alarmDisarm(), alarmList());
@@ -25,6 +26,7 @@ const alarmDisarm = () =>
 
 const alarmList = () =>
   command("list")
+    .readsOnly()
     .summary("List all alarms")
     .examples("etcdctl alarm list")
     .run(async (context, args) => {

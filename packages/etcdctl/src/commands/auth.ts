@@ -6,6 +6,7 @@ import type { HeaderOnly } from "../print/answers.ts";
 
 export const auth = () =>
   command("auth", "<enable or disable>")
+    .group("Users", 1)
     .summary("Enable or disable authentication")
     .examples("etcdctl user add root", "etcdctl auth enable", "etcdctl --user root auth disable")
     .subcommands(authEnable(), authDisable(), authStatus());
@@ -50,6 +51,7 @@ const authDisable = () =>
 
 const authStatus = () =>
   command("status")
+    .readsOnly()
     .summary("Print the authentication status")
     .examples("etcdctl auth status")
     .run(async (context, args) => {

@@ -4,6 +4,7 @@ import { command } from "../context.ts";
 
 export const compaction = () =>
   command("compaction", "[options] <revision>")
+    .group("Keys", 10)
     .summary("Compact history up to a revision")
     .examples("etcdctl compaction 1234", "etcdctl compaction --physical 1234")
     .flags(flag.bool("physical", "wait until the old revisions have been removed from disk"))

@@ -5,11 +5,13 @@ import { type CommandContext, command } from "../context.ts";
 /** A command of etcdctl 3.6, for clusters that go back to the previous minor version. */
 export const downgrade = () =>
   command("downgrade", "<subcommand>")
+    .group("Cluster", 11)
     .summary("Go back to the previous minor version")
     .examples("etcdctl downgrade validate 3.5", "etcdctl downgrade enable 3.5", "etcdctl endpoint status -w table")
     .extra()
     .subcommands(
       command("validate", "<TARGET_VERSION>")
+        .readsOnly()
         .summary("Check whether the cluster can be downgraded")
         .examples("etcdctl downgrade validate 3.5")
         .run((context, args) => request(context, DowngradeAction.Validate, targetVersion(args))),

@@ -7,6 +7,8 @@ import type { Printer } from "../print/printer.ts";
 
 export const elect = () =>
   command("elect", "<election-name> [proposal]")
+    .group("Coordination", 3)
+    .readsOnlyWith("listen")
     .summary("Campaign in a leader election, or observe it")
     .examples("etcdctl elect myelection me", "etcdctl elect --listen myelection")
     .flags(flag.bool("listen", "only print each new leader", { short: "l" }))

@@ -9,6 +9,7 @@ import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answ
 
 export const endpoint = () =>
   command("endpoint", "<subcommand>")
+    .group("Cluster", 4)
     .summary("Query endpoints")
     .examples("etcdctl endpoint health --cluster", "etcdctl endpoint status -w table")
     .flags(flag.bool("cluster", "use the client URLs of all members", { isInherited: true }))
@@ -19,6 +20,7 @@ const alarmTexts: readonly string[] = ["UNKNOWN", "NOSPACE ", "CORRUPT "];
 /** Checks all endpoints concurrently and lists them in the order of their responses. */
 const endpointHealth = () =>
   command("health")
+    .readsOnly()
     .summary("Check endpoint health and latency")
     .examples("etcdctl endpoint health", "etcdctl endpoint health --cluster -w table")
     .run(async (context) => {
@@ -63,6 +65,7 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Heal
 
 const endpointStatus = () =>
   command("status")
+    .readsOnly()
     .summary("Print version, size, leader and indexes of endpoints")
     .description(
       "Columns of the simple format: endpoint, member ID, version, database size, is leader, is learner, raft term,\nraft index, raft applied index, errors.\nThe table has more columns for members of version 3.6 or later.",
@@ -98,6 +101,7 @@ const endpointStatus = () =>
 
 const endpointHashKv = () =>
   command("hashkv")
+    .readsOnly()
     .summary("Print the hash of the key history of endpoints")
     .examples("etcdctl endpoint hashkv --cluster")
     .flags(flag.int64("rev", "hash up to this revision (default: latest)"))

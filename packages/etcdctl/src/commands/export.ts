@@ -11,6 +11,9 @@ import { openStored } from "../sources/stored.ts";
 
 export const exportKeys = () =>
   command("export", "[options] [key]")
+    .group("Backup and recovery", 5)
+    .readsOnly()
+    .longJob()
     .summary("Write keys as JSON lines, for import")
     .descriptionLines(
       "Writes one JSON object per line to standard output, all from one revision.",

@@ -24,6 +24,8 @@ import { fromFlags, selectedSource } from "../sources/flags.ts";
 /** Large ranges are read page by page, at the revision of the first page, and printed once they are complete. */
 export const get = () =>
   command("get", "[options] <key> [range_end]")
+    .group("Keys", 1)
+    .readsOnly()
     .summary("Get a key or a range of keys")
     .description("With -w yaml, the objects of a Kubernetes cluster are printed as by kubectl.")
     .examples(

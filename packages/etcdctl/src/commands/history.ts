@@ -24,6 +24,8 @@ import { openStored } from "../sources/stored.ts";
 
 export const history = () =>
   command("history", "[options] <key>")
+    .group("Keys", 8)
+    .readsOnly()
     .summary("Show the changes of a key or a prefix, newest first")
     .descriptionLines(
       "Shows revisions, sizes, leases, and what changed in text, JSON values and",

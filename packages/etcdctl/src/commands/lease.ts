@@ -7,6 +7,7 @@ import { parseLeaseId } from "../args/lease-id.ts";
 
 export const lease = () =>
   command("lease", "<subcommand>")
+    .group("Coordination", 1)
     .summary("Manage leases")
     .examples("etcdctl lease grant 60", "etcdctl put foo bar --lease=694d81417ca7d303")
     .subcommands(leaseGrant(), leaseRevoke(), leaseTimeToLive(), leaseList(), leaseKeepAlive());
@@ -47,6 +48,7 @@ const leaseRevoke = () =>
 
 const leaseTimeToLive = () =>
   command("timetolive", "<leaseID> [options]")
+    .readsOnly()
     .summary("Print the remaining time of a lease")
     .examples("etcdctl lease timetolive 694d81417ca7d303 --keys")
     .completes("lease")
@@ -65,6 +67,7 @@ const leaseTimeToLive = () =>
 
 const leaseList = () =>
   command("list")
+    .readsOnly()
     .summary("List all leases")
     .examples("etcdctl lease list")
     .run(async (context) => {

@@ -9,6 +9,8 @@ import { openStored } from "../sources/stored.ts";
 
 export const ls = () =>
   command("ls", "[options] [prefix]")
+    .group("Keys", 2)
+    .readsOnly()
     .summary("List the keys and folders under a prefix")
     .descriptionLines("A folder is a key prefix that ends with the separator. The keys in it are", "skipped, not read.")
     .examples(

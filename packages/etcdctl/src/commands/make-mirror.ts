@@ -22,6 +22,8 @@ const COPY_ATTEMPTS = 5;
 
 export const makeMirror = () =>
   command("make-mirror", "[options] <destination>")
+    .group("Cluster", 12)
+    .readsOnly() // It asks for permission itself, before a change.
     .summary("Copy keys to another cluster and follow changes")
     .examples(
       "etcdctl make-mirror 10.0.1.1:2379",

@@ -5,6 +5,7 @@ import { command } from "../context.ts";
 /** Requests the status of each endpoint until it finds the leader, and sends the request there. */
 export const moveLeader = () =>
   command("move-leader", "<transferee-member-id>")
+    .group("Cluster", 6)
     .summary("Transfer leadership to another member")
     .examples("etcdctl move-leader c89feb932daef420 --endpoints=10.0.0.1:2379,10.0.0.2:2379")
     .completes("member")

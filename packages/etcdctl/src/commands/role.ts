@@ -6,6 +6,7 @@ import { changeAuth } from "./auth.ts";
 
 export const role = () =>
   command("role", "<subcommand>")
+    .group("Users", 3)
     .summary("Manage roles")
     .examples("etcdctl role add reader", "etcdctl role grant-permission reader read --prefix /config/")
     .subcommands(roleAdd(), roleGet(), roleList(), roleDelete(), roleGrantPermission(), roleRevokePermission());
@@ -21,6 +22,7 @@ const roleAdd = () =>
 
 const roleGet = () =>
   command("get", "<role name>")
+    .readsOnly()
     .summary("Print the permissions of a role")
     .examples("etcdctl role get reader")
     .completes("role")
@@ -33,6 +35,7 @@ const roleGet = () =>
 
 const roleList = () =>
   command("list")
+    .readsOnly()
     .summary("List all roles")
     .examples("etcdctl role list")
     .run(async (context, args) => {

@@ -28,6 +28,8 @@ const invalid = (message: string): ExitError => new ExitError(INVALID_INPUT, mes
 
 export const txn = () =>
   command("txn", "[options]")
+    .group("Keys", 6)
+    .readsOnly() // It asks for permission itself, before a change.
     .summary("Run a transaction: comparisons, then requests")
     .description(
       'Reads from standard input: comparisons, requests to run if all hold, requests to run otherwise; an empty line ends each part.\nA comparison is TARGET("KEY") OP "VALUE", where TARGET is value, version, create, mod or lease, and OP is =, !=, < or >.\nA request is a get, put or del command line.',

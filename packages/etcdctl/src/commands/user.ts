@@ -6,6 +6,7 @@ import { changeAuth } from "./auth.ts";
 
 export const user = () =>
   command("user", "<subcommand>")
+    .group("Users", 2)
     .summary("Manage users")
     .examples("etcdctl user add alice", "etcdctl user grant-role alice reader")
     .subcommands(userAdd(), userGet(), userList(), userDelete(), userPasswd(), userGrantRole(), userRevokeRole());
@@ -38,6 +39,7 @@ async function nameAndPassword(context: CommandContext, given: string): Promise<
 
 const userGet = () =>
   command("get", "<user name> [options]")
+    .readsOnly()
     .summary("Print the roles of a user")
     .examples("etcdctl user get alice --detail")
     .completes("user")
@@ -60,6 +62,7 @@ const userGet = () =>
 
 const userList = () =>
   command("list")
+    .readsOnly()
     .summary("List all users")
     .examples("etcdctl user list")
     .run(async (context, args) => {

@@ -25,6 +25,8 @@ import { enumName } from "../print/answers.ts";
 
 export const watch = () =>
   command("watch", "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]")
+    .group("Keys", 7)
+    .readsOnly()
     .summary("Print changes of keys as they happen")
     .examples(
       "etcdctl watch foo",

@@ -35,14 +35,11 @@ export interface Trace {
 
 export type ContextMaker = (command: Command<CommandContext>, flags: Flags, io: Io, trace?: Trace) => CommandContext;
 
-/** Commands that gain nothing from the short start of the quick client, and so use the client library. */
-const LONG_JOB = /^\S+ (?:defrag|export|import|member replace|revert|space)\b/;
-
 /** Returns whether the command prints something that etcd's etcdctl does not have. */
 const hasOwnOutput = (command: Command<CommandContext>, flags: Flags): boolean =>
   command.path.some(({ isExtra }) => isExtra) ||
   ["yaml", "jsonl"].includes(flags.string("write-out")) ||
-  (command.fullName === "etcdctl snapshot save" && command.args[0] === "-");
+  (command.argumentKinds[0] === "file" && command.args[0] === "-");
 
 export function makeContext(
   command: Command<CommandContext>,
@@ -198,7 +195,7 @@ export function makeContext(
       });
       return openFully({ endpoints: [endpoint], tls, ...user });
     },
-    connect: (options) => connectWith(LONG_JOB.test(command.fullName) ? openFully : openForCalls, options),
+    connect: (options) => connectWith(command.isLongJob ? openFully : openForCalls, options),
     async connectFully(options) {
       const connected = await connectWith(openFully, options);
       if (io.err.isTerminal && !options?.isProbe) {

@@ -17,21 +17,8 @@ import { ACCESS, contextsPath, readContexts } from "./file.ts";
 type Guard = Pick<ActiveContext, "name" | "access" | "title">;
 type Invocation = Pick<CommandContext, "savedContext" | "flags" | "io">;
 
-/** A command that is missing here counts as a change. `txn`, `make-mirror` and `ui` ask for permission themselves. */
-const READING_COMMANDS: ReadonlySet<string> = new Set([
-  ...["get", "ls", "watch", "history", "deletions", "export", "txn", "make-mirror", "doctor", "top", "space", "ui"],
-  ...["endpoint health", "endpoint status", "endpoint hashkv", "member list", "alarm list", "downgrade validate"],
-  ...["lease list", "lease timetolive", "auth status", "user get", "user list", "role get", "role list"],
-  ...["snapshot save", "backup run"],
-]);
-
-/** With one of these flags, a command only reads. */
-const READING_FLAGS = ["dry-run", "listen"];
-
-export function onlyReads(command: AnyCommand, flags: Flags): boolean {
-  const name = command.fullName.replace(/^etcdctl /, "");
-  return READING_COMMANDS.has(name) || READING_FLAGS.some((flag) => command.findFlag(`--${flag}`) && flags.bool(flag));
-}
+export const onlyReads = (command: AnyCommand, flags: Flags): boolean =>
+  command.isReadOnly || command.readOnlyFlags.some((flag) => command.findFlag(`--${flag}`) && flags.bool(flag));
 
 /** @throws ExitError unless the cluster may be changed */
 export async function permitChange(active: Guard | undefined, flags: Flags, io: Io): Promise<void> {

@@ -25,4 +25,7 @@ const checkV2Store = () =>
     });
 
 export const check = () =>
-  command("check").summary("Check a stopped member before an upgrade").subcommands(checkV2Store());
+  command("check")
+    .group("Files of a stopped member", 7)
+    .summary("Check a stopped member before an upgrade")
+    .subcommands(checkV2Store());

@@ -7,6 +7,7 @@ import { runJob } from "../run-job.ts";
 
 export const defrag = () =>
   command("defrag")
+    .group("Files of a stopped member", 5)
     .summary("Defragment the database of a stopped member")
     .examples("etcdutl defrag --data-dir /var/lib/etcd")
     .flags(

@@ -51,6 +51,7 @@ async function selections(context: CommandContext, before: string, after: string
 
 export const diff = () =>
   command("diff", "<old> <new>")
+    .group("Snapshots and backups", 7)
     .summary("Compare the keys of two snapshots or data directories")
     .description(
       "Compares the current keys and values, ignoring revisions, and lists the prefixes that changed most: GROWTH is\n" +

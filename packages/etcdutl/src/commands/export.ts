@@ -7,6 +7,7 @@ import { withSource } from "../sources/open.ts";
 
 export const exportKeys = () =>
   command("export", "<source> [key]")
+    .group("Snapshots and backups", 5)
     .summary("Write keys as JSON lines, for etcdctl import")
     .description("Writes the same lines as `etcdctl export`, in the order of the keys. Without a key, writes all keys.")
     .examples(

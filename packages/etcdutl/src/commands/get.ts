@@ -31,6 +31,7 @@ const FORMATS = new Set(["json", "simple", "yaml"]);
 
 export const get = () =>
   command("get", "<source> <key>")
+    .group("Snapshots and backups", 3)
     .summary("Print keys of a snapshot, a backup or a stopped member")
     .description(
       "Prints the current keys and their values, as `etcdctl get` does. With -w yaml, the objects of a Kubernetes cluster are\n" +

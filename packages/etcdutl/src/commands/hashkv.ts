@@ -6,6 +6,7 @@ import { withDatabase } from "../snapshot-input.ts";
 
 export const hashKv = () =>
   command("hashkv", "<filename>")
+    .group("Snapshots and backups", 6)
     .summary("Print the hash of the keys and their history in a file")
     .examples("etcdutl hashkv backup.db --rev 1234")
     .flags(

@@ -7,6 +7,7 @@ const FORMATS = new Set(["json", "simple"]);
 
 export const history = () =>
   command("history", "<source> <key>")
+    .group("Snapshots and backups", 4)
     .summary("Print the changes of keys in a snapshot, a backup or a stopped member")
     .description(
       "Prints time, revision and kind of each change, oldest first; with -w json, one object per line with the whole value.\n" +

@@ -11,6 +11,7 @@ const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE
 
 export const inspect = () =>
   command("inspect", "<data dir>...")
+    .group("Files of a stopped member", 1)
     .summary("Find the most recent data directory among a cluster's members")
     .description(
       "Use this command after a cluster has lost its quorum. It checks the data directory of each stopped member like\n" +

@@ -5,6 +5,7 @@ import { withSource } from "../sources/open.ts";
 
 export const ls = () =>
   command("ls", "<source> [prefix]")
+    .group("Snapshots and backups", 2)
     .summary("List the keys and folders of a snapshot, a backup or a stopped member")
     .description("Prints what `etcdctl ls` prints for a cluster.")
     .examples(

@@ -7,6 +7,7 @@ import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
+    .group("Files of a stopped member", 6)
     .summary("Migrate a stopped member to another storage version or database format")
     .examples("etcdutl migrate --data-dir /var/lib/etcd --to bbolt")
     .flags(

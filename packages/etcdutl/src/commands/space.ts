@@ -33,6 +33,7 @@ interface BusyKey {
 
 export const space = () =>
   command("space", "<source>")
+    .group("Files of a stopped member", 4)
     .summary("Show the space used by each key prefix in a snapshot, a backup or a stopped member")
     .description(
       "STORED is the size of all revisions. HISTORY is the part that a compaction would remove: old values and deletions.\n" +

@@ -60,6 +60,7 @@ function uncheckedNote({ flags }: CommandContext, source: string, { verdict, bac
 
 export const verify = () =>
   command("verify", "[<filename or data dir>]")
+    .group("Files of a stopped member", 2)
     .summary("Check a snapshot, or all files of a stopped member, for damage")
     .flags(
       flag.string("data-dir", "Path to the etcd data dir, in place of the argument", { isPath: true }),

@@ -10,6 +10,7 @@ const repositoryOf = (name: string, args: readonly string[]): string =>
 
 export const backup = () =>
   command("backup", "<subcommand>")
+    .group("Backup and recovery", 1)
     .summary("Back up every change, for point-in-time restore")
     .examples("etcdctl backup run /backup/etcd", "etcdctl backup restore /backup/etcd --to-time='10m ago' --data-dir=d")
     .extra()
@@ -17,6 +18,7 @@ export const backup = () =>
 
 const backupRun = () =>
   command("run", "[options] <repository>")
+    .readsOnly()
     .summary("Write snapshots and all changes to a repository")
     .descriptionLines(
       "Saves a base snapshot, then appends every change until it is stopped. It",

@@ -6,6 +6,7 @@ import { contextAdd } from "./add.ts";
 
 export const context = () =>
   command("context", "<subcommand>")
+    .group("Cluster", 1)
     .summary("Save connection settings, and switch between clusters")
     .examples("etcdctl context add k8s --from=kubeadm", "etcdctl context use k8s", "etcdctl --context=prod get foo")
     .extra()

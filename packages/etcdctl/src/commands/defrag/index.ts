@@ -23,6 +23,8 @@ const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
 
 export const defrag = () =>
   command("defrag")
+    .group("Cluster", 9)
+    .longJob()
     .summary("Defragment members and release disk space")
     .descriptionLines(
       "A member of etcd 3.5 does not answer while it is defragmented. So --cluster",

@@ -4,6 +4,8 @@ import { fromFlags } from "../../sources/flags.ts";
 
 export const deletions = () =>
   command("deletions", "[options] [prefix]")
+    .group("Backup and recovery", 3)
+    .readsOnly()
     .summary("List what was deleted and is still missing, with the command that restores it")
     .descriptionLines(
       "Lists the keys that were deleted and are still missing or were replaced,",

@@ -21,6 +21,8 @@ import { pageJson, pageText } from "./page.ts";
 
 export const doctor = () =>
   command("doctor")
+    .group("Cluster", 2)
+    .readsOnly()
     .summary("Find out why the cluster is slow or fails")
     .descriptionLines(
       "Measures all members and names the member and the step that cause a problem:",

@@ -32,6 +32,7 @@ const HASTY_MS = 1_000;
 
 export const edit = () =>
   command("edit", "[options] <key>")
+    .group("Keys", 4)
     .summary("Edit the value of a key in an editor")
     .descriptionLines(
       "Opens $VISUAL, $EDITOR or vi, shows the difference, and writes the value if",

@@ -8,6 +8,8 @@ import { INVALID_INPUT } from "../../exit.ts";
 
 export const importKeys = () =>
   command("import", "[options] <file>")
+    .group("Backup and recovery", 6)
+    .longJob()
     .summary("Import keys from the output of export")
     .descriptionLines(
       "Reads the output of export, get -w json or get -w jsonl from a file, or from",

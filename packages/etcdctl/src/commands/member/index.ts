@@ -8,6 +8,7 @@ import { memberReplace } from "./replace.ts";
 
 export const member = () =>
   command("member", "<subcommand>")
+    .group("Cluster", 5)
     .summary("Manage cluster members")
     .examples("etcdctl member list -w table", "etcdctl member add four --peer-urls=http://10.0.0.4:2380")
     .subcommands(memberAdd(), memberRemove(), memberUpdate(), memberList(), memberPromote(), memberReplace());
@@ -38,6 +39,7 @@ const memberUpdate = () =>
 
 const memberList = () =>
   command("list")
+    .readsOnly()
     .summary("List all members")
     .description("Columns of the simple format: ID, status, name, peer URLs, client URLs, is learner.")
     .examples("etcdctl member list", "etcdctl member list -w table")

@@ -30,6 +30,7 @@ const RETRY_PAUSE_MS = 500;
 
 export const memberReplace = () =>
   command("replace", "<memberID> [options]")
+    .longJob()
     .summary("Replace a failed member")
     .descriptionLines(
       "Removes the member and adds a new one, by default with the same name and",

@@ -5,6 +5,8 @@ import { fromFlags } from "../../sources/flags.ts";
 
 export const revert = () =>
   command("revert", "[options] [key]")
+    .group("Backup and recovery", 4)
+    .longJob()
     .summary("Restore keys to an earlier revision")
     .descriptionLines(
       "Restores changed and deleted keys to their values at --rev, and deletes",

@@ -28,6 +28,7 @@ const PROBE_AFTER_MS = 1_000;
 /** Writes to FILE.part, checks the SHA-256 at the end, syncs and renames; a failure leaves no file behind. */
 export const snapshotSave = () =>
   command("save", "<filename>")
+    .readsOnly()
     .summary("Save a snapshot of a member's database to a file")
     .description("With `-` the snapshot goes to standard output. etcdutl reads compressed snapshots as they are.")
     .examples("etcdctl snapshot save backup.db", "etcdctl snapshot save --compress - | ssh host 'cat >backup.db.gz'")

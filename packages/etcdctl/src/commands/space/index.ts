@@ -30,6 +30,9 @@ const PAGE_TIMEOUT_MS = 60_000;
 
 export const space = () =>
   asLeaf(command("space", "[options] [prefix]"))
+    .group("Cluster", 8)
+    .readsOnly()
+    .longJob()
     .summary("Show which prefixes take up the database")
     .descriptionLines(
       "BYTES counts keys and their current values. The rest of the space in use",

@@ -22,6 +22,7 @@ import { fullDiskWarnings, fullLearnerWarnings, noRoomNote, raisedAgain, stillFu
 
 export const spaceRecover = () =>
   command("recover")
+    .longJob()
     .summary("Free space and disarm the NOSPACE alarm")
     .descriptionLines(
       "Compacts the history up to the latest revision, defragments all voters,",

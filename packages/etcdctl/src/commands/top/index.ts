@@ -18,6 +18,8 @@ const STATUS_TIMEOUT_MS = 1_000;
 
 export const top = () =>
   command("top", "[options] [prefix]")
+    .group("Cluster", 3)
+    .readsOnly()
     .summary("Show what a cluster is doing, live")
     .descriptionLines(
       "Shows requests by method and writes by prefix. For each member, shows the",

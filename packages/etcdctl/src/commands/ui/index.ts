@@ -7,6 +7,8 @@ const PORT_MAX = 65_535;
 
 export const ui = () =>
   command("ui", "[options] [prefix]")
+    .group("Keys", 9)
+    .readsOnly() // It asks for permission itself, before a change.
     .summary("Browse keys, their past and the cluster in a web page")
     .descriptionLines(
       "Serves one page on 127.0.0.1 until it is interrupted, and prints its",

@@ -29,6 +29,7 @@ async function salvageSource(context: CommandContext, request: Request): Promise
 
 export const salvage = () =>
   command("salvage", "<data dir or filename>")
+    .group("Files of a stopped member", 3)
     .summary("Writes a snapshot from the damaged files of a member that will not start")
     .description(
       "Reads what is left of the database and the log of a stopped member, or of a damaged snapshot, and writes a snapshot\n" +

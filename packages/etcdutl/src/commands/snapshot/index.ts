@@ -5,5 +5,6 @@ import { snapshotStatus } from "./status.ts";
 
 export const snapshot = () =>
   command("snapshot")
+    .group("Snapshots and backups", 1)
     .summary("Restore and check snapshots")
     .subcommands(snapshotRestore(), snapshotSave(), snapshotStatus());
