@@ -89,3 +89,4 @@ export { printVersion, versionFlag } from "./version.ts";
 export { aborted } from "./aborted.ts";
 export { keyCountText } from "./key-count.ts";
 export { Rate } from "./rate.ts";
+export { etcdctl as etcdctlName } from "./program-names.ts";

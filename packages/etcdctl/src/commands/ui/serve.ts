@@ -1,6 +1,6 @@
 // Opens the source, and serves the page until a signal arrives.
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
-import { aborted, ERROR, ExitError, keyText, terminalText } from "@etcd-ts/cli";
+import { aborted, ERROR, ExitError, etcdctlName, keyText, terminalText } from "@etcd-ts/cli";
 import { ALL_KEYS, type Selection } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -26,6 +26,12 @@ import { Writing } from "./writing.ts";
 
 /** The bundled page, by path; scripts/build/page.mjs defines it. */
 declare const __UI_FILES__: Readonly<Record<string, string>> | undefined;
+
+/** Returns the files of the page, whose texts then name the program as it is installed. */
+function pageFiles(): Record<string, string> {
+  const files = Object.entries(typeof __UI_FILES__ === "undefined" ? {} : __UI_FILES__);
+  return Object.fromEntries(files.map(([name, text]) => [name, text.replaceAll(/\betcdctl(?= )/g, etcdctlName)]));
+}
 
 export interface ServeOptions {
   readonly root: Uint8Array;
@@ -141,7 +147,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     using undoLog = new UndoLog();
     const writing = new Writing(context, { connect, mayWrite, root, encryption, stop });
     const calls = callsOf(context, options, { shown: source, writing, undoLog, cluster });
-    const files = typeof __UI_FILES__ === "undefined" ? {} : __UI_FILES__;
+    const files = pageFiles();
     using server = await listen(options.port, { files, calls, explain });
     const url = options.revision > 0 ? `${server.url}#/keys?rev=${options.revision}` : server.url;
     printer.print("report", { text: `${url}\n`, json: { url } });

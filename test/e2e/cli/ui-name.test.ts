@@ -1,0 +1,17 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import path from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { cleanEnvironment, httpGet, Member, ourBin, temporaryFolder } from "../harness/processes.ts";
+
+test("the web page names etcdctl as it is installed", async () => {
+  using folder = temporaryFolder("ui-name");
+  await using member = await Member.start({ dataDir: path.join(folder.path, "data") });
+  const program = path.join(folder.path, "etcdctl-ts");
+  fs.symlinkSync(path.join(ourBin, "etcdctl"), program);
+  const ui = spawn(program, ["ui", `--endpoints=${member.endpoint}`], { env: cleanEnvironment({}) });
+  onTestFinished(() => void ui.kill());
+  const script = await httpGet(`${String(await once(ui.stdout, "data")).trim()}page.js`);
+  expect(new Set(script.match(/etcdctl\S* /g))).toEqual(new Set(["etcdctl-ts "]));
+});
