@@ -6,5 +6,5 @@ const { statfsSync } = fs;
 fs.statfsSync = (...args) => {
   const stats = statfsSync(...args);
   const bavail = Math.floor(Number(process.env.TIGHT_DISK_BYTES ?? 1e6) / stats.bsize);
-  return fs.existsSync(process.env.TIGHT_DISK_FILE) ? { ...stats, bavail, blocks: 10 * bavail } : stats;
+  return fs.existsSync(process.env.TIGHT_DISK_FILE) ? { ...stats, bavail, bfree: bavail, blocks: 10 * bavail } : stats;
 };

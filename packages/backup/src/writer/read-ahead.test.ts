@@ -43,7 +43,11 @@ it("readAhead() reads its source to the end while the consumer stands still", as
 
 it.each([
   ["cannot be written", () => vi.stubEnv("TMPDIR", "/dev/null/none"), 5],
-  ["is nearly full", () => vi.spyOn(fs, "statfsSync").mockReturnValue({ bavail: 20, bsize: 1000 } as never), 15],
+  [
+    "is nearly full",
+    () => vi.spyOn(fs, "statfsSync").mockReturnValue({ bavail: 5, bfree: 5, blocks: 100, bsize: 4096 } as never),
+    15,
+  ],
 ])("readAhead() follows the consumer, and says so once, if TMPDIR %s", async (_, stage, readMax) => {
   stage();
   const { state, pieces } = counted();

@@ -3,7 +3,6 @@
 // etcd returns past changes only to a watch. For each 1,000 revisions that it sends, it reads all later ones again, and
 // lets no write through meanwhile. A snapshot holds the same history and blocks no write, but it moves the whole
 // database. So a snapshot is taken only where the watch would block writes for seconds.
-import fs from "node:fs";
 import os from "node:os";
 import { bar, humanBytes, openTemporaryFile, type Progress, startProgress } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
@@ -17,6 +16,7 @@ import {
   type Revisions,
   type Source,
 } from "@etcd-ts/sources";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import type { CommandContext, Connected, CtlClient } from "../context.ts";
 import { errorText, isRefused } from "../errors.ts";
 import { type ClusterKeys, type ClusterKeysOptions, clusterKeys } from "./cluster-keys.ts";
@@ -157,7 +157,6 @@ export function clusterSource(
 
 function requireRoom(bytes: number): void {
   openTemporaryFile()[Symbol.dispose]();
-  const { bavail, bsize } = fs.statfsSync(os.tmpdir());
-  if (bytes <= bavail * bsize * FREE_SPACE_SHARE_MAX) return;
+  if (bytes <= freeBytesOf(os.tmpdir()) * FREE_SPACE_SHARE_MAX) return;
   throw new Error(`${os.tmpdir()} has too little free space for ${humanBytes(bytes)}; set TMPDIR to a larger disk`);
 }

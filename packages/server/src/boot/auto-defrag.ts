@@ -2,6 +2,7 @@
 import fs from "node:fs/promises";
 import path from "node:path";
 import { AlarmType } from "@etcd-ts/client/wire";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { electionTimeoutMs, parseRule } from "../config/index.ts";
 import { AutoDefrag, type EtcdServer, PROBE, parseTurn } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
@@ -9,7 +10,7 @@ import { parseDailyWindow } from "../lib/daily-window.ts";
 import { orAborted, withEitherSignal } from "../lib/wait.ts";
 import type { MvccStore } from "../mvcc/index.ts";
 import { dataDirPaths } from "../storage/index.ts";
-import { DEFRAG_STAMP, freeBytesOf } from "../storage/internal.ts";
+import { DEFRAG_STAMP } from "../storage/internal.ts";
 import type { MemberFiles } from "./files.ts";
 import { peerClient } from "./peers.ts";
 import type { Start } from "./types.ts";

@@ -1,5 +1,6 @@
 /** Tells when the disk is too full for further writes, while there is still room to recover. */
 import fs from "node:fs";
+import { diskSpaceOf } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../../lib/go-format.ts";
 import type { Backend } from "../../storage/index.ts";
 import type { Environment } from "../environment.ts";
@@ -21,14 +22,8 @@ interface Disk {
 
 /** A disk that reports no size, as some network file systems do, never counts as full. */
 function diskOf(path: string): Disk {
-  try {
-    const { bavail, blocks, bsize } = fs.statfsSync(path);
-    const reserveBytes = Math.min(LOG_RESERVE_BYTES, blocks * bsize * LOG_RESERVE_SHARE);
-    if (blocks > 0) return { freeBytes: bavail * bsize, hasLogReserve: bavail * bsize >= reserveBytes };
-  } catch {
-    // The next write fails with a better message.
-  }
-  return { freeBytes: Number.POSITIVE_INFINITY, hasLogReserve: true };
+  const { freeBytes = Number.POSITIVE_INFINITY, totalBytes = 0 } = diskSpaceOf(path) ?? {};
+  return { freeBytes, hasLogReserve: freeBytes >= Math.min(LOG_RESERVE_BYTES, totalBytes * LOG_RESERVE_SHARE) };
 }
 
 export class DiskRoom {

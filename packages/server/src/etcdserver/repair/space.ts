@@ -1,6 +1,6 @@
 /** Disk space of a repair. A repair that filled the disk would end the member, whose log the quorum may need. */
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../../lib/go-format.ts";
-import { freeBytesOf } from "../../storage/internal.ts";
 import { RESERVE_BYTES } from "../snapshots/received-databases.ts";
 
 const shortageText = (neededBytes: number, freeBytes: number): string =>
@@ -11,6 +11,6 @@ const shortageText = (neededBytes: number, freeBytes: number): string =>
 export function spaceShortage(dir: string, databaseBytes: number): string | undefined {
   // The leader's database is stored as it arrives, and then converted.
   const neededBytes = 2 * databaseBytes + RESERVE_BYTES;
-  const freeBytes = freeBytesOf(dir) ?? neededBytes;
+  const freeBytes = freeBytesOf(dir);
   return freeBytes < neededBytes ? shortageText(neededBytes, freeBytes) : undefined;
 }

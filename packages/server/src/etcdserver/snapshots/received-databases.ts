@@ -6,10 +6,10 @@
  * read the database never starts again.
  */
 import path from "node:path";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import type { Clock } from "../../lib/clock.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import { importBolt, importBoltInWorker, type SnapStore, systemFiles } from "../../storage/index.ts";
-import { freeBytesOf } from "../../storage/internal.ts";
 
 /** Left free for the log. */
 export const RESERVE_BYTES = 1024 * 1024;
@@ -54,7 +54,7 @@ export class ReceivedDatabases {
   }
 
   #freeBytes(): number {
-    return freeBytesOf(this.#snaps.dir) ?? Number.POSITIVE_INFINITY;
+    return freeBytesOf(this.#snaps.dir);
   }
 
   /** Throws as soon as the conversion would no longer fit. A full disk would end the member at its next log entry. */

@@ -1,6 +1,6 @@
 /** An open LMDB file with its writer. */
-import fs from "node:fs";
 import path from "node:path";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import type { DamageError } from "../../lib/damage.ts";
 import { type Committer, InlineCommitter, WorkerCommitter, type WorkerSettings } from "./committer.ts";
 import { Environment } from "./environment.ts";
@@ -85,11 +85,5 @@ export async function openDatabaseFile(file: string, options: BackendOptions): P
 
 /** Returns the reason of a failed write. LMDB reports most disk errors as "Input/output error", even a full disk. */
 export function writeFailureReason(error: Error, file: string): string {
-  try {
-    const { bavail, bsize } = fs.statfsSync(path.dirname(file));
-    if (bavail * bsize < FULL_DISK_BYTES) return NO_SPACE;
-  } catch {
-    // The disk may be unavailable.
-  }
-  return error.message;
+  return freeBytesOf(path.dirname(file)) < FULL_DISK_BYTES ? NO_SPACE : error.message;
 }

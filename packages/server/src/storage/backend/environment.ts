@@ -5,6 +5,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { type Database, open, type RootDatabase } from "lmdb";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
@@ -257,8 +258,7 @@ export class Environment {
    */
   requireSpace(bytes: number): void {
     const { fileBytes, inUseBytes } = this.fileSizes();
-    const { bavail, bsize } = fs.statfsSync(path.dirname(this.#path));
-    if (bavail * bsize + fileBytes - inUseBytes >= bytes) return;
+    if (freeBytesOf(path.dirname(this.#path)) + fileBytes - inUseBytes >= bytes) return;
     throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
   }
 

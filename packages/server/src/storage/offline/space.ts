@@ -4,6 +4,7 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../../lib/go-format.ts";
 import { SUM_BYTES } from "../backend/sums.ts";
 import { BUCKETS } from "../backend/types.ts";
@@ -26,16 +27,6 @@ const INDEX_ROW_BYTES = 49;
 const SORT_ROW_BYTES = 52;
 /** Size of a node's offset in its page. */
 const NODE_OFFSET_BYTES = 2;
-
-export function freeBytesOf(dir: string): number | undefined {
-  try {
-    const { bavail, bsize } = fs.statfsSync(dir);
-    return bavail * bsize;
-  } catch {
-    // The write itself will fail with a better message.
-    return undefined;
-  }
-}
 
 /** Returns the size of the pages that the tables of an LMDB file use; at most that of the file, which may be damaged. */
 export function usedBytesOfLmdb(file: string): number {
@@ -64,7 +55,7 @@ export function nearestExisting(dir: string): string {
  */
 export function requireSpace(dir: string, estimatedBytes: number, options: JobOptions, plan?: () => number): void {
   const free = (options.freeBytes ?? freeBytesOf)(nearestExisting(dir));
-  if (free === undefined || free >= estimatedBytes) return;
+  if (free >= estimatedBytes) return;
   const neededBytes = plan ? Math.min(estimatedBytes, plan() + MARGIN_BYTES) : estimatedBytes;
   if (free >= neededBytes) return;
   throw new OfflineError(
