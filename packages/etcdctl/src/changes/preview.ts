@@ -10,7 +10,7 @@ export async function printPreview(printer: Printer, plan: Plan, { contentOf }: 
     kv && isSecret(readKubernetes(kv.value)) ? { ...kv, value: new Uint8Array(0) } : kv;
   for (const { change } of plan) {
     const { kv, prevKv } = change;
-    if (printer.format === "simple") {
+    if (printer.isForPeople) {
       const readObject = (value: Uint8Array) => readWithoutSecrets(contentOf?.(kv.key, value) ?? value);
       // Beside a value that is no object, one in JSON would be compared as text.
       const isMixed = prevKv && (readObject(prevKv.value) === undefined) !== (readObject(kv.value) === undefined);

@@ -89,7 +89,8 @@ const endpointStatus = () =>
       printer.print("endpointStatus", list);
       if (
         isPerson(context.io) &&
-        printer.format === "simple" &&
+        printer.isForPeople &&
+        !printer.isTable &&
         list.some(({ status }) => status.storageVersion !== "")
       ) {
         context.io.err.write("These are the columns of etcdctl 3.5. For those of 3.6, add -w table.\n");

@@ -29,7 +29,7 @@ interface Job {
   /** Prepares the values that are printed. */
   readonly readable: (range: RangeResponse) => RangeResponse;
   /** Checks the flags against the output format. */
-  readonly check: (format: string) => void;
+  readonly check: (printer: Printer) => void;
 }
 
 /** Returns the first key that it has found. */
@@ -89,7 +89,7 @@ export async function getFromSource(
     else printer.print("get", responseOf(all), options);
   };
   const checked = (printer: Printer): Printer => {
-    check(printer.format);
+    check(printer);
     printer.require("get");
     return printer;
   };

@@ -13,6 +13,7 @@ import { type Client, canPage, rangePages } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import type { ValueReader } from "@etcd-ts/kubernetes";
 import { searchFlags, searchPatterns } from "@etcd-ts/sources";
+import type { Printer } from "../print/printer.ts";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { hasRevisionFilter } from "@etcd-ts/client/internal";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
@@ -70,11 +71,11 @@ export const get = () =>
       const request = rangeRequest(flags, isSearch && args.length === 0 ? [""] : args, { isSearch });
       const valueOnly = flags.bool("print-value-only") || flags.bool("for-apply");
       const options = { valueOnly, managedFields: flags.bool("show-managed-fields") };
-      const check = (format: string): void => {
-        if (flags.bool("count-only") && format !== "fields") {
+      const check = (printer: Printer): void => {
+        if (flags.bool("count-only") && !printer.has("count")) {
           throw badArgs("--count-only is only for `--write-out=fields`");
         }
-        if (valueOnly && format !== "simple" && format !== "yaml") {
+        if (valueOnly && !printer.has("values")) {
           throw badArgs("print-value-only is only for `--write-out=simple`");
         }
       };
@@ -109,14 +110,14 @@ export const get = () =>
         const response = streaming
           ? await streamedRange(streaming, request)
           : await client.call(KV.methods.range, request, { timeoutMs, timesOutOnSilence: true });
-        check(printer.format);
+        check(printer);
         printer.print("get", readable(response), options);
         return response.kvs[0];
       };
       const { pagedRange } = printer;
       // To sort or filter, etcd loads the whole rest of the range, so each page would cost it as much as one request.
       if (streaming || !pagedRange || !canPage(request) || hasRevisionFilter(request))
-        return printResultHint(context, await printAtOnce());
+        return await printResultHint(context, await printAtOnce());
       // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
       // A signal would load the full client, and the end of the command ends its calls anyway.
       const call: Client["call"] = (method, page, given) =>
@@ -129,7 +130,7 @@ export const get = () =>
         let end = { more: false, count: 0 };
         let first: KeyValue | undefined;
         for await (const page of rangePages({ call }, request, { timeoutMs })) {
-          if (!pages) check(printer.format);
+          if (!pages) check(printer);
           pages ??= pagedRange(options);
           pages.page(readable(page));
           first ??= page.kvs[0];
@@ -144,7 +145,7 @@ export const get = () =>
         if (isLost && pages) return printAtOnce();
         throw error;
       });
-      printResultHint(context, first);
+      await printResultHint(context, first);
     });
 
 /** Returns what applies --encryption-config and --for-apply; undefined if values are printed as they are stored. */
@@ -172,8 +173,9 @@ async function streamedRange({ client, timeoutMs }: Connected<CtlClient>, reques
 }
 
 /** On a terminal, reports that no keys were found, or suggests `-w yaml` for binary Kubernetes objects. */
-function printResultHint({ flags, io }: CommandContext, first: KeyValue | undefined): void {
-  if (!isPerson(io) || flags.string("write-out") !== "simple") return;
+async function printResultHint(context: CommandContext, first: KeyValue | undefined): Promise<void> {
+  const { io } = context;
+  if (!isPerson(io) || !(await context.printer()).isForPeople) return;
   if (!first) io.err.write("No keys found.\n");
   else if (fromBytes(first.value.subarray(0, 4)) === "k8s\0")
     io.err.write("Kubernetes objects are readable with: -w yaml\n");

@@ -99,5 +99,5 @@ const leaseKeepAlive = () =>
       } catch (error) {
         throw exitWith(BAD_CONNECTION, error);
       }
-      if (printer.format === "simple") context.io.out.write(`lease ${hex16(id)} expired or revoked.\n`);
+      printer.note(`lease ${hex16(id)} expired or revoked.\n`);
     });

@@ -141,7 +141,11 @@ export interface PagedRange {
 /** Printers by kind of response; a kind without a printer is not supported by the format. */
 export type Format = { readonly [K in AnswerKind]?: (target: PrintTarget, answer: Answers[K]) => void } & {
   readonly pagedRange?: PagedRange;
+  readonly isForPeople?: true;
+  readonly rangeParts?: readonly RangePart[];
 };
+
+export type RangePart = "count" | "values";
 
 /** Prints a whole range as one page. */
 export function printRange({ first, keys, last }: PagedRange, target: PrintTarget, range: wire.RangeResponse): void {

@@ -56,6 +56,7 @@ const pagedRange: PagedRange = {
 };
 
 export const fields: Format = {
+  rangeParts: ["count"],
   pagedRange,
   get: (target, range) => printRange(pagedRange, target, range),
   put(target, { header, prevKv }) {

@@ -13,7 +13,7 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import type { RangeResponse } from "@etcd-ts/client/wire";
-import type { AnswerKind, Answers, Format, PagedRange, PrintOptions, PrintTarget } from "./answers.ts";
+import type { AnswerKind, Answers, Format, PagedRange, PrintOptions, PrintTarget, RangePart } from "./answers.ts";
 import { simple } from "./simple.ts";
 
 const formats: Readonly<Record<string, () => Format | Promise<Format>>> = {
@@ -123,7 +123,16 @@ export async function openPrinter(
     return print;
   };
   return {
-    format: name,
+    /** Whether people read the output. If not, standard output gets only data, and no list is cut short. */
+    isForPeople: format.isForPeople === true,
+    /** Whether the format can print only the count of a range, or only its values. */
+    has: (part: RangePart): boolean => format.rangeParts?.includes(part) === true,
+    /** Whether the format draws borders, and has the columns of the latest etcdctl. */
+    isTable: name === "table",
+    /** Prints text that accompanies the result, such as a plan or progress. Data formats omit it. */
+    note(text: string): void {
+      if (format.isForPeople) sink.write(text);
+    },
     /** Checks the format before a long command. @throws ExitError if it does not support this kind of response */
     require: (kind: AnswerKind): void => void printerOf(kind),
     /** @throws ExitError if the format does not support this kind of response */

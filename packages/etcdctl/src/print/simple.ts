@@ -24,6 +24,8 @@ const pagedRange: PagedRange = {
 };
 
 export const simple: Format = {
+  isForPeople: true,
+  rangeParts: ["values"],
   pagedRange,
   get: (target, range) => printRange(pagedRange, target, range),
   put(target, { prevKv }) {

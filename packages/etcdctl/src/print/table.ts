@@ -5,6 +5,7 @@ import { hashRows, healthRows, memberRows, statusRows } from "./rows.ts";
 const printTable = (rows: Rows, target: PrintTarget): void => target.out(renderTable(rows, target));
 
 export const table: Format = {
+  isForPeople: true,
   memberList: (target, answer) => printTable(memberRows(answer), target),
   endpointHealth: (target, answer) => printTable(healthRows(answer), target),
   endpointStatus(target, answer) {

@@ -32,6 +32,7 @@ const pagedRange: PagedRange = {
 };
 
 export const yaml: Format = {
+  rangeParts: ["values"],
   ...formatOf((target, value, kind) => {
     const separator = kind === "watch" || target.hasPrinted ? "---\n" : "";
     target.out(separator + textOf(value, target));

@@ -48,9 +48,7 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     ...[humanBytes(size), humanBytes(free), percent(free, size), isChosen ? "yes" : "no"],
     `${voter.endpoint}${voter.isLeader ? " (leader)" : ""}`,
   ]);
-  const log = (text: string): void => {
-    if (printer.format !== "json") io.out.write(text);
-  };
+  const log = printer.note;
   log(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
   const notChecked = chosen.flatMap(({ unchecked }) => unchecked ?? []);
   io.err.write([...learnerNotes(found), ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));

@@ -75,7 +75,7 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
   // What precedes an entry that is too old is too old as well, even if its own time is unknown.
   const tooOld = entries.findIndex(({ timeMs }) => timeMs !== undefined && timeMs < sinceMs);
   const listed = entries.slice(0, tooOld < 0 ? undefined : tooOld).filter((each) => flags.bool("all") || isOpen(each));
-  const limit = printer.format !== "json" || flags.changed("limit") ? flags.number("limit") : 0;
+  const limit = printer.isForPeople || flags.changed("limit") ? flags.number("limit") : 0;
   const shown = listed.slice(0, limit || undefined);
   const commandOf = (group: readonly Deletion[]): string => revertCommand(context, group, search);
   const together = adjacentGroups(listed)

@@ -122,7 +122,7 @@ async function editKey(
         throw unwritten("--resume does not merge; add that change to your text, and use --yes");
       io.err.write("Your text replaces the value as it is now:\n");
     }
-    const out = flags.string("write-out") === "simple" ? io.out : io.err;
+    const out = (await context.printer()).isForPeople ? io.out : io.err;
     out.write(changeText(before, value, await openColors(flags.string("color"), out.isTerminal, io.env)));
     if (isJson(before) && !isJson(value))
       io.err.write("Warning: the old value is valid JSON, and the new one is not.\n");

@@ -46,7 +46,7 @@ export async function addMember(
   const request = { peerUrls: checkedUrls(urls), isLearner };
   const response = await client.call(Cluster.methods.memberAdd, request, { timeoutMs });
   printer.print("memberAdd", response);
-  if (printer.format !== "simple") return;
+  if (!printer.isForPeople) return;
   const cluster = response.members.flatMap((member) =>
     member.peerUrls.map((url) => `${member.id === response.member?.id ? name : member.name}=${url}`),
   );

@@ -129,7 +129,7 @@ export const space = () =>
       if (isMisspelt && (list[0]?.sums[1] ?? 0) === 0) {
         throw badArgs(`no key starts with "${prefix}"; did you mean: etcdctl space recover`);
       }
-      if (printer.format !== "json" && dbSize !== undefined && dbSizeInUse !== undefined) {
+      if (printer.isForPeople && dbSize !== undefined && dbSizeInUse !== undefined) {
         const parts = `${humanBytes(dbSizeInUse)} in use, ${humanBytes(dbSize - dbSizeInUse)} free`;
         io.out.write(`database of ${terminalText(endpoint)}: ${humanBytes(dbSize)}, ${parts}\n`);
       }

@@ -62,9 +62,7 @@ async function recover(context: CommandContext): Promise<void> {
   context.prepare();
   const printer = await context.printer();
   printer.require("report");
-  const log = (line: string): void => {
-    if (printer.format !== "json") io.out.write(`${terminalText(line)}\n`);
-  };
+  const log = (line: string): void => printer.note(`${terminalText(line)}\n`);
   await warnOfSeveralClusters(context);
   if (!(await hasSpaceAlarm(context))) {
     printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });

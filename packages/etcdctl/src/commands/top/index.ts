@@ -59,7 +59,13 @@ export const top = () =>
       using sampler = flags.bool("writes") ? new WriteSampler(connected.client, prefixRange(root)) : undefined;
       const refresh = refresher(io, new Poller(io, connected, targets), sampler);
       const viewBy = (state: State, order: Order): View => viewOf(state, { flags, root, order });
-      if (printer.format === "simple" && io.out.isTerminal && io.env["TERM"] !== "dumb" && !flags.bool("once")) {
+      if (
+        printer.isForPeople &&
+        !printer.isTable &&
+        io.out.isTerminal &&
+        io.env["TERM"] !== "dumb" &&
+        !flags.bool("once")
+      ) {
         return await showLive(context, intervalMs, refresh, viewBy);
       }
       await refresh();
