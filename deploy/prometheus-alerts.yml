@@ -60,10 +60,14 @@ groups:
         annotations: { summary: "The database has 80% of the size at which writes stop. Run etcdctl space." }
       # Only etcd-ts exports the metrics of the next four rules.
       - alert: EtcdDiskNearlyFull
-        expr: last_over_time(etcd_ts_disk_free_bytes[5m]) < last_over_time(etcd_ts_database_file_bytes[5m])
+        expr: >-
+          last_over_time(etcd_ts_disk_free_bytes[5m]) < last_over_time(etcd_ts_database_file_bytes[5m])
+          or last_over_time(etcd_ts_disk_free_bytes[5m]) < 3 * last_over_time(etcd_ts_disk_reserve_bytes[5m])
+          or last_over_time(etcd_ts_wal_disk_free_bytes[5m]) < 3 * last_over_time(etcd_ts_wal_disk_reserve_bytes[5m])
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "The disk has no room for a copy of the database file. Run etcdctl doctor." }
+        annotations:
+          { summary: "A disk of the member is close to the limit at which it refuses writes. Run etcdctl doctor." }
       - alert: EtcdDatabaseDamaged
         expr: last_over_time(etcd_ts_database_damaged[5m]) == 1 or increase(etcd_ts_database_repairs_total[1h]) > 0
         labels: { severity: critical }

@@ -113,24 +113,13 @@ describe.runIf(hasSmallDisks)("the advice on a full disk of etcd-ts ends with a 
       (await run("etcdctl", [`--endpoints=${endpoint}`, "put", "k", "v"])).stderr.includes("space exceeded"),
     );
 
-    const usage = String.raw`[\d.]+ kB of 2.1 GB, and its disk has [\d.]+ ${name === "data" ? "M" : "[MGT]"}B free`;
-    const found = await finding(endpoint, /NOSPACE/);
-    expect(found.text).toMatch(new RegExp(`${usage}.*--wal-dir.*Free space there`));
-    if (name === "data")
-      expect(found).toMatchObject({
-        command: "df -h",
-        nextOn: "default",
-        text: expect.not.stringContaining("is enough"),
-      });
-    const { code, stderr } = await recover(endpoint);
-    expect([code, stderr]).toEqual([1, expect.stringMatching(new RegExp(`Error: .*${usage}.*Free space there`))]);
-    expect(stderr).not.toContain("--quota-backend-bytes");
+    const shortage = /refuses writes, because the disk of its write-ahead log has [\d.]+ MB free.*Free space there/;
+    expect(await finding(endpoint, shortage)).toMatchObject({ command: "df -h", nextOn: "default" });
+    expect(await recover(endpoint)).toMatchObject({ code: 1, stderr: expect.stringMatching(shortage) });
+    expect(await ctl(endpoint, "alarm", "list")).toBe("");
 
     fs.rmSync(`${disk.root}/other`);
-    await until("a key is written", async () => {
-      await ctl(endpoint, "alarm", "disarm");
-      return ctl(endpoint, "put", "k", "v");
-    });
+    await until("a key is written", () => ctl(endpoint, "put", "k", "v"));
   });
 
   it("if the keys fill it, and a defragmentation does not fit", async () => {
@@ -141,7 +130,7 @@ describe.runIf(hasSmallDisks)("the advice on a full disk of etcd-ts ends with a 
     await using client = await connect({ endpoints: member.endpoint });
     await expect(putMany(client, 1000, 200_000)).rejects.toThrow("database space exceeded");
     await ctl(member.endpoint, "del", "large/1", "large/3");
-    expect((await finding(member.endpoint, /NOSPACE/)).text).toContain("run `etcdctl space recover`");
+    expect((await finding(member.endpoint, /refuses writes/)).text).toContain("run `etcdctl space recover`");
     expect(await recover(member.endpoint)).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("writes are accepted again"),

@@ -46,7 +46,7 @@ async function stalledDownload({ clientUrl }: Member): Promise<void> {
 }
 
 describe.runIf(hasSmallDisks)("a disk that fills", () => {
-  test("with history and the log raises NOSPACE; the member serves reads, starts again and recovers", async () => {
+  test("with history and the log refuses writes; the member serves reads, starts again and recovers", async () => {
     using folder = temporaryFolder("full-disk");
     const dataDir = path.join(folder.path, "data");
     using disk = await smallDisk(dataDir, 40 * MIB, ourBin);
@@ -68,7 +68,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await putPods(second, 0);
   }, 240_000);
 
-  test("with the pages that a stalled download holds raises NOSPACE, and ends the download", async () => {
+  test("with the pages that a stalled download holds ends the download", async () => {
     using folder = temporaryFolder("full-disk");
     const dataDir = path.join(folder.path, "data");
     using disk = await smallDisk(dataDir, 24 * MIB, ourBin);
@@ -78,7 +78,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await stalledDownload(member);
     const churn = async () =>
       client.call(KV.methods.compact, { revision: await putPods(member, 0), physical: true }, { timeoutMs: 60_000 });
-    // The download may end before the alarm is raised.
+    // The download may end before a write is refused.
     await until("the download is ended", async () => {
       await churn().catch((error) => expect(error.message).toContain("database space exceeded"));
       return member.log.includes("ended a snapshot download");
@@ -102,7 +102,6 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     expect(await ctl(member, "get", "pod/7", "--keys-only")).toContain("pod/7");
     fs.rmSync(`${disk.root}/other`);
     await compaction;
-    await ctl(member, "alarm", "disarm");
     await putPods(member, 50);
 
     expect(() => fs.writeFileSync(`${disk.root}/other`, Buffer.alloc(24 * MIB))).toThrow("ENOSPC");

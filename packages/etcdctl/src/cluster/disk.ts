@@ -1,37 +1,43 @@
-// The disk of a member, as every command must understand it. Only etcd-ts reports it, and raises NOSPACE for it.
+// The disks of a member, as every command must understand them. Only etcd-ts reports them.
 import { humanBytes } from "@etcd-ts/cli";
 import type { Metrics } from "./metrics.ts";
 
-export const FREE_METRIC = "etcd_ts_disk_free_bytes";
 export const FILE_METRIC = "etcd_ts_database_file_bytes";
-/** The most that etcd-ts keeps free for its log: docs/reference/maintenance.md. */
-const LOG_RESERVE_BYTES = 64 * 2 ** 20;
+const METRICS = [
+  { holds: "database", free: "etcd_ts_disk_free_bytes", reserve: "etcd_ts_disk_reserve_bytes" },
+  { holds: "write-ahead log", free: "etcd_ts_wal_disk_free_bytes", reserve: "etcd_ts_wal_disk_reserve_bytes" },
+] as const;
 
 export interface Disk {
+  readonly holds: (typeof METRICS)[number]["holds"];
   readonly freeBytes: number;
+  /** With less free space than this, the member refuses writes. 0 if it reports none. */
+  readonly reserveBytes: number;
   /** Size of the database file. */
   readonly fileBytes: number;
+  /** The name of the metric with the free space. */
+  readonly metric: string;
 }
 
-/** Returns undefined if the member does not report its free space. */
-export function diskOf(metrics: Metrics | undefined): Disk | undefined {
-  const [freeBytes, fileBytes] = [metrics?.value(FREE_METRIC), metrics?.value(FILE_METRIC)];
-  return freeBytes === undefined || fileBytes === undefined || !Number.isFinite(freeBytes)
-    ? undefined
-    : { freeBytes, fileBytes };
-}
+/** Returns the disks whose free space the member reports. */
+export const disksOf = (metrics: Metrics | undefined): readonly Disk[] =>
+  METRICS.map(({ holds, free, reserve }) => ({
+    holds,
+    freeBytes: metrics?.value(free) ?? Number.NaN,
+    reserveBytes: metrics?.value(reserve) ?? 0,
+    fileBytes: metrics?.value(FILE_METRIC) ?? 0,
+    metric: free,
+  })).filter(({ freeBytes }) => Number.isFinite(freeBytes));
 
-export const isNearlyFull = ({ freeBytes, fileBytes }: Disk): boolean => freeBytes < fileBytes / 2;
+export const diskText = ({ holds, freeBytes }: Disk): string =>
+  `the disk of its ${holds} has ${humanBytes(freeBytes)} free`;
 
-/** Returns false if this disk has too much room to be the cause of NOSPACE. */
-export const mayRaiseAlarm = (disk: Disk | undefined): disk is Disk =>
-  disk !== undefined && (isNearlyFull(disk) || disk.freeBytes < LOG_RESERVE_BYTES);
+export const isShort = ({ freeBytes, reserveBytes }: Disk): boolean => freeBytes < reserveBytes;
 
-export const diskText = (disk: Disk | undefined): string =>
-  disk
-    ? `its disk has ${humanBytes(disk.freeBytes)} free beside a database file of ${humanBytes(disk.fileBytes)}`
-    : "the free space of its disk is unknown";
-
-export const DISK_ADVICE =
-  "etcd-ts also raises NOSPACE when the disk of its data directory or of its --wal-dir is nearly full. " +
-  "Free space there or enlarge the disk, and then run `etcdctl alarm disarm`";
+/** Describes a short disk, and tells whether the database is large enough to make up for what is missing. */
+export const shortageOf = (member: string, disk: Disk) => ({
+  text:
+    `${member} refuses writes, because ${diskText(disk)} and needs ${humanBytes(disk.reserveBytes)}. ` +
+    "Free space there or enlarge the disk, and it accepts writes again by itself",
+  canShrinkEnough: disk.freeBytes + disk.fileBytes > disk.reserveBytes,
+});

@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, exitSilently, startProgress, terminalText } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
-import { type Disk, diskOf } from "../cluster/disk.ts";
+import { type Disk, disksOf } from "../cluster/disk.ts";
 import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../cluster/member-metrics.ts";
 import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
@@ -37,7 +37,7 @@ export interface MemberFacts {
   readonly quota: number | undefined;
   readonly isOwnServer: boolean;
   /** Undefined if the member does not report it. */
-  readonly disk: Disk | undefined;
+  readonly disks: readonly Disk[];
   /** Says which checks cannot run, if its metrics cannot be read. */
   readonly unchecked: string | undefined;
 }
@@ -109,7 +109,7 @@ export class MaintainedCluster implements AsyncDisposable {
     ];
     const text = `cannot read the metrics of ${terminalText(at.endpoint)}, so ${lacking.join(" and ")} ${lacking.length > 1 ? "are" : "is"} unknown: ${METRICS_ADVICE}`;
     const unchecked = lacking.length > 0 ? text : undefined;
-    return { quota, isOwnServer: isOwnServer(metrics), disk: diskOf(metrics), unchecked };
+    return { quota, isOwnServer: isOwnServer(metrics), disks: disksOf(metrics), unchecked };
   }
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */

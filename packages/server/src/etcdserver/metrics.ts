@@ -39,12 +39,19 @@ export function serverMetrics(registry: Registry, cluster: Cluster, config: Conf
 }
 
 /** Returns the metrics that are read from the running server. */
-export function serverGauges({ diskFreeBytes, pendingProposals, quotaBytes }: Server): Family[] {
+export function serverGauges({ disks: { database, wal }, pendingProposals, quotaBytes }: Server): Family[] {
   return [
     gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals),
     // Negative without a quota, as in etcd. Alerts divide by it, and would take 0 for a full quota.
     gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes || -1),
-    gauge("etcd_ts_disk_free_bytes", "Free space on the disk of the database.", diskFreeBytes),
+    gauge("etcd_ts_disk_free_bytes", "Free space on the disk of the database.", database.freeBytes),
+    gauge(
+      "etcd_ts_disk_reserve_bytes",
+      "Free space for the database below which writes are refused.",
+      database.reserveBytes,
+    ),
+    gauge("etcd_ts_wal_disk_free_bytes", "Free space on the disk of the write-ahead log.", wal.freeBytes),
+    gauge("etcd_ts_wal_disk_reserve_bytes", "Free space for the log below which writes are refused.", wal.reserveBytes),
   ];
 }
 

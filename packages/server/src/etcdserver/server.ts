@@ -21,7 +21,7 @@ import { refusalBeforeLog } from "./apply/admission.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
 import { CatchUp } from "./apply/catch-up.ts";
-import { DiskRoom } from "./apply/disk-room.ts";
+import { DiskRoom, type Disks } from "./disk-room.ts";
 import { Disputes } from "./apply/disputes.ts";
 import { PeerReleases } from "./apply/peer-releases.ts";
 import { createQuota } from "./apply/quota.ts";
@@ -79,6 +79,7 @@ export interface ServerDeps {
 interface Components {
   readonly access: Access;
   readonly applied: IndexWaiters;
+  readonly disk: DiskRoom;
   readonly headers: Headers;
   readonly ids: RequestIds;
   readonly leadership: Leadership;
@@ -150,7 +151,7 @@ export class Server {
     const alarms = new AlarmStore(backend);
     const { snapDir, walDir } = dataDirPaths(config.dataDir, config.walDir);
     const disk = new DiskRoom(backend, walDir, env);
-    const quota = createQuota(config.quotaBackendBytes, () => backend.usage.countedBytes, disk, logger);
+    const quota = createQuota(config.quotaBackendBytes, () => backend.usage.countedBytes, logger);
     const state = { ...deps.state, alarms, quota };
     const readIndex = new ReadIndex({
       ...env,
@@ -199,7 +200,7 @@ export class Server {
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
     const reads = new Reads({ ...env, auth, headers, readIndex, store });
-    this.#deps = { ...deps, state, access, applied, headers, ids, leadership, proposals, readIndex, reads };
+    this.#deps = { ...deps, state, access, applied, disk, headers, ids, leadership, proposals, readIndex, reads };
     const failed = (error: unknown) => this.#fail(error);
     const snapshotter = new Snapshotter({ env, state, raft, transport, snapshotIndex: start.snapshotIndex, failed });
     const stop = this.#stop.signal;
@@ -280,10 +281,10 @@ export class Server {
     });
 
     this.reads = reads;
-    this.keys = new Keys({ access, backend, clock, logger, proposals, quota, reads, store });
+    this.keys = new Keys({ access, backend, clock, disk, logger, proposals, quota, reads, store });
     const revocations = new PendingRevocations(raft.node, applied);
     this.primaryLessor = new PrimaryLessor({ env, state, headers, leadership, proposals, revocations, transport });
-    this.leases = new Leases({ state, access, headers, ids, primary: this.primaryLessor, proposals, reads });
+    this.leases = new Leases({ state, access, disk, headers, ids, primary: this.primaryLessor, proposals, reads });
     this.members = new Members({ env, access, cluster, headers, leadership, proposals, reads, transport });
     const raftView = () => this.raftView();
     this.users = createUsers({ access, cluster, headers, proposals, reads });
@@ -300,7 +301,7 @@ export class Server {
     });
     this.damage = damage;
     const components = { access, damage, headers, leadership, proposals };
-    this.maintenance = new Maintenance({ env, state, ...components, exportImage, raftView });
+    this.maintenance = new Maintenance({ env, state, disk, ...components, exportImage, raftView });
     this.versions = new VersionMonitor({ env, access, cluster, headers, leadership, proposals, reads, transport });
   }
 
@@ -565,7 +566,12 @@ export class Server {
 
   /** Free space on the disk of the database. */
   get diskFreeBytes(): number {
-    return this.#deps.state.quota.disk.freeBytes;
+    return this.#deps.disk.disks.database.freeBytes;
+  }
+
+  /** @internal */
+  get disks(): Disks {
+    return this.#deps.disk.disks;
   }
 
   get watch(): WatchHub {

@@ -1,23 +1,8 @@
-// What `space recover` says about members that are full: by their quota or their disk, as voters or as learners.
+// What `space recover` says about members that are full: as voters or as learners.
 import { ERROR, ExitError, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
-import { DISK_ADVICE, diskText, mayRaiseAlarm } from "../../cluster/disk.ts";
-import { haveRoom, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { isShort, shortageOf } from "../../cluster/disk.ts";
 import type { MemberFacts } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
-
-const isBelowQuota = ({ status }: Answering, { quota }: MemberFacts): boolean =>
-  haveRoom([{ size: status.dbSize, quota }], ROOM_PERCENT);
-
-const belowQuotaText = ({ endpoint, status }: Answering, { quota, disk }: MemberFacts): string =>
-  `${terminalText(endpoint)} takes only ${humanBytes(status.dbSize)} ${quotaText(quota)}, and ${diskText(disk)}`;
-
-/** Returns a warning if the member's disk, and not its quota, may have raised the alarm. */
-export const fullDiskWarnings = (at: Answering, facts: MemberFacts): readonly string[] =>
-  mayRaiseAlarm(facts.disk) && isBelowQuota(at, facts)
-    ? [
-        `${belowQuotaText(at, facts)}. ${DISK_ADVICE}. That keeps the history. This command shrinks only the database file.`,
-      ]
-    : [];
 
 export const stillFull = ({ endpoint, status }: Answering, limit: string, otherCause = ""): ExitError =>
   new ExitError(
@@ -26,20 +11,14 @@ export const stillFull = ({ endpoint, status }: Answering, limit: string, otherC
       `Delete keys (\`etcdctl space\` shows where they are) or raise --quota-backend-bytes, and run this again${otherCause}`,
   );
 
-/** Explains why a member has raised the alarm again at the test request. */
-export function raisedAgain(at: Answering, facts: MemberFacts): ExitError {
-  if (isBelowQuota(at, facts)) {
-    const keys = at.member.isLearner ? "" : ". If the database itself fills the disk, delete keys and run this again";
-    return new ExitError(
-      ERROR,
-      `${belowQuotaText(at, facts)}. It refuses writes: the alarm remains. ${DISK_ADVICE}${keys}`,
-    );
+/** Explains why a member has refused the test request. */
+export function stillRefuses(at: Answering, { disks }: MemberFacts): ExitError {
+  const short = disks.find(isShort);
+  if (short) {
+    const { text } = shortageOf(terminalText(at.endpoint), short);
+    return new ExitError(ERROR, `${text}. If the current values fill the disk, delete keys and run this again`);
   }
-  const isUnknown = facts.quota === undefined;
-  const otherCause = isUnknown
-    ? `. If it is far below its quota, check its disk, whose free space is unknown: ${DISK_ADVICE}`
-    : "";
-  if (!at.member.isLearner) return stillFull(at, "and refuses writes", otherCause);
+  if (!at.member.isLearner) return stillFull(at, "and refuses writes");
   return new ExitError(ERROR, `${titleOf(at.member)} has raised the alarm again. ${learnerAdvice(at)}`);
 }
 

@@ -1,5 +1,6 @@
 import { badArgs, ERROR, ExitError, flag, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
+import { disksNeedRecovery } from "./short-disks.ts";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { errorText, isRefused, kindOf, withConsequence } from "../../errors.ts";
@@ -8,7 +9,6 @@ import { compact } from "../../maintenance/idle.ts";
 import {
   allVotersAnswer,
   MaintainedCluster,
-  type MemberFacts,
   NOTHING_CHANGED,
   type Requirement,
   type Step,
@@ -18,7 +18,7 @@ import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { disarmIsEnough, haveRoom, mayOutgrow, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
-import { fullDiskWarnings, fullLearnerWarnings, noRoomNote, raisedAgain, stillFull } from "./recover-advice.ts";
+import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 
 export const spaceRecover = () =>
   command("recover")
@@ -64,7 +64,8 @@ async function recover(context: CommandContext): Promise<void> {
   printer.require("report");
   const log = (line: string): void => printer.note(`${terminalText(line)}\n`);
   await warnOfSeveralClusters(context);
-  if (!(await hasSpaceAlarm(context))) {
+  const hasAlarm = await hasSpaceAlarm(context);
+  if (!hasAlarm && !(await disksNeedRecovery(context))) {
     printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
     return;
   }
@@ -76,15 +77,8 @@ async function recover(context: CommandContext): Promise<void> {
     await Promise.all(answering.map(async (each) => [each.member.id, await cluster.factsOf(each)] as const)),
   );
   const quotaOf = ({ member }: Answering): number | undefined => facts.get(member.id)?.quota;
-  const diskWarnings = answering.flatMap((each) => fullDiskWarnings(each, facts.get(each.member.id) as MemberFacts));
   const sizes = answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) }));
-  io.err.write(diskWarnings.map((text) => `Warning: ${text}\n`).join(""));
-  if (diskWarnings.length === 0 && haveRoom(sizes, share)) {
-    const hasOwnServer = [...facts.values()].some(({ isOwnServer }) => isOwnServer);
-    io.err.write(
-      `${disarmIsEnough(share)}${hasOwnServer ? ", unless the disk of a separate --wal-dir is full" : ""}.\n`,
-    );
-  }
+  if (hasAlarm && haveRoom(sizes, share)) io.err.write(`${disarmIsEnough(share)}.\n`);
   const found = await cluster.validate(canRecover);
   const revision = Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0));
   const members = found.voters.map((voter) => {
@@ -100,16 +94,13 @@ async function recover(context: CommandContext): Promise<void> {
   });
   log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
   log("2. Defragment the members in this order.");
-  log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
+  if (hasAlarm) log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
   if (found.voters.some((voter) => quotaOf(voter) === undefined)) {
     log("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");
   }
-  const learnerWarnings = fullLearnerWarnings(found, quotaOf);
-  const warnings = [...diskWarnings, ...learnerWarnings];
+  const warnings = fullLearnerWarnings(found, quotaOf);
   const notChecked = [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []);
-  io.err.write(
-    [...learnerNotes(found), ...[...notChecked, ...learnerWarnings].map((text) => `Warning: ${text}\n`)].join(""),
-  );
+  io.err.write([...learnerNotes(found), ...[...notChecked, ...warnings].map((text) => `Warning: ${text}\n`)].join(""));
   if (flags.bool("dry-run")) {
     printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
@@ -119,7 +110,8 @@ async function recover(context: CommandContext): Promise<void> {
   let isCompactionSent = false;
   const compaction: Step = {
     title: "compacting",
-    ifStopped: () => (isCompactionSent ? "the history may be compacted, and the alarm remains" : NOTHING_CHANGED),
+    ifStopped: () =>
+      isCompactionSent ? `the history may be compacted${hasAlarm ? ", and the alarm remains" : ""}` : NOTHING_CHANGED,
     async run() {
       isCompactionSent = true;
       await compact(connected, revision);
@@ -148,7 +140,7 @@ async function recover(context: CommandContext): Promise<void> {
     async run({ voters, learners }) {
       for (const voter of voters) {
         const quota = quotaOf(voter);
-        if (quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
+        if (hasAlarm && quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
           const room = ". First free space on its disk, so that the defragmentation fits";
           throw stillFull(voter, quotaText(quota), withoutRoom.has(voter.member.id) ? room : "");
         }
@@ -159,25 +151,25 @@ async function recover(context: CommandContext): Promise<void> {
         disarmed++;
       }
       // Even the test request would make a full learner raise the alarm again.
-      if (learnerWarnings.length > 0) return;
+      if (warnings.length > 0) return;
       for (const voter of voters) {
         if (await acceptsWrites(connected, voter.endpoint)) continue;
         const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
         const owner = [...learners, ...voters].find(({ member }) => owners.includes(member.id)) ?? voter;
-        throw raisedAgain(owner, await cluster.factsOf(owner));
+        throw stillRefuses(owner, await cluster.factsOf(owner));
       }
     },
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover);
   const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
   const outlook =
-    learnerWarnings.length > 0
+    warnings.length > 0
       ? ", but the learner will raise it again: see the warning"
       : isLearnerUnknown
         ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
         : ": writes are accepted again";
   printer.print("report", {
-    text: `disarmed the alarm${outlook}\n`,
+    text: `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlook}\n`,
     json: { revision, members, defragmented: [...done.values()], disarmed, warnings, notChecked },
   });
 }

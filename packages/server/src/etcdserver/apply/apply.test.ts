@@ -78,15 +78,14 @@ describe("quota", () => {
 
   it("allows zero-cost requests over quota", () => {
     let size = 0;
-    const disk = { allows: (costBytes: number) => costBytes < 5000, freeBytes: 5000 };
-    const quota = createQuota(1000, () => size, disk, silentLogger);
+    const quota = createQuota(1000, () => size, silentLogger);
     expect(quota.allows(999)).toBe(true);
     expect(quota.allows(1000)).toBe(false);
     size = 5000;
     expect(quota.allows(0)).toBe(true);
     expect(quota.allows(1)).toBe(false);
-    const unlimited = createQuota(-1, () => size, disk, silentLogger);
-    expect([unlimited.allows(1), unlimited.allows(5000)]).toEqual([true, false]);
+    const unlimited = createQuota(-1, () => size, silentLogger);
+    expect([unlimited.allows(1), unlimited.allows(5000)]).toEqual([true, true]);
   });
 });
 

@@ -1,11 +1,10 @@
 /**
- * Size quota of the backend, and the room on its disk. A request's cost is an estimate of how much it adds to the file. Requests without cost
+ * Size quota of the backend. A request's cost is an estimate of how much it adds to the file. Requests without cost
  * (reads, deletes, compaction) are always allowed, because they are needed to get below the quota again.
  */
 import type { PutRequest, RequestOp, TxnRequest } from "@etcd-ts/client/wire";
 import { humanBytes } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { DiskRoom } from "./disk-room.ts";
 import { DEFAULT_QUOTA_BYTES, RECOMMENDED_QUOTA_BYTES_MAX } from "../limits.ts";
 
 /** Overhead of a key and of a lease in bytes. */
@@ -18,21 +17,15 @@ const MAP_BYTES_MIN = 2 ** 30;
 export interface Quota {
   /** Quota in bytes; 0: no quota. */
   readonly limitBytes: number;
-  readonly disk: Pick<DiskRoom, "allows" | "freeBytes">;
   allows(costBytes: number): boolean;
 }
 
 /** `configuredBytes`: 0 for the default, negative for no quota. Logs the resulting quota. */
-export function createQuota(
-  configuredBytes: number,
-  sizeBytes: () => number,
-  disk: Quota["disk"],
-  logger: Logger,
-): Quota {
+export function createQuota(configuredBytes: number, sizeBytes: () => number, logger: Logger): Quota {
   const name = { "quota-name": "v3-applier" };
   if (configuredBytes < 0) {
     logger.info("disabled backend quota", { ...name, "quota-size-bytes": configuredBytes });
-    return { limitBytes: 0, disk, allows: (costBytes) => costBytes === 0 || disk.allows(costBytes) };
+    return { limitBytes: 0, allows: () => true };
   }
   const limitBytes = configuredBytes === 0 ? DEFAULT_QUOTA_BYTES : configuredBytes;
   const size = { "quota-size-bytes": limitBytes, "quota-size": humanBytes(limitBytes) };
@@ -47,8 +40,7 @@ export function createQuota(
   logger.info(`enabled backend quota${configuredBytes === 0 ? " with default value" : ""}`, { ...name, ...size });
   return {
     limitBytes,
-    disk,
-    allows: (costBytes) => costBytes === 0 || (sizeBytes() + costBytes < limitBytes && disk.allows(costBytes)),
+    allows: (costBytes) => costBytes === 0 || sizeBytes() + costBytes < limitBytes,
   };
 }
 

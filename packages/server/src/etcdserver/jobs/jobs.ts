@@ -35,7 +35,11 @@ const FIRST_TERM = 1;
 
 /** Starts the jobs; each runs until it is done or `stop` is aborted. */
 export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
-  const indexes = { committedIndex: () => deps.raft.committedIndex, savedIndex: () => deps.storage.lastIndex() };
+  const indexes = {
+    committedIndex: () => deps.raft.committedIndex,
+    savedIndex: () => deps.storage.lastIndex(),
+    waitingIndex: () => (deps.state.backend.usage.isWaitingForDisk ? deps.apply.appliedIndex : undefined),
+  };
   const jobs = [
     runFastForward(deps, stop),
     watchCorruption(deps, stop),

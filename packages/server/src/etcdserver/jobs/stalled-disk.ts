@@ -1,6 +1,6 @@
 /**
- * Hands the leadership over while the leader's own disk hangs. Such a leader still sends heartbeats, and its followers
- * commit without it. But it applies nothing, so it can neither renew nor expire new leases.
+ * Hands the leadership over while the leader's own disk hangs or is full. Such a leader still sends heartbeats, and its
+ * followers commit without it. But it applies nothing, so it can neither renew nor expire new leases.
  */
 import { electionTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
@@ -13,6 +13,8 @@ export interface StalledDiskDeps {
   committedIndex(): number;
   /** Returns the last index that is on this member's disk. */
   savedIndex(): number;
+  /** Returns the applied index while the database waits for free space. */
+  waitingIndex(): number | undefined;
 }
 
 export async function handOverWhileDiskStalls(deps: StalledDiskDeps, stop: AbortSignal): Promise<void> {
@@ -20,13 +22,15 @@ export async function handOverWhileDiskStalls(deps: StalledDiskDeps, stop: Abort
   let stalledAt: number | undefined;
   for (;;) {
     await env.clock.sleep(electionTimeoutMs(env.config), stop);
-    const [committed, saved] = [deps.committedIndex(), deps.savedIndex()];
+    const waiting = deps.waitingIndex();
+    const [committed, saved] = [deps.committedIndex(), waiting ?? deps.savedIndex()];
     const wasStalled = stalledAt === saved;
     stalledAt = leadership.isLocal && committed > saved ? saved : undefined;
     if (!wasStalled || stalledAt === undefined) continue;
     const [id] = [...leadership.progress()].find(([, { isLearner, match }]) => !isLearner && match >= committed) ?? [];
     if (id === undefined) continue;
-    env.logger.warn("transferring leadership, because a sync of the write-ahead log hangs", {
+    const cause = waiting === undefined ? "a sync of the write-ahead log hangs" : "the disk of the database is full";
+    env.logger.warn(`transferring leadership, because ${cause}`, {
       "saved-index": saved,
       "committed-index": committed,
       "transferee-member-id": hexId(id),

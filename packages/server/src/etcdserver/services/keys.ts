@@ -10,6 +10,8 @@ import {
   type TxnRequest,
   TxnResponse,
 } from "@etcd-ts/client/wire";
+import { refusalForSpace } from "./room.ts";
+import type { DiskRoom } from "../disk-room.ts";
 import { runSlices } from "../../lib/scheduling/slices.ts";
 import { orAborted, yieldToEventLoop } from "../../lib/wait.ts";
 import {
@@ -34,6 +36,7 @@ export interface KeysDeps
   extends Pick<Environment, "clock" | "logger">,
     Pick<StateMachine, "backend" | "quota" | "store"> {
   readonly access: Access;
+  readonly disk: DiskRoom;
   readonly proposals: Proposals;
   readonly reads: Reads;
 }
@@ -47,7 +50,8 @@ export class Keys {
 
   put(request: PutRequest, ctx: RequestContext): Answer<PutResponse> {
     const { proposals, quota } = this.#deps;
-    if (!quota.allows(costOfPut(request))) return proposals.refuseForSpace();
+    const refusal = refusalForSpace(this.#deps, quota, costOfPut(request));
+    if (refusal) return refusal;
     return proposals.ask({ put: request }, ctx);
   }
 
@@ -93,7 +97,8 @@ export class Keys {
     if (store.longWrite && countsKeys(request)) return store.longWrite.then(() => this.#txn(request, ctx, encoded));
     store.checkCompares(request);
     if (isTxnReadOnly(request)) return reads.txn(request, ctx, encoded);
-    if (!quota.allows(costOfTxn(request))) return proposals.refuseForSpace();
+    const refusal = refusalForSpace(this.#deps, quota, costOfTxn(request));
+    if (refusal) return refusal;
     const finish = (applied: Applied): TxnResponse | Promise<TxnResponse | T> => {
       const response = proposals.responseOf<TxnResponse>(applied);
       return reads.finishTxn(response, ctx)?.then(encoded) ?? response;

@@ -12,6 +12,8 @@ import {
   type LeaseTimeToLiveResponse,
   type ResponseHeader,
 } from "@etcd-ts/client/wire";
+import { refusalForSpace } from "./room.ts";
+import type { DiskRoom } from "../disk-room.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Slices } from "../../lib/scheduling/slices.ts";
 import type { Memory } from "../../mvcc/index.ts";
@@ -28,6 +30,7 @@ import type { StateMachine } from "../apply/state-machine.ts";
 
 export interface LeasesDeps {
   readonly access: Access;
+  readonly disk: DiskRoom;
   readonly headers: Headers;
   readonly ids: RequestIds;
   readonly proposals: Proposals;
@@ -45,7 +48,8 @@ export class Leases {
 
   grant(request: LeaseGrantRequest, ctx: RequestContext): Answer<LeaseGrantResponse> {
     const { ids, proposals } = this.#deps;
-    if (!this.#deps.state.quota.allows(LEASE_OVERHEAD_BYTES)) return proposals.refuseForSpace();
+    const refusal = refusalForSpace(this.#deps, this.#deps.state.quota, LEASE_OVERHEAD_BYTES);
+    if (refusal) return refusal;
     const leaseGrant = request.id === 0n ? { ttl: request.ttl, id: ids.leaseId() } : request;
     return proposals.askAsUser({ leaseGrant }, ctx);
   }

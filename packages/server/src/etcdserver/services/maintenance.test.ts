@@ -12,10 +12,10 @@ function setUp() {
   const warnings: string[] = [];
   const maintenance = new Maintenance({
     access: { requireUser: async () => {} },
+    disk: { disks: { database: { freeBytes: 100 } } },
     state: {
       alarms: { get: () => [{ memberId: 5n, alarm: AlarmType.NoSpace }] },
       backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10, fileSizes: () => ({ fileBytes: 30 }), usage: {} },
-      quota: { disk: { freeBytes: 100 } },
       cluster: new Cluster({ logger: silentLogger, emulatedVersion: "auto" }),
     },
     env: { clock, logger: { ...silentLogger, warn: (message: string) => warnings.push(message) } },

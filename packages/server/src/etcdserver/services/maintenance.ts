@@ -13,6 +13,7 @@ import {
   type MoveLeaderResponse,
   StatusResponse,
 } from "@etcd-ts/client/wire";
+import type { DiskRoom } from "../disk-room.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { repeat } from "../../lib/scheduling/repeat.ts";
@@ -31,6 +32,7 @@ import type { StateMachine } from "../apply/state-machine.ts";
 
 export interface MaintenanceDeps {
   readonly access: Access;
+  readonly disk: DiskRoom;
   readonly headers: Headers;
   readonly leadership: Leadership;
   readonly proposals: Proposals;
@@ -177,13 +179,14 @@ export class Maintenance {
   /** Ends a download that has cost more of a full disk than is left: it keeps old pages, or an old file, from reuse. */
   #endBeforeDiskIsFull(image: BoltExport, closed: AbortSignal): void {
     const { clock, logger } = this.#deps.env;
-    const { backend, quota } = this.#deps.state;
+    const { disk } = this.#deps;
+    const { backend } = this.#deps.state;
     const { fileBytes } = backend.fileSizes();
     let isEnded = false;
     repeat(clock, DOWNLOAD_CHECK_MS, closed, () => {
       const costBytes = Math.abs(backend.fileSizes().fileBytes - fileBytes);
-      const isTooCostly = backend.usage.isWaitingForDisk || costBytes > quota.disk.freeBytes;
-      if (isEnded || !isTooCostly || quota.disk.allows(0)) return;
+      const isTooCostly = backend.usage.isWaitingForDisk || costBytes > disk.disks.database.freeBytes;
+      if (isEnded || !isTooCostly || !disk.isShort) return;
       isEnded = true;
       logger.warn("ended a snapshot download, because the disk is nearly full");
       void image.close();

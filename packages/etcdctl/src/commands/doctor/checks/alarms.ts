@@ -1,9 +1,7 @@
 // Checks for alarms, and says what ends each.
-import { hexId, humanBytes } from "@etcd-ts/cli";
+import { hexId } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../cluster/alarms.ts";
-import { DISK_ADVICE, diskOf, diskText, FREE_METRIC, mayRaiseAlarm } from "../../../cluster/disk.ts";
-import { isOwnServer } from "../../../cluster/member-metrics.ts";
-import { disarmIsEnough, haveRoom, quotaText, ROOM_PERCENT } from "../../../cluster/quota.ts";
+import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../cluster/quota.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, reportedQuotaOf } from "../measurements.ts";
 import { isMostlyFree, learnerRemedy } from "./storage.ts";
@@ -21,22 +19,14 @@ export function checkAlarms(examination: Examination): readonly Finding[] {
       return { ...finding, text: `${raised}: the cluster refuses reads and writes. ${advice}`, next };
     }
     const refusal = `${raised}: the cluster refuses writes`;
-    const cramped = members.filter((each) => mayRaiseAlarm(diskOf(each.metrics?.last)));
-    if (owner && cramped.includes(owner) && isBelowQuota(owner)) {
-      const text =
-        `${refusal}. ${usageText(owner)}. ${DISK_ADVICE}. ` +
-        "If the database file itself fills the disk, run `etcdctl space recover`, which deletes the history";
-      const source = `Status: errors and size; metrics page: ${FREE_METRIC}`;
-      return { ...finding, text, source, cause: "space", next: "df -h", nextOn: owner.name };
-    }
     const answering = members.filter(({ status }) => status);
-    const enough = cramped.length === 0 && answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
+    const enough = answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
     const down = members.filter(({ status, isLearner }) => !status && !isLearner).map(({ name }) => name);
     const first =
       down.length > 0 && !enough
         ? `. \`etcdctl space recover\` needs every voter, so first start or remove ${down.join(", ")}`
         : "";
-    const text = `${refusal}${enough}${first}${owner ? unseenDiskText(owner) : ""}`;
+    const text = `${refusal}${enough}${first}`;
     const next = enough && down.length > 0 ? "etcdctl alarm disarm" : "etcdctl space recover --dry-run";
     // It cannot shrink a learner, which would raise the alarm again.
     const remedy =
@@ -49,17 +39,6 @@ export function checkAlarms(examination: Examination): readonly Finding[] {
 
 const isBelowQuota = (member: MemberMeasurements): boolean =>
   haveRoom(member.status ? [{ size: member.status.last.dbSize, quota: reportedQuotaOf(member) }] : [], ROOM_PERCENT);
-
-const usageText = (member: MemberMeasurements): string =>
-  `Its database takes ${humanBytes(member.status?.last.dbSize ?? 0)} ${quotaText(reportedQuotaOf(member))}, and ${diskText(diskOf(member.metrics?.last))}`;
-
-/** Returns a hint if a disk that the member does not report may have raised the alarm. etcd raises none for a disk. */
-function unseenDiskText(owner: MemberMeasurements): string {
-  const { status, metrics } = owner;
-  const isQuotaFull = reportedQuotaOf(owner) !== undefined && !isBelowQuota(owner);
-  if (!status || isQuotaFull || (metrics && !isOwnServer(metrics.last))) return "";
-  return `. ${usageText(owner)}. If the alarm comes back, check its disks: ${DISK_ADVICE}`;
-}
 
 /** The alarm outlasts its cause, and even its member. */
 function corruptionAdvice({ members, differences, areHashesEqual }: Examination): { advice: string; next: string } {

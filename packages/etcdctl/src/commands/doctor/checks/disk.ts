@@ -1,28 +1,40 @@
 // Checks the disks of members of etcd-ts, which report their free space.
 import { humanBytes } from "@etcd-ts/cli";
-import { diskOf, diskText, FILE_METRIC, FREE_METRIC, isNearlyFull } from "../../../cluster/disk.ts";
+import { type Disk, disksOf, diskText, isShort, shortageOf } from "../../../cluster/disk.ts";
 import type { Finding } from "../finding.ts";
-import { type Examination, quotaOf } from "../measurements.ts";
+import type { Examination } from "../measurements.ts";
 
-/** What a full database needs while it is replaced by the leader's: docs/reference/maintenance.md. */
-const QUOTAS_PER_DISK = 6;
-/** The share of such a disk that small files and the file system itself leave to the database. */
-const USABLE_SHARE = 0.95;
+/** The warning begins at this multiple of the reserve, as does EtcdDiskNearlyFull in deploy/prometheus-alerts.yml. */
+const WARNING_RESERVES = 3;
+/** The leader's database is stored as it arrives, and then converted. */
+const RECEIVED_COPIES = 2;
+const HISTORY_ADVICE =
+  "If the database fills the disk, run `etcdctl space recover` on the endpoint of this member, which deletes the history";
 
-/** Finds disks that are nearly full, or too small for the quota. */
+/** Finds members that refuse writes for lack of disk space, or soon will. */
 export const checkDisk = ({ members }: Examination): readonly Finding[] =>
-  members.flatMap((member): Finding[] => {
-    const disk = diskOf(member.metrics?.last);
-    if (!disk) return [];
-    const { freeBytes: free, fileBytes: file } = disk;
-    const source = `metrics page: ${FREE_METRIC}, ${FILE_METRIC}`;
-    const finding = { step: "disk space", member: member.name, source, next: "df -h", nextOn: member.name } as const;
-    if (isNearlyFull(disk)) {
-      const text = `${diskText(disk)}: a defragmentation may not fit, and the cluster refuses writes before the disk is full`;
-      return [{ ...finding, cause: "space", severity: "problem", text }];
+  members.flatMap(({ name: member, metrics }): Finding[] => {
+    const found = (severity: Finding["severity"], { metric }: Disk, text: string): Finding[] => [
+      { step: "disk space", severity, member, text, source: `metrics page: ${metric}`, next: "df -h", nextOn: member },
+    ];
+    const disks = disksOf(metrics?.last);
+    const short = disks.find(isShort);
+    if (short) {
+      const { text, canShrinkEnough } = shortageOf("it", short);
+      return found("problem", short, canShrinkEnough ? `${text}. ${HISTORY_ADVICE}` : text);
     }
-    const needed = QUOTAS_PER_DISK * (quotaOf(member) ?? Number.NaN);
-    if (!Number.isFinite(needed) || free + file >= needed * USABLE_SHARE) return [];
-    const text = `its disk has ${humanBytes(free + file)} for the database, which needs up to ${humanBytes(needed)}, ${QUOTAS_PER_DISK} times its quota: enlarge the disk, or lower --quota-backend-bytes`;
-    return [{ ...finding, severity: "notice", text }];
+    const tight = disks.find(({ freeBytes, reserveBytes }) => freeBytes < WARNING_RESERVES * reserveBytes);
+    if (tight) {
+      return found(
+        "problem",
+        tight,
+        `${diskText(tight)}: below ${humanBytes(tight.reserveBytes)}, it will refuse writes`,
+      );
+    }
+    const disk = disks.find(({ holds }) => holds === "database");
+    if (!disk || disk.freeBytes >= RECEIVED_COPIES * disk.fileBytes) return [];
+    const text = `${diskText(disk)} beside a file of ${humanBytes(disk.fileBytes)}`;
+    return disk.freeBytes < disk.fileBytes / 2
+      ? found("problem", disk, `${text}: a defragmentation may not fit`)
+      : found("notice", disk, `${text}: if the member falls behind, the leader's database may not fit`);
   });

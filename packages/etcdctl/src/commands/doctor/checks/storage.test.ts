@@ -15,20 +15,10 @@ function alarm(page: readonly string[] | undefined, changes: MemberChanges = {})
   return checkAlarms({ ...found, members })[0];
 }
 
-test("checkAlarms() names a disk that is nearly full, and does not call disarming enough", () => {
-  expect(alarm(ofOurs(9e6))).toMatchObject({ next: "df -h", nextOn: "b" });
-  expect(alarm(ofOurs(9e6))?.text).toContain("takes 20 kB of 1.0 GB, and its disk has 9.0 MB free");
-  expect(alarm(ofOurs(9e6))?.text).not.toContain("is enough");
-});
-
-test("checkAlarms() says what it knows of the disk of a member that may be etcd-ts", () => {
-  expect(alarm(ofOurs(9e9))?.text).toMatch(/is enough.*9.0 GB free.*--wal-dir/);
-  expect(alarm(undefined)?.text).toContain("20 kB of an unknown quota, and the free space of its disk is unknown");
-});
-
-test("checkAlarms() does not speak of the disk for etcd, or for a full quota", () => {
-  expect(alarm([QUOTA])?.text).not.toContain("disk");
-  expect(alarm(ofOurs(9e9), { status: { dbSize: 1e9 } })?.text).not.toContain("disk");
+test("checkAlarms() blames no disk for the alarm", () => {
+  expect(alarm(ofOurs(9e6))?.text).toContain("is enough");
+  for (const page of [ofOurs(9e6), [QUOTA], undefined]) expect(alarm(page)?.text).not.toContain("disk");
+  expect(alarm(ofOurs(9e6), { status: { dbSize: 1e9 } })?.next).toBe("etcdctl space recover --dry-run");
 });
 
 test("checkSpace() sees from the voters that a learner can shrink, before it has counted its free pages", () => {
