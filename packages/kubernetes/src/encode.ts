@@ -122,7 +122,14 @@ export function withoutDeletionMark(value: Uint8Array): Uint8Array {
     const conditions = listAt(object, "status", "conditions").filter((each) => textAt(each, "type") !== "Terminating");
     const status = conditions.length > 0 && { status: { ...(object["status"] as KubernetesObject), conditions } };
     const finalizers = listAt(metadata, "finalizers").filter(isKept);
-    return toBytes(jsonText({ ...object, metadata: { ...metadata, finalizers }, ...status, ...active }));
+    return toBytes(
+      jsonText({
+        ...object,
+        metadata: { ...metadata, ...("finalizers" in metadata && { finalizers }) },
+        ...status,
+        ...active,
+      }),
+    );
   }
   const { timestamp, gracePeriod, finalizers } = DELETION_FIELDS;
   const inMetadata = (fields: Uint8Array): Uint8Array =>

@@ -88,7 +88,10 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
   }
   for (const volume of outcome.putsOf("persistentvolumes")) {
     const claim = fieldAt(volume.object, "spec", "claimRef");
-    if (!textAt(claim, "uid") || !isDeletedWhenReleased(volume) || outcome.cluster.has(volume.key)) continue;
+    if (!textAt(claim, "uid") || !isDeletedWhenReleased(volume)) continue;
+    const existing = await outcome.cluster.object(volume.key);
+    const hasSameClaim = textAt(existing?.object, "spec", "claimRef", "uid") === textAt(claim, "uid");
+    if (existing && hasSameClaim && isDeletedWhenReleased(existing)) continue;
     const [namespace, name] = [textAt(claim, "namespace"), textAt(claim, "name")];
     const now = await outcome.object(keyOf({ ...volume.place, resource: "persistentvolumeclaims", namespace, name }));
     if (now?.uid === textAt(claim, "uid") || now?.isOpaque) continue;

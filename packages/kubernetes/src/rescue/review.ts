@@ -16,7 +16,8 @@ import { dropOrphans, dropReplaced, dropWithoutClaims, missingOwners, ownersEdit
 import { scopeOf } from "./moment.ts";
 import { type Selection, withContents } from "./select.ts";
 import { reserveForServices } from "./services.ts";
-import { describe, listText, OwnerIndex, type Stored } from "./stored.ts";
+import { describe, listText, OwnerIndex, type Stored, unmarked } from "./stored.ts";
+import { takeBack } from "./take-back.ts";
 
 /** Time for the caches of the garbage collector and the controllers to see one stage before the next begins. */
 const STAGE_PAUSE_MS = 1_000;
@@ -50,6 +51,8 @@ export interface Arrangement {
   stageOf(key: Uint8Array): number | undefined;
   /** Returns what to write in place of a wanted value. */
   valueFor(key: Uint8Array, value: Uint8Array): Uint8Array;
+  /** Returns what to write if another client has updated the key since the review; undefined for the planned value. */
+  valueAfterUpdate(key: Uint8Array, current: Uint8Array): Uint8Array | undefined;
   /** Returns whether the existing key is deleted first, so that watchers see that it is another object. */
   isRecreated(key: Uint8Array): boolean;
   /** The keys that --exclude has taken out. */
@@ -78,6 +81,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   }
   const planned = new Set([...outcome.puts.keys(), ...outcome.deletes]);
   const excluded = await exclude(outcome, options);
+  const takenBack = await takeBack(outcome);
   await dropReplaced(outcome, selection, options.sourceRevision ?? 0);
   if (selection) await dropWithoutClaims(outcome, selection);
   let isDelayed = false;
@@ -122,7 +126,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     if (outcome.replaced.has(name) || (planned.has(name) && !outcome.isChanged(name))) return undefined;
     return stages.get(outcome.puts.get(name) as Stored) ?? 0;
   };
-  const valueFor: Arrangement["valueFor"] = (key, value) => {
+  const prepared = (key: Uint8Array, value: Uint8Array): Uint8Array => {
     const object = outcome.puts.get(fromBytes(key));
     const opened = object && encryption.open(key, value);
     if (!object || !opened) return value;
@@ -131,12 +135,25 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     const plain = later.length > 0 ? withOwners(opened.plain, owners) : opened.plain;
     return encrypt(keys.get(object) ?? opened.by, key, plain);
   };
+  const valueFor: Arrangement["valueFor"] = (key, value) => prepared(key, takenBack.get(fromBytes(key)) ?? value);
+  const valueAfterUpdate: Arrangement["valueAfterUpdate"] = (key, current) =>
+    takenBack.has(fromBytes(key)) ? prepared(key, unmarked(key, current, encryption)) : undefined;
   for (const line of new Set([...(selection?.warnings ?? []), ...outcome.warnings]))
     options.report(`Warning: ${terminalText(line)}`);
   const prepare: Arrangement["prepare"] = (signal) =>
     awaitCollector(outcome, { ...options, selected: selection?.objects ?? [], signal });
   const isRecreated: Arrangement["isRecreated"] = (key) => recreated.has(fromBytes(key));
-  return { prepare, stageOf, valueFor, isRecreated, excluded, pauseMs: STAGE_PAUSE_MS, before, after };
+  return {
+    prepare,
+    stageOf,
+    valueFor,
+    valueAfterUpdate,
+    isRecreated,
+    excluded,
+    pauseMs: STAGE_PAUSE_MS,
+    before,
+    after,
+  };
 }
 
 /**

@@ -43,6 +43,7 @@ export interface WriterOptions {
 
 export class Writer {
   readonly #options: WriterOptions;
+  #arrangement: Plan["arrangement"];
   #requestBytesMax = REQUEST_BYTES_MAX;
   /** The changes that are neither written nor skipped, of those taken from the plan. */
   #pending: readonly Change[] = [];
@@ -67,6 +68,7 @@ export class Writer {
   async write(plan: Plan): Promise<void> {
     const { transactions, rate, signal } = this.#options;
     const { arrangement } = plan;
+    this.#arrangement = arrangement;
     await arrangement?.prepare(signal);
     for (const edit of arrangement?.before ?? []) await this.#edit(edit);
     let batch: Change[] = [];
@@ -193,9 +195,10 @@ export class Writer {
         if (this.#unconfirmed.has(kv.key)) this.#count(change);
         this.lastRevision = Math.max(this.lastRevision, now?.modRevision ?? 0);
       } else if (!now && expired.has(prevKv?.lease ?? 0n)) kept.push({ ...change, prevKv: undefined });
-      else if (now && ignoresUpdates && now.createRevision === prevKv?.createRevision)
-        kept.push({ ...change, prevKv: now });
-      else onConflict(kv.key);
+      else if (now && ignoresUpdates && now.createRevision === prevKv?.createRevision) {
+        const value = this.#arrangement?.valueAfterUpdate(kv.key, now.value) ?? kv.value;
+        kept.push({ ...change, kv: { ...kv, value }, prevKv: now });
+      } else onConflict(kv.key);
     }
     this.#replace(part.length, kept);
   }

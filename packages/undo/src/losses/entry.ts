@@ -15,6 +15,8 @@ export interface DeletedKey {
   readonly state: "missing" | "replaced" | "restored" | "terminating";
   /** It is terminating, and that can be taken back. */
   readonly isHeld: boolean;
+  /** It was terminating, and that has been taken back. */
+  readonly isTakenBack: boolean;
   /** False for what Kubernetes makes again by itself, such as a Pod. */
   readonly isEssential: boolean;
   /** A Kubernetes object that could not be decrypted. Its owner is unknown, so it may belong to another entry. */
@@ -130,6 +132,7 @@ export function entryOf(
       namespace: object && scopeOf(object.place),
       state: Number.isFinite(revision) ? state : "terminating",
       isHeld: !Number.isFinite(revision) && object !== undefined && !holdsOthers(object.place),
+      isTakenBack: deleted.isTakenBack ?? false,
       disk: diskOf(deleted, last),
     };
   });

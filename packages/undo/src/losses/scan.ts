@@ -26,6 +26,8 @@ export interface Deleted {
   /** What the key was at the end, or when it was restored. */
   state: "missing" | "replaced" | "restored";
   backRevision?: number;
+  /** The object was terminating, and its key was never deleted. */
+  readonly isTakenBack?: boolean;
   /** The revision at which the key was last created again. */
   recreatedRevision?: number;
 }
@@ -114,7 +116,7 @@ export class Recorder {
   #takeBack(key: string, revision: number): void {
     const marked = this.#terminating.get(key);
     this.#terminating.delete(key);
-    if (marked) this.all.push({ ...marked, revision, state: "restored", backRevision: revision });
+    if (marked) this.all.push({ ...marked, revision, state: "restored", backRevision: revision, isTakenBack: true });
   }
 
   #settle(open: readonly Deleted[], now: Deleted): void {

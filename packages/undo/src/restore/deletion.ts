@@ -169,5 +169,6 @@ async function withObjects(
   const leftOut = new Set(own.map(({ key }) => fromBytes(key)).filter((key) => !selected.has(key)));
   const left = wanted.filter(({ key }) => !leftOut.has(fromBytes(key)));
   if (left.length === 0) throw new ExitError(ERROR, "all of those objects were already being deleted");
-  return { keys: left, objects };
+  const held = own.filter(({ isHeld, isTakenBack }) => isHeld || isTakenBack).map(({ key }) => fromBytes(key));
+  return { keys: left, objects: { ...objects, held } };
 }

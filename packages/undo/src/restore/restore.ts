@@ -59,6 +59,8 @@ export interface Objects {
   /** The only namespace that holds them; else empty. */
   readonly namespace: string;
   readonly sourceRevision: number;
+  /** The keys that were only terminating. For these, --replace does no more than take the deletion back. */
+  readonly held?: readonly string[];
   /** Returns why the request is not fulfilled, although all keys may be back. */
   failureAfter?(run: Judging): string | undefined;
 }
@@ -120,6 +122,8 @@ export async function restoredState(
     const replaced = await keysNamedBy("replace", options.replaced ?? [], names, objects);
     const hash = keys.reduce((sum, { key, state }) => sum.update(key).update(state?.value ?? ""), createHash("sha256"));
     for (const key of replaced) hash.update(key);
+    for (const { key, isTerminating } of (await objects?.cluster.objects(objects.held ?? [])) ?? [])
+      if (!isTerminating) replaced.delete(key);
     const own = objects && (await forObjects(connection, { keys, replaced, ...objects }, options));
     const judge = own?.judge ?? (async (run: Judging) => keysVerdict(await judgeKeys(connection, keys, run)));
     return {

@@ -1,4 +1,6 @@
+import type { TxnRequest } from "@etcd-ts/client/wire";
 import { expect, test, vi } from "vitest";
+import { etcdctl } from "../../testing/harness.ts";
 import { Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
 
 // No controller waits for the pauses between stages.
@@ -9,6 +11,13 @@ vi.mock("node:timers/promises", async (original) => {
 
 const summaries = async (cluster: Kubernetes, ...words: string[]) =>
   (await cluster.deletions(...words)).map(({ summary }) => summary);
+const DISK = "persistentvolumes/disk";
+const withPolicy = (policy: string, claim = "data") => volume(claim, { persistentVolumeReclaimPolicy: policy });
+function withMetadata(value: string, metadata: object): string {
+  const parsed = JSON.parse(value);
+  return JSON.stringify({ ...parsed, metadata: { ...parsed.metadata, ...metadata } });
+}
+const marked = (value: string) => withMetadata(value, terminating.metadata);
 const NEW_POD = { "pods/shop/web-1-b": object("Pod", "web-1-b", ownedBy("ReplicaSet", "web-1")) };
 const SETTINGS = { "configmaps/shop/settings": object("ConfigMap", "settings") };
 const OTHER = {
@@ -62,7 +71,7 @@ test("a claim that goes with its Pod, and a volume that is held, are listed", as
   const claim = object("PersistentVolumeClaim", "rows", ownedBy("Pod", "web-1-a"));
   const cluster = new Kubernetes({ "persistentvolumeclaims/shop/rows": claim }).remove(/^pods/).remove(/rows/);
   expect(await summaries(cluster)).toEqual(["claim rows in shop"]);
-  const held = new Kubernetes().write({ "persistentvolumes/disk": object("PersistentVolume", "disk", terminating) });
+  const held = new Kubernetes().write({ [DISK]: marked(volume("data")) });
   const [entry] = await held.deletions();
   expect([(await held.revert(...entry!.words)).exit, held.value("persistentvolumes/disk")]).toEqual([
     0,
@@ -208,4 +217,47 @@ test("--replace of an object that was only overwritten asks for a revision", asy
     "configmaps/shop/settings": object("ConfigMap", "settings", { data: { a: "1" } }),
   });
   expect(await cluster.refusal("-n", "shop", "--object=cm/settings", "--replace=cm/settings")).toContain("add --rev");
+});
+
+test.each([
+  "--deletion=3 --replace=pv",
+  "--deletion=3:persistentvolumes --from=night.db --replace=pv",
+  "--object=pv/disk --replace=pv/disk",
+  "--object=pv/disk --replace=pv/disk --from=night.db",
+  `/registry/${DISK} --rev=2`,
+  "--prefix /registry/ --from=night.db",
+])("revert %s keeps the current content of a terminating object", async (line) => {
+  const cluster = new Kubernetes({ [DISK]: withPolicy("Delete") });
+  cluster.snapshot = cluster.store.snapshot();
+  cluster.write({ [DISK]: marked(withPolicy("Delete")) }).write({ [DISK]: marked(withPolicy("Retain", "moved")) });
+  const { exit, err } = await cluster.revert(...line.split(" "));
+  expect([exit, cluster.value(DISK)], err).toEqual([0, withPolicy("Retain", "moved")]);
+});
+
+test("taking a deletion back keeps an edit that is made during the run, also if the command is repeated", async () => {
+  const cluster = new Kubernetes({ [DISK]: withPolicy("Delete") }).write({ [DISK]: marked(withPolicy("Delete")) });
+  const [{ answers, watch }, [entry]] = [cluster.store, await cluster.deletions()];
+  let isEdited = false;
+  const Txn: (typeof answers)[string] = (request, options) => {
+    if (!isEdited && (request as TxnRequest).compare?.length) {
+      cluster.write({ [DISK]: marked(withPolicy("Retain")) });
+      isEdited = true;
+    }
+    return answers["Txn"]?.(request, options);
+  };
+  for (const out of ["1 key put, 0 keys deleted\n", "0 keys put, 0 keys deleted\n"]) {
+    const outcome = await etcdctl(["revert", ...entry!.words], { answers: { ...answers, Txn }, watch });
+    expect([outcome.exit, outcome.out, cluster.value(DISK)]).toEqual([0, out, withPolicy("Retain")]);
+  }
+});
+
+test("an existing volume gets back the policy Delete only if it has its claim", async () => {
+  const retained = () => new Kubernetes({ [DISK]: withPolicy("Delete") }).write({ [DISK]: withPolicy("Retain") });
+  const words = ["--object=pv/disk", "--replace=pv/disk", "--rev=2"];
+  expect(
+    await retained()
+      .remove(/claims/)
+      .refusal(...words),
+  ).toContain("its disk would be deleted");
+  expect((await retained().revert(...words)).exit).toBe(0);
 });
