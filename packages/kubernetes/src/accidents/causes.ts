@@ -14,6 +14,8 @@ export interface DeletedObject {
   readonly modRevision: number;
   /** The revision at which the same object was restored. */
   readonly backRevision?: number | undefined;
+  /** The revision at which the key was last created again. */
+  readonly recreatedRevision?: number | undefined;
   readonly object: ObjectFacts;
 }
 
@@ -64,7 +66,6 @@ export class Causes<T extends DeletedObject> {
   readonly #lookups: Lookups;
   readonly #byKey: Map<string, T[]>;
   readonly #byUid: Map<string, T[]>;
-  readonly #byOwner: Map<string, T[]>;
   readonly #records: Map<string | undefined, T[]>;
   readonly #traced = new Map<T, Cause<T> | undefined>();
   readonly #releases: Cause<T>[] = [];
@@ -75,7 +76,6 @@ export class Causes<T extends DeletedObject> {
     this.#lookups = lookups;
     this.#byKey = groupBy(all, ({ key }) => key);
     this.#byUid = groupBy(all, ({ object }) => object.uid);
-    this.#byOwner = groupBy(all, ({ object }) => `${object.ownerUids[0]} ${object.place.resource}`);
     this.#records = groupBy(all, ({ object }) => helmRecordOf(object.place) && object.release);
   }
 
@@ -124,7 +124,7 @@ export class Causes<T extends DeletedObject> {
   }
 
   async #causeOf(deleted: T): Promise<Cause<T> | undefined> {
-    const { place, ownerUids, isTransient, isRunning, kind, claim } = deleted.object;
+    const { place, ownerUids, isTransient, isHook, isRunning, kind, claim } = deleted.object;
     const { prefix, resource, namespace } = place;
     const containers = [
       namespace !== "" && namespaceKey(prefix, namespace),
@@ -142,10 +142,13 @@ export class Causes<T extends DeletedObject> {
       if (!parent || (parent.backRevision ?? Number.POSITIVE_INFINITY) < deleted.revision) continue;
       const cause = await this.#trace(parent);
       if (cause && cause.start <= deleted.revision) return cause;
-      isOwnerGone ||= !containers.includes(parent) && parent.revision <= deleted.revision;
+      if (containers.includes(parent)) continue;
+      // A deletion in the foreground removes the owner last.
+      isOwnerGone ||=
+        parent.revision <= deleted.revision ||
+        (!hasRole(place, "scaled") && (await startOf(parent, this.#lookups)) <= deleted.revision);
     }
-    const isOwned = ownerUids.length > 0 && !hasRole(place, "precious");
-    if (isOwned && (isOwnerGone || hasRole(place, "scaled") || (await this.#hasSuccessor(deleted)))) return undefined;
+    if (ownerUids.length > 0 && !hasRole(place, "disk") && (isOwnerGone || hasRole(place, "scaled"))) return undefined;
     const begun = await startOf(deleted, this.#lookups);
     const isRecord = helmRecordOf(place) !== undefined;
     const release = this.#releases.find(({ root, start }) => {
@@ -154,28 +157,12 @@ export class Causes<T extends DeletedObject> {
         (kind === "" && !isRecord && root.object.place.namespace === namespace);
       return isOwn && start <= begun && begun <= root.revision + (isRecord ? RECORD_REVISIONS_MAX : 0);
     });
-    if (release || (isTransient && !isRunning)) return release;
+    const isRenewedHook = isHook && deleted.recreatedRevision !== undefined && deleted.backRevision === undefined;
+    if (release || ((isTransient || isRenewedHook) && !isRunning)) return release;
     if (isRecord && (await this.#wasPruned(deleted))) return undefined;
     const type =
       resource === "namespaces" ? "namespace" : resource === "customresourcedefinitions" ? "definition" : "object";
     return this.#add(type, deleted, begun);
-  }
-
-  /** Returns whether the owner has made another object of the same kind, after the deletion or shortly before it. */
-  async #hasSuccessor({ key, revision, createRevision, object }: T): Promise<boolean> {
-    const [owner = ""] = object.ownerUids;
-    const isSuccessor = (other: Listed): boolean =>
-      other.createRevision > Math.max(createRevision, revision - GAP_REVISIONS) &&
-      other.object.ownerUids.includes(owner) &&
-      other.object.created >= object.created &&
-      other.object.uid !== object.uid &&
-      !this.#isRestored(other, revision);
-    // Those that one command has deleted together do not succeed each other.
-    const later = this.#byOwner
-      .get(`${owner} ${object.place.resource}`)
-      ?.findLast((each) => each.createRevision > revision);
-    if (later && isSuccessor(later)) return true;
-    return (await this.#lookups.objectsUnder(key.slice(0, key.lastIndexOf("/") + 1))).some(isSuccessor);
   }
 
   /** Returns whether an object that seems to be new had existed before a revision. */

@@ -20,6 +20,8 @@ export interface ObjectFacts {
   readonly isUninstalling: boolean;
   /** Kubernetes or a tool deletes such an object when its work is done. */
   readonly isTransient: boolean;
+  /** Helm deletes a hook before it creates it again. */
+  readonly isHook: boolean;
   /** Such as an event. */
   readonly isNeverRestored: boolean;
   /** A Job that has neither completed nor failed. */
@@ -35,11 +37,16 @@ const HELM_RECORD = /^sh\.helm\.release\.v1\.(.+)\.v\d+$/;
 export const helmRecordOf = ({ resource, name }: Place): string | undefined =>
   resource === "secrets" ? HELM_RECORD.exec(name)?.[1] : undefined;
 
+const isHook = (place: Place, object: KubernetesObject | undefined): boolean =>
+  !hasRole(place, "disk") && textAt(object, "metadata", "annotations", "helm.sh/hook") !== "";
+
 function isTransient(place: Place, object: KubernetesObject | undefined): boolean {
-  if (hasRole(place, "precious")) return false;
+  // Charts also use hooks for passwords that are made once and must stay.
+  const policy = textAt(object, "metadata", "annotations", "helm.sh/hook-delete-policy");
+  if (hasRole(place, "precious")) return isHook(place, object) && /hook-(succeeded|failed)/.test(policy);
   const { resource } = place;
   const phase = textAt(object, "status", "phase");
-  if (hasRole(place, "transient") || textAt(object, "metadata", "annotations", "helm.sh/hook") !== "") return true;
+  if (hasRole(place, "transient") || isHook(place, object)) return true;
   if (resource === "pods") return phase === "Succeeded" || phase === "Failed";
   // The controller makes these again for a Service with a selector.
   if (resource === "endpoints")
@@ -81,6 +88,7 @@ export function factsOf(key: string, place: Place, value: Uint8Array, encryption
     release: record ? `${place.namespace}/${record}` : installed || undefined,
     isUninstalling: record !== undefined && textAt(object, "metadata", "labels", "status").startsWith("uninstall"),
     isTransient: isTransient(place, object),
+    isHook: isHook(place, object),
     isNeverRestored: hasRole(place, "neverRestored"),
     isRunning: place.resource === "jobs" && !hasFinished(object),
     created: textAt(object, "metadata", "creationTimestamp"),

@@ -8,9 +8,10 @@ import { fromBytes } from "@etcd-ts/cli";
  * - `scaled`: its owner decides how many there are, and deletes any that it does not want
  * - `recreated`: a controller makes it again, although it is not the owner
  * - `precious`: its loss is a loss of data
+ * - `disk`: stands for a disk, so its deletion is never routine
  * - `lingering`: its deletion can be held up for long, so that it matters before the key is gone
  */
-type Role = "churning" | "neverRestored" | "transient" | "scaled" | "recreated" | "precious" | "lingering";
+type Role = "churning" | "neverRestored" | "transient" | "scaled" | "recreated" | "precious" | "disk" | "lingering";
 
 const ROLES: ReadonlyMap<string, readonly Role[]> = new Map<string, readonly Role[]>([
   ["certificatesigningrequests", ["churning", "transient"]],
@@ -25,8 +26,8 @@ const ROLES: ReadonlyMap<string, readonly Role[]> = new Map<string, readonly Rol
   ["masterleases", ["churning", "neverRestored"]],
   ["namespaces", ["lingering"]],
   ["peerserverleases", ["neverRestored"]],
-  ["persistentvolumeclaims", ["precious", "lingering"]],
-  ["persistentvolumes", ["precious", "lingering"]],
+  ["persistentvolumeclaims", ["precious", "disk", "lingering"]],
+  ["persistentvolumes", ["precious", "disk", "lingering"]],
   ["pods", ["churning", "scaled"]],
   ["replicasets", ["churning", "scaled"]],
   ["secrets", ["precious"]],

@@ -33,8 +33,8 @@ async function ownerOf(
 }
 
 /**
- * Takes the missing dependents out that a living owner has replaced, or no longer wants. A ReplicaSet would keep old Pods
- * that claim to be ready, and delete those that run.
+ * Takes the missing Pods and other scaled objects out that a living owner has replaced, or no longer wants. A ReplicaSet
+ * would keep old Pods that claim to be ready, and delete those that run.
  * @param selection undefined for a plain revert of keys, which leaves out only what has a successor
  */
 export async function dropReplaced(
@@ -50,7 +50,7 @@ export async function dropReplaced(
   const oldUids = new Set(objects.map(({ uid }) => uid));
   const dependents = [...puts.values()].filter(
     ({ key, place, owners }) =>
-      owners.length > 0 && key !== target?.key && !cluster.has(key) && !hasRole(place, "precious"),
+      owners.length > 0 && key !== target?.key && !cluster.has(key) && hasRole(place, "scaled"),
   );
   const dropped = new Set<Stored>();
   for (const same of groupBy(dependents, ({ place }) => `${directoryOf(place)}${place.namespace}`).values()) {
@@ -64,7 +64,7 @@ export async function dropReplaced(
         const owner = await ownerOf(outcome, object, reference);
         if (typeof owner !== "object" || puts.has(owner.key)) continue;
         // An owner that is new has been restored by a run that did not finish.
-        const isUnwanted = replacing.has(owner.uid) || (selection && hasRole(place, "scaled") && !isNew(owner.key));
+        const isUnwanted = replacing.has(owner.uid) || (selection && !isNew(owner.key));
         if (isUnwanted && puts.delete(object.key)) dropped.add(object);
       }
     }

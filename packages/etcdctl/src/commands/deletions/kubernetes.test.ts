@@ -55,16 +55,32 @@ test("last night's snapshot shows each namespace that is missing or terminating,
   ]);
 });
 
-test("an owned object is routine only if its owner has made a successor", async () => {
-  const cluster = new Kubernetes().remove(/made/);
+test("an owned object is a loss although its owner has made another of its kind", async () => {
+  const cluster = new Kubernetes();
+  cluster.snapshot = cluster.store.snapshot();
+  cluster.remove(/made/).write({ "configmaps/shop/next": object("ConfigMap", "next", ownedBy("Toy", "toy")) });
   expect(await summaries(cluster)).toEqual(["ConfigMap made in shop"]);
-  cluster.write({ "configmaps/shop/next": object("ConfigMap", "next", ownedBy("Toy", "toy")) });
-  expect(await summaries(cluster)).toEqual([]);
+  const { exit, created } = await cluster.revert("--namespace=shop", "--from=night.db");
+  expect([exit, created]).toEqual([0, ["configmaps/shop/made"]]);
 });
 
-test("a restored object is no successor of those that were lost with it", async () => {
-  const sibling = { "configmaps/shop/made-too": object("ConfigMap", "made-too", ownedBy("Toy", "toy")) };
-  expect(await summaries(new Kubernetes(sibling).remove(/made/).write(sibling))).toEqual(["2 ConfigMaps in shop"]);
+test("a Secret is routine if it goes with a Pod, but not if it is deleted alone", async () => {
+  const start = () => new Kubernetes({ "secrets/shop/build": object("Secret", "build", ownedBy("Pod", "web-1-a")) });
+  const inForeground = start().write({ "pods/shop/web-1-a": marked(SHOP["pods/shop/web-1-a"]) });
+  expect(await summaries(start().remove(/^pods/).remove(/build/))).toEqual([]);
+  expect(await summaries(inForeground.remove(/build/).remove(/^pods/))).toEqual([]);
+  expect(await summaries(start().remove(/build/).remove(/^pods/))).toEqual(["Secret build in shop"]);
+});
+
+test("the Secret of a hook is routine if Helm makes it again or is told to delete it", async () => {
+  const hook = (uid: string, policy = "before-hook-creation") => {
+    const annotations = { "helm.sh/hook": "pre-upgrade", "helm.sh/hook-delete-policy": policy };
+    return { "secrets/shop/hook": object("Secret", "hook", { metadata: { uid, annotations }, data: { uid } }) };
+  };
+  const cluster = new Kubernetes(hook("old")).remove(/hook/);
+  expect(await summaries(cluster)).toEqual(["Secret hook in shop"]);
+  expect(await summaries(cluster.write(hook("new")))).toEqual([]);
+  expect(await summaries(new Kubernetes(hook("old", "hook-succeeded")).remove(/hook/))).toEqual([]);
 });
 
 test("a claim that goes with its Pod, and a volume that is held, are listed", async () => {
