@@ -39,6 +39,7 @@ export { namedKeys } from "./rescue/named.ts";
 export type { Edit, ReadSource } from "./rescue/outcome.ts";
 export { notRestored } from "./rescue/restored.ts";
 export { groupBy, listText, unmarked } from "./rescue/stored.ts";
+export { servesAsWell } from "./rescue/substitute.ts";
 export { type Judged, judge } from "./rescue/verdict.ts";
 export { deletableVolumes, volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";

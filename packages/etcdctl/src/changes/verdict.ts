@@ -1,6 +1,6 @@
 // Tells the user what a rescue has brought back, what it has not, and what to do next.
 import { keyCountText, keyText, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
-import { groupBy, type Judged, RESTART_ADVICE } from "@etcd-ts/kubernetes";
+import { groupBy, type Judged, listText, RESTART_ADVICE } from "@etcd-ts/kubernetes";
 import { isFulfilled, type Verdict } from "@etcd-ts/undo";
 
 const LABELS: Readonly<Record<Judged["result"], string>> = {
@@ -85,7 +85,10 @@ export function verdictRows(verdict: Verdict): VerdictRow[] {
 }
 
 /** Returns what the user must know beyond the keys of the verdict. */
-export function verdictNotes({ keys, cutAtRevision, adjacent = [] }: Verdict, isDryRun: boolean): string[] {
+export function verdictNotes(
+  { keys, cutAtRevision, adjacent = [], displaced = [] }: Verdict,
+  isDryRun: boolean,
+): string[] {
   const mayVanish = keys.some(
     ({ hasOwner, result, isFulfilled }) => hasOwner && (result === "restored" || !isFulfilled),
   );
@@ -96,6 +99,9 @@ export function verdictNotes({ keys, cutAtRevision, adjacent = [] }: Verdict, is
       .slice(0, ADJACENT_MAX)
       .map(({ summary, command }) => `Still missing next to this deletion: ${summary}. For that, run: ${command}`),
     adjacent.length > ADJACENT_MAX && `${adjacent.length - ADJACENT_MAX} more such entries are in etcdctl deletions.`,
+    !isDryRun &&
+      displaced.length > 0 &&
+      `Restart the Pods that started with the replaced objects: ${terminalText(listText(displaced))}.`,
     !isDryRun && mayVanish && RESTART_ADVICE,
   ].filter((line) => typeof line === "string");
 }

@@ -1,6 +1,6 @@
 // Joins the deletions that one command has asked for into one accident, and describes it.
 import { hasRole } from "../churn/index.ts";
-import { isAlwaysRecreated } from "../rescue/verdict.ts";
+import { isAlwaysRecreated } from "../rescue/substitute.ts";
 import { scopeOf } from "../rescue/moment.ts";
 import { groupBy, listText } from "../rescue/stored.ts";
 import { type Cause, Causes, type DeletedObject, GAP_REVISIONS, type Lookups } from "./causes.ts";
@@ -104,7 +104,7 @@ function accidentOf<T extends DeletedObject>(unsorted: readonly Cause<T>[]): Acc
       .map((deleted) => {
         const { place, ownerUids, isTransient } = deleted.object;
         const isKept =
-          (ownerUids.length === 0 && !isTransient && !isAlwaysRecreated(place)) ||
+          (ownerUids.length === 0 && !isTransient && !isAlwaysRecreated(deleted.object)) ||
           hasRole(place, "precious") ||
           place.resource === "namespaces";
         return { deleted, start, isEssential: deleted === root || isKept };

@@ -4,10 +4,10 @@ import { hasRole } from "../churn/index.ts";
 import type { Encryption } from "../encryption.ts";
 import type { Place } from "../keys.ts";
 import { storedObject } from "../object.ts";
+import { type Likeness, likenessOf } from "../rescue/substitute.ts";
 import { fieldAt, type KubernetesObject, listAt, textAt } from "../values.ts";
 
-export interface ObjectFacts {
-  readonly place: Place;
+export interface ObjectFacts extends Likeness {
   /** Empty if the value is encrypted and cannot be opened, as are the other fields. */
   readonly kind: string;
   readonly uid: string;
@@ -80,8 +80,8 @@ export function factsOf(key: string, place: Place, value: Uint8Array, encryption
   const installed = annotation("release-name") && `${annotation("release-namespace")}/${annotation("release-name")}`;
   const marked = fieldAt(object, "metadata", "deletionTimestamp");
   return {
-    place,
     kind: textAt(object, "kind"),
+    ...likenessOf(place, value, object),
     uid,
     ownerUids: listAt(object, "metadata", "ownerReferences").map((reference) => textAt(reference, "uid")),
     markedMs: marked ? Date.parse(String(marked)) : undefined,

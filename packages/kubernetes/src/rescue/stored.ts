@@ -1,31 +1,26 @@
 // What a rescue needs to know of a stored value. It keeps this instead of the object, which may be large.
-import { createHash } from "node:crypto";
 import { toBytes } from "@etcd-ts/cli";
 import { withoutDeletionMark } from "../encode.ts";
 import { type Encryption, encrypt, labelOf } from "../encryption.ts";
 import type { Place } from "../keys.ts";
 import { pluralOf } from "../kinds.ts";
 import { storedObject } from "../object.ts";
-import { fieldAt, isObject, jsonText, type KubernetesObject, listAt, textAt } from "../values.ts";
+import { fieldAt, isObject, type KubernetesObject, listAt, textAt } from "../values.ts";
+import { type Likeness, likenessOf } from "./substitute.ts";
 
 /** The resources of which the checks read more than the metadata. */
 const KEPT_WHOLE = new Set(["ipaddresses", "namespaces", "persistentvolumeclaims", "persistentvolumes", "services"]);
 
-export interface Stored {
+export interface Stored extends Likeness {
   readonly key: string;
-  readonly place: Place;
   /** Names the key with which the value is encrypted. */
   readonly label: string;
-  /** A digest of what the user has set: labels, annotations, and all but the metadata and the status. */
-  readonly content: string;
   /** The value is encrypted and cannot be opened, so the following fields are empty. */
   readonly isOpaque: boolean;
   readonly apiVersion: string;
   readonly uid: string;
   /** The creationTimestamp. */
   readonly created: string;
-  /** It has more than metadata and a status. */
-  readonly hasSettings: boolean;
   /** The object has a deletionTimestamp. */
   readonly isTerminating: boolean;
   readonly owners: readonly KubernetesObject[];
@@ -40,23 +35,14 @@ export function describe(key: string, place: Place, value: Uint8Array, encryptio
   const plain = encryption.open(toBytes(key), value)?.plain;
   const object = plain && storedObject(plain);
   if (plain && !object) return undefined;
-  const { apiVersion: _, kind: _kind, metadata, status: _status, ...settings } = object ?? {};
-  const given = fieldAt(metadata, "annotations");
-  // Controllers count their rollouts in annotations, and kubectl keeps a copy of the object there.
-  const annotations = Object.entries(isObject(given) ? given : {}).filter(
-    ([name]) => !/^(deployment|deprecated|kubectl)\./.test(name),
-  );
-  const content = object ? jsonText([settings, fieldAt(metadata, "labels") ?? null, annotations]) : value;
   return {
     key,
-    place,
+    ...likenessOf(place, value, object),
     label: labelOf(value),
-    content: createHash("md5").update(content).digest("base64"),
     isOpaque: !plain,
     apiVersion: textAt(object, "apiVersion"),
     uid: textAt(object, "metadata", "uid"),
     created: textAt(object, "metadata", "creationTimestamp"),
-    hasSettings: Object.keys(settings).length > 0,
     isTerminating: Boolean(fieldAt(object, "metadata", "deletionTimestamp")),
     owners: listAt(object, "metadata", "ownerReferences").filter(isObject),
     claims: listAt(object, "spec", "volumes").flatMap(

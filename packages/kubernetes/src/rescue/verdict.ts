@@ -1,11 +1,11 @@
 // Compares the objects that a rescue should bring back with those that the cluster has.
 import { hasRole } from "../churn/index.ts";
-import { type Place, placeText, shortName } from "../keys.ts";
-import { fieldAt } from "../values.ts";
+import { placeText, shortName } from "../keys.ts";
+import { textAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
-import { isNamespace } from "./moment.ts";
 import { holdsOthers } from "./select.ts";
 import type { Stored } from "./stored.ts";
+import { isAlwaysRecreated, servesAsWell } from "./substitute.ts";
 
 export type Result = "restored" | "present" | "replaced" | "different" | "missing";
 
@@ -34,30 +34,21 @@ export interface Judging {
   readonly isDryRun: boolean;
   /** Keys that must have their old content, even if they were never deleted. */
   readonly exact: ReadonlySet<string>;
+  /** Keys that the list of deletions counts as lost, and that are therefore not left to a controller. */
+  readonly essential: ReadonlySet<string> | undefined;
 }
 
-/** Controllers make these in every namespace, or for every Service, although they do not own them. */
-export const isAlwaysRecreated = (place: Place): boolean =>
-  hasRole(place, "recreated") || ["configmaps/kube-root-ca.crt", "serviceaccounts/default"].includes(shortName(place));
-
-/** Returns whether an object has all labels and annotations of another, such as the Pod security level of a Namespace. */
-const hasMarksOf = (old: Stored, now: Stored | undefined): boolean =>
-  ["labels", "annotations"].every((field) =>
-    Object.entries(fieldAt(old.object, "metadata", field) ?? {}).every(
-      ([name, value]) => name.startsWith("kubectl.") || fieldAt(now?.object, "metadata", field, name) === value,
-    ),
-  );
-
 export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[]> {
-  const { objects, isWritten, isDryRun, exact, sourceRevision } = judging;
+  const { objects, isWritten, isDryRun, exact, essential, sourceRevision } = judging;
   const existing = new Map((await cluster.objects(objects.map(({ key }) => key))).map((each) => [each.key, each]));
   const wanted = new Map(objects.map((each) => [each.key, each]));
-  /** An owner that exists, or is made again itself, makes a new dependent. */
+  /** A new owner makes its own dependents. The old one is known to do so only for what it scales. */
   const isMadeAgain = async ({ place, owners }: Stored, seen: ReadonlySet<string> = new Set()): Promise<boolean> => {
     for (const owner of owners) {
       for (const key of (await cluster.ownerKeys(place, owner)) ?? []) {
-        if (cluster.has(key) || (isDryRun && isWritten(key))) return true;
-        const lost = seen.has(key) ? undefined : wanted.get(key);
+        const now = isDryRun && isWritten(key) ? wanted.get(key) : await cluster.object(key);
+        if (now && (hasRole(place, "scaled") || now.uid !== textAt(owner, "uid"))) return true;
+        const lost = now || seen.has(key) ? undefined : wanted.get(key);
         if (lost && (await isMadeAgain(lost, new Set([...seen, key])))) return true;
       }
     }
@@ -78,15 +69,11 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
   for (const old of objects) {
     const { key, place } = old;
     const [result, isPrecious] = [resultOf(old), hasRole(place, "precious")];
-    const isEquivalent =
-      existing.get(key)?.content === old.content || (isNamespace(place) && hasMarksOf(old, existing.get(key)));
-    // The default ServiceAccount is made again, but without what was added to it, such as a pull secret.
-    const isRecreated = isAlwaysRecreated(place) && (place.resource !== "serviceaccounts" || !old.hasSettings);
-    const isFulfilled =
-      result === "restored" ||
-      result === "present" ||
-      (result === "different" ? !exact.has(key) : (result === "replaced" && isEquivalent) || isRecreated) ||
-      (result !== "different" && !isPrecious && (await isMadeAgain(old)));
+    const now = existing.get(key);
+    const isBack = result === "replaced" && now ? servesAsWell(old, now) : result !== "missing";
+    const isFulfilled = isBack
+      ? result !== "different" || !exact.has(key)
+      : !essential?.has(key) && (isAlwaysRecreated(old) || (!isPrecious && (await isMadeAgain(old))));
     judged.push({
       key,
       title: placeText(place),
@@ -94,8 +81,8 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
       result,
       isFulfilled,
       isPrecious,
-      isTerminating: existing.get(key)?.isTerminating === true && !holdsOthers(place),
-      hasOwner: old.owners.length > 0,
+      isTerminating: now?.isTerminating === true && !holdsOthers(place),
+      hasOwner: old.hasOwner,
     });
   }
   return judged;

@@ -60,6 +60,8 @@ export interface Verdict {
   readonly problem?: string | undefined;
   /** The source begins in the middle of the accident, or may: the keys that were deleted before are not among these. */
   readonly cutAtRevision?: number | undefined;
+  /** The new objects that --replace has overwritten, and that running Pods may still use. */
+  readonly displaced?: readonly string[];
   /** The accidents next to this one whose keys are still missing. */
   readonly adjacent?: readonly { readonly id: string; readonly summary: string; readonly command: string }[];
 }

@@ -17,7 +17,7 @@ export interface DeletedKey {
   readonly isHeld: boolean;
   /** It was terminating, and that has been taken back. */
   readonly isTakenBack: boolean;
-  /** False for what Kubernetes makes again by itself, such as a Pod. */
+  /** False for what Kubernetes makes again by itself, such as a Pod, and for what has a substitute that serves as well. */
   readonly isEssential: boolean;
   /** A Kubernetes object that could not be decrypted. Its owner is unknown, so it may belong to another entry. */
   readonly isEncrypted: boolean;
@@ -127,7 +127,7 @@ export function entryOf(
       key: toBytes(key),
       revision: start,
       stateRevision: Math.max(stateRevision, first),
-      isEssential,
+      isEssential: isEssential && !(state === "replaced" && deleted.hasSubstitute),
       isEncrypted: object?.uid === "",
       namespace: object && scopeOf(object.place),
       state: Number.isFinite(revision) ? state : "terminating",

@@ -15,6 +15,7 @@ import {
   isDenied,
   isInSpan,
   type KeySpan,
+  kindOf,
   overlap,
   partsOf,
   prefixSpan,
@@ -24,6 +25,7 @@ import {
 } from "@etcd-ts/sources";
 import { changesSince, compare, type Kinship, type LiveCluster } from "./comparison.ts";
 import { type Deletion, type Draft, entryOf, type Member } from "./entry.ts";
+import { withoutExcused } from "./excused.ts";
 import { routineAmong } from "./routine.ts";
 import { runSummary, runsOf } from "./runs.ts";
 import { type Deleted, labelOf, Recorder } from "./scan.ts";
@@ -117,6 +119,11 @@ async function searchPart(source: Source, request: DeletionsRequest, latest?: St
 /** Returns undefined for a key that the user may not read. */
 const ifReadable = (error: unknown): undefined => {
   if (!(error instanceof UnreadableError) && !isDenied(error)) throw error;
+};
+
+/** Returns undefined for a revision that has been compacted. */
+const ifKept = (error: unknown): undefined => {
+  if (!(error instanceof CompactedError) && kindOf(error) !== "Compacted") throw error;
 };
 
 async function search(source: Source, request: DeletionsRequest, latest: State | undefined): Promise<Deletions> {
@@ -229,6 +236,7 @@ async function search(source: Source, request: DeletionsRequest, latest: State |
   const listed = new Set(drafts.flatMap(({ members }) => members.map(({ deleted }) => deleted)));
   const routine = all.filter((each) => !listed.has(each) && Number.isFinite(each.revision));
   const shown = includesRoutine ? [...drafts, ...draftsOf(routine, true)] : drafts;
+  const current = latest ?? now;
   if (latest) {
     const open = new Set(shown.flatMap(({ members }) => members.map(({ deleted }) => deleted.key)));
     const names = [...open]
@@ -238,8 +246,20 @@ async function search(source: Source, request: DeletionsRequest, latest: State |
     for await (const stored of eachListedKey(latest.keys, names, latest.revision))
       await recorder.add({ revision: undated, key: stored.key, stored });
   }
+  // A key that was restored and then updated is back. A comparison has seen only the update.
+  for (const { key, state, hasSubstitute, isUpdated, object, recreatedRevision = 0 } of listed) {
+    if (state !== "replaced" || hasSubstitute || object || recreatedRevision <= last || !isUpdated) continue;
+    const stored = await readKey(current.keys, toBytes(key), recreatedRevision).catch(ifKept);
+    if (stored) await recorder.add({ revision: undated, key: stored.key, stored });
+  }
+  const grantedTtls = (leases: readonly bigint[]) => current.keys.grantedTtls(leases, current.revision);
+  const entries: Deletion[] = [];
+  for (const draft of shown) {
+    const counted = draft.isRoutine ? draft : await withoutExcused(draft, lookups, grantedTtls);
+    entries.push(entryOf(counted, source, { first, last }));
+  }
   return {
-    entries: shown.map((draft) => entryOf(draft, source, { first, last })).sort((a, b) => b.revision - a.revision),
+    entries: entries.sort((a, b) => b.revision - a.revision),
     firstRevision: Math.min(from, last),
     lastRevision: last,
     routineKeys: recorder.routineCount + routine.length,

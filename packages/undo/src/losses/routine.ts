@@ -8,6 +8,19 @@ import { type Deleted, labelOf } from "./scan.ts";
 const CHURN = { generationsMin: 3, ageFactor: 10, keysPerRevisionMax: 4 };
 const LEASES_AT_ONCE = 64;
 
+/** Returns 0 for each lease that has ended. */
+export type GrantedTtls = (leases: readonly bigint[]) => Promise<readonly number[]>;
+
+export async function endedLeases(leases: readonly bigint[], grantedTtls: GrantedTtls): Promise<Set<bigint>> {
+  const [left, ended] = [[...new Set(leases)], new Set<bigint>()];
+  while (left.length > 0) {
+    const part = left.splice(-LEASES_AT_ONCE);
+    const ttls = await grantedTtls(part);
+    for (const [at, lease] of part.entries()) if (!ttls[at]) ended.add(lease);
+  }
+  return ended;
+}
+
 const ageOf = (step: Step): number => step.reduce((age, each) => Math.max(age, each.revision - each.createRevision), 0);
 
 /** Returns the deletions of short-lived keys, such as locks and the items of a queue. */
@@ -61,15 +74,11 @@ export async function routineAmong(
     (step) => !routine.has(step[0]) && step.every(({ lease }) => lease !== 0n && lease === step[0].lease),
   );
   for (const [isDated, same] of groupBy(leased, ([{ revision }]) => revision < undated)) {
-    const byLease = [...groupBy(same, ([{ lease }]) => lease)];
-    while (byLease.length > 0) {
-      const part = byLease.splice(-LEASES_AT_ONCE);
-      const ttls = await grantedTtls(
-        part.map(([lease]) => lease),
-        isDated,
-      );
-      for (const each of part.flatMap(([, own], at) => (ttls[at] ? [] : own.flat()))) routine.add(each);
-    }
+    const ended = await endedLeases(
+      same.map(([{ lease }]) => lease),
+      (leases) => grantedTtls(leases, isDated),
+    );
+    for (const each of same.flat()) if (ended.has(each.lease)) routine.add(each);
   }
   // What went together with a loss was not replaced by its application, even in a folder where that is usual. Nor does
   // anything show that it is usual to lose more keys at once than at all other times together.

@@ -1,7 +1,7 @@
 // Takes the changes of a history, and keeps a small record of each deletion and of what has become of its key.
 import { createHash } from "node:crypto";
 import { fromBytes } from "@etcd-ts/cli";
-import type { ObjectFacts, ObjectReader } from "@etcd-ts/kubernetes";
+import { type ObjectFacts, type ObjectReader, servesAsWell } from "@etcd-ts/kubernetes";
 import type { Change, StoredKey } from "@etcd-ts/sources";
 
 /** Returns the folder of the second level, or of as many as the key has. */
@@ -25,11 +25,15 @@ export interface Deleted {
   readonly identity: string;
   /** What the key was at the end, or when it was restored. */
   state: "missing" | "replaced" | "restored";
+  /** It was replaced by one that serves as well. */
+  hasSubstitute?: boolean;
   backRevision?: number;
   /** The object was terminating, and its key was never deleted. */
   readonly isTakenBack?: boolean;
   /** The revision at which the key was last created again. */
   recreatedRevision?: number;
+  /** The key that was created again has been written since. */
+  isUpdated?: boolean;
 }
 
 const OPEN_MAX = 8;
@@ -72,11 +76,14 @@ export class Recorder {
       const now = await this.#record(key, change, stored);
       if (mayBeTerminating && now.object?.markedMs !== undefined) this.#terminating.set(key, now);
       else this.#takeBack(key, change.revision);
-      if (open) this.#settle(open, now);
+      if (open) this.#settle(open, now, stored.version > 1);
       return;
     }
     this.#terminating.delete(key);
-    for (const each of this.#open.get(key) ?? []) each.state = "missing";
+    for (const each of this.#open.get(key) ?? []) {
+      each.state = "missing";
+      each.hasSubstitute = false;
+    }
     if (!previous) return;
     const deleted = await this.#record(key, change, previous);
     deleted.isRoutine = isLock(deleted) || deleted.object?.isNeverRestored === true;
@@ -119,13 +126,16 @@ export class Recorder {
     if (marked) this.all.push({ ...marked, revision, state: "restored", backRevision: revision, isTakenBack: true });
   }
 
-  #settle(open: readonly Deleted[], now: Deleted): void {
+  #settle(open: readonly Deleted[], now: Deleted, isUpdated: boolean): void {
     const original = open.findIndex(({ identity }) => identity === now.identity);
     for (const each of original < 0 || !now.object ? [] : open.slice(original + 1)) each.isRoutine = true;
     // The deletion of the original may have been compacted.
     for (const each of open) each.isRoutine ||= (each.object?.created ?? "") > (now.object?.created || "~");
     for (const each of open) {
       each.state = each.identity === now.identity ? "restored" : "replaced";
+      // The owner of a key with a lease puts it again.
+      each.hasSubstitute ||= each.object && now.object ? servesAsWell(each.object, now.object) : each.lease !== 0n;
+      each.isUpdated = isUpdated;
       each.recreatedRevision = now.createRevision;
       if (each.state === "restored") each.backRevision = now.revision;
     }

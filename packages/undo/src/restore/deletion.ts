@@ -170,5 +170,10 @@ async function withObjects(
   const left = wanted.filter(({ key }) => !leftOut.has(fromBytes(key)));
   if (left.length === 0) throw new ExitError(ERROR, "all of those objects were already being deleted");
   const held = own.filter(({ isHeld, isTakenBack }) => isHeld || isTakenBack).map(({ key }) => fromBytes(key));
-  return { keys: left, objects: { ...objects, held } };
+  const counted = options.isRoutine ? [] : chosen.flatMap(({ keys }) => keys.filter(({ isEssential }) => isEssential));
+  const essential = new Set(counted.map(({ key }) => fromBytes(key)));
+  const isWhole = wanted.length === keys.length && options.excluded.length === 0;
+  const lacksDisk = isWhole && counted.some(({ disk, state }) => disk === "destroyed" && state !== "restored");
+  const failureAfter = () => (lacksDisk ? "the volumes whose disks have been destroyed are not back" : undefined);
+  return { keys: left, objects: { ...objects, held, essential, failureAfter } };
 }

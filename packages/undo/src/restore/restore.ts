@@ -10,6 +10,7 @@ import {
   namedKeys,
   type Place,
   parseObjectName,
+  placeText,
   review,
   type Selection,
   stillTerminating,
@@ -35,6 +36,8 @@ import { rescueUndoText } from "./undo.ts";
 
 /** Time for the garbage collector to show whether it keeps the restored objects. */
 const SETTLE_MS = 1_000;
+/** A Pod keeps what it has got from these at its start. */
+const USED_BY_PODS = new Set(["configmaps", "persistentvolumeclaims", "secrets", "serviceaccounts"]);
 
 export interface RestoreOptions extends SourceOptions {
   /** The values of --replace. */
@@ -59,6 +62,8 @@ export interface Objects {
   /** The only namespace that holds them; else empty. */
   readonly namespace: string;
   readonly sourceRevision: number;
+  /** The keys that keep an entry of `deletions` listed until they are back. */
+  readonly essential?: ReadonlySet<string>;
   /** The keys that were only terminating. For these, --replace does no more than take the deletion back. */
   readonly held?: readonly string[];
   /** Returns why the request is not fulfilled, although all keys may be back. */
@@ -163,6 +168,10 @@ async function forObjects(
   const selected = new Set(selection.objects.map(({ key }) => key));
   // Deleting one that has taken the place of another would leave neither.
   const overwritten = new Set([...replaced].filter((key) => objects.cluster.has(key)));
+  const oldUids = new Set(selection.objects.flatMap(({ uid }) => uid || []));
+  const substitutes = (await objects.cluster.objects([...overwritten])).filter(
+    ({ uid, place }) => !oldUids.has(uid) && USED_BY_PODS.has(place.resource),
+  );
   const undone = new Set([...selected].filter((key) => !overwritten.has(key)));
   return {
     // Controllers write the status of an object all the time.
@@ -187,6 +196,7 @@ async function forObjects(
       const judged = await judge(await readCluster(connection, found), {
         objects: selection.objects.filter(({ key }) => !run.excluded.has(key)),
         exact: new Set(target && target.place.resource !== "namespaces" ? [target.key] : []),
+        essential: objects.essential,
         isDryRun: run.isDryRun,
         sourceRevision,
         isWritten,
@@ -196,7 +206,8 @@ async function forObjects(
         keys.filter(({ key }) => !selected.has(fromBytes(key))),
         run,
       );
-      return { keys: [...judged, ...others], problem: objects.failureAfter?.(run) };
+      const displaced = substitutes.filter(({ key }) => isWritten(key)).map(({ place }) => placeText(place));
+      return { keys: [...judged, ...others], displaced, problem: objects.failureAfter?.(run) };
     },
   };
 }

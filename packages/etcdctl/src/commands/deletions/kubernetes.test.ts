@@ -277,3 +277,35 @@ test("an existing volume gets back the policy Delete only if it has its claim", 
   ).toContain("its disk would be deleted");
   expect((await retained().revert(...words)).exit).toBe(0);
 });
+
+const OWNED = ownedBy("Toy", "toy").metadata;
+test.each<[key: string, kind: string, old: object, now: object, isBack: boolean]>([
+  ["configmaps/shop/same", "ConfigMap", {}, {}, true],
+  ["configmaps/shop/edited", "ConfigMap", {}, { labels: { a: "b" } }, false],
+  ["configmaps/shop/kube-root-ca.crt", "ConfigMap", {}, { labels: { a: "b" } }, true],
+  ["configmaps/shop/owned", "ConfigMap", OWNED, { ...OWNED, labels: { a: "b" } }, true],
+  ["configmaps/shop/by-hand", "ConfigMap", OWNED, { labels: { a: "b" } }, false],
+  ["secrets/shop/owned", "Secret", OWNED, { ...OWNED, labels: { a: "b" } }, false],
+  ["serviceaccounts/shop/app", "ServiceAccount", {}, {}, false],
+  ["serviceaccounts/shop/default", "ServiceAccount", {}, {}, false],
+  ["namespaces/labelled", "Namespace", { labels: { a: "b" } }, { labels: { a: "b", c: "d" } }, true],
+])("the list and the verdict agree on whether a new %s is back", async (key, kind, old, now, isBack) => {
+  const made = (uid: string, more: object) => ({ [key]: object(kind, "it", { metadata: { uid, ...more } }) });
+  const cluster = new Kubernetes(made("old", old));
+  cluster.snapshot = cluster.store.snapshot();
+  cluster.write({ [key]: undefined }).write(made("new", now));
+  for (const from of [[], ["--from=night.db"]]) {
+    const { exit } = await cluster.revert("--deletion=3", ...from);
+    expect([exit, (await cluster.deletions(...from)).length]).toEqual(isBack ? [0, 0] : [1, 1]);
+  }
+  const { exit, err } = await cluster.revert("--deletion=3", `--replace=/registry/${key}`);
+  expect([exit, await cluster.deletions(), err.includes("Restart the Pods")]).toEqual([0, [], kind !== "Namespace"]);
+});
+
+test("an object that was terminating before its namespace does not keep the entry listed", async () => {
+  const cluster = new Kubernetes(SETTINGS).write({
+    "configmaps/shop/settings": marked(object("ConfigMap", "settings")),
+  });
+  const [entry] = await cluster.deleteShop().deletions();
+  expect([(await cluster.revert(...entry!.words)).exit, await cluster.deletions()]).toEqual([0, []]);
+});

@@ -228,3 +228,34 @@ test("a key whose lease lives is a loss, and the keys of a revoked lease can be 
   });
   expect((await world.paste(revoked!.command)).out).toBe("2 keys put, 0 keys deleted\n");
 });
+
+test("keys that their owners have put again or let expire do not keep an entry listed", async () => {
+  const world = new World();
+  const { store } = world;
+  for (const lease of [900n, 901n, 902n]) {
+    store.leases.add(lease);
+    store.write({ [`/members/${lease}`]: "old" }, lease);
+  }
+  store.write({ "/members/900": undefined, "/members/901": undefined, "/members/902": undefined });
+  store.write({ "/members/900": "new" }, 900n);
+  store.leases.delete(901n);
+  const { exit, out } = await world.paste((await world.list()).deletions[0]!.command);
+  expect([exit, out, (await world.list()).deletions]).toEqual([0, "1 key put, 0 keys deleted\n", []]);
+});
+
+test("the list and the verdict agree on a key that was restored from a snapshot and then updated", async () => {
+  const world = new World();
+  const { store } = world;
+  world.snapshot = store.snapshot();
+  store.write({ "/config/a": undefined });
+  const { command } = (await world.list("--from=night.db")).deletions[0]!;
+  const result = async () => [
+    (await world.paste(command)).exit,
+    (await world.list("--from=night.db")).deletions.length,
+  ];
+  expect(await result()).toEqual([0, 0]);
+  store.write({ "/config/a": "updated" });
+  expect(await result()).toEqual([0, 0]);
+  store.compactRevision = store.revision;
+  expect(await result()).toEqual([1, 1]);
+});
