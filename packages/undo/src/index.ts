@@ -19,6 +19,7 @@ export {
   isOpen,
 } from "./losses/entry.ts";
 export { type Deletions, findDeletions, isCompared } from "./losses/find.ts";
+export { DELIBERATE_NOTE, historyAdvice } from "./losses/undated.ts";
 export { deletedKeys } from "./restore/deletion.ts";
 export { earlierKeys, type OpenSource, snapshotAdvice } from "./restore/keys.ts";
 export {

@@ -157,9 +157,11 @@ export function entryOf(
   };
 }
 
-/** Returns the accidents that are still open, in groups that followed each other closely. Each group is oldest first. */
+/** Returns the open accidents whose time is known, in groups that followed each other closely. Each group is oldest first. */
 export function adjacentGroups(entries: readonly Deletion[]): Deletion[][] {
-  const open = entries.filter((each) => !each.isRoutine && isOpen(each)).sort((a, b) => a.revision - b.revision);
+  const open = entries
+    .filter((each) => !each.isRoutine && !each.isUndated && isOpen(each))
+    .sort((a, b) => a.revision - b.revision);
   return [...groupBy(open, ({ part }) => part).values()].flatMap((same) => {
     const groups: Deletion[][] = [];
     let end = { revision: Number.NEGATIVE_INFINITY, timeMs: undefined as number | undefined };

@@ -102,7 +102,7 @@ export async function findDeletions(source: Source, request: DeletionsRequest): 
 }
 
 /** Returns whether the states of the keys are those in the cluster. */
-export const isCompared = ({ compared }: Deletions): boolean =>
+export const isCompared = ({ compared }: Pick<Deletions, "compared">): boolean =>
   compared?.kinship === "same" || compared?.kinship === "unknown";
 
 /** @param latest what has the latest state of the keys, if the source is an earlier part of a backup */

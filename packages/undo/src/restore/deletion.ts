@@ -7,6 +7,7 @@ import type { Connection } from "../connection.ts";
 import { liveCluster } from "../losses/comparison.ts";
 import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
 import { type Deletions, findDeletions } from "../losses/find.ts";
+import { DELIBERATE_NOTE, historyAdvice } from "../losses/undated.ts";
 import { readCluster } from "./kubernetes.ts";
 import { statesOf } from "./rescued-keys.ts";
 import { keysNamedBy, type Lost, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
@@ -20,7 +21,9 @@ interface DeletionOptions extends RestoreOptions {
   /** The values of --only. */
   readonly only?: readonly string[] | undefined;
   /** The entries of the source, if the caller has searched it already. */
-  readonly found?: Pick<Deletions, "entries" | "firstRevision">;
+  readonly found?: Pick<Deletions, "entries" | "firstRevision" | "compared">;
+  /** The command that lists the deletions in the cluster's own history. */
+  readonly historyCommand: string;
   readonly isRoutine?: boolean | undefined;
   /** The keys among which the entries were found. */
   readonly span: KeySpan;
@@ -47,10 +50,13 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
     const chosen = options.ids
       .flatMap((id) => entriesOf(id, source, found, isRoutine))
       .sort((a, b) => a.revision - b.revision);
+    const advice = await historyAdvice(connection, { ...found, entries: chosen }, options.historyCommand);
+    if (advice) report(advice);
     for (const { summary, revision, isUndated, isInGap, part } of chosen) {
       const end = isInGap ? `as at revision ${revision - 1}` : `as at the end of ${part.about.name}`;
       report(`Restoring ${summary}, ${isUndated ? end : `as before revision ${revision}`}.`);
     }
+    if (chosen.some(({ isUndated }) => isUndated)) report(`This ${DELIBERATE_NOTE}`);
     const isNearby = (other: Deletion): boolean =>
       !chosen.some(({ id }) => id === other.id) &&
       chosen.some(

@@ -1,6 +1,6 @@
 // Searches a source for deletions, and compares it with the cluster.
 import { parseTime } from "@etcd-ts/backup";
-import { badArgs, fromBytes, isRepository, startProgress, toBytes } from "@etcd-ts/cli";
+import { badArgs, fromBytes, isRepository, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
 import { prefixSpan, type Source } from "@etcd-ts/sources";
 import {
   CannotCheckError,
@@ -8,6 +8,7 @@ import {
   type Deletion,
   type Deletions,
   findDeletions,
+  historyAdvice,
   isCompared,
   isOpen,
   type KubernetesOptions,
@@ -22,6 +23,7 @@ import { clusterSource } from "../../sources/cluster.ts";
 import { noteUnreadable } from "../../sources/cluster-keys.ts";
 import { selectedSource } from "../../sources/flags.ts";
 import { openStored } from "../../sources/stored.ts";
+import { historyCommand } from "../revert/deletion-command.ts";
 import { printDeletions } from "./print.ts";
 
 /** @param prefix empty for all keys @throws ExitError */
@@ -56,7 +58,12 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
       const progress = await startProgress(io, "Reading the history");
       const cluster = compares ? async () => liveCluster(await connect(), span) : undefined;
       const found = await find(source, cluster).finally(() => progress.stop());
-      if (isCompared(found)) await warnOfClaims(await connect(), found.entries.filter(isOpen), kubernetes);
+      if (isCompared(found)) {
+        const connection = await connect();
+        await warnOfClaims(connection, found.entries.filter(isOpen), kubernetes);
+        const advice = await historyAdvice(connection, found, historyCommand(context, prefix));
+        if (advice) io.err.write(`${terminalText(advice)}\n`);
+      }
       const endpoints = await connecting?.then(
         ({ client }) => client.endpoints,
         () => undefined,

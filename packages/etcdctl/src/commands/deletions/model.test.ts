@@ -259,3 +259,21 @@ test("the list and the verdict agree on a key that was restored from a snapshot 
   store.compactRevision = store.revision;
   expect(await result()).toEqual([1, 1]);
 });
+
+test("entries from a comparison are not joined, and the cluster's history is named first while it has them", async () => {
+  const world = new World();
+  const { store } = world;
+  world.snapshot = store.snapshot();
+  store.write({ "traefik/http/a": undefined, "/config/a": "of today" });
+  store.compactRevision = store.revision;
+  expect((await world.list("--from=night.db")).err).toMatch(/^An entry .* may include deliberate deletions/);
+  store.write({ "/config/a": undefined });
+  const { deletions, together, err } = await world.list("--from=night.db");
+  expect([deletions.length, together]).toEqual([2, []]);
+  const [advice = "", command = ""] = /^.* deletions of \d+:\/config\/, with .* run: (.*)/.exec(err) ?? [];
+  const preview = await world.paste(deletions.find(({ id }) => id.endsWith("/config/"))!.command, "--dry-run");
+  expect(preview.err.split("\n")[0]).toBe(advice);
+  expect(preview.err).not.toContain("traefik");
+  await world.paste((await world.paste(command)).out.split("\n")[1]!.trim());
+  expect([store.values["/config/a"], store.values["traefik/http/a"]]).toEqual(["of today", undefined]);
+});

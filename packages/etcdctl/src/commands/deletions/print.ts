@@ -4,6 +4,7 @@ import { keyCountText, keyText, shellCommand, terminalText } from "@etcd-ts/cli"
 import { isDenied, type Source } from "@etcd-ts/sources";
 import {
   adjacentGroups,
+  DELIBERATE_NOTE,
   type Deletion,
   type Deletions,
   diskWarnings,
@@ -109,17 +110,16 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
   const { kinship, failure } = found.compared ?? {};
   const isUncompared = kind !== "cluster" && !isCompared(found);
   const notes = [
+    shown.some(({ isUndated }) => isUndated) && `An entry that begins with "after revision" ${DELIBERATE_NOTE}`,
     kind === "cluster" && shown.some(isOpen) && snapshotAdvice(program),
     ...parts.flatMap(({ about }) => about.gaps ?? []).map((line) => `Warning: ${line}`),
     found.gapFailure !== undefined && `Warning: what was lost in a gap is unknown: ${errorText(found.gapFailure)}`,
     encryptionWarning(listed),
     ...diskWarnings(shown),
-    ...together.map((group) => {
-      const relation = group.every(({ isUndated }) => isUndated)
-        ? `were lost after revision ${(group[0] as Deletion).revision - 1}`
-        : "follow each other closely";
-      return `${group.length} entries ${relation}. To restore them together, run: ${commandOf(group)}`;
-    }),
+    ...together.map(
+      (group) =>
+        `${group.length} entries follow each other closely. To restore them together, run: ${commandOf(group)}`,
+    ),
     shown.some(({ isCut }) => isCut) &&
       "The oldest entry may have begun before the oldest revision, so it may lack keys.",
     listed.length === 0 &&

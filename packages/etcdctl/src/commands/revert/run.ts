@@ -17,7 +17,7 @@ import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { selectedSource } from "../../sources/flags.ts";
-import { revertCommand, type Search } from "./deletion-command.ts";
+import { historyCommand, revertCommand, type Search } from "./deletion-command.ts";
 import { storedSources } from "./stored-sources.ts";
 
 /** Checks the combination of the flags, and returns the key or the prefix. @throws ExitError */
@@ -97,6 +97,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
           ids: flags.list("deletion").map((id) => id.replace(/^0+\B/, "")),
           only: flags.list("only"),
           isRoutine: flags.bool("routine"),
+          historyCommand: historyCommand(context, key),
           span,
           sinceMs,
         },

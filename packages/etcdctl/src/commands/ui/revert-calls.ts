@@ -18,7 +18,7 @@ import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
 import { sourceWords } from "../../sources/flags.ts";
-import { heldKeys, revertCommand } from "../revert/deletion-command.ts";
+import { heldKeys, historyCommand, revertCommand } from "../revert/deletion-command.ts";
 import type { DeletionFinder } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
 import { planView, verdictView } from "./run-view.ts";
@@ -153,6 +153,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
           ...{
             ids: [entry.id],
             only,
+            historyCommand: historyCommand(context, search.prefix),
             isRoutine: entry.isRoutine,
             span: prefixSpan(root),
             replaced: heldKeys(chosen),
