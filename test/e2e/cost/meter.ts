@@ -37,15 +37,16 @@ export async function costOf(member: Member, job: () => Promise<number>): Promis
   return { requests, megabytes: bytes / 1e6, snapshots, diskMegabytes: diskBytes / 1e6 };
 }
 
-/** Runs an etcdctl, and returns the bytes that it and its children have written to files. */
+/** Runs an etcdctl, and returns the bytes that it and its children have written to files or, with `rchar`, have read. */
 export async function runCounted(
   args: readonly string[],
   { bin, cwd, env, code = 0 }: { bin: string; cwd: string; env: Record<string, string>; code?: number | undefined },
+  counter: "write_bytes" | "rchar" = "write_bytes",
 ): Promise<number> {
   // A process inherits the counts of each child that it has waited for.
   const script = '"$@" >/dev/null; echo "code: $?"; cat /proc/$$/io';
   const words = ["-c", script, "sh", path.join(bin, "etcdctl"), ...args];
   const { stdout, stderr } = await promisify(execFile)("sh", words, { cwd, env: cleanEnvironment(env) });
   if (!stdout.startsWith(`code: ${code}\n`)) throw new Error(`etcdctl ${args.join(" ")}: ${stdout}${stderr}`);
-  return Number(/^write_bytes: (\d+)/m.exec(stdout)?.[1]);
+  return Number(new RegExp(`^${counter}: (\\d+)`, "m").exec(stdout)?.[1]);
 }

@@ -20,6 +20,7 @@ import {
   partsOf,
   prefixSpan,
   readKey,
+  type Revisions,
   type Source,
   UnreadableError,
 } from "@etcd-ts/sources";
@@ -46,6 +47,13 @@ interface DeletionsRequest {
   readonly takesAnyCluster?: boolean | undefined;
   /** Does not compare the two sides of a backup's gaps, which needs two of its bases at a time. */
   readonly omitsGaps?: boolean | undefined;
+  /**
+   * Returns whether the gap after a part of a backup is compared, which reads a base snapshot. Default: all are.
+   * @param position 0 for the newest gap
+   */
+  readonly wantsGap?: ((before: Revisions, position: number) => boolean) | undefined;
+  /** Returns whether the earlier parts of a backup are of no interest. */
+  readonly isEnough?: (entries: readonly Deletion[]) => boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -63,11 +71,20 @@ export interface Deletions {
     | undefined;
   /** Why the two sides of a gap could not be compared. */
   readonly gapFailure?: unknown;
+  /** Number of gaps that were not compared, because the request did not want them. */
+  readonly skippedGaps?: number;
   /** The parts of the source that were examined, newest first. */
   readonly parts: readonly Source[];
 }
 
 type State = Pick<LiveCluster, "keys" | "revision">;
+
+/** Describes a part of a backup before a gap. */
+interface EarlierPart {
+  /** What has the latest state of the keys. */
+  readonly latest: State;
+  readonly wantsGap: boolean;
+}
 
 /** A compaction during the search ends it. It is then repeated with the history that is left. */
 const ATTEMPTS = 3;
@@ -76,25 +93,29 @@ const ATTEMPTS = 3;
 export async function findDeletions(source: Source, request: DeletionsRequest): Promise<Deletions> {
   let found = await searchPart(source, request);
   let comparesGaps = !request.omitsGaps;
+  let latest: State | undefined;
   for await (const part of partsOf(source)) {
+    if (request.isEnough?.(found.entries)) break;
     const next = found.parts.at(-1) as Source;
     if (request.from !== undefined || (next.about.sinceMs ?? 0) < (request.sinceMs ?? 0)) break;
     if (part === source) continue;
     // What was lost in a gap is a difference between its two sides, unless the cluster was replaced in between.
-    const [{ last }, { first }, { clusterId }] = [await part.revisions(), await next.revisions(), source.about];
-    comparesGaps &&= last < first && part.about.clusterId === clusterId;
+    const [before, { first }, { clusterId }] = [await part.revisions(), await next.revisions(), source.about];
+    comparesGaps &&= before.last < first && part.about.clusterId === clusterId;
     const cluster = comparesGaps
       ? async () => ({ keys: next, id: BigInt(`0x${clusterId}`), revision: first })
       : undefined;
-    const latest =
+    latest ??=
       isCompared(found) && request.cluster ? await request.cluster() : { keys: source, revision: found.lastRevision };
-    const earlier = await searchPart(part, { ...request, cluster, takesAnyCluster: false }, latest);
+    const wantsGap = request.wantsGap?.(before, found.parts.length - 1) ?? true;
+    const earlier = await searchPart(part, { ...request, cluster, takesAnyCluster: false }, { latest, wantsGap });
     found = {
       ...found,
       entries: [...found.entries, ...earlier.entries.map((each) => ({ ...each, isInGap: each.isUndated }))],
       routineKeys: found.routineKeys + earlier.routineKeys,
       firstRevision: earlier.firstRevision,
       gapFailure: found.gapFailure ?? earlier.compared?.failure,
+      skippedGaps: (found.skippedGaps ?? 0) + Number(comparesGaps && !earlier.compared),
       parts: [...found.parts, part],
     };
   }
@@ -105,11 +126,10 @@ export async function findDeletions(source: Source, request: DeletionsRequest): 
 export const isCompared = ({ compared }: Pick<Deletions, "compared">): boolean =>
   compared?.kinship === "same" || compared?.kinship === "unknown";
 
-/** @param latest what has the latest state of the keys, if the source is an earlier part of a backup */
-async function searchPart(source: Source, request: DeletionsRequest, latest?: State): Promise<Deletions> {
+async function searchPart(source: Source, request: DeletionsRequest, earlier?: EarlierPart): Promise<Deletions> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return await search(source, request, latest);
+      return await search(source, request, earlier);
     } catch (error) {
       if (!(error instanceof CompactedError) || attempt === ATTEMPTS) throw error;
     }
@@ -126,7 +146,8 @@ const ifKept = (error: unknown): undefined => {
   if (!(error instanceof CompactedError) && kindOf(error) !== "Compacted") throw error;
 };
 
-async function search(source: Source, request: DeletionsRequest, latest: State | undefined): Promise<Deletions> {
+async function search(source: Source, request: DeletionsRequest, earlier: EarlierPart | undefined): Promise<Deletions> {
+  const { latest, wantsGap = true } = earlier ?? {};
   const { span, sinceMs, signal, includesRoutine = false } = request;
   const { first, last } = await source.revisions();
   const [from, undated] = [Math.max(first + 1, request.from ?? 0), last + 1];
@@ -164,8 +185,9 @@ async function search(source: Source, request: DeletionsRequest, latest: State |
     isOpen: (key: Uint8Array) => recorder.isOpen(key),
     mayLinger: (key: string) => objects.mayLinger(key),
   };
-  const found = await request
-    .cluster?.()
+  // Only the other side of a gap shows how a deletion has ended that was under way.
+  const otherSide = wantsGap || recorder.hasTerminating ? request.cluster : undefined;
+  const found = await otherSide?.()
     .then(async (cluster) => ({ cluster, comparison: await compare(source, cluster, span, interest) }))
     .catch((failure: unknown) => {
       if (failure instanceof CompactedError || signal?.aborted) throw failure;

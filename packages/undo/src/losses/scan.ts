@@ -99,6 +99,10 @@ export class Recorder {
     return this.#open.has(fromBytes(key));
   }
 
+  get hasTerminating(): boolean {
+    return this.#terminating.size > 0;
+  }
+
   async #record(key: string, { revision, timeMs, earliestMs }: Change, state: StoredKey): Promise<Deleted> {
     const { createRevision, modRevision, lease, value } = state;
     const object = await this.#objects.factsOf(key, value);

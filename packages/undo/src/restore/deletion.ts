@@ -1,7 +1,7 @@
 // `revert --deletion`: the keys of entries of `deletions`, each as it was before its accident touched it.
 import { ERROR, ExitError, fromBytes, keyText } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, groupBy, listText, scopeOf, select } from "@etcd-ts/kubernetes";
-import type { KeySpan, Source } from "@etcd-ts/sources";
+import type { KeySpan, Revisions, Source } from "@etcd-ts/sources";
 import type { HeldState, WantedKey } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import { liveCluster } from "../losses/comparison.ts";
@@ -37,6 +37,7 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
   return restoredState(connection, options, async (spool) => {
     await using source = await (openSource?.() ?? options.openHistory(span));
     const cluster = openSource && (() => liveCluster(connection, span));
+    const revisions = options.ids.map((id) => Number.parseInt(id, 10));
     const request = {
       span,
       encryption,
@@ -45,6 +46,9 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
       includesRoutine: isRoutine,
       cluster,
       takesAnyCluster: true,
+      wantsGap: ({ first, last }: Revisions) => revisions.some((each) => first <= each && each <= last + 1),
+      isEnough: (entries: readonly Deletion[]) =>
+        options.ids.every((id) => entries.some((each) => each.isRoutine === isRoutine && isNamed(each, id))),
     };
     const found = options.found ?? (await findDeletions(source, request));
     const chosen = options.ids
@@ -96,6 +100,9 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
   });
 }
 
+const isNamed = (entry: Deletion, id: string): boolean =>
+  entry.id === id || (entry.isUndated && String(entry.revision) === id);
+
 /** A revision within an entry selects the rest of it. @throws ExitError */
 function entriesOf(
   id: string,
@@ -105,7 +112,7 @@ function entriesOf(
 ): Deletion[] {
   const revision = Number.parseInt(id, 10);
   const ofKind = entries.filter((each) => each.isRoutine === isRoutine);
-  const named = ofKind.filter((each) => each.id === id || (each.isUndated && String(each.revision) === id));
+  const named = ofKind.filter((each) => isNamed(each, id));
   // The parts of a backup may have the same revisions.
   if (named[0]) return named.filter(({ part }) => part === named[0]?.part);
   const around = ofKind.find(({ keys }) => keys.some((each) => String(each.revision) === id));

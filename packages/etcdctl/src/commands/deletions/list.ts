@@ -39,7 +39,8 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
   const find = (source: Source, cluster?: () => Promise<LiveCluster>): Promise<Deletions> => {
     const { encryption, prefix: etcdPrefix } = kubernetes;
     const request = { span, encryption, etcdPrefix, sinceMs: search.sinceMs, includesRoutine: flags.bool("all") };
-    return findDeletions(source, { ...request, cluster });
+    const wantsAllGaps = flags.bool("all") || sinceMs !== undefined;
+    return findDeletions(source, { ...request, cluster, wantsGap: (_, position) => wantsAllGaps || position === 0 });
   };
   if (selection) {
     const printer = await context.printer();

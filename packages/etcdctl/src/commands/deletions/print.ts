@@ -18,7 +18,7 @@ import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
 import type { Printer } from "../../print/printer.ts";
 import { sourceWords } from "../../sources/flags.ts";
-import { revertCommand, type Search } from "../revert/deletion-command.ts";
+import { listCommand, revertCommand, type Search } from "../revert/deletion-command.ts";
 
 interface Options {
   readonly search: Search;
@@ -71,7 +71,7 @@ function comparisonText(found: Deletions, { endpoints }: Options): string {
 
 export function printDeletions(context: CommandContext, printer: Printer, found: Deletions, options: Options): void {
   const { flags, io } = context;
-  const { entries, firstRevision, lastRevision, routineKeys, parts } = found;
+  const { entries, firstRevision, lastRevision, routineKeys, parts, skippedGaps = 0 } = found;
   const { search, sinceMs = 0 } = options;
   // What precedes an entry that is too old is too old as well, even if its own time is unknown.
   const tooOld = entries.findIndex(({ timeMs }) => timeMs !== undefined && timeMs < sinceMs);
@@ -114,6 +114,8 @@ export function printDeletions(context: CommandContext, printer: Printer, found:
     kind === "cluster" && shown.some(isOpen) && snapshotAdvice(program),
     ...parts.flatMap(({ about }) => about.gaps ?? []).map((line) => `Warning: ${line}`),
     found.gapFailure !== undefined && `Warning: what was lost in a gap is unknown: ${errorText(found.gapFailure)}`,
+    skippedGaps > 0 &&
+      `Warning: what was lost in ${skippedGaps} older ${skippedGaps === 1 ? "gap" : "gaps"} is not listed. To search all gaps, run: ${listCommand(context, { ...search, sinceMs: oldestMs })}`,
     encryptionWarning(listed),
     ...diskWarnings(shown),
     ...together.map(
