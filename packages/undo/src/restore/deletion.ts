@@ -9,8 +9,9 @@ import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptio
 import { type Deletions, findDeletions } from "../losses/find.ts";
 import { DELIBERATE_NOTE, historyAdvice } from "../losses/undated.ts";
 import { readCluster } from "./kubernetes.ts";
+import { splitNamed } from "./named-keys.ts";
 import { statesOf } from "./rescued-keys.ts";
-import { keysNamedBy, type Lost, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
+import { keysNamedBy, type Lost, objectNamedBy, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
 
 /** The garbage collector usually deletes an owner's dependents within this many revisions. */
 const COLLECTED_REVISIONS_MAX = 1_000;
@@ -20,6 +21,8 @@ interface DeletionOptions extends RestoreOptions {
   readonly ids: readonly string[];
   /** The values of --only. */
   readonly only?: readonly string[] | undefined;
+  /** The values of --exclude: keys, folders or objects. */
+  readonly except?: readonly string[] | undefined;
   /** The entries of the source, if the caller has searched it already. */
   readonly found?: Pick<Deletions, "entries" | "firstRevision" | "compared">;
   /** The command that lists the deletions in the cluster's own history. */
@@ -133,7 +136,7 @@ function entriesOf(
   throw new ExitError(ERROR, `no deletion begins at revision ${keyText(Buffer.from(id))} in ${about.name}: ${advice}`);
 }
 
-/** Applies --only, and adds what the checks of Kubernetes need if there are objects among the keys. */
+/** Applies --only and --exclude, and adds what the checks of Kubernetes need if there are objects among the keys. */
 async function withObjects(
   connection: Connection,
   {
@@ -158,20 +161,20 @@ async function withObjects(
     const [namespace = ""] = namespaces.size === 1 ? namespaces : [];
     return { cluster, prefix: prefix ?? DEFAULT_PREFIX, selection, namespace, sourceRevision };
   };
-  const { only = [] } = options;
-  const part =
-    only.length > 0 &&
-    (await keysNamedBy(
-      "only",
-      only,
-      keys.map(({ key }) => fromBytes(key)),
-      objectsOf(keys),
-    ));
-  const wanted = part ? keys.filter(({ key }) => part.has(fromBytes(key))) : keys;
-  if (part) options.report(`--only selects ${wanted.length} of those ${keys.length} keys.`);
-  if (wanted.length === 0) throw new ExitError(ERROR, `--only ${listText(only)} names nothing that would be restored`);
+  const { only = [], except = [] } = options;
+  const all = keys.map(({ key }) => fromBytes(key));
+  const part = only.length > 0 ? await keysNamedBy("only", only, all, objectsOf(keys)) : undefined;
+  if (part) options.report(`--only selects ${part.size} of those ${keys.length} keys.`);
+  if (part?.size === 0) throw new ExitError(ERROR, `--only ${listText(only)} names nothing that would be restored`);
+  const { named: unwanted, others } = splitNamed(except, all);
+  // A script may exclude the same kinds from every entry, even from one without objects.
+  const excluded = others.map((text) => objectNamedBy("exclude", text, cluster !== undefined || !text.endsWith("/")));
+  if (!cluster && others.length > 0)
+    options.report(`Warning: --exclude ${keyText(Buffer.from(listText(others)))} names none of these keys`);
+  const wanted = keys.filter(({ key }) => (part?.has(fromBytes(key)) ?? true) && !unwanted.has(fromBytes(key)));
+  if (wanted.length === 0) throw new ExitError(ERROR, "--exclude leaves nothing to restore");
   const objects = objectsOf(wanted);
-  if (!objects) return { keys: wanted, objects };
+  if (!objects) return { keys: wanted, objects, unwanted };
   await warnOfVolumes(
     objects.cluster,
     objects.prefix,
@@ -185,8 +188,8 @@ async function withObjects(
   const held = own.filter(({ isHeld, isTakenBack }) => isHeld || isTakenBack).map(({ key }) => fromBytes(key));
   const counted = options.isRoutine ? [] : chosen.flatMap(({ keys }) => keys.filter(({ isEssential }) => isEssential));
   const essential = new Set(counted.map(({ key }) => fromBytes(key)));
-  const isWhole = wanted.length === keys.length && options.excluded.length === 0;
+  const isWhole = wanted.length === keys.length && excluded.length === 0;
   const lacksDisk = isWhole && counted.some(({ disk, state }) => disk === "destroyed" && state !== "restored");
   const failureAfter = () => (lacksDisk ? "the volumes whose disks have been destroyed are not back" : undefined);
-  return { keys: left, objects: { ...objects, held, essential, failureAfter } };
+  return { keys: left, unwanted, objects: { ...objects, excluded, held, essential, failureAfter } };
 }

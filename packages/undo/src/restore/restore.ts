@@ -32,6 +32,7 @@ import type { Deletion } from "../losses/entry.ts";
 import { judgeKeys, keysVerdict } from "./judge.ts";
 import { aboutSource, type OpenSource, type SourceOptions, snapshotAdvice } from "./keys.ts";
 import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
+import { splitNamed } from "./named-keys.ts";
 import { rescueUndoText } from "./undo.ts";
 
 /** Time for the garbage collector to show whether it keeps the restored objects. */
@@ -52,6 +53,8 @@ export interface Lost extends Pick<Verdict, "cutAtRevision" | "adjacent"> {
   /** Not empty. */
   readonly keys: readonly WantedKey[];
   readonly objects: Objects | undefined;
+  /** The keys that --exclude has taken out. The --replace of a printed command may still name them. */
+  readonly unwanted?: ReadonlySet<string>;
 }
 
 /** The objects of Kubernetes among the keys. */
@@ -62,6 +65,8 @@ export interface Objects {
   /** The only namespace that holds them; else empty. */
   readonly namespace: string;
   readonly sourceRevision: number;
+  /** The objects that --exclude names, if that flag may also name keys. */
+  readonly excluded?: KubernetesOptions["excluded"];
   /** The keys that keep an entry of `deletions` listed until they are back. */
   readonly essential?: ReadonlySet<string>;
   /** The keys that were only terminating. For these, --replace does no more than take the deletion back. */
@@ -86,6 +91,12 @@ export async function terminatingError(cluster: Cluster, place: Place, options: 
   return new ExitError(ERROR, terminalText(await stillTerminating(cluster, place)));
 }
 
+/** Parses a value of a flag that names no key or folder. @throws ExitError */
+export function objectNamedBy(flag: string, text: string, hasObjects: boolean): ReturnType<typeof parseObjectName> {
+  if (hasObjects && !text.startsWith("/")) return parseObjectName(text, { flag, needsName: false });
+  throw badArgs(`--${flag} ${keyText(toBytes(text))} names nothing that would be restored`);
+}
+
 /** Returns the keys that a flag names by key, by folder, or by kind and name. @throws ExitError */
 export async function keysNamedBy(
   flag: "replace" | "only",
@@ -93,25 +104,14 @@ export async function keysNamedBy(
   keys: readonly string[],
   objects: Objects | undefined,
 ): Promise<Set<string>> {
-  const [found, all] = [new Set<string>(), new Set(keys)];
-  for (const text of given) {
-    let named = text.endsWith("/") ? keys.filter((key) => key.startsWith(text)) : all.has(text) ? [text] : [];
-    if (named.length === 0 && objects && !text.startsWith("/")) {
-      const { cluster, selection } = objects;
-      const roots = await namedKeys(cluster, selection.objects, {
-        flag,
-        names: [parseObjectName(text, { flag, needsName: false })],
-      });
-      const whole = withContents(
-        selection.objects.filter(({ key }) => roots.has(key)),
-        selection.objects,
-      );
-      named = flag === "only" ? [...whole].map(({ key }) => key) : [...roots];
-    } else if (named.length === 0)
-      throw badArgs(`--${flag} ${keyText(toBytes(text))} names nothing that would be restored`);
-    for (const key of named) found.add(key);
-  }
-  return found;
+  const { named, others } = splitNamed(given, keys);
+  const names = others.map((text) => objectNamedBy(flag, text, objects !== undefined));
+  if (!objects || names.length === 0) return named;
+  const all = objects.selection.objects;
+  const rootKeys = await namedKeys(objects.cluster, all, { flag, names });
+  const roots = all.filter(({ key }) => rootKeys.has(key));
+  for (const { key } of flag === "only" ? withContents(roots, all) : roots) named.add(key);
+  return named;
 }
 
 /** @param find reads the keys from their source, and keeps their values in the spool @throws ExitError */
@@ -122,9 +122,10 @@ export async function restoredState(
 ): Promise<HeldState> {
   const spool = new KeySpool();
   try {
-    const { keys, objects, ...notes } = await find(spool);
+    const { keys, objects, unwanted = [], ...notes } = await find(spool);
     const names = keys.map(({ key }) => fromBytes(key));
-    const replaced = await keysNamedBy("replace", options.replaced ?? [], names, objects);
+    const replaced = await keysNamedBy("replace", options.replaced ?? [], [...names, ...unwanted], objects);
+    for (const key of unwanted) replaced.delete(key);
     const hash = keys.reduce((sum, { key, state }) => sum.update(key).update(state?.value ?? ""), createHash("sha256"));
     for (const key of replaced) hash.update(key);
     for (const { key, isTerminating } of (await objects?.cluster.objects(objects.held ?? [])) ?? [])
@@ -153,7 +154,8 @@ async function forObjects(
   options: RestoreOptions,
 ): Promise<Partial<WantedState>> {
   const { selection, prefix, namespace, sourceRevision, keys, replaced } = objects;
-  const { encryption, excluded, report } = options;
+  const { encryption, report } = options;
+  const { excluded = options.excluded } = objects;
   const { target } = selection;
   const guarded = selection.objects.filter(
     ({ key, place }) => holdsOthers(place) || (key === target?.key && !replaced.has(key)),

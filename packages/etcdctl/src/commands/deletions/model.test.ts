@@ -277,3 +277,18 @@ test("entries from a comparison are not joined, and the cluster's history is nam
   await world.paste((await world.paste(command)).out.split("\n")[1]!.trim());
   expect([store.values["/config/a"], store.values["traefik/http/a"]]).toEqual(["of today", undefined]);
 });
+
+test.each([
+  ["--only=/cn=x,dc=y/", ["/cn=x,dc=y/a", "/cn=x,dc=y/b"]],
+  ['--only="/cn=x,dc=y/a",/z', ["/cn=x,dc=y/a", "/z"]],
+  ["--only=/cn=x,/cn=x,dc=y/b,/z", ["/cn=x", "/cn=x,dc=y/b", "/z"]],
+  ["--exclude=/cn=x,dc=y/,/z", ["/cn=x"]],
+  ["--exclude=/mistyped", []],
+])("revert --deletion %s restores %j", async (flag, restored) => {
+  const world = new World();
+  const { store } = world;
+  const keys = ["/cn=x", "/cn=x,dc=y/a", "/cn=x,dc=y/b", "/z"];
+  for (const value of ["1", undefined]) store.write(Object.fromEntries(keys.map((key) => [key, value])));
+  const { exit } = await world.run("revert", `--deletion=${store.revision}`, flag);
+  expect([exit === 0, keys.filter((key) => key in store.values)]).toEqual([restored.length > 0, restored]);
+});

@@ -61,7 +61,10 @@ export const revert = () =>
           short: "n",
         }),
         flag.string("object", "restore the Kubernetes object KIND/NAME, with what it owned", { isSingle: true }),
-        flag.strings("exclude", "leave out these Kubernetes objects, KIND or KIND/NAME, with what they own or hold"),
+        flag.strings(
+          "exclude",
+          "leave out these Kubernetes objects, KIND or KIND/NAME, with what they own or hold; with --deletion, also keys and folders",
+        ),
         flag.strings(
           "replace",
           "also write these although they exist: keys, folders that end with /, KIND or KIND/NAME",

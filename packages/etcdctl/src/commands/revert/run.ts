@@ -57,7 +57,7 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
 export async function runRevert(context: CommandContext, args: readonly string[]): Promise<void> {
   const { flags, io } = context;
   const key = checkedKey(context, args);
-  const kubernetes = await kubernetesOptions(context, flags.list("exclude"));
+  const kubernetes = await kubernetesOptions(context, flags.changed("deletion") ? [] : flags.list("exclude"));
   const selection = selectedSource(context);
   const mode = ["deletion", "undo", "namespace", "object"].find((name) => flags.changed(name));
   if (!selection && !mode && !flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');
@@ -96,6 +96,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
         ...{
           ids: flags.list("deletion").map((id) => id.replace(/^0+\B/, "")),
           only: flags.list("only"),
+          except: flags.list("exclude"),
           isRoutine: flags.bool("routine"),
           historyCommand: historyCommand(context, key),
           span,
