@@ -15,6 +15,7 @@ import {
   type Connection,
   type KubernetesOptions,
   type Outcome,
+  type Plan,
   Run,
   type WantedState,
 } from "@etcd-ts/undo";
@@ -27,12 +28,12 @@ import { INTERRUPTED } from "../exit.ts";
 import { explainedFailure } from "../failure/outage.ts";
 import { memberKeys } from "../sources/cluster-keys.ts";
 import type { changeFlags } from "./flags.ts";
-import { printPreview } from "./preview.ts";
+import { printPreview, printShortPreview } from "./preview.ts";
 import { failureOf, verdictJson, verdictText } from "./verdict.ts";
 
 interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstTimeoutMs"> {
-  /** Whether the user is asked before the first write. */
-  readonly asks: boolean;
+  /** Returns the flags with which the user can choose a part of the changes. */
+  readonly choosingFlags?: (plan: Plan) => string | undefined;
 }
 
 /**
@@ -135,9 +136,14 @@ export async function makeChanges(
       `${verdict ? verdictText(verdict, true) : ""}${failure ? `Warning: afterwards, ${failure}\n` : ""}`,
     );
   }
-  if (plan.size > 0 && options.asks && !(await isConfirmed(context, `Do you want to ${summary}?`))) {
-    io.err.write("Nothing was changed.\n");
-    throw exitSilently(ERROR, "nothing was changed");
+  if (plan.size > 0 && options.asks) {
+    await printShortPreview(context, plan, wanted);
+    const choosing = options.choosingFlags?.(plan);
+    if (choosing) io.err.write(`To write only a part, answer no and add ${choosing}.\n`);
+    if (!(await isConfirmed(context, `Do you want to ${summary}?`))) {
+      io.err.write("Nothing was changed.\n");
+      throw exitSilently(ERROR, "nothing was changed");
+    }
   }
   const signal = io.catchSignals();
   const outcome = await showing("Changing keys", () => run.carryOut(signal));

@@ -22,6 +22,8 @@ const LONG_PLAN_KEYS = 1_000;
 
 export interface ChangeOptions {
   readonly isDryRun: boolean;
+  /** Whether the user sees the plan, and is asked, before the first write. */
+  readonly asks?: boolean;
   readonly keepsExisting: boolean;
   /** `skip`, `detach` or `grant`. */
   readonly endedLeases: string;
@@ -107,15 +109,16 @@ export class Run implements Disposable {
     this.#transactions = new Transactions(connection);
     this.#leases = new Leases(connection, options.endedLeases);
     this.#unchangedSince = given || (earlierRevision ?? revision);
-    this.plan = new Plan({ keepsReplaced: options.isDryRun });
+    this.plan = this.#emptyPlan();
+  }
+
+  #emptyPlan(): Plan {
+    const { isDryRun, asks = false } = this.#options;
+    return new Plan({ keepsReplaced: isDryRun || asks });
   }
 
   async #fill(): Promise<void> {
-    const [wanted, journal, { report, onProgress, isDryRun, keepsExisting }] = [
-      this.#wanted,
-      this.#journal,
-      this.#options,
-    ];
+    const [wanted, journal, { report, onProgress, keepsExisting }] = [this.#wanted, this.#journal, this.#options];
     const found = differences(
       wanted,
       { transactions: this.#transactions, leases: this.#leases },
@@ -139,7 +142,7 @@ export class Run implements Disposable {
     const arrangement = await wanted.arrange?.(() => this.plan.keyChanges());
     if (arrangement) {
       using draft = this.plan;
-      this.plan = new Plan({ keepsReplaced: isDryRun });
+      this.plan = this.#emptyPlan();
       this.plan.addArranged(draft, arrangement);
     }
     await rehearse(this.#connection, this.#transactions, this.plan);

@@ -86,6 +86,19 @@ test("revert changes nothing without confirmation", async () => {
   expect(store.revision).toBe(3);
 });
 
+test("the question follows the start of the preview, which shows overwritten values first", async () => {
+  const store = new Store();
+  const keys = [...Array.from({ length: 50 }, (_, i) => `/app/${i}`), "/app/policy"];
+  for (const value of ["Delete", undefined]) store.write(Object.fromEntries(keys.map((key) => [key, value])));
+  store.write({ "/app/policy": "Retain" });
+  const options = { isTerminal: true, env: { TERM: "dumb" }, stdin: "n\n", answers: store.answers, watch: store.watch };
+  const { out, err } = await etcdctl(["revert", "--deletion=3", "--replace=/app/policy", "-w", "json"], options);
+  expect(err).toMatch(
+    /policy: PUT.*Retain.*Delete.*app\/0: PUT.*and 3\d more changes.*--only or --exclude.*put 51 keys/s,
+  );
+  expect([out, store.values]).toEqual(["", { "/app/policy": "Retain" }]);
+});
+
 test("if revert fails at any write, running it again completes it", async () => {
   const keys = Array.from({ length: 300 }, (_, i) => [`k${i}`, `value ${i}`] as const);
   for (let cut = 0; cut < 3; cut++) {

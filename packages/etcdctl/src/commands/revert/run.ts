@@ -8,6 +8,7 @@ import {
   earlierKeys,
   missingObjects,
   type OpenSource,
+  type Plan,
   parseRescueRecord,
   withoutRescue,
 } from "@etcd-ts/undo";
@@ -124,5 +125,9 @@ export async function runRevert(context: CommandContext, args: readonly string[]
       skipsChecks: flags.bool("skip-checks"),
     });
   };
-  await makeChanges(context, connected, prepare, changes);
+  const choosingFlags = ({ arrangement }: Plan): string | undefined => {
+    if (mode === "deletion") return "--only or --exclude";
+    return arrangement && mode !== "undo" ? "--exclude" : undefined;
+  };
+  await makeChanges(context, connected, prepare, { ...changes, choosingFlags });
 }
