@@ -73,6 +73,6 @@ export class Leases {
     const names = ids.slice(0, LEASES_LISTED_MAX).map(hex16).join(", ");
     const more = ids.length > LEASES_LISTED_MAX ? ` and ${ids.length - LEASES_LISTED_MAX} more` : "";
     const consequence = this.#choice === "detach" ? "written without a lease" : "skipped (see --ended-leases)";
-    return `Expired or revoked leases: ${names}${more}; ${keys} ${consequence}.`;
+    return `Leases that this cluster does not have: ${names}${more}; ${keys} ${consequence}.`;
   }
 }

@@ -128,7 +128,9 @@ test("revert attaches keys to their lease, and names leases that have ended", as
   const store = make();
   const words = ["revert", "--prefix", "", "--rev=3"];
   const { err } = await etcdctl(words, { answers: store.answers });
-  expect(err).toContain("Expired or revoked leases: 0000000000000008; 1 key skipped (see --ended-leases).\n");
+  expect(err).toContain(
+    "Leases that this cluster does not have: 0000000000000008; 1 key skipped (see --ended-leases).\n",
+  );
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, undefined]);
   await etcdctl([...words, "--ended-leases=detach"], { answers: store.answers });
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, 0n]);
