@@ -6,7 +6,12 @@ import { PlanTable, VerdictTable } from "./run-tables.tsx";
 
 interface Props {
   readonly target:
-    | { readonly deletion: string; readonly part: number; readonly only: readonly string[] | undefined }
+    | {
+        readonly deletion: string;
+        readonly part: number;
+        readonly only?: readonly string[];
+        readonly except?: readonly string[];
+      }
     | { readonly key: string; readonly isFolder: boolean; readonly revision: number };
   /** The key exists now, with another value. */
   readonly replaces?: boolean;

@@ -2,8 +2,8 @@
 import { useContext, useEffect, useState } from "preact/hooks";
 import { type Address, go, href, revisionOf, selecting } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";
-import { type Answer, useCall } from "./calls.ts";
-import { Button, count, keysText, nameText, SCROLLS, Session, Status, timeText } from "./parts.tsx";
+import { type Answer, type Request, useCall } from "./calls.ts";
+import { Button, clockText, count, keysText, nameText, SCROLLS, Session, Status, timeText } from "./parts.tsx";
 
 type Entry = Answer<"deletions">["entries"][number];
 
@@ -38,27 +38,43 @@ function entryHref({ id, revision, place, isFolder, part }: Entry, oldest = 0): 
   return href({ view: "time", ...selecting(place, isFolder), ...state, deletion: id });
 }
 
-function useReloadAfterRestore({ reload }: { reload: () => void }): void {
-  useEffect(() => {
-    addEventListener("restored", reload);
-    return () => removeEventListener("restored", reload);
+/** Follows the cluster while a search is cheap. Reading a long history again would slow down the member's writes. */
+function useDeletions(search: Request<"deletions">) {
+  const loaded = useCall("deletions", search, {
+    under: "",
+    isScan: true,
+    pauseMs: REFRESH_MS,
+    unless: ({ isCheap }) => !isCheap,
   });
+  useEffect(() => {
+    addEventListener("restored", loaded.reload);
+    return () => removeEventListener("restored", loaded.reload);
+  });
+  return loaded;
 }
 
-/** Says on the first view that something is missing. It searches once, because that reads the recent history. */
+/** Says on the first view that something is missing. */
 export function LossNotice() {
   const { withCluster } = useContext(Session);
-  const loaded = useCall("deletions", { withCluster }, { isScan: true, unless: () => true });
-  useReloadAfterRestore(loaded);
+  const loaded = useDeletions({ withCluster });
   const { entries = [], more = 0 } = loaded.answer ?? {};
   const [newest, ...older] = entries.filter(({ counts }) => counts.missing + counts.terminating + counts.replaced > 0);
-  if (!newest) return null;
+  const isFollowing = loaded.answer?.isCheap && !loaded.problem;
+  const age = loaded.answer && loaded.isOutdated && !isFollowing && (
+    <>
+      As of {clockText(loaded.atMs ?? 0)}.{" "}
+      <Button kind="link" onClick={loaded.reload}>
+        Search again
+      </Button>
+    </>
+  );
+  if (!newest) return age ? <p class="faint loss-age">No deleted key was missing. {age}</p> : null;
   const others = older.length + more;
   return (
     <p class="notice loss">
       Deleted and not back: <b>{newest.summary}</b> (<State entry={newest} />)
       {others > 0 && `, and ${count(others)} earlier ${others === 1 ? "deletion" : "deletions"}`}.{" "}
-      <a href={href({ view: "time", key: undefined, folder: undefined })}>Show what is missing</a>
+      <a href={href({ view: "time", key: undefined, folder: undefined })}>Show what is missing</a> {age}
     </p>
   );
 }
@@ -67,13 +83,7 @@ export function LossNotice() {
 export function Deletions({ address, oldest }: { address: Address; oldest: number }) {
   const { isLive } = useContext(Session);
   const search = useSearch(address);
-  const loaded = useCall("deletions", search, {
-    under: "",
-    isScan: true,
-    pauseMs: REFRESH_MS,
-    unless: ({ isCheap }) => !isCheap,
-  });
-  useReloadAfterRestore(loaded);
+  const loaded = useDeletions(search);
   const { entries = [], more = 0, firstRevision = 0, lastRevision = 0, routineKeys = 0 } = loaded.answer ?? {};
   const { earlierParts = 0, omitsParts = false } = loaded.answer ?? {};
   const find = (event: Event & { currentTarget: HTMLFormElement }): void => {
@@ -153,11 +163,15 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
     { under: "", isScan: true, pauseMs: REFRESH_MS, unless: ({ keyCount }) => keyCount > 1_000 },
   );
   const entry = loaded.answer;
-  const [cleared, setCleared] = useState<readonly string[]>([]);
-  const names = entry?.keys.map(({ key }) => key) ?? [];
-  const only = cleared.length > 0 ? names.filter((name) => !cleared.includes(name)) : undefined;
+  // The keys beyond the list have no boxes, and go with the box in the heading.
+  const [{ isAll, toggled }, setChoice] = useState({ isAll: true, toggled: [] as readonly string[] });
+  const isWhole = isAll && toggled.length === 0;
+  const isEmpty = toggled.length === (isAll ? entry?.keyCount : 0);
   const toggle = (name: string): void =>
-    setCleared(cleared.includes(name) ? cleared.filter((each) => each !== name) : [...cleared, name]);
+    setChoice({
+      isAll,
+      toggled: toggled.includes(name) ? toggled.filter((each) => each !== name) : [...toggled, name],
+    });
   return (
     <section class="detail" aria-label="Selection" {...SCROLLS}>
       <h1 class="prose">Deletion{entry && ` of ${entry.summary}`}</h1>
@@ -174,10 +188,10 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
           {entry.isCut && (
             <p class="changed">This deletion may have begun before the oldest revision, so it may lack keys.</p>
           )}
-          {only?.length === 0 ? (
+          {isEmpty ? (
             <p>Select the keys to bring back.</p>
           ) : (
-            <BringBack target={{ deletion: id, part, only }} />
+            <BringBack target={{ deletion: id, part, ...(isAll ? { except: toggled } : { only: toggled }) }} />
           )}
           {part > 0 && (
             <p class="faint">
@@ -198,8 +212,8 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
                   <input
                     type="checkbox"
                     aria-label="Select all keys"
-                    checked={!only}
-                    onChange={() => setCleared(only ? [] : names)}
+                    checked={isWhole}
+                    onChange={() => setChoice({ isAll: !isWhole, toggled: [] })}
                   />
                 </th>
                 <th>Key</th>
@@ -213,7 +227,7 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
                     <input
                       type="checkbox"
                       aria-label={`Select ${key}`}
-                      checked={!cleared.includes(key)}
+                      checked={isAll !== toggled.includes(key)}
                       onChange={() => toggle(key)}
                     />
                   </td>
@@ -230,12 +244,12 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
             </tbody>
           </table>
           {entry.keys.some(({ isEssential }) => !isEssential) && (
-            <p class="faint">Keys with a grey state are not counted, because Kubernetes makes such objects again.</p>
+            <p class="faint">Keys with a grey state are not counted, because new ones take their place.</p>
           )}
           {entry.more > 0 && (
             <p class="changed">
-              {keysText(entry.more)} more are not listed{only && ", and not selected"}. "Find a deleted key" searches
-              them.
+              {keysText(entry.more)} more are not listed, {isAll ? "but are selected" : "and not selected"}. "Find a
+              deleted key" searches them.
             </p>
           )}
         </>

@@ -53,24 +53,29 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(selection.locator(".value"), "key");
   });
 
-  test("the first view shows a loss, and a part of it comes back with a plan and a verdict", async () => {
+  test("the first view follows a loss, and a part of it comes back with a plan and a verdict", async () => {
     await using etcd = await startMember();
-    await etcd.put({ "/routes/a": "1", "/routes/b": "2", "/routes/c": "3" });
-    await etcd.ctl("del", "--prefix", "/routes/");
+    await using client = await connect({ endpoints: etcd.member.endpoint });
+    // More keys than the page lists.
+    const routes = ["a", "b", "c", ...Array.from({ length: 200 }, (_, i) => `x${i}`)].map((name) => `/routes/${name}`);
+    await Promise.all([...routes, "/old"].map((key) => client.put(key, "1")));
+    await client.delete("/old");
     await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--write");
     await using view = await openPage(ui.url);
     const { page, region, click } = view;
-    await shows(page.locator(".loss"), "Deleted and not back: 3 keys under /routes/ (3 missing)");
+    await shows(page.locator(".loss"), "Deleted and not back: key /old");
+    await client.kv.delete("/routes/", { prefix: true });
+    await shows(page.locator(".loss"), "Deleted and not back: 203 keys under /routes/ (203 missing)");
     await page.getByRole("link", { name: "Show what is missing" }).click();
-    await region("Deletions").getByRole("link", { name: "3 keys under /routes/" }).click();
+    await region("Deletions").getByRole("link", { name: "203 keys under /routes/" }).click();
     await page.getByRole("checkbox", { name: "Select /routes/b" }).uncheck();
     await click("Bring back…");
     await shows(page.getByRole("table", { name: "Plan" }), /\/routes\/a.*\/routes\/c/s);
     await click("Make these changes");
     await shows(page.getByRole("table", { name: "Verdict, read back from the cluster" }), "restored");
     await view.expectAccessible();
-    expect(await etcd.ctl("get", "--prefix", "/routes/")).toBe("/routes/a\n1\n/routes/c\n3\n");
-    await shows(region("Deletions"), "1 missing");
+    expect(await client.getAll("/routes/").keys()).toEqual(routes.filter((key) => key !== "/routes/b").sort());
+    await shows(region("Deletions"), /203 keys under \/routes\/\s*1 missing/);
   });
 
   test("--from shows a snapshot and a backup without a cluster, and brings back what the cluster has compacted", async () => {

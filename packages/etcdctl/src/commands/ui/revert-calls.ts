@@ -41,6 +41,8 @@ interface DeletionRevert {
   readonly part?: number;
   /** The keys that the user has chosen; undefined for all. */
   readonly only?: readonly string[] | undefined;
+  /** The keys that the user has deselected. */
+  readonly except?: readonly string[] | undefined;
 }
 
 /** `detaches` writes keys without the leases that have ended. */
@@ -138,14 +140,20 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
   async function deletionJob(request: DeletionRevert, signal: AbortSignal): Promise<Job> {
     const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
     const only = request.only?.map((name) => fromBytes(keyOf(name)));
-    const isChosen = ({ key }: Deletion["keys"][number]): boolean => only?.includes(fromBytes(key)) ?? true;
+    const except = request.except?.map((name) => fromBytes(keyOf(name))) ?? [];
+    const isChosen = ({ key }: Deletion["keys"][number]): boolean =>
+      (only?.includes(fromBytes(key)) ?? true) && !except.includes(fromBytes(key));
     const chosen = { ...entry, keys: entry.keys.filter(isChosen) };
-    const isNameable = !only?.some((name) => name.includes("\0"));
+    const isNameable = ![...(only ?? []), ...except].some((name) => name.includes("\0"));
     return {
       isNameable,
       command(...more) {
         if (!isNameable) throw new Error("no command line can name a key with the byte 0");
-        return revertCommand(context, [chosen], search, [...(only ? [`--only=${listWord(only)}`] : []), ...more]);
+        return revertCommand(context, [chosen], search, [
+          ...(only ? [`--only=${listWord(only)}`] : []),
+          ...(except.length > 0 ? [`--exclude=${listWord(except)}`] : []),
+          ...more,
+        ]);
       },
       prepare: (connection, listener) =>
         deletedKeys(connection, {
@@ -153,6 +161,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
           ...{
             ids: [entry.id],
             only,
+            except,
             historyCommand: historyCommand(context, search.prefix),
             isRoutine: entry.isRoutine,
             span: prefixSpan(root),
