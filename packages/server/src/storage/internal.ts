@@ -4,6 +4,9 @@ export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from
 export { usedBytesOfLmdb } from "./offline/space.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
+export { RestoreRefusal } from "./convert/errors.ts";
+export { countCurrentKeys } from "./offline/hash-kv.ts";
+export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
 export { type Job, jobOf } from "./convert/job.ts";
 export { keyValueProblem } from "./offline/verify/rows.ts";
 export type { Row, RowCursor } from "./pages/rows.ts";
@@ -14,7 +17,7 @@ export type { DatabaseRemains, RowSink, Tree } from "./remains/types.ts";
 export { metaKeys } from "./schema/meta.ts";
 export { nameOfRow } from "./schema/names.ts";
 export { isAboutDamage } from "./convert/store.ts";
-export { membersOfDataDir, membersOfSnapshot } from "./members/read.ts";
+export { membersOfDataDir, membersOfFiles, membersOfSnapshot } from "./members/read.ts";
 export { refusalOfConfChange } from "./members/refusal.ts";
 export { memberTableOf } from "./members/table.ts";
 export { trueMembers } from "./members/true-members.ts";

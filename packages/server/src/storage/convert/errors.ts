@@ -6,6 +6,16 @@ export class OfflineError extends Error {
   override readonly name: string = "OfflineError";
 }
 
+/** A restore cannot begin, for a reason that other flags can remove. */
+export class RestoreRefusal extends OfflineError {
+  readonly kind: "unknownName" | "otherPeerUrls" | "notEmpty";
+
+  constructor(kind: RestoreRefusal["kind"], message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.kind = kind;
+  }
+}
+
 /** The data directory contains no database of either format. */
 export class NoDatabaseError extends OfflineError {
   override readonly name = "NoDatabaseError";

@@ -21,6 +21,8 @@ import {
   writeMember,
   writeSnapshotFile,
 } from "../testing/small-members.ts";
+import { digestOf, hasWhole } from "../testing/kept-member.ts";
+import { findOldMember, replaceMember } from "./replace.ts";
 import { validSnapshots } from "../wal/index.ts";
 import {
   backupDataDir,
@@ -81,8 +83,9 @@ async function withFaults(fault: Fault, { prepare, attempt, check }: Trial): Pro
     // ignores a failed preallocation.
     const operation = files.operations[at - 1] ?? "none";
     const place = `${fault} at ${at}, ${operation}`;
-    const isAheadOfNeed = /^write zeros \S*wal\/| \S*wal\/\d+\.tmp$|^none$/.test(operation);
-    if (!isAheadOfNeed && !(fault === "shortWrite" && !operation.startsWith("write"))) {
+    const isAheadOfNeed = /^write zeros \S*wal\/| \S*wal(?:\.restoring)?\/\d+\.tmp$|^none$/.test(operation);
+    const isTidying = /^removeTree \S*\.restoring/.test(operation);
+    if (!isAheadOfNeed && !isTidying && !(fault === "shortWrite" && !operation.startsWith("write"))) {
       expect(error?.message ?? "no error", place).toMatch(/injected|killed|write/);
     }
     await check(place);
@@ -159,6 +162,39 @@ describe("a fault at any step of", () => {
         };
       });
       expect(steps).toBeGreaterThan(15);
+    },
+    WALK_LIMIT_MS,
+  );
+
+  it.each(["", "w/wal"])(
+    "restore in place (log in %j): keeps the old member whole, and the next run finds it and succeeds",
+    async (wal) => {
+      const trial = async (): Promise<Trial> => {
+        const folder = temporaryFolder();
+        const options = restoreOptions(folder, { backend: "bbolt", walDir: wal && path.join(folder, wal) });
+        const paths = dataDirPaths(options.dataDir, options.walDir);
+        await writeSnapshotFile(options.snapshotPath);
+        let old = "";
+        const check = async (place: string) => {
+          expect(hasWhole(paths, old), place).toBe(true);
+          expect(findOldMember(options, 0)?.database, place).toBeDefined();
+          await replaceMember({ ...options, files: plain() }, 0);
+          expect(hasWhole(paths, old), place).toBe(true);
+          expect(digestOf(paths), place).not.toBe(old);
+          expect((await verifyDataDir(options)).verdict, place).toBe("clean");
+          expect(fs.readdirSync(folder, { recursive: true }).join(), place).not.toContain(".restoring");
+        };
+        return {
+          check,
+          prepare: async () => {
+            for (const name of ["data", "w"]) fs.rmSync(path.join(folder, name), { recursive: true, force: true });
+            await restoreSnapshot({ ...options, initialClusterToken: "old", files: plain() });
+            old = digestOf(paths);
+          },
+          attempt: async (files) => void (await replaceMember({ ...options, files }, 0)),
+        };
+      };
+      expect(await atEveryStep(trial, ["kill", "ENOSPC"])).toBeGreaterThan(20);
     },
     WALK_LIMIT_MS,
   );

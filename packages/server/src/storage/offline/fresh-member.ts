@@ -57,7 +57,7 @@ const INSIDE_MEMBER: FreshNames = { ...MEMBER, final: "", moved: ["snap"] };
 const INPUT_FOLDER = /^\.etcdutl-\w{6}$/;
 
 /** Returns the names in a directory; none if it is missing. */
-const namesIn = (dir: string): string[] => (fs.existsSync(dir) ? fs.readdirSync(dir) : []);
+export const namesIn = (dir: string): string[] => (fs.existsSync(dir) ? fs.readdirSync(dir) : []);
 
 export interface FreshTarget extends MemberDirs {
   /** A file whose owner runs the server, in case the new directories do not tell. */

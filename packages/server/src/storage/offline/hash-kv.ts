@@ -51,7 +51,18 @@ export function hashKeyValues(source: RowStore, at: number, compactRevision: num
  * Returns the positions in the `key` bucket of the newest row, up to `revision`, of every user key that exists at
  * `revision`. A row whose value is damaged counts as a key of its own.
  */
-export function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<number> {
+export const newestOfEachKey = (source: RowStore, revision: number): ReadonlySet<number> =>
+  new Set(newestByKey(source, revision).values());
+
+/** Leaves out the row without a key that a restore with a bump writes. */
+export function countCurrentKeys(source: RowStore): number {
+  let count = 0;
+  for (const key of newestByKey(source, Number.POSITIVE_INFINITY).keys())
+    if (typeof key === "string" && key !== "") count++;
+  return count;
+}
+
+function newestByKey(source: RowStore, revision: number): ReadonlyMap<string | number, number> {
   const newest = new Map<string | number, number>();
   for (let rows = source.cursor("key"), position = 0; rows.next(); position++) {
     const { key, value } = rows;
@@ -60,7 +71,7 @@ export function newestOfEachKey(source: RowStore, revision: number): ReadonlySet
     if (isTombstoneKey(key)) newest.delete(userKey);
     else newest.set(userKey, position);
   }
-  return new Set(newest.values());
+  return newest;
 }
 
 function userKeyOf(stored: Uint8Array): string | undefined {

@@ -4,7 +4,7 @@ import { quoteList } from "../../lib/go-format.ts";
 import { initialClusterProblem } from "../../lib/initial-cluster.ts";
 import { joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/net/listen-url.ts";
 import { compareIds, computeClusterId, computeMemberId, type Member } from "../schema/index.ts";
-import { OfflineError } from "../convert/errors.ts";
+import { OfflineError, RestoreRefusal } from "../convert/errors.ts";
 
 export interface InitialCluster {
   readonly clusterId: bigint;
@@ -47,7 +47,11 @@ export async function resolveInitialCluster(options: ClusterOptions): Promise<In
   const advertised = parseUrls(options.initialAdvertisePeerUrls.split(","));
   const cluster = parseInitialCluster(options.initialCluster);
   const problem = await initialClusterProblem(cluster, { name, advertised }, differenceOf);
-  if (problem !== undefined) throw new OfflineError(problem);
+  if (problem !== undefined) {
+    const listed = cluster.get(name);
+    if (listed?.every((url) => advertised.includes(url))) throw new OfflineError(problem);
+    throw new RestoreRefusal(listed ? "otherPeerUrls" : "unknownName", problem);
+  }
   const members = [...cluster].map(([member, peerUrls]): Member => {
     const id = computeMemberId(peerUrls, { token: options.initialClusterToken });
     return { id, name: member, peerUrls, clientUrls: [], isLearner: false };

@@ -19,7 +19,7 @@ import { convert, plannedDbSize, warnSkippedBuckets } from "../convert/convert.t
 import { metaKeys } from "../schema/meta.ts";
 import { withoutHistory } from "./compact.ts";
 import { type SnapshotFile, startHashCheck } from "./database-file.ts";
-import { OfflineError } from "../convert/errors.ts";
+import { OfflineError, RestoreRefusal } from "../convert/errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { identifyDatabase } from "./identify.ts";
 import { type ClusterOptions, type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
@@ -95,12 +95,15 @@ export interface Sharing {
   readonly count: number;
   /** A member that is restored already. All members have the same database, so this one gets a copy. */
   readonly first?: Restored | undefined;
+  /** Space that the caller needs too, and the directory that names the disk in an error. */
+  readonly besides?: { readonly dir: string; readonly bytes: number };
 }
 
 export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> => restoreMember(options, { count: 1 });
 
-export async function restoreMember(options: RestoreOptions, { count, first }: Sharing): Promise<Restored> {
+export async function restoreMember(options: RestoreOptions, sharing: Sharing): Promise<Restored> {
   const { dataDir, logger, isDryRun = false } = options;
+  const { count, first, besides = { dir: dataDir, bytes: 0 } } = sharing;
   const job = jobOf(options);
   const cluster = await resolveInitialCluster(options);
   requireEmpty(options);
@@ -135,11 +138,16 @@ export async function restoreMember(options: RestoreOptions, { count, first }: S
     });
     const plan = (): number => {
       using store = openStore(options.snapshotPath, kind);
-      return count * plannedDbSize(keptRows(store, options), { to: "bbolt" });
+      return count * plannedDbSize(keptRows(store, options), { to: "bbolt" }) + besides.bytes;
     };
     if (!first) {
       const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
-      requireSpace(dataDir, count * estimate, options, options.backend === "bbolt" ? plan : undefined);
+      requireSpace(
+        besides.dir,
+        count * estimate + besides.bytes,
+        options,
+        options.backend === "bbolt" ? plan : undefined,
+      );
     }
     if (isDryRun) {
       await snapshot.verified();
@@ -196,9 +204,9 @@ export function requireEmpty({ dataDir, walDir }: MemberDirs): void {
     // If a parent of the path is a file, creating the directory fails later. An existing path that is not a directory
     // is refused here.
     if (code === "ENOENT" || (code === "ENOTDIR" && !fs.existsSync(dataDir))) return;
-    throw new OfflineError(message, { cause: error });
+    throw new RestoreRefusal("notEmpty", message, { cause: error });
   }
-  if (names.length > 0) throw new OfflineError(message);
+  if (names.length > 0) throw new RestoreRefusal("notEmpty", message);
 }
 
 async function build(restore: Restore, first: Restored | undefined): Promise<Database> {

@@ -8,6 +8,7 @@ import { hasCode, isLink, realPath, systemFiles } from "../file-system.ts";
 import { snapFileName } from "../snap/index.ts";
 import { recordedSnapshots } from "../wal/index.ts";
 import { UNFINISHED, WAL_DIR_FILE } from "./fresh-member.ts";
+import { MemberSwap } from "./member-swap.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
 
@@ -44,7 +45,13 @@ function removeForeignLockFile(file: string): void {
 }
 
 /** Throws if a restore has written the log but not the database: the member would serve an empty cluster. */
-function refuseUnfinishedRestore({ dataDir, memberDir }: DataDirPaths): void {
+function refuseUnfinishedRestore({ dataDir, memberDir, walDir }: DataDirPaths): void {
+  const { interrupted } = new MemberSwap({ dataDir, walDir }, 0);
+  if (interrupted !== undefined) {
+    throw new DataDirError(
+      `a restore has moved this member to ${interrupted}, and did not finish: run that command again`,
+    );
+  }
   for (const unfinished of [dataDir, memberDir].map((dir) => path.join(dir, UNFINISHED))) {
     if (!fs.existsSync(path.join(unfinished, WAL_DIR_FILE))) continue;
     throw new DataDirError(

@@ -1,0 +1,137 @@
+/** `snapshot restore --replace`: restores a snapshot in the place of a stopped member. */
+import fs from "node:fs";
+import path from "node:path";
+import { OfflineError, offlineErrorText } from "../convert/errors.ts";
+import { jobOf } from "../convert/job.ts";
+import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
+import { writeMigrationNote } from "../data-dir/migration-note.ts";
+import { namesIn } from "./fresh-member.ts";
+import { MemberSwap } from "./member-swap.ts";
+import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
+import { type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
+import { nearestExisting } from "./space.ts";
+
+export interface Replaced extends Restored {
+  /** The folder with the old member; undefined if there was none. */
+  readonly keptDir: string | undefined;
+}
+
+/** The files of the member that a restore replaces. */
+export interface OldMember {
+  readonly memberDir: string;
+  readonly walDir: string;
+  /** Undefined if it is lost. */
+  readonly database: string | undefined;
+}
+
+function oldMemberOf({ interrupted, paths }: MemberSwap): OldMember | undefined {
+  const memberDir = interrupted ?? paths.memberDir;
+  const walDir = interrupted === undefined ? paths.walDir : path.join(interrupted, "wal");
+  const database = ["db.lmdb", "db"].map((name) => path.join(memberDir, "snap", name)).find(fs.existsSync);
+  return fs.existsSync(memberDir) ? { memberDir, walDir, database } : undefined;
+}
+
+/** Finds the member, also after an interrupted run. Throws if the directories are not those with which etcd runs. */
+export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | undefined {
+  const { dataDir } = dirs;
+  // First, because a directory that the user cannot read would look empty.
+  const names = namesIn(dataDir);
+  const swap = new MemberSwap(dirs, nowMs);
+  namesIn(swap.paths.memberDir);
+  swap.requirePossible();
+  const old = oldMemberOf(swap);
+  if (!old) {
+    const near = names.includes("snap") ? [".."] : names;
+    const meant = near.map((name) => path.join(dataDir, name)).find((dir) => fs.existsSync(dataDirPaths(dir).snapDir));
+    if (meant !== undefined)
+      throw new OfflineError(`${dataDir} has no member, but ${meant} has one: pass that as --data-dir`);
+  } else if (dirs.walDir === "" && fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir)) {
+    throw new OfflineError(
+      `${old.memberDir} has no log, and an old log elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
+        `If it runs without one, pass --wal-dir=${old.walDir}`,
+    );
+  }
+  return old;
+}
+
+/** Rejects with DataDirLockedError if a process uses the member. */
+export async function requireStopped({ dataDir, walDir }: MemberDirs): Promise<void> {
+  const paths = dataDirPaths(dataDir, walDir);
+  if (fs.existsSync(paths.memberDir)) await refuseIfInUse(paths);
+}
+
+/** Builds the new member before it touches the old one, and deletes nothing of that. A dry run works while etcd runs. */
+export async function replaceMember(options: RestoreOptions, nowMs: number): Promise<Replaced> {
+  const swap = new MemberSwap(options, nowMs);
+  const { paths } = swap;
+  const old = oldMemberOf(swap);
+  const restore = (dirs: MemberDirs): Promise<Restored> =>
+    restoreMember(
+      { ...options, ...dirs },
+      { count: 1, besides: { dir: path.dirname(swap.staging), bytes: swap.logCopyBytes() } },
+    );
+  const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean): Replaced => ({
+    ...restored,
+    dataDir: options.dataDir,
+    walDir: paths.walDir,
+    database: databaseFile(paths, options.backend),
+    keptDir: swap.interrupted ?? (hasKept ? swap.kept : undefined),
+    // An old member of root shows that etcd runs as root.
+    ...(pendingChown &&
+      (!old || pendingChown.owner) && {
+        pendingChown: { ...pendingChown, dirs: [options.dataDir, options.walDir].filter(Boolean) },
+      }),
+  });
+  if (options.isDryRun)
+    return resultOf(await restore({ dataDir: `${swap.staged.dataDir}.dry`, walDir: "" }), old !== undefined);
+
+  await requireStopped(options);
+  const { files, signal } = jobOf(options);
+  const owner = serviceOwner(old?.memberDir ?? paths.memberDir, nearestExisting(options.dataDir));
+  const made: string[] = [];
+  for (let dir = path.resolve(swap.staging); !fs.existsSync(dir); dir = path.dirname(dir)) made.push(dir);
+  await files.makeDirectory(swap.staging, 0o700);
+  for (const dir of made) giveTo(owner, dir);
+  // The old member is not locked. An etcd that waited for that lock would go on with the old database and the new log.
+  const lock = await lockDataDir({ memberDir: swap.staging, walDir: swap.staging });
+  let isDone = false;
+  try {
+    await swap.removeStaged(files);
+    const restored = await restore(swap.staged);
+    const fresh = dataDirPaths(swap.staged.dataDir, swap.staged.walDir);
+    if (options.backend === "lmdb") await writeMigrationNote({ ...fresh, walDir: options.walDir }, options.logger);
+    if (old) for (const dir of [fresh.memberDir, fresh.walDir]) copyAccess(old, owner, dir);
+    await swap.prepare(files, owner);
+    await requireStopped(options);
+    signal?.throwIfAborted();
+    await swap.exchange(files).catch((error: unknown) => {
+      const place = fs.existsSync(path.join(swap.kept, "snap")) ? swap.kept : paths.memberDir;
+      const state = old ? ` The old data is in ${swap.interrupted ?? place}.` : "";
+      const text = `${offlineErrorText(error)}.${state} Do not start etcd: run this command again`;
+      throw new OfflineError(text, { cause: error });
+    });
+    isDone = true;
+    return resultOf(restored, fs.existsSync(swap.kept));
+  } finally {
+    // The result stands, and the next run removes what is left.
+    await swap.removeStaged(files, { isDone }).catch(() => {});
+    await lock.release();
+    for (const dir of [swap.staging, ...made]) await fs.promises.rmdir(dir).catch(() => {});
+  }
+}
+
+/** Gives a tree the owner of the old member, and the modes of its directory and its database. */
+function copyAccess(old: OldMember, owner: Owner | undefined, dir: string): void {
+  const folder = fs.statSync(old.memberDir);
+  const fileMode = old.database === undefined ? 0 : fs.statSync(old.database).mode;
+  const given = owner ?? { uid: isRoot() ? folder.uid : -1, gid: folder.gid };
+  for (const name of ["", ...fs.readdirSync(dir, { recursive: true, encoding: "utf8" })]) {
+    const file = path.join(dir, name);
+    giveTo(given, file);
+    const stat = fs.statSync(file);
+    const mode = stat.isDirectory() ? folder.mode | 0o700 : fileMode | stat.mode;
+    if (mode !== stat.mode) fs.chmodSync(file, mode & 0o7777);
+  }
+}
