@@ -10,6 +10,7 @@ export {
   isCompletionRequest,
   writeCandidates,
 } from "./completion.ts";
+export { answersYes, canAsk, shouldConfirm } from "./confirm.ts";
 export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
 export { longDuration, parseSpan } from "./durations.ts";
 export { otherToolAdvice, withoutPasswords } from "./other-tool.ts";

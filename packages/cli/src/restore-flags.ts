@@ -33,6 +33,12 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
     flag.bool("dry-run", "only print what would be done", { isExtra: true }),
   ),
   ...inGroup(
+    "In place",
+    flag.bool("replace", "replace the stopped member in --data-dir, and keep its old data there", { isExtra: true }),
+    flag.bool("yes", "with --replace, do not ask for confirmation on a terminal", { isExtra: true }),
+    flag.int64("snapshot-revision", "with --replace, refuse a snapshot that has another revision", { isExtra: true }),
+  ),
+  ...inGroup(
     "The new cluster",
     flag.string("initial-cluster", "members of the new cluster: NAME=URL, comma separated", {
       default: `default=${DEFAULT_PEER_URL}`,
@@ -42,7 +48,7 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
     }),
     flag.string("name", "name of this member", { default: "default" }),
     flag.string("initial-advertise-peer-urls", "peer URLs of this member", { default: DEFAULT_PEER_URL }),
-    flag.bool("all", "restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
+    flag.bool("all", "restore every member, each into a subdirectory of --data-dir", {
       isExtra: true,
     }),
     flag.bool("print-commands", "with --all, restore nothing and print the command to run on each machine", {

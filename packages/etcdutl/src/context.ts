@@ -15,7 +15,7 @@ export type Tool = Pick<CommandContext, "io" | "logger">;
 
 /** The part of the process that etcdutl uses. */
 export type ToolIo = Pick<Io, "argv" | "env" | "out" | "err"> & {
-  readonly input: Pick<Input, "isTerminal" | "pieces">;
+  readonly input: Pick<Input, "isTerminal" | "pieces" | "readLine">;
 };
 
 /**

@@ -17,6 +17,7 @@ import {
   storedLeases,
   subOfRevisionKey,
 } from "@etcd-ts/server/storage";
+import { countCurrentKeys } from "@etcd-ts/server/tools";
 import { CompactedError, type Selection, sourceName } from "@etcd-ts/sources";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
@@ -65,6 +66,19 @@ export function openDatabase(path: string): Database {
     throw damageAsError(path, error);
   }
 }
+
+/** Returns undefined if the file is damaged. Takes no lock, so a read beside a running member can fail too. */
+function readFact(file: string, read: (store: Store) => number): number | undefined {
+  try {
+    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
+    return read(store);
+  } catch {
+    return undefined;
+  }
+}
+
+export const revisionOf = (file: string): number | undefined => readFact(file, currentRevision);
+export const currentKeysOf = (file: string): number | undefined => readFact(file, countCurrentKeys);
 
 /** @throws ExitError unless the database can show the revision */
 export function requireRevision(

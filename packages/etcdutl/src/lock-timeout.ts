@@ -12,6 +12,9 @@ export async function waitForMembers(command: CommandContext["command"], io: Too
   if (!flags.changed("timeout") || flags.bool("help")) return;
   const timeoutMs = flags.milliseconds("timeout");
   if (timeoutMs < 0) throw badArgs("--timeout must not be negative");
+  // That dry run works beside a running member, and passes the flag on to the commands that it prints.
+  if (command.findFlag("--replace") && flags.bool("replace") && (flags.bool("dry-run") || flags.bool("print-commands")))
+    return;
   const dataDir = command.findFlag("--data-dir")?.flag.type === "string" ? [flags.string("data-dir")] : [];
   await waitUntilUnused([...dataDir, ...command.args].filter(Boolean), {
     timeoutMs: timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs,

@@ -15,7 +15,7 @@ async function etcdutl(words: readonly string[], env: Record<string, string> = {
       shown[name] += piece;
     },
   });
-  const input = { isTerminal: true, pieces: () => Readable.from([]) };
+  const input = { isTerminal: true, pieces: () => Readable.from([]), readLine: async () => "" };
   const exit = await runCli({ argv: words, env, input, out: output("out"), err: output("err") });
   return { exit, ...shown };
 }

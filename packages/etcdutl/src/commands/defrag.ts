@@ -1,9 +1,24 @@
-import { ERROR, ExitError, flag } from "@etcd-ts/cli";
-import { defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
+import fs from "node:fs";
+import path from "node:path";
+import { ERROR, ExitError, flag, shellCommand } from "@etcd-ts/cli";
+import { DataDirLockedError, defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { NO_DATABASE } from "../exit.ts";
 import { printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
+
+function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string | undefined {
+  if (error instanceof DataDirLockedError)
+    return "stop the member first, or defragment it while it runs with `etcdctl defrag`";
+  const isMemberDir = path.basename(path.resolve(dataDir)) === "member" && fs.existsSync(path.join(dataDir, "snap"));
+  if (!(error instanceof NoDatabaseError) || !isMemberDir) return undefined;
+  return shellCommand([
+    "etcdutl",
+    "defrag",
+    `--data-dir=${path.join(dataDir, "..")}`,
+    ...(isDryRun ? ["--dry-run"] : []),
+  ]);
+}
 
 export const defrag = () =>
   command("defrag")
@@ -28,7 +43,10 @@ export const defrag = () =>
       } catch (error) {
         if (error instanceof ExitError) throw error;
         const text = `Failed to defragment etcd data[${dataDir}] (${offlineErrorText(error)})`;
-        throw new ExitError(error instanceof NoDatabaseError ? NO_DATABASE : ERROR, text, { cause: error });
+        throw new ExitError(error instanceof NoDatabaseError ? NO_DATABASE : ERROR, text, {
+          cause: error,
+          advice: adviceFor(error, dataDir, isDryRun),
+        });
       }
       printDoneOrPlan(context, { ...result }, [
         ["would defragment", `${result.path} (${result.backend})`],

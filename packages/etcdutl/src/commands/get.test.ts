@@ -17,7 +17,7 @@ it("get prints values that exceed its buffer in key order, a piece at a time", a
   ]);
   const pieces: Buffer[] = [];
   const output = { write: (piece: string | Uint8Array) => void pieces.push(Buffer.from(piece)), isTerminal: false };
-  const input = { isTerminal: false, pieces: async function* () {} };
+  const input = { isTerminal: false, pieces: async function* () {}, readLine: async () => "" };
   expect(await runCli({ argv: ["get", file, "", "--prefix"], env: {}, input, out: output, err: output })).toBe(0);
   expect(Buffer.concat(pieces).toString() === numbers.map((i) => `k${i}\n${value(i)}\n`).join("")).toBe(true);
   expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThan(2_000_000);
@@ -32,7 +32,7 @@ it("get escapes control characters on a terminal that reports no width", async (
     isTerminal: false,
     isTty: true,
   };
-  const input = { isTerminal: false, pieces: async function* () {} };
+  const input = { isTerminal: false, pieces: async function* () {}, readLine: async () => "" };
   await runCli({ argv: ["get", file, "k"], env: {}, input, out: output, err: output });
   expect(shown.join("")).toBe("k\n\\x1b[2J\n");
 });

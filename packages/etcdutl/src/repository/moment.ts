@@ -29,7 +29,7 @@ export interface Chosen {
   /** The highest revision of all chains. */
   readonly highestRevision: number;
   /** The flags that select the same keys, users and leases, also after the repository has grown. */
-  readonly selection: readonly string[];
+  readonly selection: Readonly<Record<string, string>>;
 }
 
 /** @throws ExitError if the time is not one */
@@ -59,21 +59,21 @@ export function withMoment<T>(
     announceMoment(context, opened, { wanted, moment, reached });
     const [{ revision, timeMs }, { chain }] = [reached, moment.span];
     const highestRevision = catalog.spans.reduce((highest, span) => Math.max(highest, span.lastRevision), 0);
-    const flags = [selectingFlag(opened, moment, revision), `--chain=${chain}`];
+    const flags = { ...selectingFlag(opened, moment, revision), chain: `${chain}` };
     const { quotaBytes } = moment.bases[0] ?? {};
     return await use(file.path, { chain, revision, timeMs, quotaBytes, highestRevision, selection: flags });
   });
 }
 
 /** Users and leases change without a revision, so only a time selects them until the next revision exists. */
-function selectingFlag({ repository, catalog }: Opened, moment: Moment, revision: number): string {
+function selectingFlag({ repository, catalog }: Opened, moment: Moment, revision: number): Chosen["selection"] {
   const { span, period = span.periods.at(-1)!, bases } = moment;
-  const byRevision = `--to-revision=${revision}`;
+  const byRevision = { "to-revision": String(revision) };
   if (!moment.period && (revision < span.lastRevision || revision !== period.lastRevision)) return byRevision;
   const timeMs = Math.min(moment.timeMs, period.untilMs);
   try {
     const again = chooseMoment(repository, catalog, { timeMs, chain: span.chain });
-    return again.bases[0] === bases[0] ? `--to-time=${timeText(timeMs)}` : byRevision;
+    return again.bases[0] === bases[0] ? { "to-time": timeText(timeMs) } : byRevision;
   } catch (error) {
     // The clock has shown that time twice.
     if (error instanceof RepositoryError) return byRevision;

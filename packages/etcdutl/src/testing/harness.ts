@@ -33,13 +33,14 @@ export async function run(
   env: Record<string, string> = {},
   stdin: readonly Uint8Array[] = [],
   isTerminal = false,
+  answer?: string,
 ): Promise<Result> {
   let out = "";
   let err = "";
   const code = await runCli({
     argv: words,
     env,
-    input: { pieces: () => Readable.from(stdin), isTerminal: false },
+    input: { pieces: () => Readable.from(stdin), isTerminal: answer !== undefined, readLine: async () => answer ?? "" },
     out: {
       write: (text) => {
         out += typeof text === "string" ? text : Buffer.from(text).toString();

@@ -24,6 +24,8 @@ export const backupRestore = () =>
       if (!isRepository(location)) {
         throw badArgs(`${location} is not a backup repository; restore a snapshot with etcdutl snapshot restore`);
       }
+      if (context.flags.bool("replace") && !context.flags.string("data-dir"))
+        throw badArgs("--replace requires the member's --data-dir");
       context.prepare();
       await runEtcdutl(context, restoreWords(context, repositoryFlags()), [location]);
     });

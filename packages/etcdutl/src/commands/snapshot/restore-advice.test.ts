@@ -29,7 +29,8 @@ it("a restore names its revision and the next step, and tells a used directory f
   expect((await typed()).err).toContain(
     `Restored revision 4 into ${dataDir}.\nStart the member with its usual settings, and: etcd --data-dir=${dataDir}\n`,
   );
-  expect((await typed()).err).toContain(`try: mv ${dataDir}/member "$(mktemp -d ${dataDir}.XXXX)"`);
+  const [, advised] = /try: etcdutl (.* --replace) {2}#/.exec((await typed()).err)!;
+  expect(await run(advised!.split(" "))).toMatchObject({ code: 0, out: expect.stringContaining("The old data is in") });
   fs.rmSync(dataDir, { recursive: true });
   fs.writeFileSync(dataDir, "");
   expect((await typed()).err).toMatch(/try: another --data-dir: this one cannot be read \(.*not a directory\)/);

@@ -2,34 +2,33 @@
 import fs from "node:fs";
 import path from "node:path";
 import { DEFAULT_PEER_URL, ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
-import { OfflineError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
+import { DataDirLockedError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
+import { RestoreRefusal } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
-import { asOperand } from "../../print.ts";
+import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 
-/** Returns the user's command with other flags: `true` adds one without a value, and `undefined` leaves one out. */
-export function restoreCommand(
-  { command, flags }: CommandContext,
-  changes: Readonly<Record<string, string | true | undefined>>,
-): string {
+/** Returns the user's command with other flags. */
+export function restoreCommand({ command, flags }: CommandContext, changes: RestoreFlags): string {
   const typed = command.options
     .filter((each) => flags.isTyped(each.name()) && flags.text(each.name()) !== each.defaultText)
     .map((each) => [each.name(), each.type === "bool" || flags.text(each.name())] as const);
-  const words = Object.entries({ ...Object.fromEntries(typed), ...changes }).flatMap(([name, value]) =>
-    value === undefined ? [] : `--${name}${value === true ? "" : `=${value}`}`,
-  );
-  return shellCommand(["etcdutl", "snapshot", "restore", ...command.args.map(asOperand), ...words]);
+  // That flag has no effect, and etcdctl adds it.
+  const unused = { "initial-memory-map-size": undefined };
+  return restoreCommandLine(command.args[0] ?? "", { ...Object.fromEntries(typed), ...unused, ...changes });
 }
 
 /** Adds advice to those of etcd's errors that do not say what to do. Returns other errors unchanged. */
 export function withAdvice(context: CommandContext, error: unknown): unknown {
-  if (!(error instanceof OfflineError)) return error;
-  const advice = error.message.startsWith("couldn't find local name")
-    ? nameAdvice(context)
-    : error.message.startsWith("--initial-cluster has")
-      ? peerUrlAdvice(context)
-      : error.message.endsWith("not empty or could not be read")
-        ? directoryAdvice(context, error.cause)
-        : undefined;
+  if (error instanceof DataDirLockedError && context.flags.bool("replace")) {
+    return new ExitError(ERROR, `${error.message}; nothing was changed. Stop etcd first, or add --dry-run`, {
+      cause: error,
+    });
+  }
+  if (!(error instanceof RestoreRefusal)) return error;
+  const advice = { unknownName: nameAdvice, otherPeerUrls: peerUrlAdvice, notEmpty: directoryAdvice }[error.kind](
+    context,
+    error.cause,
+  );
   return advice === undefined ? error : new ExitError(ERROR, error.message, { cause: error, advice });
 }
 
@@ -52,13 +51,16 @@ function peerUrlAdvice(context: CommandContext): string | undefined {
   return restoreCommand(context, { "initial-advertise-peer-urls": urls?.join(",") });
 }
 
-function directoryAdvice({ flags }: CommandContext, cause: unknown): string {
+function directoryAdvice(context: CommandContext, cause: unknown): string {
+  const { flags } = context;
   const dataDir = path.resolve(flags.string("data-dir") || `${flags.string("name")}.etcd`);
   if (cause !== undefined) return `another --data-dir: this one cannot be read (${offlineErrorText(cause)})`;
-  const member = path.join(dataDir, "member");
-  if (!fs.existsSync(member)) return "a new --data-dir: this one is not empty";
-  const aside = `${shellCommand(["mv", member])} "$(${shellCommand(["mktemp", "-d", `${dataDir}.XXXX`])})"`;
-  return `${aside}  # it holds a member: stop that first, or choose a new --data-dir`;
+  if (!fs.existsSync(path.join(dataDir, "member"))) {
+    if (flags.bool("all")) return "a new --data-dir: this one is not empty";
+    return `${restoreCommand(context, { replace: true })}  # it has other files, which stay; or choose a new --data-dir`;
+  }
+  const command = restoreCommand(context, { replace: true, "print-commands": flags.bool("all") || undefined });
+  return `${command}  # it holds a member: stop that first, or choose a new --data-dir`;
 }
 
 /** Returns the lines that end a single restore on a terminal. */

@@ -1,7 +1,8 @@
 // Chooses the revision at which a restored cluster starts. A snapshot does not tell which revisions clients have seen since,
 // nor whether the cluster has been restored before. So the revision follows the clock, faster than a cluster can write.
 import fs from "node:fs";
-import { currentRevision, identifyDatabase, openStore } from "@etcd-ts/server/storage";
+import type { CommandContext } from "../../context.ts";
+import { revisionOf } from "../../database.ts";
 import type { Chosen } from "../../repository/moment.ts";
 
 /** With these two, a revision has at most 14 digits until 2056. Lua prints no more than that, and a double holds 15. */
@@ -18,7 +19,7 @@ export interface RevisionFacts {
   readonly revision: number;
   /** When the snapshot was taken, as far as that is known. */
   readonly takenMs: number;
-  /** The highest revision in its backup repository. */
+  /** The highest revision in its backup repository, or in the data that it replaces. */
   readonly highest?: number | undefined;
   readonly nowMs: number;
 }
@@ -45,21 +46,45 @@ export interface RestoreSource {
   /** The database; undefined if it cannot be read. */
   readonly file: string | undefined;
   readonly chosen: Chosen | undefined;
+  /** The revision of the data that the restore replaces. */
+  readonly replacedRevision?: number | undefined;
 }
 
-export function newRevisionFor({ name, file, chosen }: RestoreSource): NewRevision {
+export function newRevisionFor({ name, file, chosen, replacedRevision = 0 }: RestoreSource): NewRevision {
   const nowMs = Date.now();
   const modifiedMs = chosen?.timeMs ?? (name === "-" ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
-  const revision = file === undefined ? 0 : revisionOf(file);
-  return newRevision({ revision, takenMs: modifiedMs ?? nowMs, highest: chosen?.highestRevision, nowMs });
+  // If the read fails, so does the restore, which reports a wrong hash first.
+  const revision = file === undefined ? 0 : (revisionOf(file) ?? 0);
+  const highest = Math.max(chosen?.highestRevision ?? 0, replacedRevision);
+  return newRevision({ revision, takenMs: modifiedMs ?? nowMs, highest, nowMs });
 }
 
-function revisionOf(file: string): number {
-  try {
-    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
-    return currentRevision(store);
-  } catch {
-    // The restore fails on the same read, and reports a wrong hash first.
-    return 0;
+export interface Bump {
+  readonly amount: bigint;
+  /** Explains the amount. */
+  readonly reason: string;
+}
+
+export function chosenBump({ flags }: CommandContext, source: RestoreSource): Bump {
+  if (flags.changed("bump-revision")) {
+    const amount = flags.bigint("bump-revision");
+    return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "the same as in the snapshot" };
   }
+  const { amount, aheadUntilMs } = newRevisionFor(source);
+  if (aheadUntilMs === undefined) {
+    const reason =
+      "The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.";
+    return { amount, reason: `${amount} above the snapshot. ${reason}` };
+  }
+  // A date has at most four digits for the year.
+  const until = new Date(Math.min(aheadUntilMs + 60_000, Date.UTC(9999, 0)))
+    .toISOString()
+    .slice(0, 16)
+    .replace("T", " ");
+  return {
+    amount,
+    reason:
+      `${amount} above the snapshot. After an earlier restore, this is ahead of the clock.\n` +
+      `Until ${until} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`,
+  };
 }

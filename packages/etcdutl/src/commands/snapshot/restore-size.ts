@@ -16,16 +16,17 @@ function quotaOf(
 }
 
 /** Shows the size on a terminal and in a dry run, and warns everywhere if it exceeds the quota. */
-export function reportSize(context: CommandContext, dbSize: number, chosen: Chosen | undefined): void {
+export function reportSize(context: CommandContext, dbSize: number, chosen: Chosen | undefined, isPlan = false): void {
   const { command, flags, io } = context;
   const quota = quotaOf(context, chosen);
   const isRestore = command.name() === "restore";
-  const isDryRun = isRestore && flags.bool("dry-run");
+  const isDryRun = isRestore && (isPlan || flags.bool("dry-run"));
   const isDone = isRestore && !isDryRun;
   const size = `the restored database ${isDone ? "takes" : "will take"} ${humanBytes(dbSize)}`;
   if (quota.bytes > 0 && dbSize >= quota.bytes) {
     const isBumped =
-      isRestore && (flags.changed("bump-revision") ? flags.number("bump-revision") > 0 : flags.bool("all"));
+      isRestore &&
+      (flags.changed("bump-revision") ? flags.number("bump-revision") > 0 : flags.bool("all") || flags.bool("replace"));
     const remedy = flags.bool("compact") || isBumped ? "Start" : "Add --compact to leave out the history, or start";
     io.err.write(
       `Warning: ${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +

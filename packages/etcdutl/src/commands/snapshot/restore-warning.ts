@@ -3,17 +3,38 @@ import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
 import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
 import { membersOfSnapshot } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
+import { currentKeysOf } from "../../database.ts";
 import { restoreCommand } from "./restore-advice.ts";
+import { nameIn, votersText } from "./restore-members.ts";
+import { reportSize } from "./restore-size.ts";
 import { newRevisionFor, type RestoreSource } from "./restore-revision.ts";
 
 /** The oldest rows of a store of Kubernetes are the objects that it creates at its first start. */
 const ROWS_EXAMINED = 10_000;
 
-/** An API server that sees the revision go back keeps its cache, and goes on listing objects that no longer exist. */
-export async function warnOfStaleCaches(
-  { io }: CommandContext,
-  source: RestoreSource & { file: string },
+/** Prints what a restore has found, or with `isPlan` what it will lead to. */
+export async function reportContent(
+  context: CommandContext,
+  source: RestoreSource & { readonly file: string },
+  restored: { readonly alarms: readonly string[]; readonly dbSize: number; readonly revision: number },
+  { bump, isPlan }: { readonly bump: bigint; readonly isPlan: boolean },
 ): Promise<void> {
+  if (bump === 0n) await warnOfStaleCaches(context, source);
+  if (!source.chosen) warnOfAlarms(context, restored.alarms);
+  reportSize(context, restored.dbSize, source.chosen, isPlan);
+  if (isPlan && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
+    context.io.err.write(
+      "The new revision exceeds 32 bits. If a client cannot store that, choose a smaller --bump-revision.\n",
+    );
+  }
+}
+
+export function reportKeys({ io }: CommandContext, file: string): void {
+  io.err.write(`Current keys in the snapshot: ${currentKeysOf(file) ?? "unknown"}.\n`);
+}
+
+/** An API server that sees the revision go back keeps its cache, and goes on listing objects that no longer exist. */
+async function warnOfStaleCaches({ io }: CommandContext, source: RestoreSource & { file: string }): Promise<void> {
   const { isKubernetesValue } = await import("@etcd-ts/kubernetes");
   if (!hasValue(source.file, isKubernetesValue)) return;
   io.err.write(
@@ -24,7 +45,7 @@ export async function warnOfStaleCaches(
 }
 
 /** A restore keeps the alarms, as etcd's does. */
-export function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
+function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
   if (alarms.length === 0) return;
   io.err.write(
     `Warning: the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
@@ -36,32 +57,25 @@ export function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]):
 export function warnOfLostMembers(context: CommandContext, file: string): void {
   const { flags, io } = context;
   if (flags.changed("initial-cluster")) return;
-  const voters = votersOf(file);
+  const voters = membersOfSnapshot(file).filter(({ isLearner }) => !isLearner);
   if (voters.every(({ peerUrls }) => peerUrls.join() === DEFAULT_PEER_URL)) return;
-  const cluster = voters.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).toSorted();
   const dataDir = flags.string("data-dir") === "restored" ? "restored-all" : "restored";
   const single = { name: undefined, "initial-advertise-peer-urls": undefined, "wal-dir": undefined };
   const command = restoreCommand(context, {
     ...single,
     "data-dir": dataDir,
     all: true,
-    "initial-cluster": cluster.join(),
+    "initial-cluster": votersText(voters),
   });
   io.err.write(
     `Warning: this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
       `The snapshot is of a cluster of ${terminalText(
         voters
-          .map(({ name }) => name)
+          .map((voter) => nameIn(voters, voter))
           .toSorted()
           .join(", "),
       )}. To restore that cluster:\n  ${command}\n`,
   );
-}
-
-function votersOf(file: string): { readonly name: string; readonly peerUrls: readonly string[] }[] {
-  const voters = membersOfSnapshot(file).filter(({ isLearner }) => !isLearner);
-  // A snapshot may lack the names of members that were added to a running cluster.
-  return voters.map(({ id, name, peerUrls }) => ({ name: name || id.toString(16), peerUrls }));
 }
 
 function hasValue(file: string, test: (value: Uint8Array) => boolean): boolean {

@@ -8,12 +8,12 @@ import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { restoreAll } from "./restore-all.ts";
-import { reportSize } from "./restore-size.ts";
-import { warnOfAlarms, warnOfLostMembers, warnOfStaleCaches } from "./restore-warning.ts";
+import { restoreInPlace } from "./restore-replace.ts";
+import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
-    .summary("Restore a snapshot into a new data directory")
+    .summary("Restore a snapshot into a new data directory, or in place")
     .flags(...restoreFlags({ isOfEtcdutl: true }))
     .description(
       "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
@@ -23,17 +23,25 @@ export const snapshotRestore = () =>
         "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and takes the revision from the\n" +
         "clock, at least a billion above the snapshot. Override these with --initial-cluster-token and --bump-revision.\n" +
+        "Without --initial-cluster, it restores the voters that the snapshot lists.\n" +
+        "--replace restores a stopped member where it stands, with a token and a revision as for --all. The old data stays\n" +
+        "in the data directory as member.replaced-DATE. The name, the peer URLs and the members come from the flags, else\n" +
+        "from the old data, else from the snapshot. For several members, it prints one command for each machine.\n" +
         "A restore that increases the revision leaves out the history, which could no longer be read.",
     )
     .examples(
       "etcdutl snapshot restore backup.db --data-dir restored.etcd",
-      "etcdutl snapshot restore backup.db.gz --all --data-dir restored \\",
-      "    --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380",
+      "etcdutl snapshot restore backup.db --data-dir /var/lib/etcd --replace --dry-run",
+      "etcdutl snapshot restore backup.db.gz --all --data-dir restored",
     )
     .completes("file")
     .run(async (context, args) => {
       const snapshotName = onlyArgument(args, "snapshot restore requires exactly one argument");
-      await (context.flags.bool("all") ? restoreAll : restoreOne)(context, snapshotName).catch((error: unknown) => {
+      const { flags } = context;
+      if (flags.changed("snapshot-revision") && !flags.bool("replace"))
+        throw badArgs("--snapshot-revision requires --replace");
+      const restore = flags.bool("replace") ? restoreInPlace : flags.bool("all") ? restoreAll : restoreOne;
+      await restore(context, snapshotName).catch((error: unknown) => {
         throw withAdvice(context, error);
       });
     });
@@ -76,10 +84,9 @@ async function restoreOne(context: CommandContext, snapshotName: string): Promis
       const restored = await runJob(context, (job) =>
         restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
       );
-      if (bumpRevision === 0n) await warnOfStaleCaches(context, { name: snapshotName, file: snapshotPath, chosen });
       warnOfLostMembers(context, snapshotPath);
-      if (!chosen) warnOfAlarms(context, restored.alarms);
-      reportSize(context, restored.dbSize, chosen);
+      const source = { name: snapshotName, file: snapshotPath, chosen };
+      await reportContent(context, source, restored, { bump: bumpRevision, isPlan: isDryRun });
       return restored;
     },
   );

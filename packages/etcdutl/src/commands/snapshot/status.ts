@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
-import { onlyArgument } from "@etcd-ts/cli";
+import { isPerson, onlyArgument } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   hasRightHashMeanwhile,
@@ -14,6 +14,7 @@ import { type CommandContext, command } from "../../context.ts";
 import { printAnswer, requireFormat } from "../../print.ts";
 import { withProgress } from "../../progress.ts";
 import { withDatabase } from "../../snapshot-input.ts";
+import { reportKeys } from "./restore-warning.ts";
 
 export const snapshotStatus = () =>
   command("status", "<filename>")
@@ -70,6 +71,8 @@ async function statusOf(context: CommandContext, source: string) {
           "Warning: the file has no sha256. It is a member's database; `snapshot restore` needs --skip-hash-check.\n",
         );
       }
+      // The total counts rows, so a snapshot without any key has one too.
+      if (isPerson(io)) reportKeys(context, file);
       return status;
     });
   } catch (error) {

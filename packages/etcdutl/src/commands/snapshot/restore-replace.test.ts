@@ -1,0 +1,126 @@
+import fs from "node:fs";
+import path from "node:path";
+import { expect, it } from "vitest";
+import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
+
+const THREE = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
+const TEST = ["--name=t", "--initial-cluster=t=http://127.0.0.1:9", "--initial-advertise-peer-urls=http://127.0.0.1:9"];
+const restore = (...words: string[]) => run(["snapshot", "restore", ...words]);
+const tree = (dir: string) => fs.readdirSync(dir, { recursive: true });
+const verified = async (...words: string[]) => JSON.parse((await run(["verify", "-w", "json", ...words])).out);
+
+/** `file` is a snapshot of the members in `all`, with one current key. `dir` has the only member of another cluster. */
+async function staged(...flags: ((folder: string) => string)[]) {
+  const folder = temporaryFolder();
+  const [bare, file, all, dir] = [`${folder}/bare.db`, `${folder}/s.db`, `${folder}/all`, `${folder}/one`];
+  writeChanges(bare, [["k", "1"], ["k", "2"], ["gone", "1"], ["gone"]]);
+  await restore(bare, "--all", `--initial-cluster=${THREE}`, `--data-dir=${all}`, "--bump-revision=0");
+  await run(["snapshot", "save", file, `--data-dir=${all}/a`]);
+  writeSnapshot(bare, 7);
+  await restore(bare, `--data-dir=${dir}`, ...TEST, ...flags.map((flag) => flag(folder)));
+  const replace = (...more: string[]) => restore(file, `--data-dir=${dir}`, "--replace", ...more);
+  return { folder, bare, file, all, dir, replace };
+}
+
+it("--replace keeps the member's peers, its other files, its owner and mode, and the old data", async () => {
+  const { dir, replace } = await staged(
+    () => "--bump-revision=900000000000000",
+    () => "--mark-compacted",
+  );
+  fs.writeFileSync(`${dir}/name`, "t");
+  fs.chmodSync(`${dir}/member`, 0o750);
+  fs.chmodSync(`${dir}/member/snap/db`, 0o640);
+  if (process.getuid?.() === 0) fs.chownSync(`${dir}/member`, 1234, 2345);
+  const [old, { uid, gid }] = [fs.readFileSync(`${dir}/member/snap/db`), fs.statSync(`${dir}/member`)];
+  const { out, err } = await replace("-w", "json");
+  const result = JSON.parse(out);
+  expect(result).toMatchObject({
+    members: [{ name: "t", peerURLs: ["http://127.0.0.1:9"] }],
+    origins: { members: "the old data" },
+  });
+  expect(err).toContain(`in the snapshot: ${THREE}`);
+  expect((await verified(`--data-dir=${dir}`)).revision).toBeGreaterThan(900_000_000_000_008);
+  expect(fs.readdirSync(dir)).toEqual(["member", path.basename(result.keptDir), "name"]);
+  expect(fs.readFileSync(`${result.keptDir}/snap/db`).equals(old)).toBe(true);
+  expect(fs.statSync(`${dir}/member`)).toMatchObject({ uid, gid, mode: 0o40750 });
+  expect(fs.statSync(`${dir}/member/snap/db`)).toMatchObject({ uid, gid, mode: 0o100640 });
+  expect(await replace("--bump-revision=1000")).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("below the revision"),
+  });
+  expect((await replace("--initial-advertise-peer-urls=http://127.0.0.1:8")).out).toContain(
+    "name       t (from the old data)\npeer URLs  http://127.0.0.1:8 (from the flags)\n",
+  );
+});
+
+it("--replace compares the data in a dry run and in its question, and changes nothing without a yes", async () => {
+  const { file, dir, replace } = await staged();
+  const before = tree(dir);
+  const table = / 5 +1 {2}the snapshot.*\n +8 +7 {2}the old data/;
+  const ask = (answer: string, ...more: string[]) =>
+    run(["snapshot", "restore", file, `--data-dir=${dir}`, "--replace", ...more], {}, [], true, answer);
+  expect(await replace("--dry-run")).toMatchObject({
+    out: expect.stringMatching(table),
+    err: expect.stringContaining("32 bits"),
+  });
+  expect(await ask("")).toMatchObject({ code: 1, err: expect.stringMatching(table) });
+  expect(tree(dir)).toEqual(before);
+  expect([(await ask("y")).code, (await ask("", "--yes")).code, fs.readdirSync(dir).length]).toEqual([0, 0, 3]);
+  expect((await replace("--dry-run")).out).toMatch(/ 1 {2}the old data/);
+  fs.writeFileSync(`${dir}/member/snap/db`, Buffer.alloc(20_000, 1));
+  expect((await replace("--dry-run")).out).toMatch(/unknown +unknown {2}the old data.*URLs {2}http:..127.0.0.1:9 /s);
+  expect((await replace()).code).toBe(0);
+});
+
+it("--replace of several members prints commands that make one cluster from one snapshot", async () => {
+  const { bare, file, all } = await staged();
+  const before = tree(all);
+  const { code, out } = await restore(file, `--data-dir=${all}/a`, "--replace");
+  expect([code, tree(all)]).toEqual([1, before]);
+  const lines = out.match(/(?<=^etcdutl ).*/gm)!;
+  const on = (name: string, line: string) => run(line.replace(`${all}/a`, `${all}/${name}`).split(" "));
+  expect((await on("a", lines[0]!.replace(file, bare))).err).toContain("copy the same snapshot");
+  expect((await on("b", `${lines[0]} --dry-run`)).err).toContain("for the member a, but the old data is that of b");
+  fs.rmSync(`${all}/c`, { recursive: true });
+  for (const i of [0, 1, 2, 0]) expect(await on("abc"[i]!, lines[i]!)).toMatchObject({ code: 0, err: "" });
+  expect((await run(["inspect", ...[..."abc"].map((name) => `${all}/${name}`)])).out).toContain("3 of the 3 voting");
+});
+
+it("--replace changes nothing for a damaged snapshot, a neighbouring directory or a forgotten --wal-dir", async () => {
+  const { folder, file, dir, replace } = await staged((at) => `--wal-dir=${at}/log`);
+  const before = tree(folder);
+  expect((await replace()).err).toContain("Pass the --wal-dir");
+  for (const near of [folder, `${dir}/member`])
+    expect((await replace(`--data-dir=${near}`)).err).toContain(`but ${dir} has one`);
+  const bytes = fs.readFileSync(file);
+  fs.writeFileSync(file, bytes.fill(0, bytes.length - 32));
+  expect(await replace(`--wal-dir=${folder}/log`)).toMatchObject({ code: 1, err: expect.stringContaining("sha256") });
+  expect(tree(folder)).toEqual(before);
+});
+
+it.each(["member", "member/wal"])(
+  "--replace leaves %s a link, and keeps the old member in one folder",
+  async (name) => {
+    const { folder, dir, replace } = await staged();
+    fs.renameSync(`${dir}/${name}`, `${folder}/disk`);
+    fs.symlinkSync(`${folder}/disk`, `${dir}/${name}`);
+    const { keptDir, clusterId } = JSON.parse((await replace("-w", "json")).out);
+    expect(fs.readlinkSync(`${dir}/${name}`)).toBe(`${folder}/disk`);
+    expect(await verified(`--data-dir=${dir}`)).toMatchObject({ verdict: "clean", clusterId });
+    fs.renameSync(keptDir, `${folder}/member`);
+    expect(await verified(`--data-dir=${folder}`)).toMatchObject({ verdict: "clean", revision: 8 });
+  },
+);
+
+it("--all takes the members from the snapshot, and shows how a typed list differs", async () => {
+  const { folder, file } = await staged();
+  const plan = (...more: string[]) => restore(file, "--all", `--data-dir=${folder}/new`, "--dry-run", ...more);
+  expect(await plan()).toMatchObject({
+    out: expect.stringContaining("would restore 3 members"),
+    err: expect.stringContaining("Current keys in the snapshot: 1."),
+  });
+  expect((await plan(`--initial-cluster=${THREE.split(",").reverse()}`)).err).not.toContain("Warning");
+  expect((await plan(`--initial-cluster=${THREE.replace("http", "https")}`)).err).toContain(
+    `in the snapshot: ${THREE}`,
+  );
+});

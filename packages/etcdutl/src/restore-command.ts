@@ -1,0 +1,14 @@
+// Builds every restore command that etcdutl prints.
+import { shellCommand } from "@etcd-ts/cli";
+import { asOperand } from "./print.ts";
+
+/** Flags by name. `true` has no value, `undefined` is left out, and a value in a list is a word of its own. */
+export type RestoreFlags = Readonly<Record<string, string | readonly [string] | true | undefined>>;
+
+export function restoreCommandLine(snapshot: string, flags: RestoreFlags): string {
+  const words = Object.entries(flags).flatMap(([name, value]) => {
+    if (value === undefined) return [];
+    return typeof value === "object" ? [`--${name}`, ...value] : `--${name}${value === true ? "" : `=${value}`}`;
+  });
+  return shellCommand(["etcdutl", "snapshot", "restore", snapshot === "-" ? snapshot : asOperand(snapshot), ...words]);
+}
