@@ -1,11 +1,11 @@
-/** A stopped process accepts connections and answers nothing, as etcd does during a defragmentation. */
+/** A stopped process accepts connections and answers nothing, as etcd does while it starts. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { cleanEnvironment, Member, must, ourBin, temporaryFolder, until } from "../harness/processes.ts";
 
-it("snapshot save waits for a busy member, also to log in", async () => {
+it("snapshot save waits for a member that does not serve yet, also to log in", async () => {
   using folder = temporaryFolder("save-busy");
   await using member = await Member.start({ dataDir: path.join(folder.path, "data"), flags: ["--bcrypt-cost=4"] });
   const at = `--endpoints=${member.endpoint}`;
@@ -20,7 +20,9 @@ it("snapshot save waits for a busy member, also to log in", async () => {
     });
     return save;
   });
-  await until("both wait", () => saves.every(({ child, err }) => err.includes("is busy") || child.exitCode !== null));
+  await until("both wait", () =>
+    saves.every(({ child, err }) => err.includes("does not serve") || child.exitCode !== null),
+  );
   member.process.kill("SIGCONT");
   for (const save of saves) expect((await save.ended)[0], save.err).toBe(0);
 });

@@ -1,4 +1,6 @@
 import { once } from "node:events";
+import http from "node:http";
+import http2 from "node:http2";
 import net from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { diagnoseAll } from "./diagnose.ts";
@@ -9,4 +11,16 @@ test("a frozen member with TLS is reported as silent, without blaming a certific
   await once(server, "listening");
   const endpoint = `https://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
   expect(await diagnoseAll([endpoint], { skipVerify: true })).toMatchObject([{ step: "time-out" }]);
+});
+
+test.for([
+  ["busy", () => http2.createServer()],
+  ["not serving", () => net.createServer((socket) => socket.on("error", () => {}).resume())],
+  ["other service", () => http.createServer()],
+] as const)("diagnoseAll() tells from the reply to the HTTP/2 preface: %s", async ([silence, create]) => {
+  const server = create().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const findings = await diagnoseAll([`127.0.0.1:${(server.address() as net.AddressInfo).port}`], undefined);
+  server.close();
+  expect(findings).toMatchObject([{ step: "time-out", silence }]);
 });

@@ -19,12 +19,28 @@ export interface Finding {
   readonly step: Step;
   readonly problem: string;
   readonly advice: string;
+  /** Set with the step `time-out`. */
+  readonly silence?: Silence;
 }
+
+/** What an open port that answers no call does with the HTTP/2 preface: it accepts, ignores or rejects it. */
+export type Silence = "busy" | "not serving" | "other service";
 
 const STEP_TIMEOUT_MS = 1_000;
 const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
-const BUSY_ADVICE = `it may be busy, as during a defragmentation; ${PORT_ADVICE}`;
+const SILENCES: Readonly<Record<Silence, Explanation>> = {
+  busy: {
+    problem: "etcd is busy, as during a defragmentation",
+    advice: "wait, or see the server's log",
+  },
+  "not serving": {
+    problem:
+      "the port is open but etcd does not serve: it has started without a quorum, is still starting, or is frozen",
+    advice: "start the members that are down; the server's log says whether it reaches its peers",
+  },
+  "other service": { problem: "the port answers, but not with etcd's API", advice: PORT_ADVICE },
+};
 /** OpenSSL's names of the alerts with which a server refuses a client. */
 const CLIENT_ALERT = /alert (handshake failure|unknown ca|(?:bad |unsupported )?certificate(?: \w+)?)/;
 
@@ -107,7 +123,7 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 /** The first step that fails for an endpoint; undefined if all succeed now. */
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
-  const silent = found("time-out", "the port is open but etcd does not answer", BUSY_ADVICE);
+  const silent = (silence: Silence): Finding => ({ endpoint, step: "time-out", silence, ...SILENCES[silence] });
   const orRepair = async (otherwise: Finding): Promise<Finding> => {
     const state = await repairState(endpoint, options.tls);
     return state ? found("repair", state, "use another member") : otherwise;
@@ -116,6 +132,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   const { host, path, isTls } = where;
   let socket: net.Socket;
   let isProxied = true;
+  let reply: Reply;
   try {
     isProxied = proxyOf(where) !== undefined;
     if (path === undefined && !isProxied) {
@@ -129,21 +146,26 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   try {
     if (isTls) {
       try {
-        const isAccepted = await staysOpen(await handshake(socket, host, clientTlsOf(options.tls)));
-        if (!isAccepted) return await orRepair(found("tls", ...refusedClient(options.tls, "closes the connection")));
+        const secure = await handshake(socket, host, clientTlsOf(options.tls));
+        reply = await greetingOf(secure);
+        if (reply === "none") reply = await replyToPreface(secure);
+        else if (reply === "closed")
+          return await orRepair(found("tls", ...refusedClient(options.tls, "closes the connection")));
       } catch (error) {
         const alert = CLIENT_ALERT.exec((error as Error).message)?.[1];
         if (alert) return found("tls", ...refusedClient(options.tls, `answers "${alert}"`));
-        const protocol = await connectTo(where).then(protocolOf, () => "unknown");
-        if (protocol === "unknown" && reason(error) === "no answer") return silent;
-        return protocol === "plain"
+        const plain = await connectTo(where).then(replyToPreface, () => "none");
+        if (plain === "none" && reason(error) === "no answer") return silent("not serving");
+        return plain === "settings" || plain === "other"
           ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
           : found("tls", reason(error), tlsAdvice(error));
       }
-    } else if ((await protocolOf(socket)) === "tls") {
-      return (await succeeds(serverCertificate(endpoint, undefined)))
-        ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
-        : orRepair(found("tls", "the server closed the connection immediately", PORT_ADVICE));
+    } else {
+      reply = await replyToPreface(socket);
+      if (reply === "closed")
+        return (await succeeds(serverCertificate(endpoint, undefined)))
+          ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
+          : orRepair(found("tls", "the server closed the connection immediately", PORT_ADVICE));
     }
   } finally {
     socket.destroy();
@@ -153,7 +175,8 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     const { problem, advice } = await options.explainQuorum(endpoint);
     return found("no leader", problem, advice);
   } catch {
-    return isTls ? orRepair(silent) : silent;
+    const finding = silent(reply === "settings" ? "busy" : reply === "none" ? "not serving" : "other service");
+    return isTls ? orRepair(finding) : finding;
   }
 }
 
@@ -177,17 +200,25 @@ const connectTo = (where: Endpoint): Promise<net.Socket> =>
 const handshake = (socket: net.Socket, host: string, tls: ClientTls): Promise<TLSSocket> =>
   opened(tls.connect({ socket, host, ALPNProtocols: ["h2"] }), "secureConnect");
 
+/** The first bytes of a server: the settings of HTTP/2, others, the end of the connection or a TLS alert, or none in time. */
+type Reply = "settings" | "other" | "closed" | "none";
+
+const TLS_ALERT = 0x15;
+const SETTINGS_FRAME = 4;
+const replyOf = (data: Buffer): Reply =>
+  data[0] === TLS_ALERT ? "closed" : data[3] === SETTINGS_FRAME ? "settings" : "other";
+
 /**
- * With TLS 1.3, a server checks the client's certificate after the client's handshake has ended. Returns false if it then
- * closes the connection, and throws its alert if it sends one. Writes nothing: a reset could overtake the alert.
+ * With TLS 1.3, a server checks the client's certificate after the client's handshake has ended. Throws its alert if it
+ * sends one. Writes nothing: a reset could overtake the alert.
  */
-function staysOpen(socket: TLSSocket): Promise<boolean> {
+function greetingOf(socket: TLSSocket): Promise<Reply> {
   let timer: NodeJS.Timeout;
-  return new Promise<boolean>((resolve, reject) => {
-    timer = setTimeout(() => resolve(true), STEP_TIMEOUT_MS);
-    socket.once("data", () => resolve(true));
-    socket.once("error", (error) => (CLIENT_ALERT.test(error.message) ? reject(error) : resolve(false)));
-    socket.once("close", () => resolve(false));
+  return new Promise<Reply>((resolve, reject) => {
+    timer = setTimeout(() => resolve("none"), STEP_TIMEOUT_MS);
+    socket.once("data", (data: Buffer) => resolve(replyOf(data)));
+    socket.once("error", (error) => (CLIENT_ALERT.test(error.message) ? reject(error) : resolve("closed")));
+    socket.once("close", () => resolve("closed"));
   }).finally(() => clearTimeout(timer));
 }
 
@@ -221,23 +252,19 @@ async function opened<T extends net.Socket>(socket: T, event: string): Promise<T
   return socket;
 }
 
-/**
- * Sends the HTTP/2 connection preface in plain text: a plain server responds with its settings, a TLS server
- * disconnects.
- */
-function protocolOf(socket: net.Socket): Promise<"plain" | "tls" | "unknown"> {
+/** Sends the HTTP/2 connection preface, and closes the socket. A TLS server disconnects if it gets that in plain text. */
+function replyToPreface(socket: net.Socket): Promise<Reply> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => finish("unknown"), STEP_TIMEOUT_MS);
-    const finish = (protocol: "plain" | "tls" | "unknown"): void => {
+    const timer = setTimeout(() => finish("none"), STEP_TIMEOUT_MS);
+    const finish = (reply: Reply): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve(protocol);
+      resolve(reply);
     };
-    const TLS_ALERT = 0x15;
-    socket.on("error", () => finish("unknown"));
-    socket.once("data", (data: Buffer) => finish(data[0] === TLS_ALERT ? "tls" : "plain"));
-    socket.once("close", () => finish("tls"));
-    const emptySettings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    socket.on("error", () => finish("none"));
+    socket.once("data", (data: Buffer) => finish(replyOf(data)));
+    socket.once("close", () => finish("closed"));
+    const emptySettings = Buffer.from([0, 0, 0, SETTINGS_FRAME, 0, 0, 0, 0, 0]);
     socket.write(Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), emptySettings]));
   });
 }

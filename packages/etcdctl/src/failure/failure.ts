@@ -32,7 +32,7 @@ const ADVICE: readonly (readonly [text: string, advice: string])[] = [
   ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run"],
   ["etcdserver: root user does not exist", "etcdctl user add root"],
   ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
-  ["etcdserver: user name is empty", "--user NAME, because the cluster requires authentication"],
+  [": user name is empty", "--user NAME, because the cluster requires authentication"],
   ["etcdserver: permission denied", "another --user, or let root grant a role: etcdctl help role grant-permission"],
   ["auth: permission denied", "a --user with the root role"],
   ["rpc not supported for learner", "--endpoints with a voter"],

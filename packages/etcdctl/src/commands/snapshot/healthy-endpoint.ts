@@ -68,7 +68,8 @@ export async function oneEndpointAdvice(
     ...(io.env["ETCDCTL_ENDPOINTS"] ? [`ETCDCTL_ENDPOINTS=${shellCommand([endpoint])}`] : []),
   ];
   if (!io.env["ETCDCTL_ENDPOINTS"]) words.push(`--endpoints=${endpoint}`);
-  const rest = ["snapshot", "save", ...(flags.bool("compress") ? ["--compress"] : []), file];
+  const given = ["compress", "require-leader"].filter((name) => flags.bool(name));
+  const rest = ["snapshot", "save", ...given.map((name) => `--${name}`), file];
   return [...variables, shellCommand([program, ...words, ...rest])].join(" ");
 }
 

@@ -1,5 +1,4 @@
 // The file of a snapshot. It is written as FILE.part, and gets its name only when it is whole and durable.
-import { randomUUID } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
@@ -16,6 +15,8 @@ export class PartFile implements AsyncDisposable {
   readonly #file: string;
   readonly #descriptor: number;
   readonly #inode: bigint;
+  #isOpen = true;
+  #bytes = 0;
   #unsyncedBytes = 0;
   #syncing: Promise<void> | undefined;
   /** The kernel reports a failed write to only one sync. */
@@ -34,6 +35,7 @@ export class PartFile implements AsyncDisposable {
     } catch (error) {
       throw new ExitError(INTERRUPTED, `write ${this.path}: ${errnoText(error)}`, { cause: error });
     }
+    this.#bytes += piece.length;
     this.#unsyncedBytes += piece.length;
     if (this.#unsyncedBytes >= SYNC_INTERVAL_BYTES) this.#syncing ??= this.#flush();
   }
@@ -53,20 +55,47 @@ export class PartFile implements AsyncDisposable {
     if (cause) throw new ExitError(INTERRUPTED, `sync ${this.path}: ${errnoText(cause)}`, { cause });
   }
 
+  /** Renames the part, unless a later save to the same name has replaced it. */
   publish(): void {
-    publish(this.path, this.#file, (name) => this.#isOwn(name));
+    if (!this.#isOwn())
+      throw new ExitError(INTERRUPTED, `another snapshot save has replaced ${this.path}; this one saved nothing`);
+    try {
+      this.#close();
+      // The close may have taken long. A later save has a shorter file by now, whereas inode numbers can change.
+      if (fs.statSync(this.path).size === this.#bytes) rename(this.path, this.#file);
+      else throw new ExitError(INTERRUPTED, `${this.path} has changed meanwhile; no snapshot was saved`);
+    } catch (error) {
+      fs.rmSync(this.path, { force: true });
+      throw error;
+    }
     syncFolder(path.dirname(this.#file));
   }
 
-  #isOwn(name: string): boolean {
-    return fs.statSync(name, { bigint: true, throwIfNoEntry: false })?.ino === this.#inode;
+  /** Mounted remote storage ends its upload here, and may report a failed write only now. */
+  #close(): void {
+    this.#isOpen = false;
+    try {
+      fs.closeSync(this.#descriptor);
+    } catch (error) {
+      throw new ExitError(INTERRUPTED, `close ${this.path}: ${errnoText(error)}`, { cause: error });
+    }
+  }
+
+  /** Valid while the file is open: until then, no other file gets its inode number. */
+  #isOwn(): boolean {
+    return fs.statSync(this.path, { bigint: true, throwIfNoEntry: false })?.ino === this.#inode;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#syncing;
-    if (this.#isOwn(this.path)) fs.rmSync(this.path, { force: true });
-    // Last, so that no other file gets the same inode number meanwhile.
-    fs.closeSync(this.#descriptor);
+    if (!this.#isOpen) return;
+    try {
+      const isOwn = this.#isOwn();
+      using _removal = { [Symbol.dispose]: () => void (isOwn && fs.rmSync(this.path)) };
+      this.#close();
+    } catch {
+      // The save has failed already, and that error names the cause.
+    }
   }
 }
 
@@ -112,19 +141,10 @@ function syncFolder(folder: string): void {
   }
 }
 
-/** Renames the part, unless a later save to the same name has replaced it. */
-function publish(from: string, to: string, isOwn: (name: string) => boolean): void {
-  const replaced = new ExitError(INTERRUPTED, `another snapshot save has replaced ${from}; this one saved nothing`);
-  if (!isOwn(from)) throw replaced;
-  // Under a name of its own, the file cannot be replaced between the check and the rename.
-  const checked = `${to}.${randomUUID().slice(0, 8)}`;
+function rename(from: string, to: string): void {
   try {
-    fs.renameSync(from, checked);
-    if (!isOwn(checked)) throw replaced;
-    fs.renameSync(checked, to);
+    fs.renameSync(from, to);
   } catch (error) {
-    fs.rmSync(checked, { force: true });
-    if (error === replaced) throw error;
     // Go reports a directory at the destination as EEXIST.
     const reason = (error as NodeJS.ErrnoException).code === "EISDIR" ? "file exists" : errnoText(error);
     const text = `could not rename ${from} to ${to} (rename ${from} ${to}: ${reason})`;

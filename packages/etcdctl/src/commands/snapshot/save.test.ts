@@ -4,7 +4,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { gunzipSync } from "node:zlib";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { etcdctl, rpcError } from "../../testing/harness.ts";
 
 let folder = "";
@@ -74,6 +74,28 @@ test.skipIf(process.platform === "win32")("snapshot save replaces only regular f
   expect((await etcdctl(["snapshot", "save", link], { stream })).exit).toBe(0);
   expect(fs.readFileSync(link).equals(snapshot)).toBe(true);
   expect(fs.readFileSync(path.join(folder, "out")).length).toBe(0);
+});
+
+test("snapshot save --require-leader outlasts an election, and saves if it cannot check", async () => {
+  const words = ["snapshot", "save", "--require-leader", path.join(folder, "s.db")];
+  let leader = 0n;
+  const elected = await etcdctl(words, { stream, answers: { Status: () => ({ leader: leader++ }) } });
+  expect([elected.exit, elected.err.includes("leader")]).toEqual([0, false]);
+  expect(await etcdctl(words, { stream })).toMatchObject({
+    exit: 0,
+    err: expect.stringContaining("it is unknown whether"),
+  });
+});
+
+test("snapshot save closes its file before it renames it, and reports a failed close", async () => {
+  const { closeSync } = fs;
+  using _close = vi.spyOn(fs, "closeSync").mockImplementation((descriptor) => {
+    const { size } = fs.fstatSync(descriptor);
+    closeSync(descriptor);
+    if (size === snapshot.length) throw Object.assign(new Error("full"), { code: "ENOSPC", errno: -28 });
+  });
+  const { exit, err } = await etcdctl(["snapshot", "save", path.join(folder, "s.db")], { stream });
+  expect([exit, err, fs.readdirSync(folder)]).toEqual([5, expect.stringMatching(/Error: close .*no space/), []]);
 });
 
 test("of two overlapping saves to one name, only the one with a whole file succeeds", async () => {

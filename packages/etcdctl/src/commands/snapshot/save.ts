@@ -1,3 +1,4 @@
+import fs from "node:fs";
 import { pipeline } from "node:stream";
 import { constants, createGzip } from "node:zlib";
 import {
@@ -19,6 +20,7 @@ import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 import { Patience } from "./busy-member.ts";
 import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
+import { checkLeader } from "./leader-check.ts";
 import { PartFile, refuseSpecialFile } from "./part-file.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
@@ -30,9 +32,15 @@ export const snapshotSave = () =>
   command("save", "<filename>")
     .readsOnly()
     .summary("Save a snapshot of a member's database to a file")
-    .description("With `-` the snapshot goes to standard output. etcdutl reads compressed snapshots as they are.")
+    .description(
+      "With `-` the snapshot goes to standard output. etcdutl reads compressed snapshots as they are.\n" +
+        "The command warns if the member has no leader, because its data may then be outdated.",
+    )
     .examples("etcdctl snapshot save backup.db", "etcdctl snapshot save --compress - | ssh host 'cat >backup.db.gz'")
-    .flags(flag.bool("compress", "compress the snapshot with gzip", { isExtra: true }))
+    .flags(
+      flag.bool("compress", "compress the snapshot with gzip", { isExtra: true }),
+      flag.bool("require-leader", "fail if the member has no leader, instead of warning", { isExtra: true }),
+    )
     .completes("file")
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot save expects one argument");
@@ -47,6 +55,9 @@ export const snapshotSave = () =>
       if (file === "-") {
         if (isTty(io.out)) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
       } else refuseSpecialFile(file);
+      // Scripts get etcd's error, which comes after the download.
+      if (io.err.isTerminal && fs.existsSync(file) && fs.lstatSync(file).isDirectory())
+        throw new ExitError(INTERRUPTED, `${file} is a directory: name a file in it`);
       const patience = new Patience(context);
       const endpoints = listed.length === 1 ? listed : [await patience.retry(listed, () => healthyEndpoint(context))];
       await using connected = await patience.retry(endpoints, () => connect(context, { endpoints, logger: "client" }));
@@ -94,10 +105,13 @@ export function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uin
 
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
-  { flags, io }: CommandContext,
+  context: CommandContext,
   { client, timeoutMs, tls, patience }: Source,
   check: EndingHash,
 ): AsyncGenerator<Uint8Array> {
+  const { flags, io } = context;
+  const isRequired = flags.bool("require-leader");
+  let leaderCheck: Promise<void> | undefined;
   const logAsClient = (level: "info" | "warn" | "error", where: string, message: string, fields = {}): void => {
     // On a terminal, the command's own error says the same.
     if (!io.err.isTerminal) writeLog(io, level, `v3/${where}`, message, fields, "client");
@@ -128,15 +142,20 @@ async function* download(
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       if (check.size === 0) reportOpened();
       check.update(blob);
+      // The member answers by now. A check that only warns runs beside the download.
+      leaderCheck ??= checkLeader(context, client, { isRequired, signal: unreachable.signal });
+      if (isRequired) await leaderCheck;
       yield blob;
       if (io.now() - shownMs < PROGRESS_INTERVAL_MS) continue;
       shownMs = io.now();
       const total = check.size + Number(remainingBytes);
       progress.update(`Saving ${bar(check.size, total)}  ${humanBytes(check.size)} of ${humanBytes(total)}`);
     }
+    await leaderCheck;
   } catch (error) {
     // Stop the spinner before writing log lines.
     progress.stop();
+    if (error instanceof ExitError) throw error;
     const isAnswered = error instanceof Error && error.name === "EtcdError";
     if (check.size === 0 && isAnswered) reportOpened();
     if (check.size > 0 || isAnswered) {

@@ -1,0 +1,41 @@
+// A member that has lost its peers still sends a snapshot, with the data that it had at that time.
+import { setTimeout as delay } from "node:timers/promises";
+import { ExitError, writeLog } from "@etcd-ts/cli";
+import { Maintenance } from "@etcd-ts/client/wire";
+import type { CommandContext, Connected } from "../../context.ts";
+import { errorText } from "../../errors.ts";
+import { INTERRUPTED } from "../../exit.ts";
+
+/** Outlasts an election, during which a healthy member has no leader. */
+const CHECK_TIMEOUT_MS = 5_000;
+const POLL_INTERVAL_MS = 200;
+
+/** @throws Error if the member does not tell */
+async function hasLeader(client: Connected["client"], signal: AbortSignal): Promise<boolean> {
+  for (const endMs = performance.now() + CHECK_TIMEOUT_MS; performance.now() < endMs; ) {
+    const status = await client.call(Maintenance.methods.status, {}, { timeoutMs: CHECK_TIMEOUT_MS, signal });
+    if (status.leader !== 0n && status.isLearner) throw new Error("a learner does not notice the loss of its leader");
+    if (status.leader !== 0n) return true;
+    await delay(POLL_INTERVAL_MS, undefined, { signal });
+  }
+  return false;
+}
+
+/** Warns if the member has no leader. @throws ExitError instead, if a leader is required */
+export async function checkLeader(
+  { io }: CommandContext,
+  client: Connected["client"],
+  { isRequired, signal }: { readonly isRequired: boolean; readonly signal: AbortSignal },
+): Promise<void> {
+  const [endpoint] = client.endpoints;
+  const warn = (text: string): void => writeLog(io, "warn", "snapshot/v3_snapshot.go:73", text);
+  try {
+    if (await hasLeader(client, signal)) return;
+  } catch (error) {
+    if (isRequired) warn(`it is unknown whether ${endpoint} has a leader: ${errorText(error)}`);
+    return;
+  }
+  const text = `${endpoint} has no leader, so its data may be outdated: it is cut off from its peers, or the quorum is lost`;
+  if (isRequired) throw new ExitError(INTERRUPTED, `${text}. No snapshot was saved, because of --require-leader`);
+  warn(text);
+}
