@@ -48,5 +48,15 @@ export const disarmIsEnough = (percent: number): string =>
   `Every member that answers is below ${percent}% of its quota, so \`etcdctl alarm disarm\` is enough, and keeps the history`;
 
 /** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
-export const mayOutgrow = ({ dbSize, dbSizeInUse }: StatusResponse, quota: number | undefined): boolean =>
-  dbSize - dbSizeInUse < 0.02 * dbSize && (quota === undefined || (dbSize < quota && 1.5 * dbSize > quota));
+const GROWTH_MAX = 1.5;
+/** From this share of its quota, a database counts as full. */
+export const FULL_PERCENT = 95;
+
+export const isTight = ({ dbSize, dbSizeInUse }: StatusResponse): boolean => dbSize - dbSizeInUse < 0.02 * dbSize;
+
+/** Returns whether etcd's defragmentation could take a database from below this size to above it. */
+export const mayExceed = ({ dbSize, dbSizeInUse }: StatusResponse, bytes: number): boolean =>
+  dbSize < bytes && GROWTH_MAX * dbSizeInUse > bytes;
+
+export const mayOutgrow = (status: StatusResponse, quota: number): boolean =>
+  isTight(status) && mayExceed(status, quota);

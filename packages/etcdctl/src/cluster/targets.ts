@@ -57,10 +57,18 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
       const isOther = members.some((member) => member.id === header?.memberId) && header?.clusterId === clusterId;
       return !isOther && clientUrls.map(endpointKey).includes(endpointKey(endpoint));
     });
+  /** Chooses among several client URLs, of which this machine may reach only one. */
+  const reachedUrl = async (member: Member): Promise<string | undefined> => {
+    const { id, clientUrls } = member;
+    if (clientUrls.length < 2 || answerOf(member)?.header) return clientUrls[0];
+    const probes = clientUrls.map(async (url) => ((await ask(url)).header?.memberId === id ? url : Promise.reject()));
+    return Promise.any(probes).catch(() => clientUrls[0]);
+  };
+  const urls = await Promise.all(members.map(reachedUrl));
   const target = (name: string, member: Member | undefined, answer: (typeof answers)[0] | undefined): Target => ({
     name,
     member,
-    endpoint: answer?.header || !member ? answer?.endpoint : member.clientUrls[0],
+    endpoint: answer?.header || !member ? answer?.endpoint : urls[members.indexOf(member)],
     clusterId,
     ownClusterId: answer?.header?.clusterId,
     silence: answer?.silence,

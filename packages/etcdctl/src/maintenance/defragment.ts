@@ -2,7 +2,7 @@
 import { ERROR, humanBytes, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { exitWith } from "../errors.ts";
-import { REWRITE_TIMEOUT_MS, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
+import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
 
@@ -20,8 +20,8 @@ export interface DefragmentOptions {
   readonly log: (line: string) => void;
   /** Pause between two members. */
   readonly pauseMs?: number;
-  /** Decides at a member's turn that it is left as it is. */
-  readonly isSkipped?: (voter: Answering) => boolean;
+  /** Decides at a member's turn that it is left as it is. Asked again when its size in use is exact, which can take minutes. */
+  readonly isSkipped?: (voter: Answering, sizes: { readonly areExact: boolean }) => boolean;
   /** Decides that the other members go on although this one has failed. */
   readonly isTolerated?: (voter: Answering, error: unknown) => boolean;
   /** Called right before a member's turn. */
@@ -40,12 +40,18 @@ export function defragmentSteps(
     // Otherwise the remaining members have been removed meanwhile.
     if (!voter) return;
     const { member, endpoint, status } = voter;
-    if (isSkipped?.(voter)) return void waiting.delete(member.id);
+    if (isSkipped?.(voter, { areExact: false })) return void waiting.delete(member.id);
     const startMs = performance.now();
     try {
       await untilCompacted(cluster.connected, endpoint);
       await untilSnapshotsEnd(cluster.metrics, voter, log);
-      // Both may have taken minutes, in which another voter can have failed.
+      if (isSkipped) {
+        const { client, timeoutMs } = cluster.connected;
+        await refreshSizes(cluster.connected, endpoint);
+        const exact = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+        if (isSkipped({ ...voter, status: exact }, { areExact: true })) return void waiting.delete(member.id);
+      }
+      // The waits may have taken minutes, in which another voter can have failed.
       if (performance.now() - startMs > RECHECK_AFTER_MS) await cluster.healthy(allVotersAnswer);
       await prepare?.(voter, found);
       const options = { timeoutMs: REWRITE_TIMEOUT_MS, endpoint };
@@ -74,7 +80,7 @@ export function defragmentSteps(
 }
 
 export const outgrowNote = (endpoint: string): string =>
-  `Skipping ${terminalText(endpoint)}: it has almost nothing to release, and etcd's defragmentation can enlarge ` +
+  `Skipping ${terminalText(endpoint)}: it has little to release, and etcd's defragmentation can enlarge ` +
   "a tightly packed database beyond its quota.\n";
 
 /** Returns a line for each learner. etcd refuses to defragment one, and the quorum does not depend on it. */

@@ -36,6 +36,11 @@ export const untilCompacted = (connected: Connected, endpoint: string): Promise<
     if (kindOf(error) !== "Corrupt") throw error;
   });
 
+/** etcd counts freed pages as used until two later commits. Each refused compaction makes even an idle member commit. */
+export async function refreshSizes(connected: Connected, endpoint: string): Promise<void> {
+  for (let commits = 0; commits < 2; commits++) await untilCompacted(connected, endpoint);
+}
+
 async function whileBusy(problem: string, isBusy: () => Promise<boolean>, onWaiting: () => void): Promise<void> {
   const endMs = performance.now() + WAIT_MINUTES_MAX * 60_000;
   if (!(await isBusy())) return;

@@ -69,10 +69,13 @@ export class MaintainedCluster implements AsyncDisposable {
   }
 
   /**
-   * @param avoidedId a member that must not be relied on for requests
+   * @param avoid returns the ID of a member that must not be relied on for requests
    * @throws ExitError if the cluster has no quorum, or the user may not maintain it
    */
-  static async open(context: CommandContext, avoidedId?: bigint): Promise<MaintainedCluster> {
+  static async open(
+    context: CommandContext,
+    avoid?: (members: Survey["members"]) => bigint | undefined,
+  ): Promise<MaintainedCluster> {
     await using first = await context.connect({ isProbe: true });
     const given = first.client.endpoints.map((endpoint) => endpoint.trim());
     const initial = await unchangedOnFailure(async () => {
@@ -80,6 +83,7 @@ export class MaintainedCluster implements AsyncDisposable {
       await requireRoot(first);
       return found;
     });
+    const avoidedId = avoid?.(initial.members);
     const metrics = await unchangedOnFailure(() => MemberMetrics.open(first, context.flags.list("metrics-urls")));
     const voters = initial.voters.filter(({ member }) => member.id !== avoidedId).map(({ endpoint }) => endpoint);
     const connected = await context.connect({ endpoints: voters.length > 0 ? voters : given, isProbe: true });

@@ -1,4 +1,5 @@
 // Finds out which members a cluster has, where each one answers, and how it is doing.
+import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
@@ -6,6 +7,9 @@ import type { Connected } from "../context.ts";
 import { errorText, isRefused, isTransient } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
 import { explainedFailure } from "../failure/outage.ts";
+
+/** An advertised URL that is this much slower than another endpoint of its member is examined. */
+const HEAD_START_MS = 100;
 
 export interface Answering {
   readonly member: Member;
@@ -19,7 +23,7 @@ export interface Silent {
   /** Continues a sentence that starts with the member, as in "does not answer at ...". */
   readonly problem: string;
   /** Its process accepts connections. */
-  readonly isBusy?: boolean;
+  readonly isRunning?: boolean;
 }
 
 export interface Survey {
@@ -99,8 +103,15 @@ async function locate(
   const others = endpoints.filter((endpoint) => !clientUrls.some((url) => endpointKey(url) === endpointKey(endpoint)));
   // Ask all at once, but prefer the advertised URLs, which stay with their member.
   const elsewhere = Promise.any(others.map(answerAt)).catch(() => undefined);
+  const advertised = Promise.any(clientUrls.map(answerAt));
+  // A call to an address that leads nowhere fails only at its timeout.
+  const detour = elsewhere.then(async (found) => {
+    if (!found || (await Promise.race([advertised, delay(HEAD_START_MS)]))) return advertised;
+    const findings = await diagnoseAll(clientUrls, tls);
+    return findings.every((each) => each && each.step !== "no leader") ? found : advertised;
+  });
   try {
-    return await Promise.any(clientUrls.map(answerAt));
+    return await Promise.race([advertised, detour]);
   } catch (failure) {
     const errors = (failure as AggregateError).errors as unknown[];
     const refusal = errors.find(isRefused);
@@ -108,11 +119,8 @@ async function locate(
     const problem = terminalText(`does not answer at ${clientUrls[0]}: ${errorText(errors[0])}`);
     const found = await elsewhere;
     if (found || !isTransient(errors[0])) return found ?? { member, problem };
-    const isBusy = (await diagnoseAll(clientUrls, tls)).some((each) => each?.step === "time-out");
-    return {
-      member,
-      isBusy,
-      problem: `${problem}${isBusy ? " (it accepts connections, so it may only be busy)" : ""}`,
-    };
+    const open = (await diagnoseAll(clientUrls, tls)).find((each) => each?.silence);
+    if (!open) return { member, problem };
+    return { member, isRunning: open.silence !== "other service", problem: `${problem} (${open.problem})` };
   }
 }

@@ -3,7 +3,7 @@ import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
-import { untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
+import { refreshSizes, untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
@@ -25,6 +25,7 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     const settle = async (voter: Answering): Promise<void> => {
       await untilCompacted(cluster.connected, voter.endpoint);
       if (!flags.bool("dry-run")) await untilSnapshotsEnd(cluster.metrics, voter, (line) => io.err.write(`${line}\n`));
+      await refreshSizes(cluster.connected, voter.endpoint);
     };
     await Promise.all(voters.map(settle));
   });

@@ -1,4 +1,5 @@
-import { ERROR, ExitError, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
+import { BAD_ARGS, ERROR, ExitError, hexId, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
+import type { Member } from "@etcd-ts/client/wire";
 import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 
 /** @throws ExitError 128 */
@@ -7,6 +8,26 @@ export function memberId(args: readonly string[]): bigint {
   return parseArgument(
     () => parseUint64(text, 16),
     (reason) => `bad member ID arg (${reason}), expecting ID in Hex`,
+  );
+}
+
+const HEX_ID = /^0*[\da-f]{1,16}$/i;
+
+/** Returns the member with this ID, or else with this name. @throws ExitError if several have the name */
+export function findMember(members: readonly Member[], given: string): Member | undefined {
+  const byId = HEX_ID.test(given) ? members.find(({ id }) => id === BigInt(`0x${given}`)) : undefined;
+  const named = members.filter(({ name }) => name !== "" && name === given);
+  if (byId || named.length < 2) return byId ?? named[0];
+  const ids = named.map(({ id }) => hexId(id)).join(", ");
+  throw new ExitError(ERROR, `several members have the name ${given}, so pass one of their IDs: ${ids}`);
+}
+
+export function noSuchMember(members: readonly Member[], given: string): ExitError {
+  const known = members.map(({ id, name }) => `${hexId(id)} (${name || "not started"})`).join(", ");
+  const advice = "if an earlier replacement was interrupted, finish it with `etcdctl member add`";
+  return new ExitError(
+    HEX_ID.test(given) ? ERROR : BAD_ARGS,
+    `there is no member ${given}; ${advice}. The members are ${known}`,
   );
 }
 

@@ -1,7 +1,7 @@
 // Replaces a member in the order that keeps a quorum at each step: move the leadership away, remove the old member, add
 // the new one. Adding first would raise the quorum while the old member is still missing.
 import { setTimeout as delay } from "node:timers/promises";
-import { ERROR, ExitError, flag, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
+import { flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
 import { alarmsIn } from "../../cluster/alarms.ts";
@@ -13,7 +13,7 @@ import { isTransient, kindOf, withConsequence } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
-import { memberId } from "./arguments.ts";
+import { findMember, noSuchMember } from "./arguments.ts";
 import { checkPeerAddresses } from "./peer-addresses.ts";
 import {
   checkNewMember,
@@ -29,7 +29,7 @@ const UNHEALTHY_TIMEOUT_MS = 12_000;
 const RETRY_PAUSE_MS = 500;
 
 export const memberReplace = () =>
-  command("replace", "<memberID> [options]")
+  command("replace", "<memberID or name> [options]")
     .longJob()
     .summary("Replace a failed member")
     .descriptionLines(
@@ -40,7 +40,7 @@ export const memberReplace = () =>
     )
     .examples(
       "etcdctl member list",
-      "etcdctl member replace c89feb932daef420 --dry-run",
+      "etcdctl member replace three --dry-run",
       "etcdctl member replace c89feb932daef420 --name=four --peer-urls=http://10.0.0.4:2380",
     )
     .completes("member")
@@ -52,20 +52,17 @@ export const memberReplace = () =>
       flag.bool("yes", "do not ask for confirmation on a terminal"),
       metricsFlag(),
     )
-    .run((context, args) => replace(context, memberId(args)));
+    .run((context, args) => replace(context, onlyArgument(args, "member ID is not provided")));
 
-async function replace(context: CommandContext, id: bigint): Promise<void> {
+async function replace(context: CommandContext, given: string): Promise<void> {
   const { flags, io } = context;
   context.prepare();
   const printer = await context.printer();
   printer.require(flags.bool("dry-run") ? "report" : "memberAdd");
   await warnOfSeveralClusters(context);
-  await using cluster = await MaintainedCluster.open(context, id);
-  const old = cluster.initial.members.find((member) => member.id === id);
-  if (!old) {
-    const advice = "if an earlier replacement was interrupted, finish it with `etcdctl member add`";
-    throw new ExitError(ERROR, `there is no member ${hexId(id)}; ${advice}`);
-  }
+  await using cluster = await MaintainedCluster.open(context, (members) => findMember(members, given)?.id);
+  const old = findMember(cluster.initial.members, given);
+  if (!old) throw noSuchMember(cluster.initial.members, given);
   const { count, answering } = remainingVoters(cluster.initial, old);
   const name = flags.string("name") || old.name;
   const urls = flags.string("peer-urls") || old.peerUrls.join(",");
@@ -112,11 +109,11 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
 /** Returns an empty text if the old member is down. */
 function runningWarning({ voters, learners, silent }: Survey, old: Member): string {
   const running = [...voters, ...learners].find(({ member }) => member.id === old.id);
-  const isBusy = silent.some(({ member, isBusy }) => member.id === old.id && isBusy);
-  if (!running && !isBusy) return "";
+  const isOpen = silent.some(({ member, isRunning }) => member.id === old.id && isRunning);
+  if (!running && !isOpen) return "";
   const state = running
     ? `still answers at ${terminalText(running.endpoint)}`
-    : "accepts connections, so it may only be busy";
+    : "accepts connections, so its process still runs";
   return (
     `Warning: ${titleOf(old)} ${state}. The replacement stops that member, ` +
     "so check that it is the one that you mean.\n"

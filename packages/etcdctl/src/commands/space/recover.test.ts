@@ -8,7 +8,7 @@ test("space recover compacts, defragments the leader last and disarms the alarm"
   expect(changes(calls)).toEqual(["Compact", ...[1, 2, 0].map((i) => `Defragment ${i}`), "Alarm"]);
   expect(calls.find(({ method }) => method === "Compact")?.request).toEqual({ revision: 7, physical: true });
   const waits = calls.filter(({ request }) => request["revision"] === -1);
-  expect(waits.map(({ endpoint }) => endpoint)).toEqual([urls[1], urls[2], urls[0]]);
+  expect([...new Set(waits.map(({ endpoint }) => endpoint))]).toEqual([urls[1], urls[2], urls[0]]);
   expect(JSON.parse(out)).toMatchObject({
     disarmed: 1,
     defragmented: [{ endpoint: urls[1], afterBytes: 100_000 }, {}, {}],
@@ -111,6 +111,23 @@ test("space recover does not let etcd enlarge a tight database, and says if disa
   const { exit, err, calls } = await etcdctl(["space", "recover", "-w", "table"], { answers });
   expect([exit, changes(calls)]).toEqual([0, ["Compact", "Alarm"]]);
   expect(err).toContain("`etcdctl alarm disarm` is enough");
+});
+
+test.for([
+  ["is full, although it reports no free page", { dbSizeQuota: 1_010_000, dbSizeInUse: 1_000_000 }, true],
+  ["is tight and fits its quota", { dbSizeQuota: 1_150_000, dbSizeInUse: 1_000_000 }, false],
+  ["has enough room, which a rewrite could take", { dbSizeQuota: 1_300_000, dbSizeInUse: 950_000 }, false],
+] as const)("space recover decides on a member that %s", async ([, status, isDefragmented]) => {
+  const { calls } = await etcdctl(["space", "recover"], { answers: withStatus(status) });
+  expect(changes(calls).includes("Defragment 0")).toBe(isDefragmented);
+});
+
+test("space recover defragments a tight member of unknown quota once it has refused a write", async () => {
+  let refusals = 1;
+  const Txn = () => (refusals-- > 0 ? Promise.reject(etcdError("database space exceeded", "NoSpace")) : {});
+  const answers = withStatus({ dbSizeQuota: 0, dbSizeInUse: 1_000_000 }, { Txn });
+  const { exit, calls } = await etcdctl(["space", "recover"], { answers });
+  expect([exit, changes(calls).slice(0, 3)]).toEqual([0, ["Compact", "Alarm", "Defragment 1"]]);
 });
 
 test("space recover names a learner that raises the alarm again, and no voter", async () => {

@@ -16,7 +16,15 @@ import {
 import { type Answering, rootNeeded } from "../../maintenance/survey.ts";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
-import { disarmIsEnough, haveRoom, mayOutgrow, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import {
+  disarmIsEnough,
+  FULL_PERCENT,
+  haveRoom,
+  isTight,
+  mayExceed,
+  quotaText,
+  ROOM_PERCENT,
+} from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 
@@ -29,12 +37,13 @@ export const spaceRecover = () =>
       "the leader last, and disarms the alarm if enough space is free. Current",
       "keys and values are not changed. All voters must answer.",
     )
-    .examples("etcdctl space recover --dry-run", "etcdctl space recover")
+    .examples("etcdctl space recover --dry-run", "etcdctl space recover", "etcdctl space recover --without-alarm")
     .flags(
       flag.bool("dry-run", "only print what would be done"),
       flag.uint("below", "disarm the alarm only if each database is below this percentage of its quota", {
         default: String(ROOM_PERCENT),
       }),
+      flag.bool("without-alarm", "compact and defragment even if there is no NOSPACE alarm"),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
       metricsFlag(),
     )
@@ -65,8 +74,10 @@ async function recover(context: CommandContext): Promise<void> {
   const log = (line: string): void => printer.note(`${terminalText(line)}\n`);
   await warnOfSeveralClusters(context);
   const hasAlarm = await hasSpaceAlarm(context);
-  if (!hasAlarm && !(await disksNeedRecovery(context))) {
+  const isEarly = !hasAlarm && flags.bool("without-alarm");
+  if (!hasAlarm && !isEarly && !(await disksNeedRecovery(context))) {
     printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
+    if (io.err.isTerminal) io.err.write("To compact the history and defragment anyway, add --without-alarm.\n");
     return;
   }
   await using cluster = await MaintainedCluster.open(context);
@@ -95,7 +106,7 @@ async function recover(context: CommandContext): Promise<void> {
   log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
   log("2. Defragment the members in this order.");
   if (hasAlarm) log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
-  if (found.voters.some((voter) => quotaOf(voter) === undefined)) {
+  if (hasAlarm && found.voters.some((voter) => quotaOf(voter) === undefined)) {
     log("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");
   }
   const warnings = fullLearnerWarnings(found, quotaOf);
@@ -118,10 +129,18 @@ async function recover(context: CommandContext): Promise<void> {
       log(`compacted up to revision ${revision}`);
     },
   };
-  const isSkipped = (voter: Answering): boolean => {
-    const isAtRisk = !facts.get(voter.member.id)?.isOwnServer && mayOutgrow(voter.status, quotaOf(voter));
-    if (isAtRisk) io.err.write(outgrowNote(voter.endpoint));
-    return isAtRisk;
+  const skipped: Answering[] = [];
+  const isSkipped = (voter: Answering, { areExact }: { readonly areExact: boolean }): boolean => {
+    const { member, status, endpoint } = voter;
+    const bytesAt = (percent: number): number => ((quotaOf(voter) ?? Number.NaN) * (hasAlarm ? percent : 100)) / 100;
+    // An outage does not wait for the exact sizes of a member that has enough room.
+    if (facts.get(member.id)?.isOwnServer || !(areExact || (hasAlarm && status.dbSize < bytesAt(share)))) return false;
+    // A full member has nothing to lose, and may gain from the gaps in its pages.
+    const isFull = status.dbSize >= bytesAt(Math.max(share, FULL_PERCENT));
+    if (isFull || !(isTight(status) || mayExceed(status, bytesAt(share)))) return false;
+    io.err.write(outgrowNote(endpoint));
+    skipped.push(voter);
+    return true;
   };
   const withoutRoom = new Set<bigint>();
   // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
@@ -133,6 +152,8 @@ async function recover(context: CommandContext): Promise<void> {
   };
   const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, isSkipped, isTolerated });
   let disarmed = 0;
+  /** The second round for skipped members, if the cluster turns out to be full. */
+  let late: ReturnType<typeof defragmentSteps> | undefined;
   const disarming: Step = {
     title: "disarming the alarm",
     ifStopped: () =>
@@ -154,6 +175,11 @@ async function recover(context: CommandContext): Promise<void> {
       if (warnings.length > 0) return;
       for (const voter of voters) {
         if (await acceptsWrites(connected, voter.endpoint)) continue;
+        const chosen = skipped.splice(0).filter((each) => quotaOf(each) === undefined);
+        if (chosen.length > 0) {
+          late = defragmentSteps(cluster, { chosen, log });
+          return;
+        }
         const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
         const owner = [...learners, ...voters].find(({ member }) => owners.includes(member.id)) ?? voter;
         throw stillRefuses(owner, await cluster.factsOf(owner));
@@ -161,6 +187,8 @@ async function recover(context: CommandContext): Promise<void> {
     },
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover);
+  if (late) await cluster.carryOut([...late.steps, disarming], canRecover);
+  const defragmented = [...done.values(), ...(late?.done.values() ?? [])];
   const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
   const outlook =
     warnings.length > 0
@@ -169,8 +197,10 @@ async function recover(context: CommandContext): Promise<void> {
         ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
         : ": writes are accepted again";
   printer.print("report", {
-    text: `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlook}\n`,
-    json: { revision, members, defragmented: [...done.values()], disarmed, warnings, notChecked },
+    text: isEarly
+      ? `compacted the history, and defragmented ${defragmented.length} of ${found.voters.length} voters\n`
+      : `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlook}\n`,
+    json: { revision, members, defragmented, disarmed, warnings, notChecked },
   });
 }
 

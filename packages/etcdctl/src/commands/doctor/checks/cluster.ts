@@ -51,7 +51,7 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
   return findings;
 }
 
-const ACTIVE_PEERS = "etcd_network_active_peers";
+export const ACTIVE_PEERS = "etcd_network_active_peers";
 
 /** Finds members that do not answer, or have never started. */
 export const checkConnections = ({ members }: Examination): readonly Finding[] =>
@@ -177,7 +177,8 @@ export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination):
 export function checkLag({ members, intervalMs }: Examination): readonly Finding[] {
   const committed = Math.max(...members.map(({ status }) => status?.first.raftIndex ?? 0));
   return members.flatMap(({ name, id, status, isLearner }): Finding[] => {
-    if (!status) return [];
+    // etcd 3.3 reports no applied index.
+    if (!status || /^3\.[0-3]\./.test(status.last.version)) return [];
     const finding = { step: "lag", member: name, source: "Status: raft applied index" } as const;
     const missing = committed - status.last.raftAppliedIndex;
     if (missing > 0) {

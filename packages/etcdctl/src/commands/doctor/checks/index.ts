@@ -15,6 +15,7 @@ import {
 import { checkData } from "./data.ts";
 import { checkDisk } from "./disk.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
+import { checkPeerLinks } from "./peer-links.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
 
@@ -23,6 +24,7 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkConnections,
   checkListing,
   checkPeerUrls,
+  checkPeerLinks,
   checkAlarms,
   checkData,
   checkDamage,

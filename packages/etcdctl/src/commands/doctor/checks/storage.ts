@@ -1,6 +1,7 @@
 // Checks for damaged or full databases and large values.
 import { humanBytes, percent } from "@etcd-ts/cli";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
+import { FULL_PERCENT } from "../../../cluster/quota.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding } from "../finding.ts";
 import {
@@ -73,9 +74,29 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
     ];
   });
 
-const FULL = "size > 95%";
+const FULL = `size > ${FULL_PERCENT}%`;
 const NEARLY_FULL = "size > 80%";
 const MOSTLY_FREE = "free > 200MiB && free > 50%";
+
+const COMPACT = "etcdctl space recover --without-alarm --dry-run";
+
+/** Returns the remedy for a database without much free space. No member reports the size of its history, only counts. */
+function contentRemedy({ metrics, status }: MemberMeasurements, text: string): Pick<Finding, "text" | "next"> {
+  const [keys, compacted] = ["keys_total", "compact_revision"].map((name) =>
+    metrics?.last.value(`etcd_debugging_mvcc_${name}`),
+  );
+  const revisions = (status?.last.header?.revision ?? 0) - Math.max(compacted ?? 0, 1);
+  // One revision can have many puts.
+  const writes = Math.max(revisions, (compacted ?? 0) > 0 ? 0 : (metrics?.last.value("etcd_mvcc_put_total") ?? 0));
+  if (keys !== undefined && compacted !== undefined && writes > 2 * keys) {
+    return {
+      text: `${text}; its history has at least ${writes} writes for ${keys} current keys, so compact it`,
+      next: COMPACT,
+    };
+  }
+  const otherwise = `; if the current keys take much less, compact the history with \`${COMPACT}\``;
+  return { text: revisions > 0 ? text + otherwise : text, next: "etcdctl space" };
+}
 
 /** Finds databases near their quota, and those that a defragmentation would shrink considerably. */
 export const checkSpace = ({ members }: Examination): readonly Finding[] =>
@@ -88,8 +109,10 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     if (applies(NEARLY_FULL)) {
       const severity = applies(FULL) ? "problem" : "notice";
       const text = `the database takes ${humanBytes(size)}, ${percent(size, quota)} of its quota (${humanBytes(size - used)} free): at 100% the cluster refuses writes`;
-      const next = isMostlyFree(member, members) ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
-      const remedy = member.isLearner && isMostlyFree(member, members) && learnerRemedy(member.name, text);
+      if (!isMostlyFree(member, members))
+        return [{ ...finding, cause: "space", severity, ...contentRemedy(member, text) }];
+      const next = "etcdctl defrag --cluster --dry-run";
+      const remedy = member.isLearner && learnerRemedy(member.name, text);
       return [{ ...finding, cause: "space", severity, text, next, ...remedy }];
     }
     if (!applies(MOSTLY_FREE)) return [];

@@ -1,0 +1,41 @@
+// Finds running members that their peers cannot reach. Such a cluster works until its leader changes.
+import { hexId } from "@etcd-ts/cli";
+import type { Finding } from "../finding.ts";
+import type { Examination, MemberMeasurements } from "../measurements.ts";
+import { ACTIVE_PEERS } from "./cluster.ts";
+
+const RECEIVED_BYTES = "etcd_network_peer_received_bytes_total";
+
+/** Returns whether a member had a leader in both samples. Any other is starting, or has a finding of its own. */
+const isSettled = ({ status }: MemberMeasurements): boolean =>
+  status !== undefined && status.first !== status.last && status.first.leader !== 0n && status.last.leader !== 0n;
+
+function lacksLink({ id, metrics }: MemberMeasurements, remote: string): boolean {
+  if (!metrics || id === undefined) return false;
+  const { first, last } = metrics;
+  const isDown = [first, last].every(
+    (page) =>
+      // Behind a load balancer, the page may be another member's.
+      page.value("etcd_server_id", { server_id: hexId(id) }) !== undefined &&
+      page.value(ACTIVE_PEERS) !== undefined &&
+      !page.value(ACTIVE_PEERS, { Remote: remote }),
+  );
+  // One failed message also sets etcd's gauge to 0, although the streams go on.
+  return isDown && first.value(RECEIVED_BYTES, { From: remote }) === last.value(RECEIVED_BYTES, { From: remote });
+}
+
+export function checkPeerLinks({ members }: Examination): readonly Finding[] {
+  const settled = members.filter(isSettled);
+  return settled.flatMap(({ id, name, peerUrls }): Finding[] => {
+    if (id === undefined) return [];
+    const peers = settled.filter((peer) => peer.id !== id && lacksLink(peer, hexId(id))).map((peer) => peer.name);
+    if (peers.length === 0) return [];
+    const text =
+      `${peers.join(" and ")} cannot reach it at its peer URL ${peerUrls.join(",")}, so the next failure may stop the cluster. ` +
+      "Check the firewall and the peer certificates. If its address has changed, set the new one";
+    const next = `etcdctl member update ${hexId(id)} --peer-urls PEER_URL`;
+    return [
+      { step: "connection", severity: "problem", member: name, text, source: `metrics page: ${ACTIVE_PEERS}`, next },
+    ];
+  });
+}
