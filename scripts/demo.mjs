@@ -93,6 +93,7 @@ async function run(line, expected) {
   if (code !== 0) throw new Error(`this command ended with exit code ${code}`);
   const isRight = typeof expected === "string" ? output.out === expected : expected.test(output.out);
   if (!isRight) throw new Error(`this command should have printed: ${expected}`);
+  return output.out;
 }
 
 /** Starts a server on free ports, and points etcdctl at it. Returns a function that stops it. @param {string} dataDir */
@@ -126,30 +127,32 @@ async function demo() {
   explain("Save a snapshot.");
   await run("etcdctl snapshot save backup.db", "Snapshot saved at backup.db\n");
 
-  explain("Stop the server, as if it were lost. Restore a new member from the snapshot.");
+  explain("Spoil a key. Then stop the server, and restore the snapshot in place.");
+  await run("etcdctl put /config/color wrong", "OK\n");
   await stop();
-  await run("etcdutl snapshot restore backup.db --data-dir restored.etcd", /^/);
-  await serve("restored.etcd");
+  const restored = await run("etcdutl snapshot restore backup.db --data-dir demo.etcd --replace", /^Restored demo/m);
+  const revision = Number(/^revision +(\d+)/m.exec(restored)?.[1]);
+  await serve("demo.etcd");
   await run("etcdctl get --prefix /config/", "/config/color\nblue\n/config/replicas\n3\n");
 
   explain("A deleted value keeps its disk space. Compact the history, and defragment to release that space.");
   fs.writeFileSync(path.join(folder, "large.txt"), "x".repeat(1_000_000));
   await run("etcdctl put /cache/page < large.txt", "OK\n");
   await run("etcdctl del /cache/page", "1\n");
-  await run("etcdctl compaction 5 --physical", "compacted revision 5\n");
+  await run(`etcdctl compaction ${revision + 2} --physical`, `compacted revision ${revision + 2}\n`);
   await run("etcdctl defrag --cluster --when 'free > 30%'", /^released .* on 1 of 1 members$/m);
 
   explain("Start a backup. Without --once, it keeps recording every change.");
-  await run("etcdctl backup run backup --once", /^Backed up to revision 5 /);
+  await run("etcdctl backup run backup --once", new RegExp(`^Backed up to revision ${revision + 2} `));
 
   explain("Change a key. Then delete both keys by accident.");
   await run("etcdctl put /config/color green", "OK\n");
   await run("etcdctl del --prefix /config/", "2\n");
-  await run("etcdctl backup run backup --once", /^Backed up to revision 7 /);
+  await run("etcdctl backup run backup --once", new RegExp(`^Backed up to revision ${revision + 4} `));
 
-  explain("The backup shows the deletion at revision 7. Bring back the keys of revision 6.");
-  await run("etcdctl history --prefix /config/ --from backup", / 7 .*\/config\/replicas/);
-  await run("etcdctl revert --prefix /config/ --from backup --rev 6", "2 keys put, 0 keys deleted\n");
+  explain("The backup shows the deletion. Bring back the keys of the revision before it.");
+  await run("etcdctl history --prefix /config/ --from backup", new RegExp(`${revision + 4} .*/config/replicas`));
+  await run(`etcdctl revert --prefix /config/ --from backup --rev ${revision + 3}`, "2 keys put, 0 keys deleted\n");
   await run("etcdctl get --prefix /config/", "/config/color\ngreen\n/config/replicas\n3\n");
 
   explain("All results are right. The manual starts at docs/README.md.");

@@ -1,41 +1,143 @@
-/** Runs the first two steps of the restore with kubeadm on a copy of a node's files. */
-import { execFileSync } from "node:child_process";
+/** Follows the manual's restore on three nodes with the files of the real kubeadm. The test stands in for the kubelet. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { repoRoot, temporaryFolder } from "../harness/processes.ts";
+import { parse } from "yaml";
+import { followAdvice, serves } from "../harness/advice.ts";
+import { freePort, Member, must, realBin, repoRoot, runFile, temporaryFolder } from "../harness/processes.ts";
+import { ControlPlane, hasKubernetes } from "../kubernetes/control-plane.ts";
 
-it("the steps for kubeadm set aside the directory on the host, and not the path in the container", () => {
-  using folder = temporaryFolder("kubeadm");
-  const at = (name: string) => path.join(folder.path, name);
-  for (const name of ["manifests", "host/member", "container/member"]) fs.mkdirSync(at(name), { recursive: true });
-  for (const name of ["apiserver", "controller-manager", "scheduler"])
-    fs.writeFileSync(at(`manifests/kube-${name}.yaml`), "");
-  const manifest = `spec:
-  containers:
-  - command:
-    - --data-dir=${at("container")}
-    livenessProbe:
-      httpGet:
-        path: /livez
-    volumeMounts:
-    - mountPath: ${at("container")}
-      name: etcd-data
-  volumes:
-  - hostPath:
-      path: ${at("pki")}
-    name: etcd-certs
-  - hostPath:
-      path: ${at("host")}
-    name: etcd-data
-`;
-  fs.writeFileSync(at("manifests/etcd.yaml"), manifest);
-  const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-cluster.md"), "utf8");
-  const blocks = [...page.split("## Kubernetes with kubeadm")[1]!.matchAll(/```bash\n(.*?)```/gs)].slice(0, 2);
-  const script = blocks
-    .map(([, block]) => block)
-    .join("\n")
-    .replaceAll("/etc/kubernetes", folder.path);
-  expect(execFileSync("bash", ["-ec", `crictl() { :; }\n${script}`]).toString()).toContain(`is in ${at("host")}\n`);
-  expect([fs.existsSync(at("host/member")), fs.existsSync(at("container/member"))]).toEqual([false, true]);
-});
+const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-cluster.md"), "utf8");
+const [plan, stop, start, check] = [
+  ...page.split("## Kubernetes with kubeadm")[1]!.matchAll(/```bash\n(.*?)```/gs),
+].map(([, block]) => block!.replaceAll(/etcd[cu]tl/g, "$&-ts")) as [string, string, string, string];
+
+interface Node {
+  name: string;
+  root: string;
+  endpoint: string;
+  peer: string;
+  member?: Member;
+}
+
+/** Lets kubeadm write the certificates and etcd's manifest below the node's root. These phases open no connection. */
+async function generate({ name, root, endpoint, peer }: Node, nodes: Node[]) {
+  const etc = `${root}/etc/kubernetes`;
+  const urls = {
+    ...{ "listen-client-urls": endpoint, "advertise-client-urls": endpoint },
+    ...{ "listen-peer-urls": peer, "initial-advertise-peer-urls": peer },
+    "listen-metrics-urls": `http://127.0.0.1:${await freePort()}`,
+    "initial-cluster": nodes.map((each) => `${each.name}=${each.peer}`).join(),
+  };
+  const documents = [
+    {
+      kind: "InitConfiguration",
+      localAPIEndpoint: { advertiseAddress: "192.0.2.1" },
+      nodeRegistration: { name, criSocket: "unix:///none" },
+    },
+    {
+      ...{ kind: "ClusterConfiguration", kubernetesVersion: "v1.34.0", encryptionAlgorithm: "ECDSA-P256" },
+      etcd: { local: { extraArgs: Object.entries(urls).map(([name, value]) => ({ name, value })) } },
+    },
+  ];
+  fs.mkdirSync(`${etc}/pki/etcd`, { recursive: true });
+  const apiVersion = "kubeadm.k8s.io/v1beta4";
+  fs.writeFileSync(`${root}/config`, documents.map((each) => JSON.stringify({ apiVersion, ...each })).join("\n---\n"));
+  for (const file of root === nodes[0]!.root ? [] : ["ca.crt", "ca.key"])
+    fs.copyFileSync(`${nodes[0]!.root}/etc/kubernetes/pki/etcd/${file}`, `${etc}/pki/etcd/${file}`);
+  for (const phase of [
+    ["certs", "all"],
+    ["etcd", "local"],
+  ]) {
+    const { code, stderr } = await runFile("kubeadm", [
+      "init",
+      "phase",
+      ...phase,
+      `--rootfs=${root}`,
+      "--config=/config",
+    ]);
+    expect(code, stderr).toBe(0);
+  }
+  // As after an earlier restore, the path on the host is not that in the container.
+  const manifest = fs.readFileSync(`${etc}/manifests/etcd.yaml`, "utf8");
+  fs.writeFileSync(`${etc}/manifests/etcd.yaml`, manifest.replace(" path: /var/lib/etcd", " path: on-host"));
+  for (const pod of ["apiserver", "controller-manager", "scheduler"])
+    fs.writeFileSync(`${etc}/manifests/kube-${pod}.yaml`, "");
+}
+
+async function startPod(node: Node) {
+  const { spec } = parse(fs.readFileSync(`${node.root}/etc/kubernetes/manifests/etcd.yaml`, "utf8"));
+  const dataDir = `${node.root}/on-host`;
+  const mounted = (word: string) => word.replace("=/etc/", `=${node.root}/etc/`).replace("/var/lib/etcd", dataDir);
+  node.member = await Member.launch({
+    bin: realBin!,
+    dataDir,
+    flags: spec.containers[0].command.slice(1).map(mounted),
+  });
+}
+
+it.skipIf(!realBin || !hasKubernetes || process.getuid?.() !== 0)(
+  "the steps for kubeadm bring back the objects of the snapshot",
+  async () => {
+    using folder = temporaryFolder("kubeadm");
+    const nodes: Node[] = [];
+    await using _members = {
+      [Symbol.asyncDispose]: async () => void (await Promise.all(nodes.map(({ member }) => member?.kill()))),
+    };
+    const url = async () => `https://127.0.0.1:${await freePort()}`;
+    for (const name of "abc")
+      nodes.push({ name, root: `${folder.path}/${name}`, endpoint: await url(), peer: await url() });
+    for (const node of nodes) await generate(node, nodes);
+    const first = nodes[0]!;
+    const pki = `${first.root}/etc/kubernetes/pki`;
+    const tls = [
+      `--cacert=${pki}/etcd/ca.crt`,
+      `--cert=${pki}/etcd/healthcheck-client.crt`,
+      `--key=${pki}/etcd/healthcheck-client.key`,
+    ];
+    const apiFlags = [
+      ...[`--etcd-servers=${nodes.map(({ endpoint }) => endpoint)}`, `--etcd-cafile=${pki}/etcd/ca.crt`],
+      ...[`--etcd-certfile=${pki}/apiserver-etcd-client.crt`, `--etcd-keyfile=${pki}/apiserver-etcd-client.key`],
+    ];
+    const on = ({ root }: Node, block: string, then: (output: string) => unknown) => {
+      const local = block
+        .replaceAll("/etc/", `${root}/etc/`)
+        .replace("--from kubeadm", `--endpoints=${first.endpoint} ${tls.join(" ")}`);
+      const env = { STEP: `systemctl() { :; }\n${local}`, XDG_CONFIG_HOME: root };
+      return followAdvice(['bash -ec "$STEP"'], { cwd: root, env, check: then });
+    };
+    await Promise.all(nodes.map(startPod));
+    await serves(first, ...tls);
+    {
+      await using plane = new ControlPlane(fs.mkdtempSync(`${folder.path}/api`));
+      await plane.start(apiFlags);
+      await plane.kubectl(["create", "configmap", "saved"]);
+      await must("etcdctl", [
+        `--endpoints=${first.endpoint}`,
+        ...tls,
+        "snapshot",
+        "save",
+        "--compress",
+        `${folder.path}/s.gz`,
+      ]);
+      await plane.kubectl(["delete", "configmap", "saved"]);
+      await plane.kubectl(["create", "configmap", "later"]);
+    }
+    for (const { root } of nodes) fs.copyFileSync(`${folder.path}/s.gz`, `${root}/backup.db.gz`);
+
+    const commands = (await on(first, plan, (output) => expect(output).not.toContain("Warning"))).match(
+      /^etcdutl.*/gm,
+    )!;
+    // The commands wait until the pods have ended.
+    for (const node of nodes) await on(node, stop, () => node.member!.process.kill());
+    const ids: string[] = [];
+    for (const [i, node] of nodes.entries())
+      await on(node, commands[i]!, (output) => ids.push(/as member (\w+)/.exec(output)![1]!));
+    for (const node of nodes) await on(node, start, () => startPod(node));
+    for (const node of nodes) await serves(node, ...tls);
+    await on(first, check, (output) => expect(output.match(/^\w+(?=, started)/gm)?.sort()).toEqual(ids.sort()));
+    await using plane = new ControlPlane(fs.mkdtempSync(`${folder.path}/api`));
+    await plane.start(apiFlags);
+    expect(await plane.kubectl(["get", "configmaps", "-o", "name"])).toBe("configmap/saved\n");
+  },
+);

@@ -10,7 +10,7 @@ import { freePort, until } from "../harness/processes.ts";
 
 const hasProgram = (program: string): boolean => spawnSync("sh", ["-c", `command -v ${program}`]).status === 0;
 
-export const hasKubernetes = ["kube-apiserver", "kube-controller-manager", "kubectl"].every(hasProgram);
+export const hasKubernetes = ["kube-apiserver", "kube-controller-manager", "kubectl", "kubeadm"].every(hasProgram);
 export const hasHelm = hasProgram("helm");
 
 /** To be killed at exit: a test that exceeds its time limit does not stop them itself. */

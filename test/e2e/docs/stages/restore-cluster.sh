@@ -3,24 +3,32 @@ cluster a b c
 etcdctl put /config/color blue
 etcdctl snapshot save --compress backup.db.gz
 etcdctl put /config/color "written after the backup"
-crash a b c
 
-## 1. Stop all members, and set their data aside
+## 1. Check the snapshot
+{
+  @block
+} | tee plan.txt
+
+## 2. Stop all members
 for HERE in a b c; do
   @block
 done
 HERE=a
-ls a/var/lib/etcd.*/member/wal
 
-## 3. Start the members
-for name in a b c; do cp -a restored/$name/member $name/var/lib/etcd/; done
+## 3. Restore on each machine
+for name in a b c; do grep -e "--name $name " plan.txt | sed "s|$HOME/a/|$HOME/$name/|" | sh; done
+ls a/var/lib/etcd/member.replaced-*/wal
+
+## 4. Start the members
 start b
 start c
 @block
+for name in b c; do ETCDCTL_ENDPOINTS=${CLIENT[$name]} healthy; done
 etcdctl get /config/color
 
-## Restore on separate machines
+## Restore into new directories
 HERE=machine
+@block
 @block
 # Each machine runs its line, here in a folder of its own.
 for name in a b c; do
@@ -34,7 +42,8 @@ etcdctl backup run backup.etcd --once
 etcdutl get restore.db /config/color -w json
 
 #> "\"value\":\"Ymx1ZQ==\""
-#> "would restore 3 members of the new cluster "
+#> "# The members come from the old data."
+#> "It answers when a majority of the restored members runs."
 #> "restored 3 members of the new cluster "
 #> " above the snapshot. The revision follows the clock"
 #> "/config/color\nblue\n"

@@ -22,5 +22,6 @@ etcdctl put /config/color red
 #> "(all keys)"
 #> "+100 kB"
 #> "~ /config/color\n- /jobs/1\n"
+#> "compacted the history"
 #> "alarm:NOSPACE"
 #> "disarmed the alarm: writes are accepted again\nOK\n"
