@@ -1,11 +1,20 @@
 /** Checks the links of all Markdown pages. */
-import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { repoRoot } from "../harness/processes.ts";
 
-const pages = execFileSync("git", ["ls-files", "*.md"], { cwd: repoRoot, encoding: "utf8" }).trim().split("\n");
+/** What installs, builds and runs leave in a checkout. */
+const GENERATED = /^(?:node_modules|dist(?:[.-].*)?|results|coverage|\..*|.*\.(?:etcd|data))$/;
+
+const pagesIn = (folder: string): string[] =>
+  fs.readdirSync(path.join(repoRoot, folder), { withFileTypes: true }).flatMap((entry) => {
+    const file = path.posix.join(folder, entry.name);
+    if (entry.isDirectory()) return GENERATED.test(entry.name) ? [] : pagesIn(file);
+    return file.endsWith(".md") ? [file] : [];
+  });
+
+const pages = pagesIn("");
 const textOf = (page: string) =>
   fs.readFileSync(path.join(repoRoot, page), "utf8").replaceAll(/^```[\s\S]*?^```$/gm, "");
 
