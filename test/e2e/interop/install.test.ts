@@ -50,9 +50,7 @@ async function check(bin: string): Promise<void> {
       /run etcdctl get\n$/,
     );
   }
-  fs.mkdirSync(inFolder("links"));
-  for (const name of NAMES) fs.symlinkSync(path.join(bin, name), inFolder("links", name.replace("-ts", "")));
-  await mainJob({ tools: inFolder("links"), server: String(realBin) });
+  await mainJob({ tools: bin, suffix: "-ts", server: String(realBin) });
 }
 
 describe.skipIf(!realBin)("the tools work beside a stock etcd", { timeout: 600_000 }, () => {

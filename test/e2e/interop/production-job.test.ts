@@ -32,7 +32,7 @@ it.skipIf(!realBin)(
 
     let filled: { revision: number; hash: number; bytes: number };
     {
-      await using _members = await start("old", cluster.input, [...FAST, "--quota-backend-bytes=8000000000"]);
+      await using _members = await start("old", undefined, [...FAST, "--quota-backend-bytes=8000000000"]);
       await cluster.enableAuth();
       await using client = await cluster.connect();
       const { revision } = await fillProduction(client, { bytes: PRODUCTION_BYTES[size] });

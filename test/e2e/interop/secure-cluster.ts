@@ -1,22 +1,26 @@
 /** Three members with TLS and authentication, which can be restored and started again under another name. */
 import fs from "node:fs";
 import path from "node:path";
-import { gunzipSync } from "node:zlib";
 import { type Client, connect } from "@etcd-ts/client";
 import { Authority } from "../harness/certificates.ts";
 import { allocateMembers } from "../harness/cluster.ts";
-import { freePort, Member, must, sharedFolder, temporaryFolder, until } from "../harness/processes.ts";
+import { freePort, Member, must, temporaryFolder, until } from "../harness/processes.ts";
 
-/** The snapshot of a control plane of Kubernetes 1.34. Without it, a job runs on the keys that it writes. */
-const KUBERNETES = sharedFolder && path.join(sharedFolder, "cases/kubernetes/files/k8s-1.34.3.db.gz");
+export interface Programs {
+  /** The folders of the tools and of the server. */
+  readonly tools: string;
+  readonly server: string;
+  /** The ending of the tools' names. */
+  readonly suffix?: "" | "-ts";
+}
 
 export interface Running extends AsyncDisposable {
+  stop(): Promise<void>;
   /** Stops a member, calls `meanwhile`, and waits until the member serves again. */
   restart(index: number, meanwhile: () => Promise<unknown>): Promise<void>;
 }
 
-/** @param bins the folders of the tools and of the server */
-export async function secureCluster({ tools, server }: { readonly tools: string; readonly server: string }) {
+export async function secureCluster({ tools, server, suffix = "" }: Programs) {
   const folder = temporaryFolder("main-job");
   const cwd = folder.path;
   const authority = await Authority.create(cwd);
@@ -44,10 +48,12 @@ export async function secureCluster({ tools, server }: { readonly tools: string;
     "--command-timeout=120s",
   ];
   const ctl = (line: string, endpoints = urls, bin = tools): Promise<string> =>
-    must("etcdctl", [...words(endpoints), ...line.split(" ")], { bin, cwd, env });
-  const utl = (...args: string[]): Promise<string> => must("etcdutl", args, { bin: tools, cwd });
-  const hasKubernetes = KUBERNETES !== undefined && fs.existsSync(KUBERNETES);
-  if (hasKubernetes) fs.writeFileSync(path.join(cwd, "input.db"), gunzipSync(fs.readFileSync(KUBERNETES)));
+    must(`etcdctl${bin === tools ? suffix : ""}`, [...words(endpoints), ...line.split(" ")], { bin, cwd, env });
+  const utl = (...args: string[]): Promise<string> => must(`etcdutl${suffix}`, args, { bin: tools, cwd });
+
+  async function restore(round: string, source: string): Promise<void> {
+    for (const i of configs.keys()) await utl("snapshot", "restore", source, ...identity(i, round));
+  }
 
   /** Starts the members of a round, after restoring them from `source` if that is given. */
   async function start(round: string, source: string | undefined, more: readonly string[] = []): Promise<Running> {
@@ -61,11 +67,14 @@ export async function secureCluster({ tools, server }: { readonly tools: string;
         flags: [...identity(i, round), ...addresses, ...tls, "--bcrypt-cost=4", ...more],
       });
     };
-    if (source) for (const i of configs.keys()) await utl("snapshot", "restore", source, ...identity(i, round));
+    if (source) await restore(round, source);
     const members: Member[] = [];
     for (const i of configs.keys()) members.push(await launch(i));
     await Promise.all(members.map((member) => member.ready()));
     return {
+      async stop() {
+        for (const member of members) await member.stop();
+      },
       async restart(i, meanwhile) {
         await members[i]?.stop();
         await meanwhile();
@@ -84,8 +93,10 @@ export async function secureCluster({ tools, server }: { readonly tools: string;
     ctl,
     utl,
     start,
-    /** The snapshot of Kubernetes in `cwd`, if there is one. */
-    input: hasKubernetes ? "input.db" : undefined,
+    restore,
+    tools,
+    initial,
+    names: configs.map(({ name }) => name),
     async enableAuth(): Promise<void> {
       for (const line of ["user add root:top", "user grant-role root root", "auth enable"]) await ctl(line);
       env["ETCDCTL_USER"] = "root:top";
