@@ -9,7 +9,7 @@ const ssr = { resolve: { conditions: resolve.conditions, externalConditions: res
 // No test may reach the cluster of the developer's current etcdctl context.
 process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
 
-const CONFORMANCE = "test/e2e/interop/conformance.test.ts";
+const CONFORMANCE = "test/conformance/*.test.ts";
 const isQuick = process.env["ETCD_TS_LEVEL"] === "quick";
 
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
@@ -38,7 +38,14 @@ export default defineConfig({
         hookTimeout: 120_000,
       }),
       // Runs alone: the recorded command lines have timeouts of a second, which other tests' load would use up.
-      project({ name: "conformance", include: [CONFORMANCE], sequence: { groupOrder: 1 } }),
+      project({
+        name: "conformance",
+        include: [CONFORMANCE],
+        sequence: { groupOrder: 1 },
+        maxWorkers: 1,
+        maxConcurrency: 2,
+        testTimeout: 300_000,
+      }),
     ],
   },
 });

@@ -2,7 +2,6 @@
 //
 //   node scripts/build.mjs
 //   node scripts/build.mjs --failpoints    builds only the server, with failpoints, into dist-failpoints/
-//   node scripts/build.mjs --grpc-js       builds only the server, with grpc-js as its gRPC server, into dist-grpc-js/
 //   node scripts/build.mjs --standalone    builds only the etcdctl that Bun compiles, into dist-standalone/
 //   node scripts/build.mjs --package       builds what packages/etcd-ts publishes, into its bin/ and dist/
 //                                          with --at-root, into dist/: an install from a git URL packs the root folder
@@ -23,7 +22,7 @@ import { programNames } from "./build/program-names.mjs";
 import { lmdbOnDemand, moduleSideEffects } from "./build/quick-start.mjs";
 
 const root = path.dirname(import.meta.dirname);
-const variant = ["failpoints", "grpc-js", "standalone"].find((name) => process.argv.includes(`--${name}`));
+const variant = ["failpoints", "standalone"].find((name) => process.argv.includes(`--${name}`));
 const isTools = process.argv.includes("--tools");
 const published = path.join(root, "packages", isTools ? "tools" : "etcd-ts");
 const isPackage = isTools || process.argv.includes("--package");
@@ -44,10 +43,6 @@ const programs = {
 
 /** Removes calls of these functions and all code that only they use; see packages/server/src/lib/failpoint.ts. */
 const treeshake = variant === "failpoints" ? true : { manualPureFunctions: ["failpoint", "serveFailpoints"] };
-
-/** Replaces the gRPC server in packages/server/src/rpc/index.ts. */
-const reference = path.join(root, "packages/server/src/rpc/testing/grpc-js-server.ts");
-const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 
 /** The standalone etcdctl has handed over to Node before it would load these modules. */
 const onlyEverydayCommands = {
@@ -78,7 +73,7 @@ async function bundle(input, folder) {
     external: isTool ? [/^node:/, /^bun:/] : external,
     treeshake: isTool ? { ...treeshake, moduleSideEffects } : treeshake,
     plugins: isTool ? [programNames, lmdbOnDemand, variant === "standalone" && onlyEverydayCommands] : [],
-    resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
+    resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: {
       target: "node20.19",
       define: { __ETCD_TS_VERSION__: JSON.stringify(version), __UI_FILES__: JSON.stringify(page.files) },

@@ -7,10 +7,6 @@ export default function setup(): void {
   // Saves a second for tests that need no bundle.
   if (process.env["ETCD_TS_SKIP_BUILD"] === "1") return;
   const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
-  const scripts = [["ensure.mjs"]];
-  if (path.basename(process.env["ETCD_TEST_BIN"] ?? "") === "bin-grpc-js") scripts.push(["build.mjs", "--grpc-js"]);
-  for (const [script = "", ...args] of scripts) {
-    const { status } = spawnSync(process.execPath, [path.join(root, "scripts", script), ...args], { stdio: "inherit" });
-    if (status !== 0) throw new Error("the build failed");
-  }
+  const { status } = spawnSync(process.execPath, [path.join(root, "scripts", "ensure.mjs")], { stdio: "inherit" });
+  if (status !== 0) throw new Error("the build failed");
 }

@@ -1,21 +1,13 @@
 // @ts-check
 // The tests that CI may skip. Any other skip fails it, because a skip looks like a pass.
 import fs from "node:fs";
-import path from "node:path";
-import { root } from "../ensure.mjs";
-
-const hasRecordings = fs.existsSync(path.join(root, "..", "shared"));
 
 /** @type {readonly (readonly [cause: string, test: RegExp, applies?: boolean])[]} */
 const CAUSES = [
   ["no package repository has etcd 3.6 or 3.7", /interop\/(?:releases|upgrade)\.test|\b3\.[67]\b/],
   ["this machine has no FUSE device", /power\.test/, !fs.existsSync("/dev/fuse")],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
-  [
-    "the recordings of etcd are not beside the checkout",
-    /conformance|documented errors|needs \.\.\/shared|schema is etcd's|Go library|bbolt files of real|readTlsFiles|print\.test/,
-    !hasRecordings,
-  ],
+  ["the scripts of the Go raft library are not in this repository", /golden files of the Go library/],
 ];
 
 /**

@@ -17,16 +17,10 @@ export const repoRoot = path.dirname(path.dirname(path.dirname(path.dirname(file
 /** The programs under test. ETCD_TEST_BIN names another folder, for example the real programs to validate a test. */
 export const ourBin = process.env["ETCD_TEST_BIN"] ?? path.join(repoRoot, "bin");
 
-/** Whether the server under test uses its reference transport, which lacks some features of its own transport. */
-export const isOnReferenceTransport = path.basename(ourBin) === "bin-grpc-js";
 /** A folder with the real etcd, etcdctl and etcdutl for comparison tests; undefined if not set. */
 export const realBin = process.env["ETCD_REAL_BIN"];
 /** The same for 3.5.16, the release of the recordings. Later ones log other fields, and may draw other tables. */
 export const recordedBin = process.env["ETCD_REAL_3516_BIN"];
-/** The folder with facts, recordings and fixtures beside the checkout; undefined if missing. */
-export const sharedFolder = ((folder) => (fs.existsSync(folder) ? folder : undefined))(
-  path.join(path.dirname(repoRoot), "shared"),
-);
 
 export type Program = "etcd" | "etcdctl" | "etcdutl";
 
@@ -49,7 +43,7 @@ export function temporaryFolder(name: string): { path: string; [Symbol.dispose](
 
 /**
  * A port is unbound before its server starts and while it restarts, so tests use a range that nothing else picks from:
- * the conformance kit uses lower ports, and the operating system uses higher ones for outgoing connections.
+ * the operating system uses higher ports for outgoing connections.
  */
 const FIRST_PORT = 30_000;
 const PORTS = 2_768;
@@ -130,8 +124,11 @@ export interface RunOptions {
 }
 
 /** Runs a program to its end. Does not throw for a non-zero exit code. */
-export const run = (program: Program, args: readonly string[], options: RunOptions = {}): Promise<Ended> =>
-  runFile(path.join(options.bin ?? ourBin, program), args, options);
+export const run = (
+  program: Program | `${Program}-ts`,
+  args: readonly string[],
+  options: RunOptions = {},
+): Promise<Ended> => runFile(path.join(options.bin ?? ourBin, program), args, options);
 
 /** Like {@link run}, for any executable file. */
 export async function runFile(file: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
@@ -152,7 +149,11 @@ export async function runFile(file: string, args: readonly string[], options: Ru
 }
 
 /** Runs a program that must succeed, and returns its standard output. */
-export async function must(program: Program, args: readonly string[], options: Parameters<typeof run>[2] = {}) {
+export async function must(
+  program: Program | `${Program}-ts`,
+  args: readonly string[],
+  options: Parameters<typeof run>[2] = {},
+) {
   const ended = await run(program, args, options);
   if (ended.code !== 0) {
     throw new Error(

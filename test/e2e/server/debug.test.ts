@@ -2,7 +2,7 @@
 import http from "node:http";
 import { gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { isOnReferenceTransport, Member, must, temporaryFolder, until } from "../harness/processes.ts";
+import { Member, must, temporaryFolder, until } from "../harness/processes.ts";
 
 interface Answer {
   readonly status: number;
@@ -115,14 +115,11 @@ it("/debug/vars returns raft's state with etcd's field names", async () => {
 });
 
 // Only the server's own HTTP/2 implementation sees individual header fields.
-it.skipIf(isOnReferenceTransport)(
-  "GODEBUG=http2debug=2 prints the header fields of calls, like a Go server",
-  async () => {
-    using folder = temporaryFolder("http2debug");
-    await using member = await Member.start({ dataDir: folder.path, env: { GODEBUG: "madvdontneed=1,http2debug=2" } });
-    await must("etcdctl", ["--endpoints", member.endpoint, "put", "a", "b"]);
-    const line = /^http2: decoded hpack field header field ":authority" = "(.*)"$/m;
-    const [, authority] = await until("the authority is printed", () => line.exec(member.log) ?? undefined);
-    expect(authority).toBe(member.endpoint);
-  },
-);
+it("GODEBUG=http2debug=2 prints the header fields of calls, like a Go server", async () => {
+  using folder = temporaryFolder("http2debug");
+  await using member = await Member.start({ dataDir: folder.path, env: { GODEBUG: "madvdontneed=1,http2debug=2" } });
+  await must("etcdctl", ["--endpoints", member.endpoint, "put", "a", "b"]);
+  const line = /^http2: decoded hpack field header field ":authority" = "(.*)"$/m;
+  const [, authority] = await until("the authority is printed", () => line.exec(member.log) ?? undefined);
+  expect(authority).toBe(member.endpoint);
+});

@@ -6,7 +6,7 @@ import net from "node:net";
 import { connect as connectClient } from "@etcd-ts/client";
 import { KV, RangeRequest, RangeResponse, RangeStreamResponse, WatchRequest } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { isOnReferenceTransport, Member, temporaryFolder, until } from "../harness/processes.ts";
+import { Member, temporaryFolder, until } from "../harness/processes.ts";
 import { call, connect, framed, unframed } from "../harness/raw-grpc.ts";
 import { metric, anonymousMegabytes } from "../harness/resource-usage.ts";
 
@@ -67,9 +67,7 @@ describe("the server closes a connection that floods it with", () => {
   it("SETTINGS", () => flood(SETTINGS, 30_000));
   it("pings", () => flood(frame(6, 0, 0, Buffer.alloc(8)), 30_000));
   // Node's HTTP/2, which the reference transport uses, accepts these without limit.
-  it.skipIf(isOnReferenceTransport)("WINDOW_UPDATE frames while it has no stream", () =>
-    flood(frame(8, 0, 0, Buffer.from([0, 0, 0, 1])), 30_000),
-  );
+  it("WINDOW_UPDATE frames while it has no stream", () => flood(frame(8, 0, 0, Buffer.from([0, 0, 0, 1])), 30_000));
 
   it("resets of streams that it has just opened", async () => {
     const socket = await dial(Buffer.concat([PREFACE, SETTINGS]));
@@ -165,30 +163,27 @@ describe("a very large range response", () => {
   });
 
   // The reference transport needs the complete response in memory.
-  it.skipIf(isOnReferenceTransport)(
-    "is not buffered for a client that does not read it, whether unary or streamed",
-    async () => {
-      const before = anonymousMegabytes(member);
-      const sessions = await Promise.all(Array.from({ length: 6 }, () => connect(member.clientUrl)));
-      const streams = sessions.map((session, i) => {
-        const stream = session.request({
-          ":method": "POST",
-          ":path": i % 2 === 0 ? KV.methods.range.path : KV.methods.rangeStream.path,
-          "content-type": "application/grpc",
-          te: "trailers",
-        });
-        stream.on("error", () => {});
-        stream.pause();
-        stream.end(framed(RangeRequest.encode(all)));
-        return stream;
+  it("is not buffered for a client that does not read it, whether unary or streamed", async () => {
+    const before = anonymousMegabytes(member);
+    const sessions = await Promise.all(Array.from({ length: 6 }, () => connect(member.clientUrl)));
+    const streams = sessions.map((session, i) => {
+      const stream = session.request({
+        ":method": "POST",
+        ":path": i % 2 === 0 ? KV.methods.range.path : KV.methods.rangeStream.path,
+        "content-type": "application/grpc",
+        te: "trailers",
       });
-      await Promise.all(streams.map((stream) => once(stream, "response")));
-      expect(await isServing()).toBe(true);
-      // If buffered, the six responses would take 100 MB each.
-      expect(anonymousMegabytes(member) - before).toBeLessThan(250);
-      for (const session of sessions) session.destroy();
-    },
-  );
+      stream.on("error", () => {});
+      stream.pause();
+      stream.end(framed(RangeRequest.encode(all)));
+      return stream;
+    });
+    await Promise.all(streams.map((stream) => once(stream, "response")));
+    expect(await isServing()).toBe(true);
+    // If buffered, the six responses would take 100 MB each.
+    expect(anonymousMegabytes(member) - before).toBeLessThan(250);
+    for (const session of sessions) session.destroy();
+  });
 
   it("is complete during concurrent writes, and has the same keys whether unary or streamed", async () => {
     const session = await connect(member.clientUrl);

@@ -1,13 +1,6 @@
-import fs from "node:fs";
-import path from "node:path";
-import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
 import { Code, codeName, EtcdError, errorTable, etcdErrorFromStatus } from "./index.ts";
-
-const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), "../../../..");
-const factsFile = path.resolve(root, "../shared/facts/server-errors.md");
-const hasFacts = fs.existsSync(factsFile);
-if (!hasFacts) process.stderr.write("wire/errors.test.ts: skipped, there is no ../shared beside the checkout\n");
+import rows from "./testdata/etcd-errors.json" with { type: "json" };
 
 describe("EtcdError", () => {
   it("has the code and the exact text of its kind", () => {
@@ -43,11 +36,9 @@ describe("EtcdError", () => {
     expect([0, 7, 16, 42].map(codeName)).toEqual(["OK", "PermissionDenied", "Unauthenticated", "Code(42)"]);
   });
 
-  it.skipIf(!hasFacts)("the table matches etcd's documented errors", () => {
-    const section = fs.readFileSync(factsFile, "utf8").split(/^## /m)[1] ?? "";
-    const rows = [...section.matchAll(/^\|\s*\**(\d+)\**[^|]*\|\s*`([^`]+)`/gm)].map((m) => [m[2], Number(m[1])]);
+  it("the table matches etcd's documented errors", () => {
     expect(rows.length).toBeGreaterThan(60);
     const ours = new Map<string, number>(Object.values(errorTable).map(([code, text]) => [text, code]));
-    for (const [text, code] of rows) expect(ours.get(text as string), String(text)).toBe(code);
+    for (const { text, code } of rows) expect(ours.get(text), text).toBe(code);
   });
 });

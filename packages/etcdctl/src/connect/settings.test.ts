@@ -1,9 +1,9 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
 import { Flags, type Io } from "@etcd-ts/cli";
 import { afterAll, expect, test } from "vitest";
+import { makeAuthority } from "../../../client/src/testing/certificates.ts";
 import { discoverEndpoints } from "./discovery.ts";
 import { etcdctl as etcdctlProgram } from "../program.ts";
 import { credentials, passwordFromFile } from "./passwords.ts";
@@ -96,10 +96,16 @@ test("readTlsFiles() names unusable files", () => {
   expect(read("", "", aKey)).toThrow("x509: malformed tbs certificate");
 });
 
-const certs = path.resolve(fileURLToPath(new URL(".", import.meta.url)), "../../../../../shared/conformance/certs");
-
-test.skipIf(!fs.existsSync(certs))("readTlsFiles() requires a key that matches its certificate", () => {
-  const at = (name: string): string => path.join(certs, name);
+test("readTlsFiles() requires a key that matches its certificate", async () => {
+  const authority = await makeAuthority("ca");
+  const [client, alice] = [await authority.issue("client"), await authority.issue("alice")];
+  const pems = {
+    "ca.crt": authority.cert,
+    "client.crt": client.cert,
+    "client.key": client.key,
+    "alice.key": alice.key,
+  };
+  const at = (name: keyof typeof pems): string => file(name, pems[name].toString());
   expect(() => readTlsFiles({ cert: at("client.crt"), key: at("alice.key"), cacert: "" })).toThrow(
     "tls: private key does not match public key",
   );

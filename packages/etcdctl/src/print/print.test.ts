@@ -200,50 +200,50 @@ test("renderTable() ends a table without rows with a second border line", () => 
   );
 });
 
-const recorded = path.resolve(fileURLToPath(new URL(".", import.meta.url)), "../../../../../shared/conformance/golden");
-
-test.skipIf(!fs.existsSync(recorded))(
-  "ranges recorded from the real etcdctl are encoded identically after parsing",
-  async () => {
-    let compared = 0;
-    for (const name of fs.readdirSync(recorded)) {
-      for (const line of fs.readFileSync(path.join(recorded, name), "utf8").split("\n")) {
-        if (!/^\| \{"header":\{[^{}]*\},"kvs":/.test(line) || line.includes("<base64>")) continue;
-        // Replace the recorder's placeholders with numbers.
-        const json = line.slice(2).replace(/<[a-z0-9]+>/g, "18446744073709551615");
-        const parsed = parseBig(json) as {
-          header: Record<string, bigint>;
-          kvs: Record<string, string | bigint>[];
-          more?: boolean;
-          count?: bigint;
-        };
-        const number = (value: unknown): number => Number(value ?? 0n);
-        const answer = {
-          header: {
-            clusterId: parsed.header.cluster_id ?? 0n,
-            memberId: parsed.header.member_id ?? 0n,
-            revision: number(parsed.header.revision),
-            raftTerm: 2,
-          },
-          kvs: parsed.kvs.map((kv) => ({
-            key: Buffer.from((kv.key as string) ?? "", "base64"),
-            value: Buffer.from((kv.value as string) ?? "", "base64"),
-            createRevision: number(kv.create_revision),
-            modRevision: number(kv.mod_revision),
-            version: number(kv.version),
-            lease: (kv.lease as bigint) ?? 0n,
-          })),
-          more: parsed.more ?? false,
-          count: number(parsed.count),
-        } as Answers["get"];
-        const expected = json.replace(/"raft_term":\d+/, '"raft_term":2');
-        expect(await printed("json", "get", answer)).toBe(`${expected}\n`);
-        compared++;
-      }
-    }
-    expect(compared).toBeGreaterThan(10);
-  },
+const recorded = path.resolve(
+  fileURLToPath(new URL(".", import.meta.url)),
+  "../../../../test/conformance/testdata/golden",
 );
+
+test("ranges recorded from the real etcdctl are encoded identically after parsing", async () => {
+  let compared = 0;
+  for (const name of fs.readdirSync(recorded)) {
+    for (const line of fs.readFileSync(path.join(recorded, name), "utf8").split("\n")) {
+      if (!/^\| \{"header":\{[^{}]*\},"kvs":/.test(line) || line.includes("<base64>")) continue;
+      // Replace the recorder's placeholders with numbers.
+      const json = line.slice(2).replace(/<[a-z0-9]+>/g, "18446744073709551615");
+      const parsed = parseBig(json) as {
+        header: Record<string, bigint>;
+        kvs: Record<string, string | bigint>[];
+        more?: boolean;
+        count?: bigint;
+      };
+      const number = (value: unknown): number => Number(value ?? 0n);
+      const answer = {
+        header: {
+          clusterId: parsed.header.cluster_id ?? 0n,
+          memberId: parsed.header.member_id ?? 0n,
+          revision: number(parsed.header.revision),
+          raftTerm: 2,
+        },
+        kvs: parsed.kvs.map((kv) => ({
+          key: Buffer.from((kv.key as string) ?? "", "base64"),
+          value: Buffer.from((kv.value as string) ?? "", "base64"),
+          createRevision: number(kv.create_revision),
+          modRevision: number(kv.mod_revision),
+          version: number(kv.version),
+          lease: (kv.lease as bigint) ?? 0n,
+        })),
+        more: parsed.more ?? false,
+        count: number(parsed.count),
+      } as Answers["get"];
+      const expected = json.replace(/"raft_term":\d+/, '"raft_term":2');
+      expect(await printed("json", "get", answer)).toBe(`${expected}\n`);
+      compared++;
+    }
+  }
+  expect(compared).toBeGreaterThan(10);
+});
 
 /** Parses JSON; numbers become bigints. */
 function parseBig(json: string): unknown {

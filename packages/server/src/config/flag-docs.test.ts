@@ -5,6 +5,7 @@ import { describe, expect, it } from "vitest";
 import { flagDocsText } from "./flag-docs.ts";
 import { envName, type FlagSpec, flagSpecs, flagsAndAliases } from "./flags.ts";
 import { applyEnvironment, FlagSet, type FlagValue, flagsFromFile, parseArguments } from "./parse.ts";
+import theirs from "./testdata/etcd-flags.json" with { type: "json" };
 
 it("docs/reference/flags.md matches the table of flags", () => {
   const file = fileURLToPath(new URL("../../../../docs/reference/flags.md", import.meta.url));
@@ -13,18 +14,8 @@ it("docs/reference/flags.md matches the table of flags", () => {
 });
 
 describe("the table of flags", () => {
-  const facts = fileURLToPath(new URL("../../../../../shared/facts/server-flags.md", import.meta.url));
-  const hasFacts = fs.existsSync(facts);
-  it.skipIf(!hasFacts)("contains every flag of etcd with its variable and config file key (needs ../shared)", () => {
-    const text = fs.readFileSync(facts, "utf8");
-    const rows = [...text.matchAll(/^\| `--([a-z0-9-]+)` \| [^|]+ \| [^|]+ \| `(ETCD_[A-Z0-9_]+)` \| ([^|]+) \|/gm)];
-    expect(rows.length).toBeGreaterThan(100);
-    const theirs = rows.map(([, name, variable, key = ""]) => {
-      const nested = /`([a-z-]+): \{([a-z-]+): \.\.\.\}`/.exec(key);
-      const plain = /^`([a-z-]+)`/.exec(key);
-      const fileKey = nested ? `${nested[1]}.${nested[2]}` : plain ? plain[1] : /^(none|—)/.test(key) ? null : name;
-      return { name, variable, fileKey };
-    });
+  it("contains every flag of etcd with its variable and config file key", () => {
+    expect(theirs.length).toBeGreaterThan(100);
     const ours = flagSpecs
       .filter(({ kind, since }) => kind !== "ignored" && since === undefined)
       .map(({ name, fileKey }) => ({ name, variable: envName(name), fileKey: fileKey === undefined ? name : fileKey }));

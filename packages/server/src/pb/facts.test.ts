@@ -1,10 +1,9 @@
 /**
- * Compares the schema with the tables in ../shared/facts/wire/etcd-v3-api.json, if present: every message, field,
+ * Compares the schema with the tables in testdata/etcd-v3-api.json: every message, field,
  * number, type, enum and method, and byte vectors recorded from etcd's own encoders.
  */
 import fs from "node:fs";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
 import * as wire from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
 import { codecsOf, fromJson } from "../../../client/src/wire/testing.ts";
@@ -56,10 +55,7 @@ interface Facts {
   }[];
 }
 
-const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), "../../../..");
-const factsFile = path.resolve(root, "../shared/facts/wire/etcd-v3-api.json");
-const facts = fs.existsSync(factsFile) ? (JSON.parse(fs.readFileSync(factsFile, "utf8")) as Facts) : undefined;
-if (!facts) process.stderr.write("pb/facts.test.ts: skipped, there is no ../shared beside the checkout\n");
+const facts: Facts = JSON.parse(fs.readFileSync(path.join(import.meta.dirname, "testdata/etcd-v3-api.json"), "utf8"));
 
 const modules = { ...authpb, ...leasepb };
 const codecs = new Map(
@@ -95,8 +91,8 @@ function described(codec: wire.Codec<unknown>) {
   });
 }
 
-describe.skipIf(!facts)("the schema is etcd's", () => {
-  const packages = Object.entries(facts?.packages ?? {});
+describe("the schema is etcd's", () => {
+  const packages = Object.entries(facts.packages);
 
   it.each(
     packages.flatMap(([name, pkg]) => Object.entries(pkg.messages).map(([m, v]) => [`${name}.${m}`, v] as const)),
@@ -161,7 +157,7 @@ describe.skipIf(!facts)("the schema is etcd's", () => {
     expect([...codecs.keys()].sort()).toEqual(messages.sort());
   });
 
-  it.each((facts?.vectors ?? []).map((v) => [v.message, JSON.stringify(v.value), v] as const))(
+  it.each(facts.vectors.map((v) => [v.message, JSON.stringify(v.value), v] as const))(
     "encodes and decodes %s %s as etcd does",
     (name, _json, vector) => {
       const codec = codecs.get(name) as wire.Codec<unknown>;

@@ -154,7 +154,8 @@ function replay(file: string, runner: Runner, rewrite: boolean): number {
 /** With `UPDATE_GOLDEN=1`, the golden files are rewritten with the actual output. */
 const rewritesGoldens = process.env["UPDATE_GOLDEN"] === "1";
 const here = path.dirname(fileURLToPath(import.meta.url));
-const library = path.resolve(here, "../../../../../shared/raft-testdata");
+/** The scripts of etcd-io/raft, in the folders `interaction`, `confchange` and `quorum`. */
+const library = process.env["ETCD_RAFT_TESTDATA"] ?? "";
 
 describe("golden files of this project", () => {
   for (const [suite, newRunner] of SUITES) {
@@ -166,7 +167,7 @@ describe("golden files of this project", () => {
   }
 });
 
-describe.skipIf(!fs.existsSync(library))(`golden files of the Go library (in ${path.basename(library)})`, () => {
+describe.skipIf(!library)("golden files of the Go library", () => {
   for (const [suite, newRunner, directives] of SUITES) {
     test(`${suite}: all ${directives} directives`, () => {
       const counts = scriptsIn(path.join(library, suite)).map((file) => replay(file, newRunner(), false));

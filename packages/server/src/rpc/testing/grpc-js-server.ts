@@ -5,8 +5,6 @@
  * The library has its own texts for some errors (message too large, deadline exceeded, unknown method);
  * {@link rewriteStatus} replaces them with grpc-go's where it can. It does not check how often clients ping, and refuses
  * requests that are not gRPC.
- *
- * `node scripts/build.mjs --grpc-js` builds an etcd that uses this server, for the end-to-end tests.
  */
 import type { EventEmitter } from "node:events";
 import type { Duplex } from "node:stream";

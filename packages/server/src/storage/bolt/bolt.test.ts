@@ -33,9 +33,8 @@ afterEach(() => {
   for (const folder of folders.splice(0)) fs.rmSync(folder, { recursive: true, force: true });
 });
 
-const shared = fileURLToPath(new URL("../../../../../../shared/", import.meta.url));
-const fixture = (name: string) => path.join(shared, "conformance", "fixtures", name);
-const hasFixtures = fs.existsSync(fixture("small.db"));
+const fixture = (name: string) =>
+  fileURLToPath(new URL(`../../../../../test/conformance/testdata/fixtures/${name}`, import.meta.url));
 const realBin = process.env["ETCD_REAL_BIN"];
 
 type Buckets = readonly (readonly [name: string, rows: readonly (readonly [Uint8Array, Uint8Array])[]])[];
@@ -277,7 +276,7 @@ function differingBits(whole: string, seen: string): boolean {
   return JSON.stringify(totals(whole)) === JSON.stringify(totals(seen));
 }
 
-describe.skipIf(!hasFixtures)("bbolt files of real etcd", () => {
+describe("bbolt files of real etcd", () => {
   it("have the hash, revision, key count and size that the real snapshot status reports", () => {
     const read = (name: string) => {
       const bolt = openBolt(fixture(name));
