@@ -8,23 +8,38 @@
 //   npm run release -- --archives         builds and tests the archives and the .deb, and nothing else
 //     --platform NAME                     only this archive, such as linux-amd64; may be repeated
 //     --rpm                               also the .rpm
-//   npm run release                       publishes; a CI job with an identity token adds the provenance
+//     --skip-tests                        only builds
+//   npm run release -- --publish          publishes; a CI job with an identity token adds the provenance
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
+import { requirePrograms } from "./archives/required-programs.mjs";
 import { ensure, root } from "./ensure.mjs";
 
-const { values } = parseArgs({
-  options: {
-    "dry-run": { type: "boolean" },
-    version: { type: "string" },
-    archives: { type: "boolean" },
-    rpm: { type: "boolean" },
-    platform: { type: "string", multiple: true },
-  },
-});
+function readOptions() {
+  const { values } = parseArgs({
+    options: {
+      "dry-run": { type: "boolean" },
+      publish: { type: "boolean" },
+      version: { type: "string" },
+      archives: { type: "boolean" },
+      rpm: { type: "boolean" },
+      platform: { type: "string", multiple: true },
+      "skip-tests": { type: "boolean" },
+    },
+  });
+  const { version, archives, publish, platform } = values;
+  if ([version !== undefined, archives || values["dry-run"], publish].filter(Boolean).length !== 1) {
+    throw new Error(
+      "choose one of --archives, --dry-run, --version and --publish, as in: npm run release -- --archives",
+    );
+  }
+  if (platform && publish) throw new Error("--platform needs --archives or --dry-run");
+  if (values["skip-tests"] && !archives) throw new Error("--skip-tests needs --archives");
+  return values;
+}
 
 function run(command, args, env = {}) {
   const { status } = spawnSync(command, args, {
@@ -70,39 +85,45 @@ function addRepositoryField(name) {
   });
 }
 
-async function archives() {
-  ensure();
+async function archives(values) {
+  ensure({ installOnly: true });
   // These need the dependencies, which a fresh clone has only now.
-  const { archiveFolder, buildArchives, hostPlatform } = await import("./archives/build.mjs");
+  const { archiveFolder, buildArchives, checkedPlatforms, hostPlatform } = await import("./archives/build.mjs");
   const { runEmulated } = await import("./archives/linux/emulate.mjs");
-  const built = await buildArchives({ platforms: values.platform, hasRpm: values.rpm || !values.archives });
-  for (const [platform, file] of built) {
-    if (platform === hostPlatform)
+  const { hasToolchain } = await import("./archives/linux/native.mjs");
+  const platforms = checkedPlatforms(values.platform);
+  const linux = platforms.filter((platform) => platform.startsWith("linux"));
+  const isTested = !values["skip-tests"];
+  const emulated = linux.filter((platform) => isTested && (platform !== hostPlatform || !process.env.CI));
+  const hasDeb = linux.length > 0;
+  const hasRpm = hasDeb && (values.rpm || !values.archives);
+  requirePrograms({ emulated, hasDeb, hasRpm, installsCompiler: !linux.every(hasToolchain) });
+  ensure();
+  for (const [platform, file] of await buildArchives({ platforms, hasRpm })) {
+    if (isTested && platform === hostPlatform)
       run("npx", ["vitest", "run", "--project", "e2e", "test/e2e/cli/archive.test.ts"], { ETCD_TS_ARCHIVE: file });
-    if (platform.startsWith("linux") && (platform !== hostPlatform || !process.env.CI))
-      await runEmulated(platform, file);
+    if (emulated.includes(platform)) await runEmulated(platform, file);
   }
   process.stderr.write(`release: the archives are in ${archiveFolder}\n`);
 }
 
-async function release(folder) {
-  // A forgotten --archives must not publish.
-  if (values.platform && !values["dry-run"]) throw new Error("--platform needs --archives or --dry-run");
-  await archives();
+async function release(values, folder) {
+  await archives(values);
   for (const name of ["client", "etcd-ts", "tools"]) addRepositoryField(name);
   run("npm", ["run", "pack", "--", "--pack-destination", folder]);
   const tests = ["--project", "unit", "packages/etcd-ts/src/package.test.ts"];
-  run("npx", ["vitest", "run", ...tests], { ETCD_TS_TARBALLS: folder });
+  run("npx", ["vitest", "run", ...tests], { ETCD_TS_TARBALLS: folder, ETCD_TS_NPM_INSTALL: "1" });
   for (const file of fs.readdirSync(folder)) {
-    run("npm", ["publish", path.join(folder, file), ...(values["dry-run"] ? ["--dry-run"] : [])]);
+    run("npm", ["publish", path.join(folder, file), ...(values.publish ? [] : ["--dry-run"])]);
   }
 }
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-release-"));
 try {
+  const values = readOptions();
   if (values.version !== undefined) setVersion(values.version);
-  else if (values.archives) await archives();
-  else await release(folder);
+  else if (values.archives) await archives(values);
+  else await release(values, folder);
 } catch (error) {
   process.stderr.write(`release: ${error.message}\n`);
   process.exitCode = 1;

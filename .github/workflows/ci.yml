@@ -58,6 +58,6 @@ jobs:
         with: { node-version: 24 }
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user rpm
-      - run: npm run release
+      - run: npm run release -- --publish
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md." dist-archives/*
         env: { GH_TOKEN: "${{ github.token }}" }

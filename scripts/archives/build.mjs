@@ -40,6 +40,15 @@ function runtimesOf(platform) {
   return found;
 }
 
+/**
+ * Returns the platforms to build, by default all. Throws for an unknown one.
+ * @param {readonly string[]} [platforms]
+ */
+export function checkedPlatforms(platforms = Object.keys(runtimes)) {
+  for (const platform of platforms) runtimesOf(platform);
+  return platforms;
+}
+
 /** @param {string} platform */
 const endingOf = (platform) => (platform.startsWith("windows") ? ".exe" : "");
 /** @param {string} platform */
@@ -162,11 +171,11 @@ export async function assemble(platform, folder, { hasServer = true } = {}) {
 
 /**
  * Replaces the content of {@link archiveFolder} with archives, packages and their checksums.
- * @param {{ platforms?: readonly string[] | undefined, hasRpm: boolean }} options
+ * @param {{ platforms: readonly string[], hasRpm: boolean }} options
  * @returns {Promise<Map<string, string>>} the archive of each platform that has the server
  */
-export async function buildArchives({ platforms = Object.keys(runtimes), hasRpm }) {
-  for (const platform of [hostPlatform, ...platforms]) runtimesOf(platform);
+export async function buildArchives({ platforms, hasRpm }) {
+  runtimesOf(hostPlatform);
   buildBundles();
   fs.rmSync(archiveFolder, { recursive: true, force: true });
   const files = new Map();

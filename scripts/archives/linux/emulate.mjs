@@ -6,6 +6,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { freePorts } from "../../free-ports.mjs";
+import { qemuOf } from "../required-programs.mjs";
 import { toolchain } from "./native.mjs";
 
 const TIMEOUT_MS = 300_000;
@@ -17,7 +18,7 @@ const TIMEOUT_MS = 300_000;
  */
 export async function runEmulated(platform, archive) {
   process.stderr.write(`release: running ${path.basename(archive)} under qemu\n`);
-  const [qemu, cpu] = platform === "linux-amd64" ? ["qemu-x86_64", "qemu64"] : ["qemu-aarch64", "cortex-a53"];
+  const [qemu, cpu] = [qemuOf(platform), platform === "linux-amd64" ? "qemu64" : "cortex-a53"];
   /** @param {string} option */
   const ask = (option) => execFileSync(toolchain(platform)("g++"), [option], { encoding: "utf8" }).trim();
   const sysroot = ask("-print-sysroot");
@@ -36,6 +37,11 @@ export async function runEmulated(platform, archive) {
   const [client, peer] = (await freePorts(2)).map((/** @type {number} */ port) => `http://127.0.0.1:${port}`);
   const urls = [`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`, `--listen-peer-urls=${peer}`];
   const server = spawn(qemu, [...emulated, "./etcd", "--data-dir=data", ...urls], { cwd, stdio: "ignore" });
+  // kill() of a child that has not started would signal this whole process group.
+  await once(server, "spawn").catch((error) => {
+    fs.rmSync(cwd, { recursive: true });
+    throw error;
+  });
   const ended = once(server, "exit");
   try {
     const connection = `--endpoints=${client} --dial-timeout=${TIMEOUT_MS}ms --command-timeout=${TIMEOUT_MS}ms`;

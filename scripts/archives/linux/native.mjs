@@ -24,16 +24,25 @@ const LIBLMDB = `${LMDB}/dependencies/lmdb/libraries/liblmdb`;
 const DEFINES = ["MDB_MAXKEYSIZE=0", "MDB_USE_ROBUST", "NAPI_DISABLE_CPP_EXCEPTIONS", "NODE_GYP_MODULE_NAME=lmdb"];
 const FREESTANDING = ["-O1", "-ffreestanding", "-fno-stack-protector", "-fno-jump-tables", "-Wall", "-Werror"];
 
+/** @param {string} platform */
+function placeOfToolchain(platform) {
+  const { conda, cpu, gcc } = /** @type {typeof TARGETS[string]} */ (TARGETS[platform]);
+  const prefix = path.join(os.homedir(), ".cache", "etcd-ts-build", `gcc-${gcc}-${conda}`);
+  /** @param {string} name */
+  const tool = (name) => path.join(prefix, "bin", `${cpu}-conda-linux-gnu-${name}`);
+  return { conda, gcc, prefix, tool };
+}
+
+/** @param {string} platform */
+export const hasToolchain = (platform) => fs.existsSync(placeOfToolchain(platform).tool("g++"));
+
 /**
  * Returns a function that gives the path of a program of the toolchain, which is installed at the first use.
  * @param {string} platform
  */
 export function toolchain(platform) {
-  const { conda, cpu, gcc } = /** @type {typeof TARGETS[string]} */ (TARGETS[platform]);
-  const prefix = path.join(os.homedir(), ".cache", "etcd-ts-build", `gcc-${gcc}-${conda}`);
-  /** @param {string} name */
-  const tool = (name) => path.join(prefix, "bin", `${cpu}-conda-linux-gnu-${name}`);
-  if (fs.existsSync(tool("g++"))) return tool;
+  const { conda, gcc, prefix, tool } = placeOfToolchain(platform);
+  if (hasToolchain(platform)) return tool;
   const packages = [`sysroot_${conda}=${VERSIONS_MAX.GLIBC}`, `gxx_${conda}=${gcc}`];
   process.stderr.write(`release: installing ${packages.join(" and ")} in ${prefix}\n`);
   execFileSync("micromamba", [
