@@ -2,6 +2,7 @@
 import { terminalText } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import type { JobOptions, Verified } from "@etcd-ts/server/storage";
+import { REBUILD_FROM_LOG } from "@etcd-ts/server/tools";
 import { SALVAGED_FILE, salvageCommand } from "./salvage-command.ts";
 
 export interface Checked {
@@ -52,7 +53,7 @@ export async function withLosses(
   };
   if (!isOnlyVoter || !found.isComplete) return { ...verified, findings: [...verified.findings, summary] };
   const repairable = (finding: Finding): Finding => {
-    const rebuild = /rename it to .*/.exec(finding.consequence)?.[0];
+    const rebuild = finding.kind === "rebuildable" ? REBUILD_FROM_LOG : undefined;
     const consequence = `nothing is lost: ${rebuild ?? "`etcdutl salvage` rebuilds the data from the rest of the files"}`;
     return finding.severity === "lost" ? { ...finding, severity: "repairable", consequence } : finding;
   };

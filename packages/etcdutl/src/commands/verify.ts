@@ -10,6 +10,7 @@ import {
   terminalText,
 } from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
+import { TruncatedFileError } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
 import { printAnswer, requireFormat } from "../print.ts";
@@ -43,7 +44,7 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
     };
   } catch (error) {
     if (!(error instanceof DamagedFileError)) throw error;
-    const advice = error.message.includes(" is truncated ") ? "; `etcdutl salvage` reads the part that is left" : "";
+    const advice = error instanceof TruncatedFileError ? "; `etcdutl salvage` reads the part that is left" : "";
     throw new ExitError(LOST, `${error.message}${advice}`, { cause: error });
   }
 }

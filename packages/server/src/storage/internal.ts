@@ -4,7 +4,8 @@ export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from
 export { usedBytesOfLmdb } from "./offline/space.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
-export { RestoreRefusal } from "./convert/errors.ts";
+export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
+export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { countCurrentKeys } from "./offline/hash-kv.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
 export { type Job, jobOf } from "./convert/job.ts";

@@ -3,9 +3,11 @@ export {
   countCurrentKeys,
   findOldMember,
   membersOfFiles,
+  REBUILD_FROM_LOG,
   type Replaced,
   RestoreRefusal,
   replaceMember,
   requireStopped,
+  TruncatedFileError,
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";

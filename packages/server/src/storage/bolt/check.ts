@@ -93,6 +93,12 @@ function sumLeaf(leaf: LeafWalk, isKey: boolean, total: Record<keyof DatabaseSum
   total.totalKeys += count;
 }
 
+export interface BoltProblem {
+  /** `noFreelist` loses no rows, because a rewrite of the file builds a new freelist. */
+  readonly kind: "noFreelist" | "damage";
+  readonly text: string;
+}
+
 /** Maximum number of problems reported; a broken file can have any number of them. */
 const PROBLEMS_MAX = 100;
 
@@ -100,11 +106,11 @@ const PROBLEMS_MAX = 100;
  * Performs bbolt's check: every page is either reached exactly once, or free, or part of the freelist; each page has a
  * valid type; keys ascend within and across pages. Uses one bit of memory per page.
  */
-export function listProblems(pages: BoltPages): string[] {
+export function listProblems(pages: BoltPages): BoltProblem[] {
   const { meta } = pages;
-  const problems: string[] = [];
-  const report = (problem: string): void => {
-    if (problems.length < PROBLEMS_MAX) problems.push(problem);
+  const problems: BoltProblem[] = [];
+  const report = (text: string, kind: BoltProblem["kind"] = "damage"): void => {
+    if (problems.length < PROBLEMS_MAX) problems.push({ kind, text });
   };
   const isInFile = (number: number): boolean => number >= 2 && number < meta.highWater;
   const endOf = (page: Page): number => page.number + page.bytes.length / meta.pageSizeBytes;
@@ -128,7 +134,7 @@ export function listProblems(pages: BoltPages): string[] {
     free = new PageSet(meta.highWater);
     const page = pages.read(meta.freelist);
     if (page.flags !== FLAG_FREELIST) {
-      report(`page ${page.number}: invalid type: it should be the freelist`);
+      report(`page ${page.number}: invalid type: it should be the freelist`, "noFreelist");
       return;
     }
     for (let n = page.number; n < endOf(page); n++) reached.add(n);

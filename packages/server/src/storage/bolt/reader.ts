@@ -1,7 +1,7 @@
 /** Reads the buckets of a bbolt file synchronously, page by page: memory use does not grow with the file. */
 import type { PageFile } from "../pages/page-file.ts";
 import { copyRows, ListCursor, type Row, type RowCursor, type RowStore } from "../pages/rows.ts";
-import { listProblems } from "./check.ts";
+import { type BoltProblem, listProblems } from "./check.ts";
 import { BoltError, FLAG_BRANCH, type Meta } from "./format.ts";
 import { BoltPages, branchElement, DEPTH_MAX, leafElement, type Root } from "./pages.ts";
 import { BoltCursor, bucketRoots, type CursorOptions } from "./walk.ts";
@@ -97,8 +97,13 @@ export class BoltFile implements RowStore {
   }
 
   /** Performs bbolt's integrity check. Returns the problems found, or an empty list. */
-  check(): string[] {
+  problems(): BoltProblem[] {
     return listProblems(this.#pages);
+  }
+
+  /** Returns the texts of {@link problems}. */
+  check(): string[] {
+    return this.problems().map(({ text }) => text);
   }
 
   close(): void {

@@ -26,6 +26,9 @@ export class DamagedFileError extends OfflineError {
   override readonly name: string = "DamagedFileError";
 }
 
+/** The end of a database file is missing. */
+export class TruncatedFileError extends DamagedFileError {}
+
 /** The content of a file is nothing that can be named. */
 export class UnknownFormatError extends DamagedFileError {
   override readonly name = "UnknownFormatError";

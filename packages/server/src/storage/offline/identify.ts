@@ -7,7 +7,13 @@ import { isLink } from "../file-system.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import * as lmdb from "../lmdb/format.ts";
 import { readFully } from "../pages/page-file.ts";
-import { DamagedFileError, OfflineError, UnknownFormatError, withPathInError } from "../convert/errors.ts";
+import {
+  DamagedFileError,
+  OfflineError,
+  TruncatedFileError,
+  UnknownFormatError,
+  withPathInError,
+} from "../convert/errors.ts";
 import { type BackendKind, refuseIfSuperseded } from "../convert/member-dir.ts";
 import { isDamage } from "../convert/store.ts";
 
@@ -117,7 +123,7 @@ export function identifyDatabase(file: string, options: IdentifyOptions = {}): I
     }
     // LMDB does not write its last pages if they are free, so its size alone proves nothing.
     if (size < declaredBytes && (kind === "bbolt" || !isWholeLmdb(file))) {
-      throw new DamagedFileError(`${file} is incomplete: it is truncated to ${size} bytes of ${declaredBytes}`);
+      throw new TruncatedFileError(`${file} is incomplete: it is truncated to ${size} bytes of ${declaredBytes}`);
     }
     if (!isAligned && !options.acceptsDamagedHash) {
       const surplus = size - declaredBytes - HASH_BYTES;

@@ -20,8 +20,6 @@ export interface DatabaseContent {
 
 const CONSEQUENCE = `all rows below the damaged page are ${LOST}`;
 
-const isOfFreelist = (problem: string): boolean => problem.endsWith("it should be the freelist");
-
 export function verifyBoltFile(
   file: string,
   report: FileReport,
@@ -32,13 +30,13 @@ export function verifyBoltFile(
     using bolt = openBolt(file);
     const inspection = inspectFile(file);
     if (!inspection) {
-      const problems = bolt.check();
-      for (const problem of problems) {
-        if (isOfFreelist(problem))
-          report.repairable(problem, "`etcdutl defrag` and `snapshot restore` rebuild the freelist");
-        else report.lost(problem, CONSEQUENCE);
+      const problems = bolt.problems();
+      for (const { kind, text } of problems) {
+        if (kind === "noFreelist")
+          report.repairable(text, "`etcdutl defrag` and `snapshot restore` rebuild the freelist");
+        else report.lost(text, CONSEQUENCE);
       }
-      if (!problems.every(isOfFreelist)) return intactContent(file);
+      if (problems.some(({ kind }) => kind === "damage")) return intactContent(file);
     }
     for (const bucket of bolt.buckets) {
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {

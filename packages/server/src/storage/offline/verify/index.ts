@@ -162,7 +162,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters;
   const canRebuild = backend === "lmdb" && !report.isLost(paths.walDir) && hasEveryEntry(log, snap);
   const advice = repairsItself ? LOST_UNTIL_START : canRebuild ? LOST_UNTIL_REBUILD : LOST;
-  const onDatabase = withAdvice(report.on(database), advice);
+  const onDatabase = withAdvice(report.on(database), advice, canRebuild && !repairsItself ? "rebuildable" : undefined);
   const size = backend ? fs.statSync(database).size : 0;
   const onProgress = (bytes: number) => progress("verifying", bytes, size);
   const content =

@@ -14,6 +14,8 @@ export interface Finding {
   readonly problem: string;
   /** Consequence: what is lost, or how to repair it. */
   readonly consequence: string;
+  /** `rebuildable`: the member can rebuild the damaged file from its log. */
+  readonly kind?: "rebuildable";
 }
 
 export const RESTORE_OR_REMOVE = "restore a snapshot, or remove the member and add it again";
@@ -25,9 +27,10 @@ export const LOST = `lost on this member: ${RESTORE_OR_REMOVE}`;
 export const LOST_UNTIL_START =
   "lost on this member: start it, and it repairs itself; if it does not, remove the member and add it again";
 
+export const REBUILD_FROM_LOG = "rename it to db.lmdb.damaged, and start the member, which rebuilds it from its log";
+
 /** Replaces {@link LOST} for the database of an only voter whose log still has every entry. */
-export const LOST_UNTIL_REBUILD =
-  "lost in this file: rename it to db.lmdb.damaged, and start the member, which rebuilds it from its log";
+export const LOST_UNTIL_REBUILD = `lost in this file: ${REBUILD_FROM_LOG}`;
 
 /** Replaces {@link LOST} for the only voter, which can neither be removed nor get the data from another member. */
 export const LOST_UNTIL_SALVAGE = "lost in this file: `etcdutl salvage` rebuilds what the rest of the files still have";
@@ -36,12 +39,14 @@ export const LOST_UNTIL_SALVAGE = "lost in this file: `etcdutl salvage` rebuilds
 const FINDINGS_PER_FILE_MAX = 50;
 
 /** Adds findings about one file or directory. */
-export type FileReport = Readonly<Record<Severity, (problem: string, consequence: string) => void>>;
+export type FileReport = Readonly<
+  Record<Severity, (problem: string, consequence: string, kind?: Finding["kind"]) => void>
+>;
 
 /** Returns a report that gives other advice in place of {@link LOST}. */
-export const withAdvice = (report: FileReport, advice: string): FileReport => ({
+export const withAdvice = (report: FileReport, advice: string, kind?: Finding["kind"]): FileReport => ({
   ...report,
-  lost: (problem, consequence) => report.lost(problem, consequence.replace(LOST, advice)),
+  lost: (problem, consequence) => report.lost(problem, consequence.replace(LOST, advice), kind),
 });
 
 export class Report {
@@ -51,15 +56,16 @@ export class Report {
   verdict: Verdict = "clean";
 
   on(path: string): FileReport {
-    const adder = (severity: Severity) => (problem: string, consequence: string) =>
-      this.#add(severity, path, problem, consequence);
+    const adder = (severity: Severity) => (problem: string, consequence: string, kind?: Finding["kind"]) =>
+      this.#add({ severity, path, problem, consequence, ...(kind && { kind }) });
     return { note: adder("note"), repairable: adder("repairable"), lost: adder("lost") };
   }
 
-  #add(severity: Severity, path: string, problem: string, consequence: string): void {
+  #add(added: Finding): void {
+    const { severity, path } = added;
     if (severity === "lost" || (severity === "repairable" && this.verdict === "clean")) this.verdict = severity;
     const listed = this.findings.filter((finding) => finding.path === path).length;
-    if (listed < FINDINGS_PER_FILE_MAX) this.findings.push({ severity, path, problem, consequence });
+    if (listed < FINDINGS_PER_FILE_MAX) this.findings.push(added);
     else this.omitted.set(path, (this.omitted.get(path) ?? 0) + 1);
   }
 
