@@ -33,7 +33,8 @@ export const adviceWithoutPeers = (hasWholeLog: boolean): string =>
   hasWholeLog
     ? "to rebuild it from the log, stop the member, run `mv member/snap/db.lmdb member/snap/db.lmdb.damaged` in its " +
       "data directory, and start it again"
-    : "to replace it, stop the member and run `etcdutl snapshot restore SNAPSHOT --data-dir NEW_DIR`; " +
+    : "to keep what its files still have, stop the member and run `etcdutl salvage DATA_DIR --output salvaged.db`; " +
+      "to go back to a snapshot, run `etcdutl snapshot restore SNAPSHOT --data-dir NEW_DIR`; " +
       "`etcdutl verify` shows what is lost, and a restart is enough if that is only the index";
 
 interface DamageDeps {
