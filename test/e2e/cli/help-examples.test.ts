@@ -9,7 +9,8 @@ import { etcdctl } from "../../../packages/etcdctl/src/testing/harness.ts";
 import { ending as utlEnding } from "../../../packages/etcdutl/src/help.ts";
 import { etcdutl as utlProgram } from "../../../packages/etcdutl/src/program.ts";
 import { run as etcdutl } from "../../../packages/etcdutl/src/testing/harness.ts";
-import { temporaryFolder } from "../harness/processes.ts";
+import { indentedCommands, shellLineOf } from "../harness/advice.ts";
+import { repoRoot, temporaryFolder } from "../harness/processes.ts";
 
 const examplesOf = (command: AnyCommand): string[] => [
   ...command.exampleLines.join("\n").replaceAll("\\\n", " ").split("\n"),
@@ -53,10 +54,24 @@ it("the help has examples of both tools", () => {
   expect(commands.length).toBeGreaterThan(150);
 });
 
+const wordsOf = (line: string): string[] =>
+  line.match(/(?:'[^']*'|"[^"]*"|\S)+/g)!.map((word) => word.replace(/'([^']*)'|"([^"]*)"/g, "$1$2"));
+
+const ofManual = fs
+  .readdirSync(path.join(repoRoot, "docs/operating"))
+  .flatMap((page) => indentedCommands(`docs/operating/${page}`))
+  .flatMap((line) => commandsIn(shellLineOf(line).replaceAll("tl-ts ", "tl ")));
+
+// These name other machines, so they are only parsed.
+it.for(ofManual)("the manual's command is accepted: %s", (line) => {
+  const [tool, ...words] = wordsOf(line);
+  const { command, rest } = (tool === "etcdutl" ? utlProgram() : ctlProgram()).resolve(words);
+  expect(command.isRunnable).toBe(true);
+  expect(() => command.readFlags(rest)).not.toThrow();
+});
+
 it.for(commands)("the example is accepted: %s", async (line) => {
-  const [tool, ...words] = line
-    .match(/(?:'[^']*'|"[^"]*"|\S)+/g)!
-    .map((word) => staged(word.replace(/'([^']*)'|"([^"]*)"/g, "$1$2")));
+  const [tool, ...words] = wordsOf(line).map(staged);
   if (tool === "etcdutl") return expectNoUsageError(await etcdutl(words));
   const env = { XDG_CONFIG_HOME: fs.mkdtempSync(path.join(folder.path, "config-")) };
   const { exit, err, children } = await etcdctl(words, {

@@ -1,6 +1,7 @@
 /** A command that etcdctl prints acts on the same cluster in another shell, or refuses. */
 import path from "node:path";
 import { expect, test } from "vitest";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { ctl } from "../harness/cluster.ts";
 import { Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 
@@ -30,10 +31,12 @@ test("a printed undo reaches the cluster that it was printed for, from any shell
   ];
   for (const { flags, env, pastedWith, isUndone } of cases) {
     const stdin = '{"key":"k","value":"bad"}\n';
-    const { stderr } = await run("etcdctl", [...flags, "import", "-"], { env: { ...home, ...env }, stdin });
-    const [, words = ""] = /To undo.*?: etcdctl (.*)/.exec(stderr) ?? [];
-    const { code } = await run("etcdctl", words.split(" "), { env: { ...home, ...pastedWith } });
-    expect([code, await ctl(staging, "get", "k")], words).toEqual(isUndone ? [0, "k\ngood\n"] : [1, "k\nbad\n"]);
+    const { stderr } = await runInstalled("etcdctl", [...flags, "import", "-"], { env: { ...home, ...env }, stdin });
+    await followAdvice(stderr, {
+      env: { ...home, ...pastedWith },
+      exitCodes: [isUndone ? 0 : 1],
+      check: async () => expect(await ctl(staging, "get", "k")).toBe(isUndone ? "k\ngood\n" : "k\nbad\n"),
+    });
   }
   expect(await ctl(production, "get", "k")).toBe("k\ntoday\n");
 

@@ -1,7 +1,7 @@
-import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { cleanEnvironment, Member, must, ourBin, temporaryFolder } from "../harness/processes.ts";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
+import { Member, must, temporaryFolder } from "../harness/processes.ts";
 
 it("printed commands restore the users of their restore point, also after a later base with the same revision", async () => {
   using folder = temporaryFolder("print-commands");
@@ -13,13 +13,19 @@ it("printed commands restore the users of their restore point, also after a late
   await ctl("put", "k", "v");
   await ctl("backup", "run", at("repository"), "--once");
   const all = ["--all", "--initial-cluster=default=http://localhost:2380", `--data-dir=${at("restored")}`];
-  const script = await must("etcdutl", ["snapshot", "restore", at("repository"), ...all, "--print-commands"]);
+  const { stdout } = await runInstalled("etcdutl", [
+    "snapshot",
+    "restore",
+    at("repository"),
+    ...all,
+    "--print-commands",
+  ]);
   await ctl("user", "delete", "app");
   await ctl("backup", "run", at("repository"), "--once");
-  execFileSync("sh", ["-ec", script], {
-    env: cleanEnvironment({ PATH: `${ourBin}:${process.env["PATH"]}` }),
-    stdio: "pipe",
+  await followAdvice([`set -e\n${stdout}`], {
+    async check() {
+      await using restored = await Member.start({ dataDir: at("restored") });
+      expect(await must("etcdctl", [`--endpoints=${restored.endpoint}`, "user", "list"])).toBe("app\n");
+    },
   });
-  await using restored = await Member.start({ dataDir: at("restored") });
-  expect(await must("etcdctl", [`--endpoints=${restored.endpoint}`, "user", "list"])).toBe("app\n");
 });

@@ -26,8 +26,8 @@ const PRINTED = new RegExp(
 export type Advice = string | { readonly page: string } | readonly string[];
 
 export interface FollowOptions extends Pick<RunOptions, "cwd" | "env" | "stdin"> {
-  /** Checks the cluster after the last command, for example with {@link serves}. */
-  check(output: string): unknown;
+  /** Checks the cluster after the last command, for example with {@link serves}. Omit it only if more steps follow. */
+  check?(output: string): unknown;
   /** Chooses among the commands, where the advice offers several ways. */
   readonly only?: RegExp;
   /** Replaces placeholders, and the manual's paths and addresses. */
@@ -111,7 +111,7 @@ export async function followAdvice(advice: Advice, options: FollowOptions): Prom
       throw new Error(`${line}\nended with ${ended.code ?? ended.signal}:\n${output}`);
     }
   }
-  await options.check(output);
+  await options.check?.(output);
   return output;
 }
 

@@ -1,8 +1,7 @@
 /** Finds a finding of `doctor`, and runs the command that it prints. */
-import { execFile } from "node:child_process";
 import fs from "node:fs";
-import { promisify } from "node:util";
-import { cleanEnvironment, must, ourBin, realBin, run, until } from "../harness/processes.ts";
+import { followAdvice, runInstalled, serves } from "../harness/advice.ts";
+import { must, realBin, run, until } from "../harness/processes.ts";
 import { type Slot, TestCluster } from "../harness/test-cluster.ts";
 
 export interface Finding {
@@ -18,13 +17,9 @@ export const start = (members: number, ...flags: string[]) =>
   TestCluster.start({ bins: Array(members).fill(bin), flags: ["--unsafe-no-fsync", ...flags] });
 export const ctl = (at: string, ...words: string[]) =>
   must("etcdctl", [`--endpoints=${at}`, "--command-timeout=60s", ...words]);
-export const write = (at: string, ...flags: string[]) =>
-  until(
-    "a key is written",
-    async () => (await run("etcdctl", [`--endpoints=${at}`, ...flags, "put", "k", "v"])).code === 0,
-  );
+export const write = (at: string, ...flags: string[]) => serves({ endpoint: at }, ...flags);
 
-/** Waits until doctor has a finding with this text. */
+/** Waits until doctor has a finding with this text. Only its command keeps the `-ts` names. */
 export const finding = (
   at: string,
   wanted: RegExp | { step: string; text: RegExp },
@@ -33,20 +28,15 @@ export const finding = (
   const { step, text } = wanted instanceof RegExp ? { step: undefined, text: wanted } : wanted;
   return until(`doctor finds ${text}`, async () => {
     const words = [`--endpoints=${at}`, "doctor", "--interval=10ms", "--command-timeout=2s", "-w", "json", ...flags];
-    const { findings = [] } = JSON.parse((await run("etcdctl", words)).stdout || "{}");
-    return findings.find((each: Finding) => text.test(each.text) && each.step === (step ?? each.step));
+    const { findings = [] } = JSON.parse((await runInstalled("etcdctl", words)).stdout || "{}");
+    return findings
+      .map((each: Finding) => ({ ...each, text: each.text.replaceAll("tl-ts ", "tl ") }))
+      .find((each: Finding) => text.test(each.text) && each.step === (step ?? each.step));
   });
 };
 
-export async function shell(line: string, cwd?: string): Promise<string> {
-  const env = cleanEnvironment({
-    PATH: `${ourBin}:${process.env["PATH"]}`,
-    ETCDCTL_COMMAND_TIMEOUT: "20s",
-    ETCDCTL_DIAL_TIMEOUT: "20s",
-  });
-  const { stdout, stderr } = await promisify(execFile)("bash", ["-c", line], { env, cwd });
-  return stdout + stderr;
-}
+export const shell = (line: string, cwd?: string): Promise<string> =>
+  followAdvice([line], { env: { ETCDCTL_COMMAND_TIMEOUT: "20s", ETCDCTL_DIAL_TIMEOUT: "20s" }, ...(cwd && { cwd }) });
 
 /** Runs the command with its placeholders filled in, and after a dry run the real one. */
 export async function follow({ command }: Finding, values: Record<string, string> = {}, cwd?: string): Promise<string> {

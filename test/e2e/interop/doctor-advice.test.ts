@@ -3,6 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
+import { runInstalled } from "../harness/advice.ts";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
@@ -107,7 +108,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await ctl(b.endpoint, "snapshot", "save", path.join(folder, "OTHER.db"));
     expect(await shell(`${found.command} || true`, folder)).toContain("~ account");
     await shell(
-      `etcdutl snapshot restore ONE.db --all --data-dir restored --initial-cluster m1=${a.peerUrl},m2=${b.peerUrl}`,
+      `etcdutl-ts snapshot restore ONE.db --all --data-dir restored --initial-cluster m1=${a.peerUrl},m2=${b.peerUrl}`,
       folder,
     );
     await startRestored(cluster);
@@ -191,7 +192,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await finding(voter.endpoint, /does not vote yet/);
     await voter.member?.stop();
     await learner.member?.stop();
-    const inspected = await run("etcdutl", ["inspect", learner.dataDir, "-w", "json"]);
+    const inspected = await runInstalled("etcdutl", ["inspect", learner.dataDir, "-w", "json"]);
     const { text, commands } = JSON.parse(inspected.stdout).next;
     expect([inspected.code, text]).toEqual([20, expect.stringContaining("its data is intact, up to revision 2")]);
     await shell(commands.join(" && ").replace("NAME=URL,...", `m1=${voter.peerUrl}`), folder);

@@ -1,9 +1,9 @@
 /** Tests the note that warns against starting etcd on an LMDB data directory. */
-import { execSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
+import { followAdvice } from "../harness/advice.ts";
+import { Member, must, realBin, temporaryFolder } from "../harness/processes.ts";
 
 const NAME = "README-before-Go-etcd-run-etcdutl-migrate-to-bbolt.txt";
 const noteIn = (dataDir: string) => path.join(dataDir, "member", "snap", NAME);
@@ -26,18 +26,20 @@ async function writeWithSnapshot(dataDir: string, end: "stop" | "kill"): Promise
   await member[end]();
 }
 
-function followNote(dataDir: string): void {
-  const command = /^ +etcdutl .*/m.exec(fs.readFileSync(noteIn(dataDir), "utf8"))?.[0] ?? "false";
-  const env = { ...process.env, PATH: `${ourBin}${path.delimiter}${process.env["PATH"]}` };
-  execSync(command, { cwd: dataDir, env, stdio: "pipe" });
-}
+/** The note has the stock name, under which the server's package installs the tool. */
+const followNote = (dataDir: string): Promise<string> =>
+  followAdvice(fs.readFileSync(noteIn(dataDir), "utf8"), {
+    cwd: dataDir,
+    only: /migrate/,
+    values: { etcdutl: "etcdutl-ts" },
+  });
 
 it("a killed member leaves a note whose command works in a moved data directory and with --wal-dir", async () => {
   using folder = temporaryFolder("note");
   const [dataDir, moved] = [path.join(folder.path, "data"), path.join(folder.path, "moved")];
   await writeAndKill(dataDir, "--wal-dir", path.join(folder.path, "ann's $log"));
   fs.renameSync(dataDir, moved);
-  followNote(moved);
+  await followNote(moved);
   expect(fs.readdirSync(path.dirname(noteIn(moved)))).toEqual(["db"]);
 });
 
@@ -70,7 +72,7 @@ it("restore, backup and migrate leave the note only beside an LMDB database", as
   fs.copyFileSync(noteIn(dataDir), noteIn(migrated));
   await utl("migrate", "--data-dir", migrated, "--to", "bbolt", "--dry-run");
   expect(hasNote(migrated)).toBe(true);
-  followNote(migrated);
+  await followNote(migrated);
   expect(hasNote(migrated)).toBe(false);
 });
 
@@ -79,7 +81,7 @@ it.skipIf(!realBin)("etcd fails on a directory with a snapshot, and starts after
   const real = { dataDir: folder.path, bin: realBin as string };
   await writeWithSnapshot(folder.path, "kill");
   await expect(Member.start(real)).rejects.toThrow();
-  followNote(folder.path);
+  await followNote(folder.path);
   await using member = await Member.start(real);
   expect(await must("etcdctl", ["--endpoints", member.endpoint, "get", "color"])).toBe("color\nblue\n");
 });

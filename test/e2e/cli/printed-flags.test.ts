@@ -1,0 +1,51 @@
+/** Checks the flags in the texts of the tools, including advice for faults that no test stages. */
+import fs from "node:fs";
+import path from "node:path";
+import { expect, test } from "vitest";
+import type { AnyCommand } from "../../../packages/cli/src/index.ts";
+import { etcdctl } from "../../../packages/etcdctl/src/program.ts";
+import { etcdutl } from "../../../packages/etcdutl/src/program.ts";
+import { flagSpecs } from "../../../packages/server/src/config/flags.ts";
+import { repoRoot } from "../harness/processes.ts";
+
+const PACKAGES = ["backup", "cli", "etcdctl", "etcdutl", "kubernetes", "sources", "undo", "web"];
+const FOLDERS = [
+  ...PACKAGES.map((name) => `${name}/src`),
+  "server/src/storage",
+  "server/src/salvage",
+  "server/src/etcdserver",
+];
+const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-])/g;
+/** Flags of other programs. */
+const FOREIGN: readonly string[] = [];
+
+const tools: Readonly<Record<string, AnyCommand>> = { etcdctl: etcdctl(), etcdutl: etcdutl() };
+const sources = FOLDERS.map((folder) => path.join(repoRoot, "packages", folder))
+  .flatMap((folder) => fs.readdirSync(folder, { recursive: true }).map((name) => path.join(folder, String(name))))
+  .filter((file) => /(?<!\.test|\.gen)\.tsx?$/.test(file) && !/\btesting\b/.test(path.relative(repoRoot, file)))
+  .map((file) => ({ file, code: fs.readFileSync(file, "utf8").replace(/^\s*(?:\/\/|\/?\*).*/gm, "") }));
+
+const flagsOf = (command: AnyCommand): unknown[] => [
+  ...command.options.map(({ long }) => long),
+  ...command.commands.flatMap(flagsOf),
+];
+
+test("every flag in a text exists", () => {
+  const ofServer = flagSpecs.map(({ name }) => `--${name}`);
+  const known = new Set([...Object.values(tools).flatMap(flagsOf), ...ofServer, ...FOREIGN]);
+  const unknown = sources.flatMap(({ file, code }) =>
+    (code.match(FLAG) ?? []).filter((flag) => !known.has(flag)).map((flag) => `${file}: ${flag}`),
+  );
+  expect(unknown).toEqual([]);
+});
+
+test("every command line in a text has only flags of its command", () => {
+  const lines = sources.flatMap(({ code }) => code.match(/(?<=["`]|: )etcd[cu]tl [^"`|;,&\n]*--[^"`|;,&\n]*/g) ?? []);
+  expect(lines.length).toBeGreaterThan(100);
+  const wrong = lines.filter((line) => {
+    const [tool = "", ...words] = line.split(" ");
+    const { command } = tools[tool]!.resolve(words);
+    return line.match(FLAG)?.some((flag) => !command.findFlag(flag));
+  });
+  expect(wrong).toEqual([]);
+});
