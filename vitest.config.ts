@@ -1,7 +1,8 @@
+import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
-import { QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
+import { LONG_E2E, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
@@ -9,8 +10,19 @@ const ssr = { resolve: { conditions: resolve.conditions, externalConditions: res
 // No test may reach the cluster of the developer's current etcdctl context.
 process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
 
-const CONFORMANCE = "test/conformance/*.test.ts";
-const isQuick = process.env["ETCD_TS_LEVEL"] === "quick";
+/** scripts/test.mjs sets the level. Without one, `vitest FILE` finds every test. */
+const level = process.env["ETCD_TS_LEVEL"] ?? "";
+const E2E: Readonly<Record<string, readonly string[]>> = { quick: QUICK_E2E, long: LONG_E2E };
+const CONFORMANCE: Readonly<Record<string, string>> = { all: "ours", long: "with-etcd" };
+
+const UNIT = ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"];
+const fromRoot = (name: string): string => path.join(import.meta.dirname, name);
+/** Unit tests that replace a module or a global need a process of their own. */
+const MOCKING = fs
+  .readdirSync(fromRoot("packages"), { recursive: true, encoding: "utf8" })
+  .map((name) => `packages/${name.replaceAll(path.sep, "/")}`)
+  .filter((file) => file.endsWith(".test.ts"))
+  .filter((file) => /\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/.test(fs.readFileSync(fromRoot(file), "utf8")));
 
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
@@ -26,21 +38,30 @@ export default defineConfig({
     projects: [
       project({
         name: "unit",
-        include: ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"],
-        exclude: [...defaultExclude, ...(isQuick ? SLOW_UNIT : [])],
+        include: UNIT,
+        exclude: [...defaultExclude, ...MOCKING, ...SLOW_UNIT],
+        // Importing the sources anew for each file takes longer than most files' tests.
+        isolate: false,
+        setupFiles: ["./test/seed.ts", "./test/restore-globals.ts"],
+        testTimeout: 120_000,
+      }),
+      project({
+        name: "unit-isolated",
+        include: [...MOCKING, ...SLOW_UNIT],
+        exclude: [...defaultExclude, ...(level === "quick" ? SLOW_UNIT : [])],
         testTimeout: 120_000,
       }),
       project({
         name: "e2e",
-        include: isQuick ? [...QUICK_E2E] : ["test/**/*.test.ts"],
-        exclude: [...defaultExclude, CONFORMANCE],
+        include: [...(E2E[level] ?? ["test/{e2e,promises}/**/*.test.ts"])],
+        exclude: [...defaultExclude, ...(level === "all" ? LONG_E2E : [])],
         testTimeout: 300_000,
         hookTimeout: 120_000,
       }),
       // Runs alone: the recorded command lines have timeouts of a second, which other tests' load would use up.
       project({
         name: "conformance",
-        include: [CONFORMANCE],
+        include: [`test/conformance/${CONFORMANCE[level] ?? "*"}.test.ts`],
         sequence: { groupOrder: 1 },
         maxWorkers: 1,
         maxConcurrency: 2,

@@ -111,8 +111,10 @@ async function release(values, folder) {
   await archives(values);
   for (const name of ["client", "etcd-ts", "tools"]) addRepositoryField(name);
   run("npm", ["run", "pack", "--", "--pack-destination", folder]);
-  const tests = ["--project", "unit", "packages/etcd-ts/src/package.test.ts"];
-  run("npx", ["vitest", "run", ...tests], { ETCD_TS_TARBALLS: folder, ETCD_TS_NPM_INSTALL: "1" });
+  run("npx", ["vitest", "run", "packages/etcd-ts/src/package.test.ts"], {
+    ETCD_TS_TARBALLS: folder,
+    ETCD_TS_NPM_INSTALL: "1",
+  });
   for (const file of fs.readdirSync(folder)) {
     run("npm", ["publish", path.join(folder, file), ...(values.publish ? [] : ["--dry-run"])]);
   }

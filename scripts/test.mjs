@@ -1,7 +1,8 @@
 // `npm test`: installs and builds if necessary, then runs the static checks and the quick tests (test/levels.ts). The
 // last line is `N passed, N failed`, counting every test and every check.
 //
-//   npm test -- --all               all tests; those that need a missing program are skipped
+//   npm test -- --all               all tests but the long ones; those that need a missing program are skipped
+//   npm test -- --long              only the long tests
 //   npm test -- --all --no-skips    a skip is a failure, unless check/skips.mjs has its cause
 //   npm test -- --slow-disk         each sync of our members takes 30 ms longer, which exposes races in tests
 import { spawnSync } from "node:child_process";
@@ -15,14 +16,21 @@ import { ensure, root } from "./ensure.mjs";
 let options;
 try {
   options = parseArgs({
-    options: { all: { type: "boolean" }, "no-skips": { type: "boolean" }, "slow-disk": { type: "boolean" } },
+    options: {
+      all: { type: "boolean" },
+      long: { type: "boolean" },
+      "no-skips": { type: "boolean" },
+      "slow-disk": { type: "boolean" },
+    },
   }).values;
+  if (options.all && options.long) throw new Error("--all and --long select different tests: run one after the other");
   ensure();
 } catch (error) {
   process.stdout.write(`${error.message}\n0 passed, 1 failed\n`);
   process.exit(1);
 }
 
+const SLOWEST_FILES = 15;
 let passed = 0;
 let failed = 0;
 /** File and name of each skipped test. */
@@ -39,6 +47,22 @@ function check(title, command, args) {
   process.stdout.write(`\n== ${title}\n`);
   if (run(command, args)) passed++;
   else failed++;
+}
+
+function printSlowest(files) {
+  const rows = files.map(({ name, startTime, endTime }) => ({ name, seconds: (endTime - startTime) / 1000 }));
+  process.stdout.write("\n== slowest files\n");
+  for (const { name, seconds } of rows.sort((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_FILES)) {
+    process.stdout.write(`${seconds.toFixed(1).padStart(7)} s  ${path.relative(root, name)}\n`);
+  }
+}
+
+/** Packs the npm packages for all tests that install them. */
+function pack() {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-tarballs-"));
+  process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
+  check("packages", "npm", ["run", "pack", "--", "--pack-destination", folder]);
+  process.env.ETCD_TS_TARBALLS = folder;
 }
 
 function tests(...projects) {
@@ -61,6 +85,7 @@ function tests(...projects) {
       skips.push(...left.map(({ fullName }) => `${path.relative(root, name)}: ${fullName}`));
     }
     counted = result.numFailedTests;
+    printSlowest(result.testResults);
   } catch (error) {
     process.stdout.write(`no test report: ${error.message}\n`);
   }
@@ -69,15 +94,19 @@ function tests(...projects) {
   if (!ok && counted === 0) failed++;
 }
 
-check("format", bin("biome"), ["format", "."]);
-check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
-check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
-check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
-check("types", bin("tsc"), ["-p", "tsconfig.json"]);
-check("types of the page", bin("tsc"), ["-p", "packages/web"]);
-process.env.ETCD_TS_LEVEL = options.all ? "all" : "quick";
+if (!options.long) {
+  check("format", bin("biome"), ["format", "."]);
+  check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
+  check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
+  check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
+  check("types", bin("tsc"), ["-p", "tsconfig.json"]);
+  check("types of the page", bin("tsc"), ["-p", "packages/web"]);
+}
+if (options.all) pack();
+const level = ["all", "long"].find((name) => options[name]) ?? "quick";
+process.env.ETCD_TS_LEVEL = level;
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
-tests("unit", "e2e", ...(options.all ? ["conformance"] : []));
+tests(...(options.long ? [] : ["unit", "unit-isolated"]), "e2e", ...(level === "quick" ? [] : ["conformance"]));
 
 if (options["no-skips"]) {
   const causes = skips.map(causeOfSkip);
@@ -87,6 +116,7 @@ if (options["no-skips"]) {
   }
   if (causes.includes(undefined)) failed++;
 }
-if (!options.all) process.stdout.write("\nThe slow unit tests and most end-to-end tests need: npm test -- --all\n");
+if (level === "quick")
+  process.stdout.write("\nThe slow unit tests and most end-to-end tests need: npm test -- --all\n");
 process.stdout.write(`\n${passed} passed, ${failed} failed${skips.length > 0 ? `, ${skips.length} skipped` : ""}\n`);
 process.exit(failed === 0 ? 0 : 1);

@@ -11,12 +11,16 @@ jobs:
   test:
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        level: ["", "--long"]
     # The script takes etcd from Debian. Tests of containers and of failing disks need namespaces and FUSE.
     container: { image: "node:24-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.level }}
 
   readme:
     strategy:
@@ -32,7 +36,7 @@ jobs:
       - uses: actions/setup-node@v6
         with: { node-version: "${{ matrix.node }}" }
       - run: node scripts/ensure.mjs
-      - run: npx vitest run --project e2e test/e2e/docs/readme.test.ts
+      - run: npx vitest run --maxWorkers=1 test/e2e/docs/readme.test.ts test/e2e/docs/client-examples.test.ts
 
   container:
     runs-on: ubuntu-latest

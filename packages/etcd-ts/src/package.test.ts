@@ -2,8 +2,8 @@
  * The published packages `etcd-ts` and `@etcd-ts/client`, used in a project outside the repository: the programs, the
  * types, the examples of the README, and what is left behind by a killed test.
  *
- * If ETCD_TS_TARBALLS names a folder, as in `npm run release`, `npm install` installs the tarballs from it. Otherwise
- * they are packed here, and their dependencies come from the repository, so that no registry is needed.
+ * With ETCD_TS_NPM_INSTALL, as in `npm run release`, `npm install` installs the tarballs. Otherwise
+ * they are unpacked, and their dependencies come from the repository, so that no registry is needed.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,6 +13,7 @@ import os from "node:os";
 import path from "node:path";
 import { rolldown } from "rolldown";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
+import { tarballsIn } from "../../../test/e2e/harness/tarballs.ts";
 import { reservePorts } from "./ports.ts";
 
 /** Timeout for every wait, long enough for a busy machine. */
@@ -60,15 +61,9 @@ function program(name: string): string {
 beforeAll(() => {
   for (const each of [project, temporary]) fs.mkdirSync(each);
   fs.writeFileSync(path.join(project, "package.json"), '{ "type": "module" }');
-  const given = process.env["ETCD_TS_TARBALLS"];
-  const packed = given ?? path.join(folder, "packed");
-  if (given === undefined) {
-    fs.mkdirSync(packed);
-    run("npm", ["run", "pack", "--", "--pack-destination", packed], root);
-  }
-  const tarballs = fs.readdirSync(packed).map((file) => path.join(packed, file));
-  if (given === undefined) unpack(tarballs);
-  else run("npm", ["install", ...tarballs]);
+  const tarballs = Object.values(tarballsIn(folder));
+  if (process.env["ETCD_TS_NPM_INSTALL"]) run("npm", ["install", ...tarballs]);
+  else unpack(tarballs);
   for (const tool of ["vitest", "typescript", "@types/node", "undici-types"]) link(tool);
   const readme = fs.readFileSync(path.join(project, "node_modules", "etcd-ts", "README.md"), "utf8");
   for (const [, file, code] of readme.matchAll(/```[jt]s\n\/\/ (\S+)\n(.*?)```/gs)) {

@@ -5,8 +5,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, runScript } from "../harness/doc-blocks.ts";
 import { freePort, repoRoot } from "../harness/processes.ts";
-// Both files pack the client library in the same folder. The import keeps their tests from running at the same time.
-import "./client-examples.ts";
+import { tarballsIn } from "../harness/tarballs.ts";
 
 /**
  * Simulates the reader's second terminal: the server running there gets Ctrl-C before the next one starts. Job control
@@ -67,6 +66,7 @@ it("all shell blocks of README.md work in order", async () => {
 it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {
   const output = await runScript(async (folder) => {
     skip(!hasRegistry(folder), "there is no registry");
+    tarballsIn(folder);
     const blocks = [
       ...codeBlocks("packages/client/README.md", "sh"),
       ...codeBlocks("packages/etcd-ts/README.md", "sh"),
@@ -88,7 +88,6 @@ it("the shell blocks of the package READMEs, and the etcd3 examples, work in a n
     fs.writeFileSync(path.join(folder, "etcd3.cjs"), program.join("\n"));
     const script = [
       OTHER_TERMINAL,
-      `(cd "${repoRoot}" && npm run pack -- --pack-destination "$folder")`,
       "mkdir project && cd project && npm init --yes",
       ...installations,
       others.replaceAll(/^npx etcd-ts$/gm, "serve npx etcd-ts"),

@@ -6,7 +6,8 @@ import { execFileSync, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { cleanEnvironment, Member, realBin, repoRoot, temporaryFolder } from "../harness/processes.ts";
+import { cleanEnvironment, Member, realBin, temporaryFolder } from "../harness/processes.ts";
+import { tarballsIn } from "../harness/tarballs.ts";
 import { mainJob } from "./main-job.ts";
 
 const archive = process.env["ETCD_TS_ARCHIVE"];
@@ -60,20 +61,13 @@ describe.skipIf(!realBin)("the tools work beside a stock etcd", { timeout: 600_0
   afterEach(() => folder[Symbol.dispose]());
 
   it("from their npm package", async () => {
-    // Another test packs in the checkout, so this one builds in a copy.
-    for (const name of ["package.json", "tsconfig.json", "bin", "deploy", "scripts", "packages"]) {
-      const filter = (file: string) => !/^(dist.*|testdata)$/.test(path.basename(file));
-      fs.cpSync(path.join(repoRoot, name), inFolder("clone", name), { recursive: true, filter });
-    }
-    fs.symlinkSync(path.join(repoRoot, "node_modules"), inFolder("clone/node_modules"));
-    const packed = exec("npm", ["pack", "--ignore-scripts=false", "--silent", "./packages/tools"], inFolder("clone"));
     exec("npm", [
       "install",
       "--global",
       "--prefer-offline",
       "--prefix",
       inFolder("prefix"),
-      inFolder("clone", packed.trim()),
+      tarballsIn(folder.path).tools,
     ]);
     expect(fs.readdirSync(inFolder("prefix/lib/node_modules/etcd-ts-tools/dist/deploy"))).toContain(
       "etcd-backup.service",

@@ -6,7 +6,7 @@ export { isLocalMessage, messageTypeName } from "./messages.ts";
 export { ConfChangeError } from "./confchange/changer.ts";
 export { RawNode } from "./raw-node.ts";
 export { type LeaderState, RepairingNode } from "./repairing-node.ts";
-export { MemoryStorage, emptyConfState, snapshotIndex } from "./storage.ts";
+export { MemoryStorage, emptyConfState } from "./storage.ts";
 export {
   isLocalThread,
   LOCAL_APPEND_THREAD,

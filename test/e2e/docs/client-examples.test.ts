@@ -1,5 +1,5 @@
 /**
- * Packs the client library with npm, then compiles and runs every TypeScript example in its docs against that package.
+ * Compiles and runs every TypeScript example in the docs of the client library against its npm package.
  * The examples are the code blocks, and the code spans in a table's last column if it is headed `@etcd-ts/client`. An
  * example may use `client` and the library's exports without declaring them.
  * `console.log(...); // text` must print that text.
@@ -11,6 +11,7 @@ import { expect, it } from "vitest";
 import * as library from "@etcd-ts/client";
 import { codeBlocks } from "../harness/doc-blocks.ts";
 import { Member, repoRoot, temporaryFolder } from "../harness/processes.ts";
+import { tarballsIn } from "../harness/tarballs.ts";
 
 const PAGES = ["packages/client/README.md", "docs/coming-from-etcd3.md"];
 const TIME_LIMIT_MS = 240_000;
@@ -51,14 +52,9 @@ it("every example of the client's pages compiles strictly and runs with the pack
     if (status !== 0) throw new Error(`${command} ${args.join(" ")} failed:\n${stdout}\n${stderr}`);
     return stdout;
   };
-  const packed = run(
-    "npm",
-    ["pack", "--silent", "--ignore-scripts=false", "--pack-destination", folder.path],
-    `${repoRoot}/packages/client`,
-  );
   const modules = path.join(folder.path, "node_modules");
   fs.mkdirSync(`${modules}/@etcd-ts/client`, { recursive: true });
-  run("tar", ["-xzf", packed.trim(), "-C", `${modules}/@etcd-ts/client`, "--strip-components", "1"]);
+  run("tar", ["-xzf", tarballsIn(folder.path).client, "-C", `${modules}/@etcd-ts/client`, "--strip-components", "1"]);
   for (const name of ["@grpc", "@types"]) {
     fs.symlinkSync(path.join(repoRoot, "node_modules", name), path.join(modules, name), "junction");
   }
