@@ -21,7 +21,7 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/backup/{model,year}.test.ts",
   "test/e2e/client/long-waits.test.ts",
   "test/e2e/cluster/{audit,auto-defrag,cluster,corruption,damage,lagging}.test.ts",
-  "test/e2e/interop/{apply-rules,churn,mixed,mixed-versions,upgrade}.test.ts",
+  "test/e2e/interop/{apply-rules,churn,main-job-other-tools,mixed,mixed-versions,upgrade}.test.ts",
   "test/e2e/kubernetes/{deletions,rescue}.test.ts",
   "test/e2e/power/power.test.ts",
   "test/e2e/server/{failpoints,hostile-content,long-writes,overload,torment}.test.ts",

@@ -16,6 +16,7 @@ type State = Awaited<ReturnType<typeof stateAt>>;
 
 /** About a third of the data set is history, so a defragmentation after a compaction leaves less than this share. */
 const SHARE_LEFT_MAX = 0.8;
+const LATEST = 0;
 
 /** Values are hashed, so that a failure prints a readable difference. */
 async function keysAt({ ctl, urls }: Cluster, revision: number, bin?: string): Promise<unknown[]> {
@@ -97,7 +98,7 @@ async function migrate({ cwd, utl }: Cluster, { server }: Programs): Promise<voi
 }
 
 /** Damages the log of a member, follows the advice of `verify`, and restores all members from its result. */
-async function salvage(cluster: Cluster, state: State): Promise<void> {
+async function salvage(cluster: Cluster, keys: readonly unknown[]): Promise<void> {
   const { cwd, utl, initial, names } = cluster;
   const wal = path.join(cwd, "new-1/member/wal");
   for (const name of fs.readdirSync(wal))
@@ -112,7 +113,8 @@ async function salvage(cluster: Cluster, state: State): Promise<void> {
       await utl("snapshot", "restore", "salvaged.db", "--all", initial, "--data-dir=all");
       for (const [i, name] of names.entries()) fs.renameSync(`${cwd}/all/${name}`, `${cwd}/salvaged-${i}`);
       await using _members = await cluster.start("salvaged", undefined);
-      await expectServed(cluster, state);
+      expect(await keysAt(cluster, LATEST)).toEqual(keys);
+      await put(cluster);
     },
   });
 }
@@ -125,10 +127,11 @@ export async function mainJob(programs: Programs): Promise<void> {
   for (const i of cluster.urls.keys()) await cluster.utl("defrag", `--data-dir=new-${i}`);
   expectShrunk(sizes, databaseSizes(cluster, "new", programs.server === ourBin ? "db.lmdb" : "db"));
   await migrate(cluster, programs);
-  {
-    await using _members = await cluster.start("new", undefined);
-    await expectServed(cluster, state);
-  }
+  await using members = await cluster.start("new", undefined);
+  await expectServed(cluster, state);
   // Advice runs with the tools of the checkout.
-  if (programs.tools === ourBin) await salvage(cluster, state);
+  if (programs.tools !== ourBin) return;
+  const keys = await keysAt(cluster, LATEST);
+  await members.stop();
+  await salvage(cluster, keys);
 }
