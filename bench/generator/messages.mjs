@@ -27,7 +27,7 @@ export function message(...fields) {
   return Buffer.concat(parts);
 }
 
-export const put = ({ key, value, lease }) => message([1, key], [2, value], [3, lease]);
+export const put = ({ key, value, lease = undefined }) => message([1, key], [2, value], [3, lease]);
 
 export const range = (request) =>
   message(
@@ -59,7 +59,7 @@ export function guardedPut({ key, value, lease, modRevision }) {
 
 export const txnOfPuts = (puts) => message(...puts.map((one) => [2, requestOp(2, put(one))]));
 
-export const watchCreate = ({ key, rangeEnd, startRevision, prevKv }) =>
+export const watchCreate = ({ key, rangeEnd, startRevision = undefined, prevKv = undefined }) =>
   message([1, message([1, key], [2, rangeEnd], [3, startRevision], [6, prevKv])]);
 /** Asks for the progress of all watchers of a stream. */
 export const watchProgress = () => message([3, Buffer.alloc(0)]);

@@ -55,7 +55,8 @@ export async function paced({ endpoints, pids, perSecond, seconds, keys, valueBy
   for (let i = 0; i < count; i++) {
     await until((i * 1000) / perSecond);
     const sentAtMs = performance.now();
-    const call = links[i % links.length].call(paths.put, put({ key: keyName(PREFIX, i % keys), value }));
+    const link = /** @type {typeof links[number]} */ (links[i % links.length]);
+    const call = link.call(paths.put, put({ key: keyName(PREFIX, i % keys), value }));
     calls.push(
       call.then(
         () => latencies.add(performance.now() - sentAtMs),

@@ -17,8 +17,9 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 });
 ensure();
 exitOnSignals();
-const bin = path.resolve(values.checkout, "bin");
-const { version: release } = JSON.parse(fs.readFileSync(path.join(values.checkout, "package.json"), "utf8"));
+const checkout = String(values.checkout);
+const bin = path.resolve(checkout, "bin");
+const { version: release } = JSON.parse(fs.readFileSync(path.join(checkout, "package.json"), "utf8"));
 const { record, scriptNames, writeInputs } = await importBundled("test/promises/transcripts/record.ts");
 if (values.inputs) await writeInputs(bin);
 for (const name of selectScenarios(positionals, scriptNames())) {

@@ -16,5 +16,7 @@ ensure();
 exitOnSignals();
 const { runTrial, SCENARIOS } = await importBundled("test/e2e/systemd/run.ts");
 process.exit(
-  (await runTrial(selectScenarios(positionals, SCENARIOS), values.debian && path.resolve(values.debian))) ? 0 : 1,
+  (await runTrial(selectScenarios(positionals, SCENARIOS), values.debian && path.resolve(String(values.debian))))
+    ? 0
+    : 1,
 );

@@ -74,7 +74,7 @@ export const applyRules = (text: string, rules: readonly Rule[] = []): string =>
   rules.reduce((result, [pattern, to, flags = "gm"]) => result.replace(new RegExp(pattern, flags), to), text);
 
 function selectLines(output: string, { keep, unorder, sort, uniq }: Comparison): string {
-  let text = keep ? output.replace(/(.*)\n?/g, (all, line) => (line && line.match(keep) ? all : "")) : output;
+  let text = keep ? output.replace(/(.*)\n?/g, (all, line) => (line !== "" && line.match(keep) ? all : "")) : output;
   if (unorder) text = inFixedOrder(text);
   if (sort) text = sortedLines(text);
   return uniq ? text.replace(/^(.*\n)\1+/gm, "$1") : text;

@@ -15,9 +15,12 @@ const FOLDERS = [
   "server/src/salvage",
   "server/src/etcdserver",
 ];
-const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-])/g;
+/** Leaves out decrements and the variables of CSS. */
+const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-]|\.[\w#]|":)/g;
 /** Flags of other programs. */
-const FOREIGN: readonly string[] = [];
+const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--wait"];
+/** A family of flags, a field of the web page, and a mistake in a message of etcd. */
+const OTHER_WORDS = ["--keep", "--time", "--revision-bump"];
 
 const tools: Readonly<Record<string, AnyCommand>> = { etcdctl: etcdctl(), etcdutl: etcdutl() };
 const sources = FOLDERS.map((folder) => path.join(repoRoot, "packages", folder))
@@ -32,7 +35,7 @@ const flagsOf = (command: AnyCommand): unknown[] => [
 
 test("every flag in a text exists", () => {
   const ofServer = flagSpecs.map(({ name }) => `--${name}`);
-  const known = new Set([...Object.values(tools).flatMap(flagsOf), ...ofServer, ...FOREIGN]);
+  const known = new Set([...Object.values(tools).flatMap(flagsOf), ...ofServer, ...FOREIGN, ...OTHER_WORDS]);
   const unknown = sources.flatMap(({ file, code }) =>
     (code.match(FLAG) ?? []).filter((flag) => !known.has(flag)).map((flag) => `${file}: ${flag}`),
   );

@@ -1,6 +1,5 @@
 /** Three members with TLS and authentication, which can be restored and started again under another name. */
 import fs from "node:fs";
-import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { Authority } from "../harness/certificates.ts";
 import { allocateMembers } from "../harness/cluster.ts";
