@@ -6,7 +6,7 @@ import { expect, it } from "vitest";
 import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { runCounted } from "./meter.ts";
 
-const VALUES = { count: 4, bytes: 1e6 };
+const VALUES = { count: 4, bytes: 5e5 };
 
 it.skipIf(process.platform !== "linux")("deletions and revert read old gaps of a backup only on request", async () => {
   using folder = temporaryFolder("gaps");
@@ -23,6 +23,8 @@ it.skipIf(process.platform !== "linux")("deletions and revert read old gaps of a
   async function backUpAfterGap(): Promise<void> {
     for (const value of ["1", "2"]) await client.put("/tick", value);
     await client.kv.compact((await client.put("/tick", "3")).modRevision, { physical: true });
+    // Free pages would make the later bases larger.
+    await client.maintenance.defragment();
     expect((await ctl(`backup run ${repository} --once`)).code).toBe(0);
   }
   async function bytesReadAfterLossOf(key: string) {
