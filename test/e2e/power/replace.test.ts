@@ -6,7 +6,11 @@ import { dataDirPaths } from "../../../packages/server/src/storage/data-dir/data
 import { restoreSnapshot, verifyDataDir } from "../../../packages/server/src/storage/offline/index.ts";
 import { findOldMember, replaceMember } from "../../../packages/server/src/storage/offline/replace.ts";
 import { digestOf, hasWhole } from "../../../packages/server/src/storage/testing/kept-member.ts";
-import { restoreOptions, writeSnapshotFile } from "../../../packages/server/src/storage/testing/small-members.ts";
+import {
+  plain,
+  restoreOptions,
+  writeSnapshotFile,
+} from "../../../packages/server/src/storage/testing/small-members.ts";
 import { Random } from "../harness/traffic.ts";
 import { Disks, readLog } from "./disk.ts";
 import { fastFolder, mountUnsupportedReason, RecordedMount } from "./mount.ts";
@@ -23,7 +27,12 @@ it.skipIf(mountUnsupportedReason()).each(["", "log"])(
     const folder = fs.mkdtempSync(path.join(fastFolder, "replace-"));
     using _removal = { [Symbol.dispose]: () => fs.rmSync(folder, { recursive: true, force: true }) };
     const optionsIn = (root: string) =>
-      restoreOptions(folder, { backend: "bbolt", dataDir: `${root}/data`, walDir: log && `${root}/${log}` });
+      restoreOptions(folder, {
+        files: plain(),
+        backend: "bbolt",
+        dataDir: `${root}/data`,
+        walDir: log && `${root}/${log}`,
+      });
     const pathsIn = (root: string) => dataDirPaths(`${root}/data`, optionsIn(root).walDir);
     const record = async () => {
       await using mount = await RecordedMount.open(folder);

@@ -174,14 +174,15 @@ describe("a fault at any step of", () => {
         const options = restoreOptions(folder, { backend: "bbolt", walDir: wal && path.join(folder, wal) });
         const paths = dataDirPaths(options.dataDir, options.walDir);
         await writeSnapshotFile(options.snapshotPath);
+        await restoreSnapshot({ ...options, files: plain() });
+        const restored = digestOf(paths);
         let old = "";
         const check = async (place: string) => {
           expect(hasWhole(paths, old), place).toBe(true);
           expect(findOldMember(options, 0)?.database, place).toBeDefined();
           await replaceMember({ ...options, files: plain() }, 0);
           expect(hasWhole(paths, old), place).toBe(true);
-          expect(digestOf(paths), place).not.toBe(old);
-          expect((await verifyDataDir(options)).verdict, place).toBe("clean");
+          expect(digestOf(paths), place).toBe(restored);
           expect(fs.readdirSync(folder, { recursive: true }).join(), place).not.toContain(".restoring");
         };
         return {
@@ -191,7 +192,10 @@ describe("a fault at any step of", () => {
             await restoreSnapshot({ ...options, initialClusterToken: "old", files: plain() });
             old = digestOf(paths);
           },
-          attempt: async (files) => void (await replaceMember({ ...options, files }, 0)),
+          attempt: async (files) =>
+            void (await replaceMember({ ...options, files }, 0).catch((error: Error) =>
+              Promise.reject(error.cause ?? error),
+            )),
         };
       };
       expect(await atEveryStep(trial, ["kill", "ENOSPC"])).toBeGreaterThan(20);

@@ -155,12 +155,13 @@ export class MemberSwap {
     const hasLog = this.#segments().length > 0;
     if (leaving.length > 0 || hasLog) {
       await files.rename(path.dirname(this.#logCopy), this.kept);
+      await files.syncDirectory(this.#home);
       for (const name of leaving) {
         const target = name === "wal" && hasLog ? "wal.unused" : name;
         await files.rename(path.join(memberDir, name), path.join(this.kept, target));
       }
       // The log may be on another disk, so only a sync orders its changes with those of this one.
-      for (const dir of [this.kept, this.#home]) await files.syncDirectory(dir);
+      await files.syncDirectory(this.kept);
     }
     for (const name of namesIn(walDir).filter(isLogFile)) await files.remove(path.join(walDir, name));
     for (const name of namesIn(fresh.walDir))
