@@ -30,15 +30,24 @@ export function keepAliveOptions(settings: Settings): ChannelOptions {
   };
 }
 
-/** Destroys the socket once it has been silent for the interval of the pings and their timeout. */
+/**
+ * Destroys the socket once it has owed an answer for the interval of the pings and their timeout. The time between
+ * calls counts too. But no pings are sent then, so a call in progress is cut off only after calls have waited that long.
+ */
 export function destroyWhenDead(socket: Socket, settings: Settings, hasCalls: () => boolean): void {
   if (pingIntervalMs(settings) === 0) return;
   const silentMsMax = pingIntervalMs(settings) + (settings.keepAliveTimeoutMs ?? KEEP_ALIVE_TIMEOUT_MS);
-  let [bytesRead, silentMs] = [0, 0];
+  let [bytesRead, bytesWritten, silentMs, waitedMs] = [0, socket.bytesWritten, 0, 0];
   const timer = setInterval(() => {
-    if (socket.bytesRead !== bytesRead) [bytesRead, silentMs] = [socket.bytesRead, 0];
-    else if (settings.keepAliveWithoutCalls || hasCalls()) silentMs += TICK_MS;
-    if (silentMs > silentMsMax) socket.destroy();
+    const isWaiting = settings.keepAliveWithoutCalls || hasCalls();
+    if (socket.bytesRead !== bytesRead) [silentMs, waitedMs] = [0, 0];
+    else {
+      // A call may have begun and timed out between two ticks.
+      if (isWaiting || silentMs > 0 || socket.bytesWritten !== bytesWritten) silentMs += TICK_MS;
+      if (isWaiting) waitedMs += TICK_MS;
+    }
+    ({ bytesRead, bytesWritten } = socket);
+    if ((isWaiting ? waitedMs : silentMs) > silentMsMax) socket.destroy();
   }, TICK_MS).unref();
   socket.once("close", () => clearInterval(timer));
 }

@@ -28,14 +28,12 @@ export class Lock {
 
   /**
    * Runs `work` while holding the lock, and returns its result. Throws SessionExpired if the lock was lost before
-   * `work` ended, or if the cluster does not confirm within the TTL that it was held. The `options` limit
-   * the wait for the lock, not the work.
+   * `work` ended or released it, or if the cluster does not confirm within the TTL that it was held. The `options`
+   * limit the wait for the lock, not the work.
    */
   async do<T>(work: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
     await using lock = await this.acquire(options);
-    const result = await work(lock);
-    await lock.confirm();
-    return result;
+    return await lock.guard(work);
   }
 
   /** Waits for the lock. The caller must release it, for example with `await using`. */
@@ -61,22 +59,35 @@ export class Lock {
 
 /** A lock that this process holds. */
 export class HeldLock implements AsyncDisposable {
+  /** Aborted when the lock is released or lost: its lease was revoked or not renewed in time, or its key was deleted. */
+  declare readonly signal: AbortSignal;
   readonly #session: Session;
   readonly #mutex: Mutex;
+  #isGuarding = false;
+  #confirmed: Promise<void> | undefined;
 
   constructor(session: Session, mutex: Mutex) {
     this.#session = session;
     this.#mutex = mutex;
+    // An own property, so that `{ ...lock }` has it. A getter, because the first read opens a watch.
+    Object.defineProperty(this, "signal", { enumerable: true, configurable: true, get: () => mutex.signal });
   }
 
-  /** Aborted when the lock is released or lost: its lease was revoked or not renewed in time, or its key was deleted. */
-  get signal(): AbortSignal {
-    return this.#mutex.signal;
+  /** Runs `work`. Throws SessionExpired unless the lock was held until `work` ended or released it. @internal */
+  async guard<T>(work: (lock: HeldLock) => Promise<T> | T): Promise<T> {
+    this.#isGuarding = true;
+    try {
+      const result = await work(this);
+      await this.#confirm();
+      return result;
+    } finally {
+      this.#isGuarding = false;
+    }
   }
 
-  /** Throws SessionExpired unless the cluster confirms that the lock has been held until now. @internal */
-  confirm(): Promise<void> {
-    return this.#mutex.confirm();
+  #confirm(): Promise<void> {
+    this.#confirmed ??= this.#mutex.confirm();
+    return this.#confirmed;
   }
 
   /**
@@ -88,8 +99,9 @@ export class HeldLock implements AsyncDisposable {
   }
 
   /** Releases the lock. If the cluster is unreachable, waits until the lock has expired. */
-  release(): Promise<void> {
-    return this.#session.close().catch(() => {});
+  async release(): Promise<void> {
+    if (this.#isGuarding) await this.#confirm().catch(() => {});
+    await this.#session.close().catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -86,3 +86,9 @@ it("JSON.stringify() writes an entry with its key, text and lease", () => {
   const entry = new Entry(KeyValue.create({ key: Buffer.from("k"), value: Buffer.from("v"), lease: 2n ** 62n }));
   expect(JSON.parse(JSON.stringify(entry))).toMatchObject({ key: "k", text: "v", lease: "4611686018427387904" });
 });
+
+it("connect() ignores the program's own settings, also those named like the options of a call", async () => {
+  const settings = { prefix: "/shop/", limit: "none", lease: 30, timeoutMs: null, signal: "SIGTERM", wait: "5s" };
+  await using own = await connect({ ...settings, endpoints: fake.endpoint, tls: untyped(settings) });
+  expect(own.endpoints).toEqual([fake.endpoint]);
+});

@@ -123,7 +123,9 @@ export function endpointList(endpoints: string | readonly string[]): string[] {
 
 /** Checks TLS options, and converts PEM text to bytes. */
 function checkedTls(tls: TlsOptions): TlsOptions {
-  const own = { ...checked(tls) };
+  const { skipVerify, serverName, reload } = tls;
+  checked({ skipVerify, serverName, reload });
+  const own = { ...tls };
   for (const name of ["ca", "cert", "key"] as const) {
     const value: unknown = tls[name];
     if (isString(value) && value.includes("-----BEGIN")) own[name] = Buffer.from(value);
@@ -136,5 +138,20 @@ function checkedTls(tls: TlsOptions): TlsOptions {
 export function checkedClientOptions(given: ConnectOptions, defaultEndpoint: string): ClientOptions {
   const options: ConnectOptions = isString(given) || Array.isArray(given) ? { endpoints: given } : given;
   const endpoints = endpointList(options.endpoints ?? defaultEndpoint);
-  return checkedLoosely({ ...options, endpoints, tls: options.tls && checkedTls(options.tls) });
+  // A program may pass all of its settings, in which `prefix` or `limit` mean something else than in a call.
+  return checkedLoosely({
+    endpoints,
+    tls: options.tls && checkedTls(options.tls),
+    username: options.username,
+    password: options.password,
+    token: options.token,
+    dialTimeoutMs: options.dialTimeoutMs,
+    keepsTrying: options.keepsTrying,
+    keepAliveTimeMs: options.keepAliveTimeMs,
+    keepAliveTimeoutMs: options.keepAliveTimeoutMs,
+    keepAliveWithoutCalls: options.keepAliveWithoutCalls,
+    sendBytesMax: options.sendBytesMax,
+    receiveBytesMax: options.receiveBytesMax,
+    onAttemptFailed: options.onAttemptFailed,
+  } satisfies Record<keyof ClientOptions, unknown>);
 }

@@ -7,8 +7,8 @@ import { pathToFileURL } from "node:url";
 import { type Client, connect, Election, Mutex, putOp, type Session } from "@etcd-ts/client";
 import fc from "fast-check";
 import { rolldown } from "rolldown";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { httpGet, Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
 
 const SEED = Number(process.env["ETCD_TS_SEED"] ?? 1);
 const folder = temporaryFolder("lost-locks");
@@ -67,17 +67,35 @@ describe.each(Object.entries(LOSSES))("if %s", (name, lose) => {
   });
 });
 
-it("a holder that first looks at its signal after a loss sees it", async () => {
-  await using session = await client.session();
-  const watchers = async () =>
-    Number(/^etcd_debugging_mvcc_watcher_total (\d+)/m.exec(await httpGet(`${member.clientUrl}/metrics`))?.[1]);
-  await until("no watch is left", async () => (await watchers()) === 0);
+it("a holder that first looks at its signal after a loss sees it, and has opened no watch", async () => {
+  await using own = await connect({ endpoints: member.endpoint });
+  await using session = await own.session();
   const mutex = new Mutex(session, "late");
   await mutex.lock();
-  await until("the key is watched", async () => (await watchers()) === 1);
+  const [calls, watches] = [vi.spyOn(own, "call"), vi.spyOn(own.kv, "watch")];
+  const hasRead = (count: number) => calls.mock.settledResults.some(({ value }) => value?.count === count);
+  await until("the key is read", () => hasRead(1));
   await client.delete(mutex.key ?? "");
-  await until("the watch has ended", async () => (await watchers()) === 0);
+  await until("the key is missed", () => hasRead(0));
   expect(mutex.signal.aborted).toBe(true);
+  expect(watches).not.toHaveBeenCalled();
+});
+
+it("a copy of a held lock has its signal", async () => {
+  await using lock = await client.lock("copied").acquire();
+  const { signal } = { ...lock };
+  expect(signal.aborted).toBe(false);
+  await lock.release();
+  expect(signal.aborted).toBe(true);
+});
+
+it("do() lets a job release its lock early, unless the lock was lost before", async () => {
+  expect(await client.lock("early").do((lock) => lock.release().then(() => "done"))).toBe("done");
+  const job = client.lock("early").do(async (lock) => {
+    await LOSSES["its key is deleted"]("early");
+    await lock.release();
+  });
+  await expect(job).rejects.toMatchObject({ kind: "SessionExpired" });
 });
 
 it("timeoutMs ends the wait for a lock or an election, and removes the key", async () => {

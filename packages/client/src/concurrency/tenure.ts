@@ -6,8 +6,14 @@ import { type Holder, waitDelete } from "./holder.ts";
 
 /** Interval at which the key is read while the server refuses to watch it. */
 const POLL_MS = 1_000;
-/** The key is watched after this time at the latest, so that a late first look at the signal sees a loss. */
-const UNWATCHED_MS = 100;
+/** A key that is not watched is read at growing intervals, so that a late first look at the signal sees a loss. */
+const CHECK_MS_MIN = 250;
+const CHECK_MS_MAX = 5_000;
+const CHECK_GROWTH = 1.25;
+/** The intervals also grow with the number of such keys, so that a process sends about 20 of these reads a second at most. */
+const CHECK_MS_PER_KEY = 50;
+
+const unwatched = new Set<Tenure>();
 
 interface OwnKey {
   readonly key: Uint8Array;
@@ -15,7 +21,7 @@ interface OwnKey {
 }
 
 /**
- * Ends when the key is deleted, the session is lost, or the owner gives the key up. A short tenure whose
+ * Ends when the key is deleted, the session is lost, or the owner gives the key up. A tenure whose
  * {@link signal} is not used costs the member no watch.
  */
 export class Tenure {
@@ -24,7 +30,7 @@ export class Tenure {
   readonly #lostKind: ErrorKind;
   readonly #over = new AbortController();
   readonly #onSessionLost = (): void => this.end();
-  readonly #timer: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
   #isWatched = false;
 
   /** `lostKind` is the kind of the error with which the signal is aborted. */
@@ -33,8 +39,24 @@ export class Tenure {
     this.#own = own;
     this.#lostKind = lostKind;
     removeListenerLimit(this.#over.signal);
-    // Without a session, nothing might end the watch, which would keep the process running.
-    if (holder.lostSignal) this.#timer = setTimeout(() => this.#listen(), UNWATCHED_MS);
+    // Without a session, nothing might end the reads.
+    if (!holder.lostSignal) return;
+    unwatched.add(this);
+    this.#checkAfter(CHECK_MS_MIN);
+    this.#followSession();
+  }
+
+  #checkAfter(intervalMs: number): void {
+    const check = async (): Promise<void> => {
+      await this.#readKey();
+      if (unwatched.has(this)) this.#checkAfter(Math.min(intervalMs * CHECK_GROWTH, CHECK_MS_MAX));
+    };
+    this.#timer = setTimeout(() => void check(), Math.max(intervalMs, unwatched.size * CHECK_MS_PER_KEY)).unref();
+  }
+
+  #stopChecks(): void {
+    unwatched.delete(this);
+    clearTimeout(this.#timer);
   }
 
   /** Returns the tenure of a key: `current` if it has the same key and has not ended, or else a new one. */
@@ -52,7 +74,7 @@ export class Tenure {
   #listen(): void {
     if (this.#isWatched) return;
     this.#isWatched = true;
-    this.#followSession();
+    this.#stopChecks();
     void this.#watch();
   }
 
@@ -61,14 +83,13 @@ export class Tenure {
    * been blocked, and a watch may lag. While the cluster is unavailable, waits until the session is lost.
    */
   async confirm(): Promise<void> {
-    this.#followSession();
     await this.#readKey();
     this.#over.signal.throwIfAborted();
   }
 
   end(cause?: unknown): void {
     if (this.#over.signal.aborted) return;
-    clearTimeout(this.#timer);
+    this.#stopChecks();
     this.#holder.lostSignal?.removeEventListener("abort", this.#onSessionLost);
     this.#over.abort(Object.assign(new EtcdError(this.#lostKind), cause === undefined ? {} : { cause }));
   }
