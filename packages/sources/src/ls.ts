@@ -37,17 +37,21 @@ export interface LsOptions {
   readonly separator: Uint8Array;
   readonly depth: number;
   readonly isLong: boolean;
-  readonly format: "lines" | "tree" | "json";
+  readonly format: "lines" | "tree" | keyof typeof DATA_LAYOUTS;
   /** 0 is the latest. */
   readonly revision: number;
 }
+
+/** A listing is printed as it is read, so it has its own layouts. */
+const DATA_LAYOUTS = { json: jsonLayout, jsonl: jsonLayout, yaml: yamlLayout };
+const isData = (format: string): format is keyof typeof DATA_LAYOUTS => Object.hasOwn(DATA_LAYOUTS, format);
 
 /** Reads {@link lsFlags} and `-w`. @throws ExitError */
 export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions {
   const separator = toBytes(flags.string("separator"));
   if (separator.length === 0) throw badArgs("--separator must not be empty");
   const format = flags.string("write-out");
-  if (!["simple", "table", "json"].includes(format)) {
+  if (!isData(format) && !["simple", "table"].includes(format)) {
     throw new ExitError(BAD_FEATURE, `${format} not supported as output format`);
   }
   const isTree = flags.bool("tree");
@@ -57,7 +61,7 @@ export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions
     separator,
     depth: (isDeep && !flags.changed("depth") ? 0 : flags.number("depth")) || Number.POSITIVE_INFINITY,
     isLong: flags.bool("long"),
-    format: format === "json" ? "json" : isTree ? "tree" : "lines",
+    format: isData(format) ? format : isTree ? "tree" : "lines",
     revision,
   };
 }
@@ -82,7 +86,7 @@ export async function printListing(
   const { format, isLong } = options;
   const { prefix, revision, namesake } = await resolve(source, options);
   using out = new HeldOutput(io.out);
-  const layout = format === "json" ? jsonLayout(out) : textLayout(out, { ...options, prefix }, colors);
+  const layout = isData(format) ? await DATA_LAYOUTS[format](out) : textLayout(out, { ...options, prefix }, colors);
   let count = 0;
   const add = async (entries: readonly Entry[], at: number): Promise<void> => {
     layout.add(isLong ? await measure(source, entries, at) : entries, at);
@@ -94,7 +98,7 @@ export async function printListing(
   }
   layout.end();
   out.release();
-  if (count > 0 || format === "json") return;
+  if (count > 0 || isData(format)) return;
   if (/[*?[]/.test(fromBytes(prefix))) {
     io.err.write("No keys found. ls takes a prefix; to search by a glob, use `etcdctl get --match`.\n");
   } else if (isPerson(io)) io.err.write("No keys found.\n");
@@ -122,20 +126,37 @@ async function resolve(
   return { prefix: folder, ...at, namesake: stored && { key: prefix, stored } };
 }
 
+const objectOf = ({ key, stored, size }: Row) =>
+  stored
+    ? {
+        key: jsonBytes(key),
+        size,
+        create_revision: stored.createRevision,
+        mod_revision: stored.modRevision,
+        version: stored.version,
+        lease: stored.lease === 0n ? undefined : hex16(stored.lease),
+      }
+    : { key: jsonBytes(key), folder: true, keys: size };
+
+async function yamlLayout(out: Pick<Output, "write">): Promise<Layout> {
+  const { yamlText } = await import("@etcd-ts/kubernetes/yaml");
+  let hasStarted = false;
+  let hasEntries = false;
+  return {
+    add(rows, revision) {
+      if (!hasStarted) out.write(`revision: ${revision}\nentries:`);
+      hasStarted = true;
+      if (rows.length === 0) return;
+      out.write((hasEntries ? "" : "\n") + terminalJson(yamlText(rows.map(objectOf))));
+      hasEntries = true;
+    },
+    end: () => out.write(hasEntries ? "" : " []\n"),
+  };
+}
+
 function jsonLayout(out: Pick<Output, "write">): Layout {
   let hasStarted = false;
   let hasEntries = false;
-  const objectOf = ({ key, stored, size }: Row) =>
-    stored
-      ? {
-          key: jsonBytes(key),
-          size,
-          create_revision: stored.createRevision,
-          mod_revision: stored.modRevision,
-          version: stored.version,
-          lease: stored.lease === 0n ? undefined : hex16(stored.lease),
-        }
-      : { key: jsonBytes(key), folder: true, keys: size };
   return {
     add(rows, revision) {
       if (!hasStarted) out.write(`{"revision":${revision},"entries":[`);

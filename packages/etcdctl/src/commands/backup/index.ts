@@ -2,7 +2,7 @@ import { badArgs, flag, longDuration, onlyArgument, readerFlags, storeFlag } fro
 import { command } from "../../context.ts";
 import { givenFlags, runEtcdutl } from "../../etcdutl.ts";
 import { keepFlags } from "./flags.ts";
-import { isJson } from "./format.ts";
+import { reportPrinter } from "./format.ts";
 import { backupRestore } from "./restore.ts";
 
 const repositoryOf = (name: string, args: readonly string[]): string =>
@@ -72,7 +72,11 @@ const backupStatus = () =>
       const maxAgeMs = flags.milliseconds("max-age");
       if (maxAgeMs <= 0) throw badArgs("--max-age must be positive");
       const place = { location: repositoryOf("status", args), s3Endpoint: flags.string("s3-endpoint") };
-      await (await import("./status.ts")).printStatus(io, { ...place, maxAgeMs, isJson: isJson(context) });
+      await (await import("./status.ts")).printStatus(io, {
+        ...place,
+        maxAgeMs,
+        printer: await reportPrinter(context),
+      });
     });
 
 const backupVerify = () =>

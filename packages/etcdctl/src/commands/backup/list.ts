@@ -13,8 +13,9 @@ import {
   timesOf,
   timeText,
 } from "@etcd-ts/backup";
+import type { Json } from "../../go/json.ts";
 import type { CommandContext } from "../../context.ts";
-import { isJson } from "./format.ts";
+import { reportPrinter } from "./format.ts";
 
 /** Runs from cron leave one period each. */
 const PERIODS_LISTED_MAX = 6;
@@ -32,10 +33,10 @@ function gapAfter(repository: Repository, catalog: Catalog, span: Span): string 
 
 export async function listBackup(context: CommandContext, location: string): Promise<void> {
   const { flags, io } = context;
-  const wantsJson = isJson(context);
+  const printer = await reportPrinter(context);
   const repository = await Repository.open({ location, s3Endpoint: flags.string("s3-endpoint") });
   const catalog = await readCatalog(repository);
-  if (wantsJson) io.out.write(`${JSON.stringify(jsonOf(repository, catalog))}\n`);
+  if (!printer.isForPeople) printer.print("report", { text: "", json: jsonOf(repository, catalog) });
   else {
     const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
     if (io.out.isTerminal) io.out.write(timeline(catalog.spans, Date.now(), io.out.columns ?? 80, colors));
@@ -57,21 +58,26 @@ export async function listBackup(context: CommandContext, location: string): Pro
     throw exitSilently(ERROR);
 }
 
-function jsonOf(repository: Repository, catalog: Catalog): object {
+function jsonOf(repository: Repository, catalog: Catalog): Json {
   const { spans, writer } = catalog;
   return {
     encrypted: repository.isEncrypted,
-    writer: writer ? { running: isAlive(writer), host: writer.host, lastSeen: new Date(writer.aliveMs) } : null,
+    writer: writer
+      ? { running: isAlive(writer), host: writer.host, lastSeen: new Date(writer.aliveMs).toJSON() }
+      : null,
     ranges: spans.map((span) => ({
       chain: span.chain,
       clusterId: span.bases[0]!.clusterId,
       firstRevision: span.firstRevision,
       lastRevision: span.lastRevision,
-      times: timesOf(catalog, span).map(({ sinceMs, untilMs }) => ({ from: new Date(sinceMs), to: new Date(untilMs) })),
+      times: timesOf(catalog, span).map(({ sinceMs, untilMs }) => ({
+        from: new Date(sinceMs).toJSON(),
+        to: new Date(untilMs).toJSON(),
+      })),
       bases: span.bases.map(({ snapshot, revision, timeMs, reason }) => ({
         object: snapshot.name,
         revision,
-        time: new Date(timeMs),
+        time: new Date(timeMs).toJSON(),
         reason,
       })),
       bytes: bytesOf(span),

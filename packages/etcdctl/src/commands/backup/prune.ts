@@ -1,9 +1,10 @@
 // `backup prune`
 import { hasRule, type Pruned, type PruneOptions, prune, Repository, timeText } from "@etcd-ts/backup";
 import { badArgs, ERROR, exitSilently, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
+import type { Json } from "../../go/json.ts";
 import type { CommandContext } from "../../context.ts";
 import { CALENDAR, warnOfOverridden } from "./flags.ts";
-import { isJson } from "./format.ts";
+import { reportPrinter } from "./format.ts";
 
 /** People count up to three years in months, and beyond that only whole years, up to ten. */
 const mayBeMonths = (count: number): boolean => count <= 36 || (count <= 120 && count % 12 === 0);
@@ -41,7 +42,7 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
   if (!hasRule(options) && droppedChains.length === 0) {
     throw badArgs("say what to keep, for example with --keep-daily=7 or --keep-within=36h");
   }
-  const wantsJson = isJson(context);
+  const printer = await reportPrinter(context);
   const pruned = await prune(await Repository.open({ location, s3Endpoint: flags.string("s3-endpoint") }), options);
   for (const line of pruned.warnings) io.err.write(`Warning: ${terminalText(line)}\n`);
   const reader = pruned.postponedFor;
@@ -49,7 +50,7 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
     const who = `process ${reader.pid} on ${terminalText(reader.host)}`;
     io.err.write(`Warning: ${who} is reading the repository; its data stays until the next prune\n`);
   }
-  io.out.write(wantsJson ? `${JSON.stringify(jsonOf(pruned, options.isDryRun))}\n` : textOf(pruned, options.isDryRun));
+  printer.print("report", { text: textOf(pruned, options.isDryRun), json: jsonOf(pruned, options.isDryRun) });
   if (pruned.hasDamage) throw exitSilently(ERROR);
 }
 
@@ -62,16 +63,16 @@ const keptRanges = ({ remaining }: Pruned) =>
     to: new Date(periods.at(-1)!.untilMs),
   }));
 
-const jsonOf = (pruned: Pruned, dryRun: boolean): object => ({
+const jsonOf = (pruned: Pruned, dryRun: boolean): Json => ({
   dryRun,
   postponed: pruned.postponedFor !== undefined,
   bases: pruned.bases.map(({ base: { timeMs, revision, chain }, keptAs }) => ({
-    time: new Date(timeMs),
+    time: new Date(timeMs).toJSON(),
     revision,
     chain,
     keptAs,
   })),
-  ranges: keptRanges(pruned),
+  ranges: keptRanges(pruned).map((range) => ({ ...range, from: range.from.toJSON(), to: range.to.toJSON() })),
   removedObjects: pruned.postponedFor ? 0 : pruned.objects,
   removedBytes: pruned.postponedFor ? 0 : pruned.bytes,
 });

@@ -12,6 +12,7 @@ import {
   timeText,
 } from "@etcd-ts/backup";
 import { ERROR, exitSilently, formatDuration, type Io, terminalText } from "@etcd-ts/cli";
+import type { Printer } from "../../print/printer.ts";
 import { errorText } from "../../errors.ts";
 
 /** The clocks of two machines may differ by this. */
@@ -19,7 +20,7 @@ const SKEW_MS = 60_000;
 
 export interface StatusOptions extends Place {
   readonly maxAgeMs: number;
-  readonly isJson: boolean;
+  readonly printer: Printer;
 }
 
 const durationText = (ms: number): string => formatDuration(BigInt(Math.round(ms / 1000)) * 1_000_000_000n);
@@ -36,7 +37,6 @@ const UNKNOWN = {
 };
 
 async function read(
-  io: Io,
   options: StatusOptions,
 ): Promise<{ repository: Repository; catalog: Catalog; unusable: string | undefined }> {
   try {
@@ -47,13 +47,13 @@ async function read(
     const isListed = span && base && snapshotProblem(repository, catalog, base) === undefined;
     return { repository, catalog, unusable: isListed ? await quickProblem(repository, span, base) : undefined };
   } catch (error) {
-    if (options.isJson) io.out.write(`${JSON.stringify({ ok: false, problem: errorText(error), ...UNKNOWN })}\n`);
+    options.printer.print("report", { text: "", json: { ok: false, problem: errorText(error), ...UNKNOWN } });
     throw error;
   }
 }
 
 export async function printStatus(io: Io, options: StatusOptions): Promise<void> {
-  const { repository, catalog, unusable } = await read(io, options);
+  const { repository, catalog, unusable } = await read(options);
   const { writer } = catalog;
   const span = catalog.spans.at(-1);
   const endMs = span?.periods.at(-1)?.untilMs;
@@ -62,7 +62,7 @@ export async function printStatus(io: Io, options: StatusOptions): Promise<void>
   const problem = lossOf(repository, catalog, running !== undefined) ?? unusable ?? ageProblem(ageMs, options.maxAgeMs);
   const warnings = [repository.recipientWarning ?? [], problemLines(catalog).filter((line) => line !== problem)].flat();
   for (const line of warnings) io.err.write(`Warning: ${terminalText(line)}\n`);
-  if (options.isJson) {
+  if (!options.printer.isForPeople) {
     const cleanMs = writer?.verified?.cleanMs;
     const json = {
       ok: problem === undefined,
@@ -70,12 +70,12 @@ export async function printStatus(io: Io, options: StatusOptions): Promise<void>
       warnings,
       chain: span?.chain ?? null,
       revision: span?.lastRevision ?? null,
-      time: endMs === undefined ? null : new Date(endMs),
+      time: endMs === undefined ? null : new Date(endMs).toJSON(),
       ageSeconds: ageMs === undefined ? null : Math.max(0, ageMs) / 1000,
-      lastVerified: cleanMs ? new Date(cleanMs) : null,
+      lastVerified: cleanMs ? new Date(cleanMs).toJSON() : null,
       writer: writer ? { running: running !== undefined, host: writer.host, problem: running?.problem ?? null } : null,
     };
-    io.out.write(`${JSON.stringify(json)}\n`);
+    options.printer.print("report", { text: "", json });
   } else {
     const parts = [
       problem,

@@ -1,4 +1,4 @@
-import { BAD_FEATURE, badArgs, ExitError, flag, onlyArgument, terminalText } from "@etcd-ts/cli";
+import { badArgs, flag, onlyArgument, terminalText } from "@etcd-ts/cli";
 import { applyEnvironment } from "../../connect/settings.ts";
 import { command } from "../../context.ts";
 import { contextNamed, contextsPath, readContexts } from "../../contexts/file.ts";
@@ -35,7 +35,7 @@ const contextList = () =>
   command("list")
     .summary("List the contexts, with a star at the current one")
     .examples("etcdctl context list", "etcdctl context list -w json")
-    .run(async ({ command: self, flags, io }, args) => {
+    .run(async ({ command: self, flags, io, printer: openPrinter }, args) => {
       if (args.length > 0) throw badArgs("context list takes no arguments");
       applyEnvironment(self, flags, io);
       const { current, byName } = readContexts(contextsPath(io.env));
@@ -46,15 +46,12 @@ const contextList = () =>
         ...{ name, current: name === used, access: "read-write" },
         ...saved,
       }));
-      const format = flags.string("write-out");
-      if (format === "json") return io.out.write(`${JSON.stringify({ contexts: listed })}\n`);
-      if (format !== "simple" && format !== "table") {
-        throw new ExitError(BAD_FEATURE, `${format} not supported as output format`);
-      }
+      const printer = await openPrinter();
+      if (!printer.isForPeople) return printer.print("report", { text: "", json: { contexts: listed } });
       const rows = listed.map(({ name, current: isUsed, access, endpoints, user = "" }) =>
         [`${name}${isUsed ? " *" : ""}`, endpoints.join(","), user, access].map((cell) => terminalText(cell)),
       );
-      if (format === "simple") return io.out.write(rows.map((row) => `${row.join(", ")}\n`).join(""));
+      if (!printer.isTable) return io.out.write(rows.map((row) => `${row.join(", ")}\n`).join(""));
       const { renderTable } = await import("@etcd-ts/cli/table");
       io.out.write(renderTable({ header: ["name", "endpoints", "user", "access"], rows }, { columns: io.out.columns }));
     });
