@@ -39,11 +39,17 @@ export function serverMetrics(registry: Registry, cluster: Cluster, config: Conf
 }
 
 /** Returns the metrics that are read from the running server. */
-export function serverGauges({ disks: { database, wal }, pendingProposals, quotaBytes }: Server): Family[] {
+export function serverGauges({
+  disks: { database, wal },
+  pendingProposals,
+  quotaBytes,
+  quotaUsedBytes,
+}: Server): Family[] {
   return [
     gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals),
     // Negative without a quota, as in etcd. Alerts divide by it, and would take 0 for a full quota.
     gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes || -1),
+    gauge("etcd_ts_quota_used_bytes", "Size of the database that counts towards the quota.", quotaUsedBytes),
     gauge("etcd_ts_disk_free_bytes", "Free space on the disk of the database.", database.freeBytes),
     gauge(
       "etcd_ts_disk_reserve_bytes",

@@ -564,6 +564,11 @@ export class Server {
     return this.#deps.state.quota.limitBytes;
   }
 
+  /** The size that is compared with the quota. @internal */
+  get quotaUsedBytes(): number {
+    return this.#deps.state.backend.usage.countedBytes;
+  }
+
   /** Free space on the disk of the database. */
   get diskFreeBytes(): number {
     return this.#deps.disk.disks.database.freeBytes;

@@ -25,3 +25,9 @@ test("checkSpace() sees from the voters that a learner can shrink, before it has
   const d = { isLearner: true, status: { dbSize: 99e7, dbSizeInUse: 98e7 }, metrics: [[QUOTA], [QUOTA]] } as const;
   expect(checkSpace(examined({ d }))).toMatchObject([{ next: "etcdutl defrag --data-dir /var/lib/etcd", nextOn: "d" }]);
 });
+
+test("checkSpace() compares the quota with the size that the member counts", () => {
+  const page = [QUOTA, "etcd_ts_quota_used_bytes 85e7"];
+  const b = { status: { dbSize: 148e7, dbSizeInUse: 8e8 }, metrics: [page, page] } as const;
+  expect(checkSpace(examined({ b }))).toMatchObject([{ severity: "notice", text: expect.stringContaining("85% of") }]);
+});

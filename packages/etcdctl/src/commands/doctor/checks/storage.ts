@@ -74,6 +74,8 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
     ];
   });
 
+/** etcd-ts counts only a part of its free space towards the quota. */
+const COUNTED_METRIC = "etcd_ts_quota_used_bytes";
 const FULL = `size > ${FULL_PERCENT}%`;
 const NEARLY_FULL = "size > 80%";
 const MOSTLY_FREE = "free > 200MiB && free > 50%";
@@ -104,18 +106,20 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     if (!member.status) return [];
     const { dbSize: size, dbSizeInUse: used } = member.status.last;
     const quota = quotaOf(member) ?? Number.NaN;
-    const applies = (rule: string): boolean => parseRule(rule)({ size, used, free: size - used, quota });
+    const counted = Math.max(used, member.metrics?.last.value(COUNTED_METRIC) ?? size);
+    const applies = (rule: string, bytes = counted): boolean =>
+      parseRule(rule)({ size: bytes, used, free: bytes - used, quota });
     const finding = { step: "quota", member: member.name, source: "Status: size; metrics page: quota" } as const;
     if (applies(NEARLY_FULL)) {
       const severity = applies(FULL) ? "problem" : "notice";
-      const text = `the database takes ${humanBytes(size)}, ${percent(size, quota)} of its quota (${humanBytes(size - used)} free): at 100% the cluster refuses writes`;
+      const text = `the database takes ${humanBytes(counted)}, ${percent(counted, quota)} of its quota (${humanBytes(counted - used)} free): at 100% the cluster refuses writes`;
       if (!isMostlyFree(member, members))
         return [{ ...finding, cause: "space", severity, ...contentRemedy(member, text) }];
       const next = "etcdctl defrag --cluster --dry-run";
       const remedy = member.isLearner && learnerRemedy(member.name, text);
       return [{ ...finding, cause: "space", severity, text, next, ...remedy }];
     }
-    if (!applies(MOSTLY_FREE)) return [];
+    if (!applies(MOSTLY_FREE, size)) return [];
     const text = `${humanBytes(size - used)} of the database are free, and could be returned to the disk`;
     const next = `etcdctl defrag --cluster --when '${MOSTLY_FREE}' --dry-run`;
     const remedy = member.isLearner && learnerRemedy(member.name, text);
