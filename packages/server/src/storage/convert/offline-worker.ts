@@ -1,7 +1,6 @@
 /** Worker thread of a {@link TaskThread}: runs one task, sends the result and exits. */
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
-import { lowerPriority } from "../../lib/scheduling/low-priority.ts";
 import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
 import { importBolt } from "./import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
@@ -11,7 +10,6 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
     case "sha256":
       return sha256OfFile(request.path, request.bytes);
     case "import":
-      lowerPriority();
       return importBolt(request);
     case "sort":
       return sortRecords(request.path, port);
