@@ -115,7 +115,8 @@ export class BatchRows {
     // Most tables of most batches are already sorted without duplicates, because revisions ascend.
     if (this.#isAscending(rows)) return rows;
     this.#sort(rows, 0);
-    return rows.subarray(0, this.#dropOverwritten(rows));
+    list.count = this.#dropOverwritten(rows);
+    return rows.subarray(0, list.count);
   }
 
   /** Compacts `rows` in place, keeping the last row of each run of equal keys. Returns the number of rows kept. */

@@ -77,8 +77,8 @@ async function writeAsEarlierRelease(file: { path: string; mapSizeBytes: number 
 
 const keyOf = (number: number) => Buffer.from(String(number).padStart(17, "0"));
 
-/** Writes rows in rounds of about 400 kB, and keeps every fourth. */
-async function churn(backend: Backend, sizes: readonly number[], rounds: number): Promise<void> {
+/** Writes rows in rounds of about 400 kB, and keeps `kept` of every four. */
+async function churn(backend: Backend, sizes: readonly number[], rounds: number, kept = 1): Promise<void> {
   const count = Math.ceil((400_000 * sizes.length) / sizes.reduce((sum, size) => sum + size));
   for (let first = 0; first < rounds * count; first += count) {
     const numbers = Array.from({ length: count }, (_, i) => first + i);
@@ -87,7 +87,7 @@ async function churn(backend: Backend, sizes: readonly number[], rounds: number)
     });
     await backend.flush();
     backend.write((tx) => {
-      for (const n of numbers) if (n % 4 > 0) tx.delete("key", keyOf(n));
+      for (const n of numbers) if (n % 4 >= kept) tx.delete("key", keyOf(n));
     });
     await backend.flush();
   }
@@ -108,8 +108,8 @@ it.each([[[200]], [[900]], [[1400]], [[4300]], [[100, 1300, 700, 5000, 1900]]])(
 
 it("the quota counts the gaps between rows, but not the padding of rows that were compacted", async () => {
   await using sparse = await newFile().open();
-  await churn(sparse, [900], 20);
-  expect(sparse.usage.countedBytes).toBeGreaterThan(3 * sparse.sizeInUseBytes());
+  await churn(sparse, [900], 20, 3);
+  expect(sparse.usage.countedBytes).toBeGreaterThan(1.3 * sparse.sizeInUseBytes());
 
   await using padded = await newFile().open();
   padded.write((tx) => {
@@ -132,7 +132,7 @@ it("the quota counts the gaps between rows, but not the padding of rows that wer
 it("a file of release 0.3.0 shows its free space, but takes no more of the quota than it did", async () => {
   const { file, open } = newFile();
   const before = await open();
-  await churn(before, [900], 20);
+  await churn(before, [900], 20, 3);
   await before.close();
   const environment = new Environment({ ...file, noSync: true });
   const { peakBytes } = environment.sizes();
@@ -140,5 +140,5 @@ it("a file of release 0.3.0 shows its free space, but takes no more of the quota
   await environment.close();
   await using backend = await open();
   expect(backend.usage.countedBytes).toBe(countedInUse(peakBytes));
-  expect(backend.sizeBytes()).toBeGreaterThan(2 * backend.usage.countedBytes);
+  expect(backend.sizeBytes()).toBeGreaterThan(1.25 * backend.usage.countedBytes);
 });

@@ -10,6 +10,7 @@ import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { PAGE_BYTES_MAX } from "../lmdb/format.ts";
+import { ThinLeaves } from "../lmdb/thin-leaves.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import {
   COUNTS_KEY,
@@ -25,6 +26,7 @@ import {
   type Sizes,
 } from "./counted-size.ts";
 import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
+import { packRows } from "./pack.ts";
 import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf, withSum } from "./sums.ts";
 import { BUCKETS, TABLES, type Table } from "./types.ts";
 
@@ -62,6 +64,7 @@ const APPEND = { append: true } as const;
 const DEFAULT_MAP_SIZE_BYTES = 2 ** 38;
 /** Maximum number of concurrent read transactions; each needs 64 bytes in the lock file. */
 const READERS_MAX = 1024;
+const KEY = TABLES.indexOf("key");
 const META_PAGES = 2;
 /** A commit that frees more than this share of the file is followed by an empty one. */
 const LARGE_RELEASE_SHARE = 1 / 16;
@@ -268,18 +271,30 @@ export class Environment {
    */
   commit(chunks: readonly Uint8Array[], used: readonly number[]): void {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
-    const { fileBytes, inUseBytes } = this.fileSizes();
+    const { fileBytes, inUseBytes, bucketLeafBytes } = this.fileSizes();
     failpoint("beforeStartDBTxn");
     this.transact((tally) => {
       failpoint("afterStartDBTxn");
       for (const batch of splitIntoParts(chunks, used)) {
         for (const [table, store] of this.stores.entries()) writeTable(store, batch, table, tally);
+        this.#packAroundDeletions(batch, bucketLeafBytes);
       }
       failpoint("beforeCommit");
     });
     failpoint("afterCommit");
     // LMDB reuses a page only after the next commit, which would otherwise enlarge the file by its whole batch.
     if (inUseBytes - this.fileSizes().inUseBytes > fileBytes * LARGE_RELEASE_SHARE) this.transact(() => {});
+  }
+
+  /** The file still shows the last commit, because a transaction never overwrites the pages of the one before. */
+  #packAroundDeletions(batch: BatchRows, leafBytes: number): void {
+    const { bytes, keyAt, keyBytes, valueBytes } = batch;
+    const rows = batch.inOrder(KEY).filter((row) => valueBytes[row] === NO_VALUE);
+    // Packing also copies leaves without deletions. That must not keep a compaction from relieving a full disk.
+    if (rows.length === 0 || freeBytesOf(path.dirname(this.#path)) < leafBytes) return;
+    const { descriptor, pageBytes } = this;
+    const thin = new ThinLeaves({ path: this.#path, descriptor, pageBytes }, { rows, bytes, keyAt, keyBytes });
+    for (const keys of thin.survivors("key")) packRows(this.stores[KEY] as Store, keys, pageBytes);
   }
 
   /** Closes the descriptor last, in another thread: freeing the disk space of a large deleted file takes long. */
