@@ -14,7 +14,7 @@ export const hasSmallDisks = namespace !== undefined;
 export const QUOTAS_PER_DISK = 6;
 
 export interface SmallDisk extends Disposable {
-  /** A folder whose `etcd` runs that of `bin` in the namespace. */
+  /** A folder whose `etcd` and `etcdutl` run those of `bin` in the namespace. */
   readonly bin: string;
   /** A folder on the ordinary disk. */
   readonly outside: string;
@@ -36,8 +36,10 @@ export async function smallDisk(mountPoint: string, bytes: number, bin: string):
     "--mount",
     ...(args.includes("--user") ? ["--user", "--preserve-credentials"] : []),
   ];
-  const wrapper = `#!/bin/sh\nexec nsenter ${enter.join(" ")} "${path.join(bin, "etcd")}" "$@"\n`;
-  fs.writeFileSync(path.join(folder.path, "etcd"), wrapper, { mode: 0o755 });
+  for (const name of ["etcd", "etcdutl"]) {
+    const wrapper = `#!/bin/sh\nexec nsenter ${enter.join(" ")} "${path.join(bin, name)}" "$@"\n`;
+    fs.writeFileSync(path.join(folder.path, name), wrapper, { mode: 0o755 });
+  }
   return {
     bin: folder.path,
     outside: folder.path,
