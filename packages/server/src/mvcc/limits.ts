@@ -49,6 +49,9 @@ export const WAITING_READS_MAX = 10_000;
 /** Concurrent reads of one kind that need a snapshot, such as hashes; further ones are queued. Ours. */
 export const SNAPSHOT_READS_MAX = 4;
 
+/** A compaction waits for a commit after this many rows. If it filled the backend's buffer, writes would wait too. Ours. */
+export const COMPACTION_COMMIT_ROWS = 40_000;
+
 /** Time in ms that a compaction waits for running reads of older revisions before it removes rows. Ours. */
 export const COMPACTION_WAIT_MS = 60_000;
 

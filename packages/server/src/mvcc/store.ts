@@ -45,6 +45,7 @@ import { readLive } from "./key-index.ts";
 import { firstLeaseKey, readLeaseKeys } from "./lease-keys.ts";
 import {
   COMPACTION_HASHES_MAX,
+  COMPACTION_COMMIT_ROWS,
   COMPACTION_WAIT_MS,
   DEFAULT_LIMITS,
   SNAPSHOT_READS_MAX,
@@ -394,7 +395,7 @@ export class MvccStore {
   /** Removes all rows affected by a compaction and marks it as finished. Resolves with the number of removed rows. */
   async #removeCompacted(revision: number, signal: AbortSignal): Promise<number> {
     const { backend, reader, limits } = this.#state;
-    let removed = 0;
+    let [removed, committed] = [0, 0];
     for (let start: Uint8Array = LONG_KEY_REVISIONS.end; ; ) {
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
@@ -404,6 +405,10 @@ export class MvccStore {
       if (!batch.next) break;
       start = batch.next;
       failpoint("compactBeforeCommitBatch");
+      if (removed - committed >= COMPACTION_COMMIT_ROWS) {
+        committed = removed;
+        await orAborted(backend.flush(), signal);
+      }
       await this.#pauseCompaction(signal);
       failpoint("compactAfterCommitBatch");
     }

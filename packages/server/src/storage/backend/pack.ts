@@ -23,7 +23,9 @@ export function packRows(
 ): void {
   const rows: { readonly key: Uint8Array; readonly value: Uint8Array }[] = [];
   for (const key of keys) {
-    const value = store.getBinary(key);
+    // A copy in Node's buffer pool is much cheaper than the memory that getBinary() allocates for each value.
+    const stored = store.getBinaryFast(key);
+    const value = stored && Buffer.from(stored.subarray(0, stored.length));
     if (value && store.removeSync(key)) rows.push({ key, value });
   }
   const leafBytes = rows.reduce(
