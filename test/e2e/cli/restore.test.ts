@@ -103,13 +103,13 @@ it.skipIf(!bin36 || !bin37)("data of etcd 3.7 starts on 3.6 after a restore, and
   expect(await serve("v37-backup", { bin: bin37, flags: ["--force-new-cluster"] })).toBe("from 3.7");
 });
 
-it("a backup of 3.5 starts on etcd 3.7, and migrate warns that the original does not", async () => {
+it("a backup of 3.5 starts on etcd 3.7, and only the original has an obstacle", async () => {
   await serve("v35", {}, "from 3.5");
   await utl("backup", "--data-dir", at("v35"), "--backup-dir", at("v35-backup"), "--backend=bbolt");
   const migrate = (dir: string) =>
     run("etcdutl", ["migrate", "--data-dir", at(dir), "--target-version=3.7", "--dry-run"]);
-  expect((await migrate("v35")).stderr).toContain("etcd 3.7 exits on the entries that 3.5 has left");
-  expect(await migrate("v35-backup")).toMatchObject({ code: 0, stderr: "" });
+  expect((await migrate("v35")).stdout).toContain("on which etcd 3.7 exits");
+  expect(await migrate("v35-backup")).toMatchObject({ code: 0, stderr: expect.stringContaining("no obstacle") });
   expect(await serve("v35-backup", { bin: bin37 || ourBin, flags: ["--force-new-cluster"] })).toBe("from 3.5");
 });
 

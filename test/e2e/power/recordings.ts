@@ -320,5 +320,9 @@ export const recordings: Readonly<Record<string, RecordingScenario>> = {
     about: "etcdutl migrate to bbolt and back",
     record: tool(["migrate", "--to", "bbolt"], ["migrate", "--to", "lmdb"]),
   },
+  "migrate-version": {
+    about: "etcdutl migrate to version 3.6 and back",
+    record: tool(["migrate", "--target-version=3.6"], ["migrate", "--target-version=3.5"]),
+  },
   restore: { about: "etcdutl snapshot restore", record: restore },
 };

@@ -11,7 +11,8 @@ const checkV2Store = () =>
       flag.string("wal-dir", "separate WAL directory", { isPath: true }),
     )
     .description(
-      "Looks for data of the v2 API, which prevents etcd 3.6 from starting. Run this check before an upgrade.",
+      "Looks for data of the v2 API, which prevents etcd 3.6 from starting.\n" +
+        '"etcdutl migrate --target-version 3.6" removes it, and with --dry-run finds the other obstacles too.',
     )
     .run(async ({ flags, io, logger }) => {
       const options = { dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), logger };

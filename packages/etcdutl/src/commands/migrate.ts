@@ -1,19 +1,26 @@
-import { badArgs, flag } from "@etcd-ts/cli";
-import { migrateEngine, migrateVersion, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
+import { badArgs, ERROR, ExitError, flag } from "@etcd-ts/cli";
+import { migrateEngine, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
+import { type Preparation, prepareForVersion } from "@etcd-ts/server/tools";
 import { parseBackend } from "../backend-flag.ts";
 import { type CommandContext, command } from "../context.ts";
-import { hex, printDoneOrPlan } from "../print.ts";
+import { hex, isJson, printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
     .group("Files of a stopped member", 6)
-    .summary("Migrate a stopped member to another storage version or database format")
-    .examples("etcdutl migrate --data-dir /var/lib/etcd --to bbolt")
+    .summary("Migrate a stopped member to another etcd version or database format")
+    .examples(
+      "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6 --dry-run",
+      "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.5 --cluster-stopped",
+      "etcdutl migrate --data-dir /var/lib/etcd --to bbolt",
+    )
     .flags(
       flag.string("data-dir", "data directory of a stopped member", { isPath: true, isRequired: true }),
-      flag.bool("force", "set the storage version even if the migration fails; not recommended"),
-      flag.string("target-version", "new storage version: 3.5, 3.6 or 3.7"),
+      flag.bool("force", "set only the storage version if an obstacle remains; not recommended"),
+      flag.string("target-version", "version of etcd that starts next: 3.5, 3.6 or 3.7"),
+      flag.bool("cluster-stopped", "confirm that all members are stopped, and that you migrate each before any starts"),
+      flag.bool("drop-v2-keys", "accept the loss of the keys of the v2 API"),
       flag.string("to", "new database format: lmdb for etcd-ts, bbolt for the original etcd", {
         values: ["lmdb", "bbolt"],
       }),
@@ -21,7 +28,9 @@ export const migrate = () =>
       flag.bool("dry-run", "only print what would be done"),
     )
     .description(
-      "--target-version changes the storage version of the database to 3.5, 3.6 or 3.7, like etcdutl 3.7.\n" +
+      "--target-version prepares the data directory for an upgrade or a rollback. It corrects the list of members, and\n" +
+        "writes a raft snapshot. If an obstacle remains, it changes nothing, names the remedy, and exits with 1.\n" +
+        'With --dry-run, it lists the obstacles, also while the member runs. "etcdctl doctor --target-version" checks the flags.\n' +
         "--to converts the database between LMDB (etcd-ts) and bbolt (the original etcd). The old file is removed only\n" +
         "after the new one has been read back with the same hash. In both cases, the member keeps its log and its ID.",
     )
@@ -40,6 +49,7 @@ const commonOptions = ({ flags, logger }: CommandContext) => ({
   dataDir: flags.string("data-dir"),
   walDir: flags.string("wal-dir"),
   isDryRun: flags.bool("dry-run"),
+  dropsV2Keys: flags.bool("drop-v2-keys"),
   logger,
 });
 
@@ -55,13 +65,37 @@ async function migrateToVersion(context: CommandContext): Promise<void> {
     if (error instanceof OfflineError) throw badArgs(error.message);
     throw error;
   }
-  const options = { ...commonOptions(context), target, force: flags.bool("force") };
-  const result = await runJob(context, (job) => migrateVersion({ ...job, ...options }));
-  printDoneOrPlan(context, result, [
-    ["would migrate", changeText(result)],
-    ["in", result.path],
-  ]);
+  const options = {
+    ...commonOptions(context),
+    target,
+    force: flags.bool("force"),
+    isClusterStopped: flags.bool("cluster-stopped"),
+  };
+  const { refusal, ...result } = await runJob(context, (job) => prepareForVersion({ ...job, ...options }));
+  if (refusal === undefined || options.isDryRun) {
+    printDoneOrPlan(context, result, [
+      refusal === undefined
+        ? ["would migrate", changeText(result)]
+        : ["cannot migrate", `from ${result.from} to ${result.to}`],
+      ["in", result.path],
+      ...obstacleLines(result),
+    ]);
+  }
+  if (refusal !== undefined) throw new ExitError(ERROR, refusal);
+  if (options.isDryRun && result.obstacles?.length === 0 && !isJson(context)) {
+    context.io.err.write(`The data directory has no obstacle to etcd ${result.to}.\n`);
+  }
 }
+
+/** The error that follows has the remedies that are the operator's. */
+const obstacleLines = ({ obstacles = [] }: Preparation) =>
+  obstacles.flatMap(
+    ({ problem, isRemovable, remedy }) =>
+      [
+        ["obstacle", problem],
+        ["  would", isRemovable ? remedy : "not remove it"],
+      ] as const,
+  );
 
 async function migrateToEngine(context: CommandContext): Promise<void> {
   const options = { ...commonOptions(context), to: parseBackend(context.flags.string("to")) };

@@ -12,6 +12,7 @@ import {
 import { DAMAGE_TEXT, type DamageError, DivergenceError } from "../lib/damage.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
+import { StartError } from "../lib/start-error.ts";
 import { HttpTransport } from "../transport/index.ts";
 import {
   type Backend,
@@ -32,7 +33,7 @@ import {
   walMetrics,
   writeMigrationNote,
 } from "../storage/index.ts";
-import { type Markers, markersIn } from "../storage/internal.ts";
+import { findV2Keys, type Markers, markersIn, v2KeysText } from "../storage/internal.ts";
 import { linkOptions, peerClient } from "./peers.ts";
 import type { Start } from "./types.ts";
 
@@ -58,7 +59,7 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   start.onClose(() => lock.release());
   const { isRestored } = await prepareMemberFiles(paths);
   const markers = markersIn(paths.snapDir);
-  await importBoltFileOnce(paths, markers, logger);
+  await importBoltFileOnce(paths, markers, start);
   const walOptions = { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) };
   const checked = await checkAndRepair(start, paths, markers, walOptions);
   const earlyWal = checked.start?.opened.wal;
@@ -195,9 +196,20 @@ async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snap
 }
 
 /** Imports the database of a stopped etcd into a new backend, once. */
-async function importBoltFileOnce(paths: DataDirPaths, markers: Markers, logger: Logger): Promise<void> {
+async function importBoltFileOnce(paths: DataDirPaths, markers: Markers, { config, logger }: Start): Promise<void> {
   const { boltFile, backendFile } = paths;
   if ((await systemFiles.exists(backendFile)) || !(await systemFiles.exists(boltFile))) return;
+  const { keys, hasWrites } = await findV2Keys(paths);
+  if (keys.length > 0) {
+    const problem = `the member has ${v2KeysText(keys)}. etcd-ts does not serve that API`;
+    // Keys that are all in the raft snapshot are kept, but would become outdated while the API is in use.
+    if (config.v2Keys === "serve" || (hasWrites && config.v2Keys !== "drop")) {
+      const remedy =
+        "Copy those that you need to the v3 API with etcd. Then start with --v2-deprecation=write-only-drop-data, and without --enable-v2";
+      throw new StartError("failed to import the data directory", `${problem}, and would lose them. ${remedy}`);
+    }
+    logger.warn(problem, { "are-deleted": config.v2Keys === "drop" });
+  }
   await markers.etcdLog.set();
   const { rows, revision } = await importBolt({ boltPath: boltFile, backendPath: backendFile });
   logger.info("imported the database of another etcd", { path: boltFile, rows, revision });

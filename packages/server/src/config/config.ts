@@ -331,6 +331,7 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
     emulatedVersion: flags.text("emulated-version") as EmulatedVersion, // the parser accepts only these
     features: featureStates(flags),
     preVote: flags.bool("pre-vote"),
+    ...v2KeysSetting(flags),
     maxLearners: flags.number("max-learners"),
     strictReconfigCheck: flags.bool("strict-reconfig-check"),
     /** Number of entries applied between two raft snapshots. */
@@ -491,4 +492,10 @@ export function electionTimeoutMs(config: Timing): number {
 /** Returns the minimum lease TTL in seconds; a lease must outlive an election. */
 export function minLeaseTtlSeconds(config: Timing): number {
   return Math.ceil((Math.floor((3 * config.electionTicks) / 2) * config.tickMs) / 1000);
+}
+
+/** Returns what the flags ask for the keys of the v2 API, if anything. */
+function v2KeysSetting(flags: FlagSet): { readonly v2Keys?: "serve" | "drop" } {
+  if (flags.bool("enable-v2")) return { v2Keys: "serve" };
+  return ["write-only-drop-data", "gone"].includes(flags.text("v2-deprecation")) ? { v2Keys: "drop" } : {};
 }

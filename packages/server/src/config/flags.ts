@@ -231,9 +231,8 @@ const clustering = section("Clustering", [
   flag("string", "experimental-enable-v2v3", "Key prefix under which the v3 store emulates the v2 API.", {
     withoutEffect: NO_V2_API,
   }),
-  flag("enum", "v2-deprecation", "Deprecation stage of the v2 API.", {
+  flag("enum", "v2-deprecation", "Deprecation stage of the v2 API; write-only-drop-data and gone delete its keys.", {
     choices: ["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"],
-    withoutEffect: NO_V2_API,
   }),
 ]);
 

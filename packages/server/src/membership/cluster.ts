@@ -9,7 +9,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import { hexId, utf8Bytes, utf8Text } from "../lib/bytes.ts";
-import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
+import { stringifyJson } from "../lib/json.ts";
 import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
 import { type EmulatedVersion, OLDEST_RELEASE, type Release, releaseNamed } from "../lib/releases.ts";
@@ -24,6 +24,7 @@ import {
   decodeV2Store,
   emptyV2Content,
   encodeV2Store,
+  hasV2UserData,
   isStarted,
   type Member,
   memberFromJson,
@@ -37,7 +38,7 @@ import {
   writeDowngradeJson,
   writeStorageVersion,
 } from "../storage/index.ts";
-import { refusalOfConfChange } from "../storage/internal.ts";
+import { downgradeFromJson, refusalOfConfChange } from "../storage/internal.ts";
 import {
   compareVersions,
   formatVersion,
@@ -69,6 +70,8 @@ export interface VersionReport {
 export interface ClusterOptions {
   readonly logger: Logger;
   readonly emulatedVersion: EmulatedVersion;
+  /** Deletes the v2 keys of each raft snapshot. Otherwise they are passed on unchanged. */
+  readonly dropsV2Keys?: boolean | undefined;
 }
 
 /** The server must stop: its version is incompatible with the cluster version or with a downgrade in progress. */
@@ -102,9 +105,12 @@ export class Cluster {
   #forcedSnapshots = 0;
   #downgrade = NO_DOWNGRADE;
   #foreign: V2Content["foreign"] = {};
+  readonly #dropsV2Keys: boolean;
+  #hasIgnoredV2Write = false;
 
   constructor(options: ClusterOptions) {
     this.#logger = options.logger;
+    this.#dropsV2Keys = options.dropsV2Keys ?? false;
     this.#emulatedVersion = options.emulatedVersion;
     this.#emulated = releaseNamed(options.emulatedVersion);
   }
@@ -212,6 +218,13 @@ export class Cluster {
     if (releaseOf(this.version()).clusterRequests === "v3") this.#forcedSnapshots++;
   }
 
+  /** Warns of the first write of the v2 API, which a member of etcd with `--enable-v2` has accepted. */
+  ignoredV2Write(path: string): void {
+    if (this.#hasIgnoredV2Write) return;
+    this.#hasIgnoredV2Write = true;
+    this.#logger.warn("this member does not store writes of the v2 API; remove --enable-v2 from all members", { path });
+  }
+
   downgradeInfo(): DowngradeInfo {
     return this.#downgrade;
   }
@@ -238,7 +251,8 @@ export class Cluster {
     this.#members = new Map(content.members);
     this.#removed = new Set(content.removed);
     for (const id of this.#removed) this.#members.delete(id);
-    this.#foreign = content.foreign;
+    this.#foreign = this.#dropsV2Keys ? {} : content.foreign;
+    if (this.#dropsV2Keys && hasV2UserData(content)) this.#forcedSnapshots++;
     this.#version = content.version === undefined ? undefined : readVersion(content.version);
     this.#downgrade = (backend && downgradeFromJson(readDowngradeJson(backend))) ?? NO_DOWNGRADE;
     this.#storage = backend ? storedRelease(backend) : OLDEST_RELEASE;
@@ -492,12 +506,4 @@ export function storedV2Store(reader: BackendReader): Uint8Array {
 
 function putMember(tx: BackendTxn, member: Member): void {
   tx.put("members", memberKey(member.id), utf8Bytes(memberToJson(member)));
-}
-
-function downgradeFromJson(text: string | undefined): DowngradeInfo | undefined {
-  if (text === undefined) return undefined;
-  const value = parseJson(text);
-  if (!isJsonObject(value)) return undefined;
-  const target = value["target-version"];
-  return { enabled: value["enabled"] === true, targetVersion: typeof target === "string" ? target : "" };
 }

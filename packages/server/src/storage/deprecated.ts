@@ -14,7 +14,7 @@ import { OfflineError } from "./convert/errors.ts";
 import { hashKeyValues as hashStore, type KeyValueHash } from "./offline/hash-kv.ts";
 import { type Imported, type ImportPaths, importStore } from "./convert/import.ts";
 import type { JobOptions } from "./convert/job.ts";
-import type { migrateVersion } from "./offline/migrate.ts";
+import type { migrateVersion } from "./offline/version/migrate.ts";
 import type { saveSnapshot } from "./offline/save.ts";
 import type { verifyDataDir } from "./offline/verify/index.ts";
 import { ListCursor, type Row } from "./pages/rows.ts";
@@ -48,7 +48,8 @@ export type { KeyValueHash } from "./offline/hash-kv.ts";
 /** @deprecated */
 export type { Imported } from "./convert/import.ts";
 /** @deprecated */
-export type { EngineMigration, MigrateEngineOptions, MigrateVersionOptions } from "./offline/migrate.ts";
+export type { EngineMigration, MigrateEngineOptions } from "./offline/migrate.ts";
+export type { MigrateVersionOptions } from "./offline/version/migrate.ts";
 /** @deprecated */
 export type { Restored } from "./offline/restore.ts";
 /** @deprecated */

@@ -11,3 +11,4 @@ export {
   TruncatedFileError,
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";
+export { findV2Keys, type Preparation, prepareForVersion, v2KeysText } from "../storage/internal.ts";

@@ -1,5 +1,6 @@
 import { badArgs, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
+import { findV2Keys, v2KeysText } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
 import { LOST } from "../../exit.ts";
 import { isJson, printJson, requireFormat } from "../../print.ts";
@@ -57,6 +58,8 @@ export const salvage = () =>
       requireFormat(context, FORMATS);
       const request = { source, walDir: flags.string("wal-dir") || undefined, output: isDryRun ? undefined : named };
       const found = await salvageSource(context, request);
+      const { keys } = await findV2Keys({ dataDir: source, walDir: request.walDir ?? "" });
+      if (keys.length > 0) io.err.write(`Warning: a snapshot cannot hold the member's ${v2KeysText(keys)}.\n`);
       const { nextSteps } = await import("./next-steps.ts");
       const { reportJson, reportText } = await import("./report.ts");
       const report = {

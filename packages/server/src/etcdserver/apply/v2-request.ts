@@ -2,7 +2,7 @@
 import type { Cluster } from "../../membership/index.ts";
 import type { Request } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
-import { type V2Change, v2ChangeOf } from "../../storage/internal.ts";
+import { isV2Write, type V2Change, v2ChangeOf } from "../../storage/internal.ts";
 
 export { asV2Request, attributesPath, v2ChangeOf, VERSION_PATH } from "../../storage/internal.ts";
 
@@ -10,6 +10,7 @@ export function applyV2Request(cluster: Cluster, tx: BackendTxn | undefined, req
   const change = v2ChangeOf(request);
   if (change?.kind === "version") cluster.setVersion(tx, change.version);
   else if (change) cluster.updateAttributes(tx, change.memberId, change.attributes);
+  else if (isV2Write(request)) cluster.ignoredV2Write(request.path);
   cluster.appliedV2Request();
   return change;
 }

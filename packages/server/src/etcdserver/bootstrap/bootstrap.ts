@@ -148,7 +148,11 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       snapshotIndex = snapshot.metadata.index;
       entries = [];
     }
-    const cluster = new Cluster({ logger, emulatedVersion: config.emulatedVersion });
+    const cluster = new Cluster({
+      logger,
+      emulatedVersion: config.emulatedVersion,
+      dropsV2Keys: config.v2Keys === "drop",
+    });
     cluster.setId(nodeId, clusterId);
     cluster.recover(snapshot?.data, backend);
     if (!standsAlone) verifyLearnerCount(config, cluster.members());

@@ -3,9 +3,13 @@ import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType, type HardState, type Snapshot } from "../../pb/raftpb.ts";
+import type { Job } from "../convert/job.ts";
+import { systemFiles } from "../file-system.ts";
 import type { DataDirPaths } from "../data-dir/data-dir.ts";
 import { requestOf } from "../schema/requests.ts";
 import { SnapStore } from "../snap/index.ts";
+import { listSegments, selectSegments } from "../wal/names.ts";
+import { SEGMENT_BYTES } from "../wal/types.ts";
 import { skimWal, validSnapshots } from "../wal/open.ts";
 
 export interface ClusterLog {
@@ -13,26 +17,36 @@ export interface ClusterLog {
   readonly clusterId: bigint;
   /** The raft snapshot from which the member would start. */
   readonly snapshot: Snapshot | undefined;
-  /** All entries after the snapshot. Clients' requests of the v3 API have no data here. */
+  /** All entries after the snapshot. Clients' requests of the v3 API have undefined data here, and empty entries have 0 bytes. */
   readonly entries: readonly Entry[];
   readonly hardState: HardState;
 }
 
+export const readOnlySnaps = (dir: string): SnapStore =>
+  new SnapStore({ dir, clock: systemClock, logger: silentLogger, isReadOnly: true });
+
 /** Takes no lock and writes nothing. Throws WalError if the log is missing or damaged. */
-export async function readClusterLog({
-  snapDir,
-  walDir,
-}: Pick<DataDirPaths, "snapDir" | "walDir">): Promise<ClusterLog> {
-  const snaps = new SnapStore({ dir: snapDir, clock: systemClock, logger: silentLogger, isReadOnly: true });
-  const snapshot = await snaps.loadNewestAvailable(await validSnapshots(walDir));
+export async function readClusterLog(
+  { snapDir, walDir }: Pick<DataDirPaths, "snapDir" | "walDir">,
+  job?: Job,
+): Promise<ClusterLog> {
+  const recorded = await validSnapshots(walDir);
+  const snapshot = await readOnlySnaps(snapDir).loadNewestAvailable(recorded);
   const start = snapshot?.metadata ?? { index: 0, term: 0 };
-  const { metadata, entries, hardState } = await skimWal(walDir, start, concernsCluster);
+  const totalBytes =
+    SEGMENT_BYTES * selectSegments(await listSegments(systemFiles, walDir, silentLogger), start.index).length;
+  let doneBytes = 0;
+  const { metadata, entries, hardState } = await skimWal(walDir, start, (entry) => {
+    doneBytes += entry.data?.length ?? 0;
+    job?.progress("reading the log", doneBytes, totalBytes);
+    return concernsCluster(entry);
+  });
   const { nodeId: memberId, clusterId } = Metadata.decode(metadata);
   return { memberId, clusterId, snapshot, entries, hardState };
 }
 
 function concernsCluster(entry: Entry): boolean {
-  if (entry.type !== EntryType.EntryNormal) return true;
+  if (entry.type !== EntryType.EntryNormal || !entry.data?.length) return true;
   const { v2, clusterMemberAttrSet, clusterVersionSet, downgradeInfoSet, downgradeVersionTest } =
     requestOf(entry) ?? {};
   return (v2 ?? clusterMemberAttrSet ?? clusterVersionSet ?? downgradeInfoSet ?? downgradeVersionTest) !== undefined;

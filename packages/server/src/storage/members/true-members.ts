@@ -58,10 +58,11 @@ function learnersMaxFor(id: bigint, { index }: Entry, table: MemberTable | undef
 function ofSnapshot({ data, metadata: { index, confState } }: Snapshot): Membership & { index: number } {
   const content = data && decodeV2Store(data);
   const members = new Map(content?.members);
-  // etcd's `member update` records a learner as a voter, although it gets no vote.
-  for (const id of confState.learners) {
-    const member = members.get(id);
-    if (member) members.set(id, { ...member, isLearner: true });
+  // Raft's own lists decide. etcd 3.6 copies these records from the database, and `member update` marks a learner as a voter.
+  for (const [id, member] of members) {
+    const isLearner = confState.learners.includes(id);
+    if (isLearner || confState.voters.includes(id)) members.set(id, { ...member, isLearner });
+    else if (confState.voters.length > 0) members.delete(id);
   }
   return { index, members, removed: new Set(content?.removed) };
 }

@@ -249,6 +249,6 @@ export function decodeV2Request(data: Uint8Array): Request | undefined {
   }
 }
 
-export function isMemberAttribute(request: Request): boolean {
+function isMemberAttribute(request: Request): boolean {
   return request.method === "PUT" && /^\/0\/members\/[^/]+\/attributes$/.test(request.path);
 }

@@ -16,7 +16,7 @@ import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
 import { inspectFile } from "../bolt/check.ts";
-import { patchMeta } from "../bolt/patch.ts";
+import { patchBuckets } from "../bolt/patch.ts";
 import { databaseFile } from "../convert/member-dir.ts";
 import { bytesToWrite } from "./space.ts";
 import { SortThread } from "../convert/tasks.ts";
@@ -565,7 +565,7 @@ describe("verifyDataDir()", () => {
     const dataDir = await writeMember(temporaryFolder(), "bbolt");
     const { boltFile } = dataDirPaths(dataDir);
     const setIndex = (to: number) =>
-      patchMeta(boltFile, [[utf8Bytes("consistent_index"), encodeCounter(to)]], systemFiles);
+      patchBuckets(boltFile, [["meta", utf8Bytes("consistent_index"), encodeCounter(to)]], systemFiles);
     const kept = fs.readFileSync(boltFile);
     await setIndex(0);
     await migrateEngine({ dataDir, walDir: "", logger, to: "lmdb" });

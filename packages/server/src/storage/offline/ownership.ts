@@ -1,6 +1,7 @@
 /** Gives files that root creates to the user who runs the server. */
 import fs from "node:fs";
 import path from "node:path";
+import type { FileSystem } from "../file-system.ts";
 
 export interface Owner {
   readonly uid: number;
@@ -27,6 +28,16 @@ export function giveTo(owner: Owner | undefined, file: string): boolean {
   } catch {
     return false;
   }
+}
+
+/** Returns a file system that gives away each file as it creates it, so before the file gets its final name. */
+export function creatingFor(owner: Owner | undefined, files: FileSystem): FileSystem {
+  const open: FileSystem["open"] = async (file, mode, permissions) => {
+    const opened = await files.open(file, mode, permissions);
+    if (mode === "create") giveTo(owner, file);
+    return opened;
+  };
+  return new Proxy(files, { get: (_, name: keyof FileSystem) => (name === "open" ? open : files[name].bind(files)) });
 }
 
 /** Like {@link giveTo}, for a directory and its content. */

@@ -1,5 +1,6 @@
 /** Typed access to rows of the `meta` and `cluster` tables, in etcd's encodings. */
 import { equalBytes, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
+import { isJsonObject, parseJson } from "../../lib/json.ts";
 import type { BackendReader, BackendTxn } from "../backend/index.ts";
 import { revisionKey } from "./revision.ts";
 
@@ -12,8 +13,7 @@ export const metaKeys = {
   storageVersion: utf8Bytes("storageVersion"),
 } as const;
 
-const CLUSTER_VERSION = utf8Bytes("clusterVersion");
-const DOWNGRADE = utf8Bytes("downgrade");
+export const clusterKeys = { version: utf8Bytes("clusterVersion"), downgrade: utf8Bytes("downgrade") } as const;
 
 /** Encodes 8 bytes, big endian. */
 export function encodeCounter(value: number): Uint8Array {
@@ -83,20 +83,28 @@ export function writeStorageVersion(tx: BackendTxn, version: string | undefined)
 }
 
 export function readClusterVersion(reader: BackendReader): string | undefined {
-  return textOf(reader.peek("cluster", CLUSTER_VERSION));
+  return textOf(reader.peek("cluster", clusterKeys.version));
 }
 
 export function writeClusterVersion(tx: BackendTxn, version: string): void {
-  tx.put("cluster", CLUSTER_VERSION, utf8Bytes(version));
+  tx.put("cluster", clusterKeys.version, utf8Bytes(version));
 }
 
 /** Returns etcd's downgrade record as JSON: `{"target-version":"3.4.0","enabled":true}`. */
 export function readDowngradeJson(reader: BackendReader): string | undefined {
-  return textOf(reader.peek("cluster", DOWNGRADE));
+  return textOf(reader.peek("cluster", clusterKeys.downgrade));
+}
+
+export function downgradeFromJson(text: string | undefined): { enabled: boolean; targetVersion: string } | undefined {
+  if (text === undefined) return undefined;
+  const value = parseJson(text);
+  if (!isJsonObject(value)) return undefined;
+  const target = value["target-version"];
+  return { enabled: value["enabled"] === true, targetVersion: typeof target === "string" ? target : "" };
 }
 
 export function writeDowngradeJson(tx: BackendTxn, json: string): void {
-  tx.put("cluster", DOWNGRADE, utf8Bytes(json));
+  tx.put("cluster", clusterKeys.downgrade, utf8Bytes(json));
 }
 
 /** Returns whether Maintenance.Hash skips this row of `meta`. */

@@ -64,3 +64,7 @@ export function clusterChangeOf(entry: Entry): V2Change | undefined {
   const { name, clientUrls } = clusterMemberAttrSet.memberAttributes;
   return { kind: "attributes", memberId: clusterMemberAttrSet.memberId, attributes: { name, clientUrls } };
 }
+
+/** Returns whether a client's v2 request may change keys, users or roles. A health probe is a `QGET`. */
+export const isV2Write = ({ method, path }: Request): boolean =>
+  ["PUT", "POST", "DELETE"].includes(method) && !path.startsWith("/0/");

@@ -1,6 +1,6 @@
 /** Creates, opens, repairs and reads a WAL directory. */
 import path from "node:path";
-import { copyBytes, equalBytes } from "../../lib/bytes.ts";
+import { copyBytes, EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
@@ -214,14 +214,28 @@ export async function withSegments<T>(
  * write at the end is repaired once: the damaged file is kept as `<name>.broken`, the torn record is removed, and a log
  * line names it. Any other damage raises a WalError.
  */
-export async function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
+export function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
+  return openKeeping(dir, start, options, (entry) => entry);
+}
+
+/** Like {@link openWal}, but never holds the data of the entries in memory. */
+export async function openWalToAppend(dir: string, start: WalStart, options: WalOptions): Promise<Wal> {
+  return (await openKeeping(dir, start, options, (entry) => ({ ...entry, data: undefined }))).wal;
+}
+
+async function openKeeping(
+  dir: string,
+  start: WalStart,
+  options: WalOptions,
+  keep: (entry: Entry) => Entry,
+): Promise<OpenedWal> {
   const files = options.fileSystem ?? systemFiles;
   const { logger } = options;
   let repaired = false;
   for (;;) {
     const segments = selectSegments(await listSegments(files, dir, logger), start.index);
     try {
-      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false));
+      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false, keep));
       return await startWriting(dir, segments, found, options);
     } catch (error) {
       if (repaired || !isTornWrite(error)) throw error;
@@ -273,7 +287,7 @@ export async function skimWal(dir: string, start: WalStart, isWanted: (entry: En
   const segments = selectSegments(await listSegments(systemFiles, dir, silentLogger), start.index);
   const keep = (entry: Entry): Entry => ({
     ...entry,
-    data: entry.data && isWanted(entry) ? copyBytes(entry.data) : undefined,
+    data: isWanted(entry) ? copyBytes(entry.data ?? EMPTY_BYTES) : undefined,
   });
   return withSegments(systemFiles, dir, segments, (opened) => scan(opened, start, true, keep));
 }

@@ -210,7 +210,12 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     const expected = trueMembers({ ...sources, entries }).members;
     const { memberIds } = content.facts;
     const add = (problem: string) =>
-      onDatabase.repairable(problem, "the server restores the members from the snapshot and the log");
+      onDatabase.repairable(
+        problem,
+        backend === "lmdb"
+          ? "the server restores the members from the snapshot and the log"
+          : "etcd 3.6 and later would use this list: `etcdutl migrate --target-version` corrects it",
+      );
     for (const id of expected.keys()) {
       if (!memberIds.delete(id)) add(`member ${hexId(id)} is in the log but not in the database`);
     }

@@ -1,0 +1,135 @@
+/**
+ * `migrate --target-version`: prepares a stopped member for another version of etcd.
+ *
+ * At its start, etcd replays the log from the last raft snapshot, and exits on entries of other versions. So the
+ * migration writes the true member table and a raft snapshot at the database's index. It changes the versions last:
+ * until then the old version starts, and a second run repeats the work. No entry of the log is changed or removed.
+ */
+import type { Logger } from "../../../lib/log.ts";
+import { OfflineError } from "../../convert/errors.ts";
+import { type JobOptions, jobOf } from "../../convert/job.ts";
+import { backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "../../convert/member-dir.ts";
+import { dataDirPaths } from "../../data-dir/data-dir.ts";
+import { lockForWriting } from "../../data-dir/database-lock.ts";
+import { DataDirLockedError, refuseIfFilesAreLocked, refuseIfInUse } from "../../data-dir/lock.ts";
+import { readClusterLog } from "../../members/log.ts";
+import { walExists } from "../../wal/index.ts";
+import { findObstacles, type Goal, type Obstacle, skipProblem } from "./obstacles.ts";
+import { type MemberState, memberStateOf, readDatabaseState } from "./state.ts";
+import { isAbove, schemaProblem, storedText, V3_5, versionText } from "./version.ts";
+import { type Files, writeStartingPoint, writeVersions } from "./write.ts";
+
+/** A running member may reuse a page, purge a segment or take a raft snapshot while its files are read. */
+const READS_MAX = 5;
+
+export interface MigrateVersionOptions extends JobOptions, MemberDirs, Goal {
+  readonly logger: Logger;
+  readonly isDryRun?: boolean | undefined;
+  /** If the member cannot be prepared, sets only the storage version. */
+  readonly force: boolean;
+}
+
+export interface Preparation {
+  readonly path: string;
+  readonly from: string;
+  readonly to: string;
+  readonly isChanged: boolean;
+  /** Undefined if they are unknown, because the log was not found. */
+  readonly obstacles?: readonly Obstacle[];
+  readonly v2Keys?: readonly string[];
+  /** The obstacles that the operator must remove, as an error message. Nothing has been changed. */
+  readonly refusal?: string;
+}
+
+/** Throws if an obstacle remains. */
+export async function migrateVersion(options: MigrateVersionOptions) {
+  const { path, from, to, isChanged, refusal } = await prepareForVersion(options);
+  if (refusal !== undefined) throw new OfflineError(refusal);
+  return { path, from, to, isChanged };
+}
+
+/** A dry run takes no lock, and works beside a running member. */
+export async function prepareForVersion(options: MigrateVersionOptions): Promise<Preparation> {
+  const { logger, target } = options;
+  const paths = dataDirPaths(options.dataDir, options.walDir);
+  const kind = backendKind(paths);
+  const files: Files = { paths, kind, file: databaseFile(paths, kind), job: jobOf(options), logger };
+  await using lock = options.isDryRun ? undefined : await lockForWriting(paths);
+  refuseIfUnusedIsNewer(paths, kind);
+  const state = (await walExists(paths.walDir)) ? await readState(files, !lock && (await isInUse(files))) : undefined;
+  const { storageVersion } = state ?? readDatabaseState(files.file, kind);
+  const [from, to] = [versionText(storageVersion), versionText(target)];
+  const unchanged = { path: files.file, from, to, isChanged: false };
+  const logUpToDate = () => logger.info("storage version up-to-date", { "storage-version": to });
+  if (!state) {
+    const problem = `${paths.walDir} has no log: name the member's log with --wal-dir`;
+    if (from !== to) throw new OfflineError(problem);
+    logUpToDate();
+    logger.warn("checked only the storage version", { error: problem });
+    return unchanged;
+  }
+  const unsupported = schemaProblem(storageVersion, target, state.log.entries);
+  if (unsupported !== undefined && !options.force) throw new OfflineError(unsupported);
+  const obstacles = findObstacles(state, options);
+  const found = { ...unchanged, obstacles, v2Keys: state.v2.keys };
+  const refusal = unsupported ?? refusalOf(obstacles, to);
+  if (refusal !== undefined && !options.force) return { ...found, refusal };
+  if (refusal !== undefined) logger.info("normal migrate failed, trying with force", { error: refusal });
+  if (from === to && (obstacles.length === 0 || refusal !== undefined)) {
+    logUpToDate();
+    return found;
+  }
+  const skip = skipProblem(state, options);
+  if (skip !== undefined) logger.warn(`${skip}: stop and migrate all of them before you start it`);
+  if (lock) {
+    files.job.signal?.throwIfAborted();
+    // Without flock(1), nothing has kept an original etcd from starting meanwhile.
+    await refuseIfFilesAreLocked(paths);
+    await (refusal === undefined ? prepare(files, state, obstacles, options) : forceVersion(files, options));
+  }
+  return { ...found, isChanged: true };
+}
+
+async function prepare(files: Files, state: MemberState, obstacles: readonly Obstacle[], goal: Goal): Promise<void> {
+  // With no obstacle, v2 writes remain only for etcd 3.5, which needs their entries.
+  if (state.at && (obstacles.length > 0 || !state.v2.hasWrites)) await writeStartingPoint(files, state, state.at, goal);
+  await writeVersions(files, goal.target, state);
+  for (const { problem } of obstacles) files.logger.info("removed an obstacle", { obstacle: problem });
+  files.logger.info("updated storage version", { "new-storage-version": storedText(goal.target) });
+}
+
+async function forceVersion(files: Files, { target }: Goal): Promise<void> {
+  await writeVersions(files, target);
+  if (isAbove(target, V3_5))
+    files.logger.warn("forcefully set storage version", { "storage-version": versionText(target) });
+  else files.logger.warn("forcefully cleared storage version");
+}
+
+function refusalOf(obstacles: readonly Obstacle[], to: string): string | undefined {
+  const lines = obstacles
+    .filter(({ isRemovable }) => !isRemovable)
+    .map(({ problem, remedy }) => `${problem}.\n${remedy}.`);
+  return lines.length > 0 ? `cannot migrate to ${to}: ${lines.join("\nAlso, ")}` : undefined;
+}
+
+async function isInUse({ paths }: Files): Promise<boolean> {
+  try {
+    await refuseIfInUse(paths);
+    return false;
+  } catch (error) {
+    if (error instanceof DataDirLockedError) return true;
+    throw error;
+  }
+}
+
+async function readState({ file, kind, paths, job }: Files, isRunning: boolean): Promise<MemberState> {
+  for (let reads = 1; ; reads++) {
+    const isLast = !isRunning || reads === READS_MAX;
+    try {
+      const state = memberStateOf(readDatabaseState(file, kind), await readClusterLog(paths, job), isRunning);
+      if (state.at || isLast) return state;
+    } catch (error) {
+      if (isLast) throw error;
+    }
+  }
+}
