@@ -21,6 +21,8 @@ export const steps = [
   "lag",
   "clock",
   "version",
+  "flags",
+  "data directory",
 ] as const;
 
 /** A member does not tell its data directory. */

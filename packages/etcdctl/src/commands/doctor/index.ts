@@ -18,6 +18,8 @@ import { examine } from "./examine.ts";
 import { bySeverity, type Finding } from "./finding.ts";
 import { answers, type Examination } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
+import { withTargetVersion } from "./target-version/command-lines.ts";
+import { TARGET_VERSIONS } from "./target-version/flags.ts";
 
 export const doctor = () =>
   command("doctor")
@@ -35,12 +37,16 @@ export const doctor = () =>
       "etcdctl doctor",
       "etcdctl doctor --interval 30s",
       "etcdctl doctor --hashes",
+      "etcdctl doctor --target-version 3.6",
       "etcdctl doctor -w json >ticket.json",
     )
     .extra()
     .flags(
       longDuration("interval", "duration of the measurement", { default: "5s" }),
       flag.bool("hashes", "also compare the hashes of all keys; each member in turn reads its whole database"),
+      flag.string("target-version", "also check the versions and flags before a change to etcd 3.5, 3.6 or 3.7", {
+        values: TARGET_VERSIONS,
+      }),
       metricsFlag(),
     )
     .run(async (context, args) => {
@@ -48,6 +54,9 @@ export const doctor = () =>
       const { flags, io } = context;
       const intervalMs = flags.milliseconds("interval");
       if (!(intervalMs > 0)) throw badArgs("--interval must be longer than 0s");
+      const target = flags.string("target-version");
+      if (flags.changed("target-version") && !TARGET_VERSIONS.includes(target))
+        throw badArgs(`--target-version must be one of ${TARGET_VERSIONS.join(", ")}`);
       const printer = await context.printer();
       printer.require("report");
       // The login comes first: a spinner would erase its prompt for the password.
@@ -55,7 +64,9 @@ export const doctor = () =>
       const progress = await startProgress(io, "measuring the members");
       const examination = await examine(context, observer, intervalMs, {
         comparesHashes: flags.bool("hashes"),
-      }).finally(() => progress.stop());
+      })
+        .then((found) => (target ? withTargetVersion(found, target, observer.connected) : found))
+        .finally(() => progress.stop());
       const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);

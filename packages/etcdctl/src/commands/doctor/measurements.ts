@@ -16,6 +16,8 @@ export interface Examination {
   readonly undecided?: readonly Difference["ids"][];
   /** Whether the hashes of all voters that answer were compared, and are equal. */
   readonly areHashesEqual?: boolean;
+  /** The version to which the operator wants to change, such as `3.6`. */
+  readonly targetVersion?: string;
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
 }
@@ -38,6 +40,8 @@ export interface MemberMeasurements {
   /** Endpoint to which the requests were sent; undefined if the member has never started, and so has no client URL. */
   readonly endpoint: string | undefined;
   readonly peerUrls: readonly string[];
+  /** Read only for a target version. It may contain secrets. */
+  readonly commandLine?: readonly string[];
   /** Its status at the start and at the end; undefined if it does not answer. */
   readonly status: Samples<StatusResponse> | undefined;
   /** Why the member does not answer: the step at which a call fails. */

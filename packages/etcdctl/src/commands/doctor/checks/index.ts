@@ -18,6 +18,7 @@ import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
 import { checkPeerLinks } from "./peer-links.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
+import { checkDowngrade, checkTargetVersion } from "./version-change.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
   checkQuorum,
@@ -39,4 +40,6 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkLag,
   checkClocks,
   checkVersions,
+  checkDowngrade,
+  checkTargetVersion,
 ];
