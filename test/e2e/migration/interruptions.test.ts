@@ -1,0 +1,91 @@
+/** Ends a migration at each of its file operations, and migrates the members that need special care. */
+import fs from "node:fs";
+import { expect, it } from "vitest";
+import {
+  migrateEngine,
+  migrateVersion,
+  openWal,
+  parseTargetVersion,
+  snapshotStatus,
+  verifyDataDir,
+} from "@etcd-ts/server/storage";
+import { prepareForVersion } from "@etcd-ts/server/tools";
+import { systemClock } from "../../../packages/server/src/lib/clock.ts";
+import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts";
+import { Request } from "../../../packages/server/src/pb/etcdserverpb.ts";
+import { Entry } from "../../../packages/server/src/pb/raftpb.ts";
+import { FaultyFiles } from "../../../packages/server/src/storage/testing/faulty-files.ts";
+import { StockCluster } from "./stock-cluster.ts";
+
+const optionsOf = (cluster: StockCluster, target: string) => ({
+  dataDir: cluster.at("a"),
+  walDir: "",
+  logger,
+  force: false,
+  target: parseTargetVersion(target),
+});
+
+it("after a kill at any step of migrate, the member is whole, and a second run completes the work", async () => {
+  const hashes = new Set<number>();
+  let step = 0;
+  for (let isKilled = true; isKilled; ) {
+    await using cluster = StockCluster.recorded("v2-probes");
+    const options = optionsOf(cluster, "3.6");
+    const files = new FaultyFiles("kill", ++step);
+    await migrateVersion({ ...options, files }).catch((error: Error) => expect(error.message).toContain("killed"));
+    isKilled = files.operations.length >= step;
+    const place = files.operations.at(-1);
+    expect(await verifyDataDir(options), place).toMatchObject({ verdict: "clean", revision: 2 });
+    hashes.add(snapshotStatus((await migrateVersion(options)).path).hash);
+    expect((await prepareForVersion({ ...options, isDryRun: true })).obstacles, place).toEqual([]);
+  }
+  expect(step).toBeGreaterThan(10);
+  expect(hashes.size).toBe(1);
+});
+
+it("migrate writes the same rows to LMDB as to bbolt", async () => {
+  const hashes = new Set<number>();
+  for (const to of ["lmdb", "bbolt"] as const) {
+    await using cluster = StockCluster.recorded("one-of-3.7");
+    const options = optionsOf(cluster, "3.5");
+    await migrateEngine({ ...options, to });
+    hashes.add(snapshotStatus((await migrateVersion(options)).path).hash);
+  }
+  expect(hashes.size).toBe(1);
+});
+
+it("migrate refuses a v2 request that the member's peers may not have committed", async () => {
+  await using cluster = StockCluster.recorded("promoted-learners");
+  const { wal, entries } = await openWal(
+    cluster.at("a/member/wal"),
+    { index: 0, term: 0 },
+    { clock: systemClock, logger },
+  );
+  const { index, term } = entries.at(-1) as Entry;
+  const data = Request.encode(Request.create({ id: 1n, method: "QGET" }));
+  await wal.save(undefined, [Entry.create({ index: index + 1, term, data })]);
+  await wal.close();
+  await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow(`before it had applied entry ${index + 1}`);
+});
+
+it("migrate skips a minor version only if the cluster is stopped", async () => {
+  await using cluster = StockCluster.recorded("promoted-learners");
+  await expect(migrateVersion(optionsOf(cluster, "3.7"))).rejects.toThrow("one minor version at a time");
+  expect(await migrateVersion({ ...optionsOf(cluster, "3.7"), isClusterStopped: true })).toMatchObject({
+    isChanged: true,
+  });
+});
+
+it("migrate needs a separate log only for a change, and gives its files to the member's owner", async () => {
+  await using cluster = StockCluster.recorded("healthy");
+  const walDir = cluster.at("wal");
+  fs.renameSync(cluster.at("a/member/wal"), walDir);
+  const files = () =>
+    fs.readdirSync(cluster.folder.path, { recursive: true, encoding: "utf8" }).map((name) => cluster.at(name));
+  if (process.geteuid?.() === 0) for (const file of files()) fs.chownSync(file, 1234, 1234);
+  expect(await migrateVersion(optionsOf(cluster, "3.5"))).toMatchObject({ isChanged: false });
+  await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow("--wal-dir");
+  await migrateVersion({ ...optionsOf(cluster, "3.6"), walDir });
+  expect(files().filter((file) => file.endsWith(".snap"))).toHaveLength(1);
+  expect(new Set(files().map((file) => fs.statSync(file).uid)).size).toBe(1);
+});

@@ -1,0 +1,57 @@
+/** Keys of the v2 API are never lost without a word. */
+import { expect, it } from "vitest";
+import { findV2Keys } from "@etcd-ts/server/tools";
+import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
+import { Member } from "../harness/processes.ts";
+import { StockCluster } from "./stock-cluster.ts";
+
+const NAMED = '2 keys of the v2 API: "/kept/1", "/kept/2"';
+const DROP = "--v2-deprecation=write-only-drop-data";
+const keysOf = async (dataDir: string) => (await findV2Keys({ dataDir, walDir: "" })).keys;
+
+it("the server and the tools name the v2 keys that they would lose", async () => {
+  await using cluster = StockCluster.recorded("v2-keys-in-log");
+  const dataDir = cluster.at("a");
+  for (const change of ["--to=lmdb", "--target-version=3.6"]) {
+    expect(await utl(["migrate", "--data-dir", dataDir, change])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining(NAMED),
+    });
+  }
+  expect((await utl(["salvage", dataDir, "--dry-run"])).err).toContain(NAMED);
+  await expect(Member.start({ dataDir })).rejects.toThrow(new RegExp(`2 keys of the v2 API.*${DROP}`));
+  // A directory that is already converted opens without the flag.
+  expect(await utl(["migrate", "--data-dir", dataDir, "--to=lmdb", "--drop-v2-keys"])).toMatchObject({ code: 0 });
+  await using member = await Member.start({ dataDir });
+  expect(member.log).toContain("does not store writes of the v2 API");
+});
+
+it.each(["v2-keys-in-log", "v2-keys-in-snapshot"])("a migration back to 3.5 keeps the keys of %s", async (history) => {
+  await using cluster = StockCluster.recorded(history);
+  const before = await keysOf(cluster.at("a"));
+  expect(before).not.toEqual([]);
+  for (const flags of [["--target-version=3.6", "--force"], ["--target-version=3.5"]]) {
+    expect(await utl(["migrate", "--data-dir", cluster.at("a"), ...flags])).toMatchObject({ code: 0 });
+  }
+  expect(await keysOf(cluster.at("a"))).toEqual(before);
+});
+
+it("the server keeps the v2 keys of a raft snapshot until it is told to drop them", async () => {
+  await using cluster = StockCluster.recorded("v2-keys-in-snapshot");
+  const dataDir = cluster.at("a");
+  for (const [flag, keys] of [
+    ["--snapshot-count=1", ["/forgotten"]],
+    [DROP, []],
+  ] as const) {
+    await using member = await Member.start({ dataDir, flags: [flag] });
+    await member.untilSnapshot();
+    await member.stop();
+    expect(await keysOf(dataDir)).toEqual(keys);
+  }
+});
+
+it("health probes of the v2 API do not stop a move to this server", async () => {
+  await using cluster = StockCluster.recorded("v2-probes");
+  await using member = await Member.start({ dataDir: cluster.at("a"), flags: ["--enable-v2"] });
+  expect(await member.isHealthy()).toBe(true);
+});
