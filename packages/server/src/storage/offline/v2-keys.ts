@@ -44,6 +44,7 @@ export function v2KeysOf({ snapshot, entries }: Pick<ClusterLog, "snapshot" | "e
 function addNode(found: Expiries, path: string, node: JsonValue | undefined): void {
   if (!isJsonObject(node)) return;
   const { Children: children, ExpireTime: expiry } = node;
+  // biome-ignore lint/style/noRestrictedGlobals: parses a stored time, and reads no clock
   if (!isJsonObject(children)) found.set(path, orNever(typeof expiry === "string" ? Date.parse(expiry) : 0));
   else for (const [name, child] of Object.entries(children)) addNode(found, `${path}/${name}`, child);
 }
