@@ -1,6 +1,6 @@
 /**
  * Cuts the power of a stock etcd whose disk reports syncs as done before they are, as a disk with a volatile cache
- * does. Whenever etcd no longer starts, `etcdutl salvage` must bring back the keys that had reached the disk.
+ * does. `etcdutl salvage` must bring back the keys that had reached the disk, also after etcd has been started on it.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -9,51 +9,19 @@ import type { KeyValue } from "@etcd-ts/client/wire";
 import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { must, run } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
+import { withoutLastZeros } from "../salvage/damages.ts";
+import { addToScore, emptyScore } from "../salvage/score.ts";
 import { readSnapshot } from "../salvage/snapshot-state.ts";
 import { type Cut, chooseCuts, readLarge } from "./cuts.ts";
 import { Disks, readLog } from "./disk.ts";
-import { type Recording, Session } from "./recordings.ts";
-import { nowNs, valueText, type Write, writeUntil } from "./writes.ts";
+import type { Recording } from "./recordings.ts";
+import { LOADS, type Load, recordLoad, recordPast } from "./salvage-recordings.ts";
+import { valueText, type Write } from "./writes.ts";
 
 /** Each recording has one of these times that a synced write stays in the cache of the disk. */
 const CACHE_MS = [50, 300, 1500, 5000];
 const CUTS_PER_RECORDING_MAX = 25;
-const OLD_WRITERS = 10;
 const START_LIMIT_MS = 30_000;
-
-/** The member comes from a snapshot, so that most of its keys are in no log. */
-async function record(bin: string, seed: number, cacheNs: number): Promise<Recording> {
-  await using session = await Session.open(1, { seed, bin });
-  const { name, peerUrl, dataDir } = session.configs[0] as MemberConfig;
-  await session.start(0);
-  const writer = {
-    client: await session.client(),
-    endpoint: () => session.endpoint(0),
-    valueBytes: [100, 1_000, 5_000],
-  };
-  const writeOld = (i: number, count: number) =>
-    writeUntil(session.writes, () => session.writes.length >= count, {
-      ...writer,
-      name: `old${i}`,
-      random: new Random(seed + i + count),
-    });
-  await Promise.all(Array.from({ length: OLD_WRITERS }, (_, i) => writeOld(i, 2_000)));
-  await session.compactAndDefragment(0);
-  const snapshot = path.join(session.folder, "snapshot.db");
-  await must("etcdctl", ["--endpoints", session.endpoint(0), "snapshot", "save", snapshot], { bin });
-  await session.kill(0);
-  fs.rmSync(dataDir, { recursive: true });
-  const cluster = ["--name", name, "--initial-cluster", `${name}=${peerUrl}`, "--initial-advertise-peer-urls", peerUrl];
-  await must("etcdutl", ["snapshot", "restore", snapshot, "--data-dir", dataDir, ...cluster], { bin });
-  await session.start(0);
-  const fromNs = nowNs() + cacheNs;
-  for (let rounds = 0; rounds < 4; rounds += nowNs() > fromNs ? 1 : 0) {
-    await session.write(300);
-    const revision = Math.max(...session.writes.map((write) => write.revision ?? 1)) - 100;
-    await Promise.all([session.write(100), writer.client.kv.compact(revision, { timeoutMs: 30_000 })]);
-  }
-  return await session.finish({ fromNs });
-}
 
 async function starts(config: MemberConfig, flags: readonly string[]): Promise<boolean> {
   await using member = await launchAt(config, [config], flags);
@@ -72,7 +40,7 @@ function writesInFiles(dataDir: string, writes: readonly Write[]): Set<Write> {
   const found = new Set<Write>();
   for (const entry of fs.readdirSync(dataDir, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile() || !/^db$|\.wal$/.test(entry.name)) continue;
-    const text = fs.readFileSync(path.join(entry.parentPath, entry.name), "latin1");
+    const text = withoutLastZeros(fs.readFileSync(path.join(entry.parentPath, entry.name))).toString("latin1");
     for (const { 1: number, index } of text.matchAll(/(?:w|old)\d:(\d+):/g)) {
       const write = writes[Number(number)];
       if (write?.label !== undefined && text.startsWith(valueText(write) as string, index)) found.add(write);
@@ -81,40 +49,35 @@ function writesInFiles(dataDir: string, writes: readonly Write[]): Set<Write> {
   return found;
 }
 
-interface Tally {
-  stopped: number;
-  complete: number;
-  doubtful: number;
-  keys: number;
-  wrongKeys: number;
-}
+const emptyTally = () => ({ cuts: 0, stopped: 0, complete: 0, untouched: emptyScore(), started: emptyScore() });
+type Tally = ReturnType<typeof emptyTally>;
 
-/** Compares the salvaged keys with the writes, and returns the problems. */
-function compare(
-  pairs: ReadonlyMap<string, KeyValue>,
-  truth: {
-    readonly writes: readonly Write[];
-    readonly completeAt: number | undefined;
-    isOnDisk(write: Write): boolean;
-  },
-  tally: Tally,
-): string[] {
-  const byKey = new Map<string, Write[]>();
-  for (const write of truth.writes) byKey.set(write.key, [...(byKey.get(write.key) ?? []), write]);
-  const problems = [...pairs.keys()].filter((key) => !byKey.has(key)).map((key) => `${key} was never written`);
-  const { completeAt } = truth;
+/** A write that was sent before the cut. */
+type Sent = Write & { readonly isOnDisk: boolean };
+
+/**
+ * Compares the salvaged keys with the writes.
+ * @param completeAt the revision of a result with exit code 0
+ */
+function compare(pairs: ReadonlyMap<string, KeyValue>, writes: readonly Sent[], completeAt: number | undefined) {
+  const byKey = new Map<string, Sent[]>();
+  for (const write of writes) byKey.set(write.key, [...(byKey.get(write.key) ?? []), write]);
+  const wrong = [...pairs.keys()].filter((key) => !byKey.has(key));
+  const problems = wrong.map((key) => `${key} was never written`);
+  let keys = 0;
   for (const [key, sent] of byKey) {
     const pair = pairs.get(key);
     const isResultOf = (write: Write | undefined): boolean =>
       (pair && toText(pair.value)) === (write && valueText(write));
-    const reached = sent.findLastIndex(truth.isOnDisk);
-    if (reached >= 0) tally.keys++;
-    if (reached >= 0 && !sent.slice(reached).some(isResultOf)) tally.wrongKeys++;
+    const reached = sent.findLastIndex(({ isOnDisk }) => isOnDisk);
+    if (reached >= 0) keys++;
+    const isWrong = reached >= 0 && !sent.slice(reached).some(isResultOf);
+    if (isWrong) wrong.push(key);
     if (completeAt === undefined) continue;
     const last = sent.findLast(({ revision = Number.POSITIVE_INFINITY }) => revision <= completeAt);
-    if (!isResultOf(last)) problems.push(`exit code 0, but ${key} is not as at revision ${completeAt}`);
+    if (isWrong || !isResultOf(last)) problems.push(`exit code 0 at revision ${completeAt}, but ${key} is wrong`);
   }
-  return completeAt === undefined ? [] : problems;
+  return { keys, wrong, problems: completeAt === undefined ? [] : problems };
 }
 
 async function afterCut(
@@ -124,36 +87,29 @@ async function afterCut(
 ): Promise<string[]> {
   const work = path.join(folder, `cut-${cut.number}`);
   const config = { ...(places[0] as MemberConfig), dataDir: path.join(work, "data") };
-  const seed = cut.random.below(2 ** 31);
-  const saveDisk = (): void => {
-    fs.rmSync(work, { recursive: true, force: true });
-    // A cache writes in any order, and the other kinds of loss are those of a disk that honours syncs.
-    disks.save(config.name, work, { content: seed % 2 === 0 ? "torn" : "pages", names: "journal" }, new Random(seed));
+  const { dataDir, bin } = config;
+  const salvage = async (state: "untouched" | "started"): Promise<string[]> => {
+    const inFiles = writesInFiles(dataDir, writes);
+    const sent = writes
+      .filter(({ sentNs }) => sentNs < cutNs)
+      .map((write) => ({ ...write, isOnDisk: inFiles.has(write) || (write.answeredNs ?? cutNs) < cutNs - cacheNs }));
+    const output = path.join(work, `${state}.db`);
+    const { code, stdout, stderr } = await run("etcdutl", ["salvage", dataDir, "--output", output, "-w", "json"]);
+    if (code !== 0 && code !== 20) return [`${state}: salvage has ended with ${code}: ${stderr}`];
+    if (code === 0) tally.complete++;
+    await must("etcdutl", ["snapshot", "restore", output, "--data-dir", path.join(work, state)], { bin });
+    const { revision, doubtfulKeys } = JSON.parse(stdout) as { revision: number; doubtfulKeys: { key: string }[] };
+    const compared = compare(readSnapshot(output).pairs, sent, code === 0 ? revision : undefined);
+    addToScore(tally[state], { ...compared, named: doubtfulKeys.map(({ key }) => key) });
+    return compared.problems.map((problem) => `${state}: ${problem}`);
   };
   try {
-    saveDisk();
-    if (await starts(config, flags)) return [];
-    tally.stopped++;
-    saveDisk();
-    const output = path.join(work, "salvaged.db");
-    const { code, stdout, stderr } = await run("etcdutl", [
-      "salvage",
-      config.dataDir,
-      "--output",
-      output,
-      "-w",
-      "json",
-    ]);
-    if (code !== 0 && code !== 20) return [`salvage has ended with ${code}: ${stderr}`];
-    tally[code === 0 ? "complete" : "doubtful"]++;
-    await must("etcdutl", ["snapshot", "restore", output, "--data-dir", path.join(work, "restored")], {
-      bin: config.bin,
-    });
-    const inFiles = writesInFiles(config.dataDir, writes);
-    const isOnDisk = (write: Write): boolean => inFiles.has(write) || (write.answeredNs ?? cutNs) < cutNs - cacheNs;
-    const completeAt = code === 0 ? (JSON.parse(stdout) as { revision: number }).revision : undefined;
-    const sent = writes.filter(({ sentNs }) => sentNs < cutNs);
-    return compare(readSnapshot(output).pairs, { writes: sent, completeAt, isOnDisk }, tally);
+    const seed = cut.random.below(2 ** 31);
+    // A cache writes in any order, and the other kinds of loss are those of a disk that honours syncs.
+    disks.save(config.name, work, { content: seed % 2 === 0 ? "torn" : "pages", names: "journal" }, new Random(seed));
+    const problems = await salvage("untouched");
+    if (!(await starts(config, flags))) tally.stopped++;
+    return [...problems, ...(await salvage("started"))];
   } finally {
     fs.rmSync(work, { recursive: true, force: true });
   }
@@ -170,14 +126,15 @@ export interface SalvageCuts {
 /** A cut fails if `salvage` writes no snapshot, or exits with 0 although a key is wrong. */
 export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) {
   let failed = 0;
-  const tallies = new Map(
-    CACHE_MS.map((ms) => [ms, { cuts: 0, stopped: 0, complete: 0, doubtful: 0, keys: 0, wrongKeys: 0 }]),
+  const past = await recordPast(bin, seed);
+  const kinds = CACHE_MS.flatMap((cacheMs) =>
+    (Object.keys(LOADS) as Load[]).map((load) => ({ load, cacheMs, tally: emptyTally() })),
   );
-  const perRecording = Math.min(CUTS_PER_RECORDING_MAX, Math.ceil(cuts / CACHE_MS.length));
+  const perRecording = Math.min(CUTS_PER_RECORDING_MAX, Math.ceil(cuts / kinds.length));
   for (let first = 0; first < cuts; first += perRecording) {
-    const [cacheMs, tally] = [...tallies][(first / perRecording) % tallies.size] as [number, Tally & { cuts: number }];
+    const { load, cacheMs, tally } = kinds[(first / perRecording) % kinds.length] as (typeof kinds)[number];
     const cacheNs = cacheMs * 1e6;
-    const recording = await record(bin, seed + first, cacheNs);
+    const recording = await recordLoad(past, { load, seed: seed + first, cacheNs });
     const log = readLarge(path.join(recording.folder, "log"));
     const numbers = Array.from({ length: Math.min(perRecording, cuts - first) }, (_, i) => first + i);
     const pending = chooseCuts(recording, log, seed, numbers);
@@ -199,12 +156,17 @@ export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) 
     }
     fs.rmSync(recording.folder, { recursive: true, force: true });
   }
-  for (const [cacheMs, { cuts: count, stopped, complete, doubtful, keys, wrongKeys }] of tallies) {
-    if (count === 0) continue;
+  for (const { load, cacheMs, tally } of kinds.filter((kind) => kind.tally.cuts > 0)) {
     print(
-      `syncs take effect after ${cacheMs} ms: etcd did not start after ${stopped} of ${count} cuts; ${complete} were ` +
-        `salvaged completely and ${doubtful} with doubts; ${keys - wrongKeys} of ${keys} keys on the disk are right`,
+      `${load}, syncs take effect after ${cacheMs} ms: etcd did not start after ${tally.stopped} of ${tally.cuts} cuts; ` +
+        `${tally.complete} of ${2 * tally.cuts} results are complete`,
     );
+    for (const state of ["untouched", "started"] as const) {
+      const { keys, wrong, wrongUnnamed, rightNamed } = tally[state];
+      print(
+        `  ${state}: ${wrong} of ${keys} keys are wrong, ${wrongUnnamed} of them not named; ${rightNamed} right keys are named`,
+      );
+    }
   }
   return { done: cuts, failed };
 }

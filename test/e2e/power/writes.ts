@@ -29,16 +29,18 @@ export interface WriterOptions {
   readonly name: string;
   readonly random: Random;
   readonly valueBytes?: readonly number[] | undefined;
+  /** Number of different keys. */
+  readonly keys?: number;
   endpoint(): string;
 }
 
 /** Writes one key after another until `isDone`, and records the writes. */
 export async function writeUntil(writes: Write[], isDone: () => boolean, options: WriterOptions): Promise<void> {
-  const { client, name, random, valueBytes = VALUE_BYTES } = options;
+  const { client, name, random, valueBytes = VALUE_BYTES, keys = KEYS_PER_WRITER } = options;
   while (!isDone()) {
     const isDeletion = random.below(10) === 0;
     const write: Write = {
-      key: `${name}/${random.below(KEYS_PER_WRITER)}`,
+      key: `${name}/${random.below(keys)}`,
       label: isDeletion ? undefined : `${name}:${writes.length}:`,
       valueBytes: random.pick(valueBytes),
       sentNs: nowNs(),

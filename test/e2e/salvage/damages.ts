@@ -86,6 +86,8 @@ function usedPages(bytes: Buffer): number {
   return pages;
 }
 
+export const withoutLastZeros = (bytes: Buffer): Buffer => bytes.subarray(0, usedPages(bytes) * PAGE_BYTES);
+
 function fill(bytes: Buffer, at: number, length: number, byte: () => number): undefined {
   for (let i = at; i < Math.min(at + length, bytes.length); i++) bytes[i] = byte();
 }
