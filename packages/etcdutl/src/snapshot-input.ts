@@ -19,7 +19,7 @@ import {
 import { type Selection, selectedRevision, selectionOf, sourceName } from "@etcd-ts/sources";
 import type { CommandContext, Tool } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
-import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
+import { type Content, damageText, isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";
 
@@ -61,31 +61,18 @@ export async function withFile<T>(
   options: InputOptions,
   use: (file: string) => T | Promise<T>,
 ): Promise<T> {
-  const { io, logger } = context;
-  const name = sourceName(source);
-  if (source === "-") {
-    if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
-    return withUnpacked(context, { name, pieces: io.input.pieces(), sizeBytes: 0 }, options, use);
+  const { logger } = context;
+  if (!isPlainSource(source)) {
+    return withUnpacked(context, source, options, ({ file }) => {
+      if (options.wrongHash !== "ignore") requireRightHash(file);
+      return use(file);
+    });
   }
   const stat = fs.statSync(source, { throwIfNoEntry: false });
   if (stat?.isDirectory() && options.takesDataDir) {
     await using member = await lockMemberDatabase(source);
     await refuseIfBehindLog(member.file, logger);
     return await use(member.file);
-  }
-  if (stat && !stat.isDirectory() && (!stat.isFile() || isPackedFile(source))) {
-    const handle = await open(source);
-    // The FileHandle of Yarn's Plug'n'Play is not disposable.
-    await using _closing = { [Symbol.asyncDispose]: () => handle.close() };
-    const pieces = piecesOf(handle);
-    const input = {
-      name,
-      path: source,
-      pieces,
-      descriptor: stat.isFile() ? handle.fd : undefined,
-      sizeBytes: stat.size,
-    };
-    return await withUnpacked(context, input, options, use);
   }
   if (stat?.isFile()) await refuseIfDatabaseInUse(source);
   if (options.wrongHash === "refuse") requireRightHash(source);
@@ -161,25 +148,51 @@ function requireRightHash(file: string): void {
   throw new DamagedFileError(`${file} is damaged: its sha256 does not match its content`);
 }
 
+/** Unpacks as much as can be read of a source that is not plain, with the log of its member. */
+export const withRemainsOfPacked = <T>(
+  context: Tool,
+  source: string,
+  use: (content: Content) => Promise<T>,
+): Promise<T> => withUnpacked(context, source, { takesRemains: true }, use);
+
+async function openPacked({ io }: Tool, source: string): Promise<Packed & AsyncDisposable> {
+  const name = sourceName(source);
+  if (source === "-") {
+    if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
+    return { name, pieces: io.input.pieces(), sizeBytes: 0, [Symbol.asyncDispose]: async () => {} };
+  }
+  const stat = fs.statSync(source);
+  const handle = await open(source);
+  return {
+    name,
+    path: source,
+    pieces: piecesOf(handle),
+    descriptor: stat.isFile() ? handle.fd : undefined,
+    sizeBytes: stat.size,
+    // The FileHandle of Yarn's Plug'n'Play is not disposable.
+    [Symbol.asyncDispose]: () => handle.close(),
+  };
+}
+
 async function withUnpacked<T>(
   context: Tool,
-  input: Packed,
-  options: InputOptions,
-  use: (file: string) => T | Promise<T>,
+  source: string,
+  { dataDir, takesRemains = false }: Pick<InputOptions, "dataDir"> & Pick<Packed, "takesRemains">,
+  use: (content: Content) => T | Promise<T>,
 ): Promise<T> {
-  const folder = temporaryFolder(options.dataDir);
-  using unpacker = new Unpacker(input, folder, context.logger);
-  const file = await runJob(context, (job) =>
+  await using input = await openPacked(context, source);
+  const folder = temporaryFolder(dataDir);
+  using unpacker = new Unpacker({ ...input, takesRemains }, folder, context.logger);
+  const content = await runJob(context, (job) =>
     unpacker.unpack(job).catch((error: unknown) => {
       throw unpackingError(error, input.name, folder);
     }),
   );
   try {
-    if (options.wrongHash !== "ignore") requireRightHash(file);
-    return await use(file);
+    return await use(content);
   } catch (error) {
     if (error instanceof OfflineError || error instanceof ExitError) {
-      error.message = error.message.replaceAll(file, () => input.name);
+      error.message = error.message.replaceAll(content.file, () => input.name);
     }
     throw error;
   }
@@ -199,10 +212,8 @@ function temporaryFolder(dataDir: string | undefined): string {
 function unpackingError(error: unknown, name: string, folder: string): unknown {
   const known = temporaryFileError(error, folder);
   if (known instanceof OfflineError || known instanceof ExitError) return known;
-  const { code = "", message } = error as NodeJS.ErrnoException;
-  const options = { cause: error };
-  if (error instanceof ArchiveError)
-    return new (error.isDamage ? DamagedFileError : OfflineError)(`${name} ${message}`);
-  if (code.startsWith("Z_")) return new DamagedFileError(`${name} is damaged or incomplete: ${message}`, options);
+  const [damage, options] = [damageText(error), { cause: error }];
+  if (damage !== undefined) return new DamagedFileError(`${name} ${damage}`, options);
+  if (error instanceof ArchiveError) return new OfflineError(`${name} ${error.message}`);
   return new OfflineError(`${name}: ${offlineErrorText(error)}`, options);
 }

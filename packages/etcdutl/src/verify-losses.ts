@@ -43,8 +43,8 @@ export async function withLosses(
   job.signal?.throwIfAborted();
   if (!found) return verified;
   const command = salvageCommand({ source: name, walDir, output: SALVAGED_FILE });
-  const isOnlyVoter = found.dataDir !== undefined && !found.hasOtherVoters;
-  const hasOtherCopies = found.dataDir !== undefined && found.hasOtherVoters;
+  const isOnlyVoter = found.files !== undefined && !found.hasOtherVoters;
+  const hasOtherCopies = found.files !== undefined && found.hasOtherVoters;
   const summary: Finding = {
     severity: "note",
     path: name,

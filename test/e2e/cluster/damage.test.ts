@@ -221,9 +221,7 @@ describe("a member with peers", () => {
     await cluster.settledHash();
     await Promise.all(cluster.slots.map(({ member }) => member?.stop()));
     expect(cluster.slots.map(damage)).toEqual([true, true, true]);
-    expect((await run("etcdutl", ["inspect", a.dataDir])).stdout).toMatch(
-      /has a complete log.*move member\/snap\/db.lmdb away/s,
-    );
+    expect((await run("etcdutl", ["inspect", a.dataDir])).stdout).toMatch(/is damaged.*etcdutl salvage /s);
     await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
     for (const slot of cluster.slots) await expectRepaired(cluster, slot);
     expect(cluster.logs(1000)).toMatch(/rebuilding the database from the log.*verified the database/s);

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
-import { runInstalled } from "../harness/advice.ts";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
@@ -194,8 +194,8 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await learner.member?.stop();
     const inspected = await runInstalled("etcdutl", ["inspect", learner.dataDir, "-w", "json"]);
     const { text, commands } = JSON.parse(inspected.stdout).next;
-    expect([inspected.code, text]).toEqual([20, expect.stringContaining("its data is intact, up to revision 2")]);
-    await shell(commands.join(" && ").replace("NAME=URL,...", `m1=${voter.peerUrl}`), folder);
+    expect([inspected.code, text]).toEqual([20, expect.stringContaining("is not that of a voter")]);
+    const report = await followAdvice(commands, { cwd: folder });
 
     for (const program of [bin, ourBin]) {
       const dataDir = path.join(folder, program === bin ? "forced" : "forced-ours");
@@ -205,10 +205,10 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
       else await write(forced.endpoint);
     }
 
-    voter.flags = [...voter.flags, `--data-dir=${folder}/NEW_DIR/m1`];
-    await cluster.restart(voter);
-    await write(voter.endpoint);
-    expect(await ctl(voter.endpoint, "get", "account")).toContain("1000");
+    await followAdvice(report, { cwd: folder, only: /snapshot restore/ });
+    await cluster.restart(learner);
+    await write(learner.endpoint);
+    expect(await ctl(learner.endpoint, "get", "account")).toContain("1000");
   });
 
   it("after a user with too few rights", async () => {

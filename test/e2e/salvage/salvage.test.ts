@@ -2,11 +2,12 @@
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { gzipSync } from "node:zlib";
+import { deflateRawSync, gzipSync } from "node:zlib";
 import { connect } from "@etcd-ts/client";
 import { KeyValue } from "@etcd-ts/client/wire";
 import { revisionKey } from "@etcd-ts/server/storage";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { allocateMembers, ctl, launchAt, type MemberConfig, tryCtl } from "../harness/cluster.ts";
 import { type Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { recordOffsets } from "./aged-member.ts";
@@ -57,15 +58,9 @@ function eraseEntries(segment: Buffer, from: string, to: string): void {
 }
 
 async function salvage(...args: string[]) {
-  const { code, stdout, stderr } = await run("etcdutl", ["salvage", ...args, "-w", "json"]);
+  const { code, stdout, stderr } = await runInstalled("etcdutl", ["salvage", ...args, "-w", "json"]);
   expect(stderr).toBe("");
   return { code, ...JSON.parse(stdout) };
-}
-
-/** Runs the printed commands in a shell, with the etcdutl in `bin`. */
-function paste(report: { next: { commands: string[] }[] }, bin: string): void {
-  const script = report.next.flatMap(({ commands }) => commands).join("\n");
-  execFileSync("sh", ["-ec", script], { env: { PATH: `${bin}:${process.env["PATH"]}` }, stdio: "pipe" });
 }
 
 it.for([
@@ -111,7 +106,11 @@ it.for([
     expect(report).toMatchObject({ code: 0, verdict: "complete", keys: 2, leases: 1, users: 2, roles: 2, auth: "on" });
     expect(report.members).toMatchObject([{ name: config.name, peerUrls: [config.peerUrl] }]);
     const restoringBin = realBin ?? ourBin;
-    paste(report, restoringBin);
+    await must("etcdutl", ["snapshot", "status", report.output], { bin: restoringBin });
+    await followAdvice(
+      report.next.flatMap((step: { commands: string[] }) => step.commands),
+      {},
+    );
     await using third = await start({ ...config, bin: restoringBin });
     expect(await ctl(third, ROOT, "get", "/", "--prefix")).toBe("/app/a\n2\n/old\n1\n");
     expect(await ctl(third, ROOT, "lease", "timetolive", lease, "--keys")).toMatch(/TTL\(3000s\).*\/app\/a/);
@@ -121,24 +120,6 @@ it.for([
     ).toBeGreaterThan(1e9);
   },
 );
-
-it("a member with other voters is first told the better ways, and its damage stays a loss", async () => {
-  using folder = temporaryFolder("salvage");
-  const configs = await allocateMembers(folder.path, [ourBin, ourBin]);
-  const { dataDir } = configs[0] as MemberConfig;
-  await using a = await launchAt(configs[0] as MemberConfig, configs);
-  await using b = await launchAt(configs[1] as MemberConfig, configs);
-  await Promise.all([a.ready(), b.ready()]);
-  await ctl(a, "put", "key", "the value");
-  await Promise.all([a.stop(), b.stop()]);
-  edit(databaseOf(dataDir), (bytes) => zeroPagesWith(bytes, "the value"));
-  const { code, stdout } = await run("etcdutl", ["salvage", dataDir, "--dry-run"]);
-  expect([code, stdout]).toEqual([
-    0,
-    expect.stringMatching(/^This cluster has other voters.*member replace m0\n.*etcdutl inspect /s),
-  ]);
-  expect((await run("etcdutl", ["verify", dataDir])).code).toBe(20);
-});
 
 describe.skipIf(!realBin)("a restored member of etcd", () => {
   let folder: ReturnType<typeof temporaryFolder>;
@@ -396,6 +377,14 @@ describe("a damaged snapshot", () => {
       inFolder("d"),
     ]);
     expect(restored.stderr).toMatch(/\nError: [ -~]*page \d+: [ -~]* is not a bucket[ -~]*\n$/);
+  });
+
+  it("is read from a gzip or zip file that is cut off", async () => {
+    const zipHeader = Buffer.concat([Buffer.from("504b0304140008000800", "hex")], 30);
+    for (const packed of [gzipSync(whole), Buffer.concat([zipHeader, deflateRawSync(whole)])]) {
+      fs.writeFileSync(inFolder("cut"), packed.subarray(0, -20));
+      expect(await salvage(inFolder("cut"), "--dry-run")).toMatchObject({ code: 20, keys: KEYS + 1 });
+    }
   });
 
   it("is not salvaged over a file, into its source, from a running member, or from something else", async () => {

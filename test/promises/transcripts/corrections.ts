@@ -93,6 +93,12 @@ export const CORRECTIONS: readonly Correction[] = [
     reason: "the checks of Kubernetes objects refused another program's keys, and a tenant's own keys",
     allows: NOW_WORKS,
   },
+  {
+    release: "0.4.0",
+    lines: /etcdutl salvage (s|headless)\.db --output/,
+    reason: "the printed steps left an empty cluster beside the files of k3s, and the report hid the size of the loss",
+    allows: ["output"],
+  },
   ...["0.1.0", "0.2.0", "0.3.0"].map(
     (release): Correction => ({
       release,

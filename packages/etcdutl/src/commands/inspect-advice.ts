@@ -1,11 +1,9 @@
 // Says how a cluster can continue from the directories that `inspect` has compared.
-import { readdirSync } from "node:fs";
-import { dirname } from "node:path";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
 import { asOperand, hex } from "../print.ts";
-
-const RESCUED = "rescued.db";
+import { restoreCommandLine } from "../restore-command.ts";
+import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
 
 /** A new member that was stopped before its first entry has no problem, but no data either. */
 export const isUsable = (copy: Copy | undefined): copy is Copy =>
@@ -15,79 +13,50 @@ export const idText = (id: bigint | undefined): string => (id === undefined ? "u
 
 export const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
-const hasOnlyDatabase = ({ problem, verified: { backend, database, findings } }: Copy): boolean =>
-  problem === "damaged" &&
-  backend !== "none" &&
-  !findings.some(({ severity, path }) => severity === "lost" && path === database);
-
-/** Returns whether only the database is damaged, and no snapshot has cut off the start of the log. */
-function hasOnlyLog({ problem, verified: { backend, commit, database, findings } }: Copy): boolean {
-  if (problem !== "damaged" || backend !== "lmdb" || commit === 0) return false;
-  if (findings.some(({ severity, path }) => severity === "lost" && path !== database)) return false;
-  return !readdirSync(dirname(database)).some((name) => name.includes(".snap"));
-}
-
-/** Returns how to continue from a damaged directory, which loses less than a restore. */
-function rescueText(copies: readonly Copy[]): string | undefined {
-  const at = copies.findIndex((copy) => hasOnlyDatabase(copy) || hasOnlyLog(copy));
-  const copy = copies[at];
-  if (!copy) return undefined;
-  const [part, step] = hasOnlyDatabase(copy)
-    ? ["a sound database", "its log"]
-    : ["a complete log", "member/snap/db.lmdb"];
-  return (
-    `Directory ${at + 1} has ${part}, which may be newer than any snapshot. To continue from it, copy the\n` +
-    `directory, move ${step} away, and start the member once with --force-new-cluster.\nOtherwise,`
-  );
-}
-
 interface NextStep {
   readonly text: string;
   readonly commands: string[];
 }
 
-const restoreCommand = (file: string): string =>
-  `etcdutl snapshot restore ${file} --all --initial-cluster NAME=URL,... --data-dir NEW_DIR`;
-
-/** Returns how to continue from the intact directory of a member that does not vote. */
-function restoreFrom(copy: Copy, copies: readonly Copy[]): NextStep {
-  const { dataDir, problem, committedIndex, verified } = copy;
-  const unapplied = committedIndex - verified.consistentIndex;
-  const lacking =
-    unapplied > 0
-      ? `A snapshot of it lacks the end of its log (${entries(unapplied)}), which is not in its database.\n`
-      : "";
-  const forced =
-    problem === "learner"
-      ? "etcd-ts can start a copy of it with --force-new-cluster, and keeps its whole log.\n" +
-        'etcd 3.5 cannot: it panics with "removed all voters".\n'
-      : "";
-  return {
-    text:
-      `Directory ${copies.indexOf(copy) + 1} is not that of a voter, but its data is intact, up to revision ${verified.revision}.\n` +
-      `${forced}${lacking}Unless you have a newer snapshot, save one from this directory, and restore it:`,
-    commands: [shellCommand(["etcdutl", "snapshot", "save", RESCUED, "--data-dir", dataDir]), restoreCommand(RESCUED)],
-  };
+/** Returns how to continue from a directory that etcd cannot start a new cluster on. */
+function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
+  const { dataDir, walDir, problem, committedIndex } = copy;
+  const isDamaged = problem === "damaged";
+  const intact = copies.find(
+    (each) => each.committedIndex > 0 && each.problem !== "damaged" && each.problem !== "other cluster",
+  );
+  const lines = [
+    `Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
+  ];
+  if (intact && intact !== copy) {
+    const behind = entries(committedIndex - intact.committedIndex);
+    lines.push(
+      `Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. To continue from it instead, run inspect on it alone.`,
+    );
+  }
+  lines.push(
+    "Write a snapshot of the newest data. The report says what is lost, and prints the command that restores it:",
+  );
+  return { text: lines.join("\n"), commands: [salvageCommand({ source: dataDir, walDir, output: SALVAGED_FILE })] };
 }
 
 export function nextStep({ copies, clusterId, voters, quorum }: Inspected): NextStep {
   const [newest] = copies;
-  // The copies with a problem are ordered by age too.
-  const nonVoter = copies.find(({ problem }) => problem === "learner" || problem === "removed");
-  const ahead = (nonVoter?.committedIndex ?? 0) - (isUsable(newest) ? newest.committedIndex : 0);
+  const [ahead] = copies
+    .filter(({ problem }) => problem !== undefined && problem !== "other cluster")
+    .filter(({ committedIndex }) => committedIndex > (isUsable(newest) ? newest.committedIndex : 0))
+    .sort(
+      (a, b) =>
+        b.committedIndex - a.committedIndex || Number(a.problem === "damaged") - Number(b.problem === "damaged"),
+    );
+  // A quorum has every committed entry in one of its logs.
+  if (ahead && !quorum) return salvageStep(ahead, copies);
   if (!isUsable(newest)) {
-    const otherWay = rescueText(copies);
-    const salvageText = copies.some(({ problem }) => problem === "damaged")
-      ? "`etcdutl salvage DIR --dry-run` shows what a damaged directory still has, which\nmay be newer than any snapshot.\n"
-      : "";
-    if (nonVoter && ahead > 0) {
-      const { text, commands } = restoreFrom(nonVoter, copies);
-      const damaged = otherWay ? `${otherWay} use the intact directory.\n` : "";
-      return { text: `${salvageText}${damaged}${text}`, commands };
-    }
+    const unreadable = copies.find(({ problem }) => problem === "damaged");
+    if (unreadable) return salvageStep(unreadable, copies);
     return {
-      text: `${salvageText}None of these directories is usable${otherWay ? ` as it is.\n${otherWay} restore` : ". Restore"} the latest snapshot of the cluster:`,
-      commands: [restoreCommand("SNAPSHOT")],
+      text: "None of these directories has data. Restore the latest snapshot of the cluster. This prints the command for each machine:",
+      commands: [restoreCommandLine("SNAPSHOT", { "data-dir": ["DATA_DIR"], replace: true, "print-commands": true })],
     };
   }
   const ofCluster = `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
@@ -105,9 +74,6 @@ export function nextStep({ copies, clusterId, voters, quorum }: Inspected): Next
       `The usable directories are not a quorum ${ofCluster}.\nRecover the cluster from directory 1, the newest.\n` +
       (uncertain > 0
         ? `The end of its log (${entries(uncertain)}) is not known to be committed: etcd-ts keeps it, and etcd drops it.\n`
-        : "") +
-      (nonVoter && ahead > 0
-        ? `Directory ${copies.indexOf(nonVoter) + 1} is not that of a voter, but is ${entries(ahead)} ahead. To keep those, run inspect on it alone.\n`
         : "") +
       "Make a backup, then start the member once with its usual flags and --force-new-cluster:",
     commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],

@@ -80,12 +80,12 @@ it.each(["a", "link"])(
   120_000,
 );
 
-it("inspect offers --force-new-cluster for a directory that has lost only its log", async () => {
+it("inspect advises salvage for a directory that has lost only its log", async () => {
   const dataDir = path.join(await cluster(), "a");
   fs.rmSync(path.join(dataDir, "member", "wal"), { recursive: true });
   const { code, out } = await run(["inspect", dataDir]);
   expect(code).toBe(20);
-  expect(out).toMatch(/Directory 1 has a sound database, .* --force-new-cluster\.\nOtherwise, restore the latest/s);
+  expect(out).toContain(`etcdutl salvage '${dataDir}' --output`);
 }, 120_000);
 
 it("restores within one second create clusters with different IDs", async () => {
@@ -103,7 +103,7 @@ it("inspect exits with 20 if no directory is usable", async () => {
   const { code, out } = await run(["inspect", dataDir]);
   expect(code).toBe(20);
   expect(out).toContain(`1: ${dataDir}: it is damaged; for details, run: etcdutl verify --data-dir '${dataDir}'\n`);
-  expect(out).toContain("None of these directories is usable. Restore the latest snapshot of the cluster:\n");
+  expect(out).toContain("Directory 1 is damaged, but it has the newest data.\n");
   expect(await run(["inspect"])).toMatchObject({ code: 128 });
   expect(await run(["inspect", path.join(folder, "none")])).toMatchObject({
     code: 1,

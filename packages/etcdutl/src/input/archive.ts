@@ -1,5 +1,6 @@
 // What the readers of tar, zip and gzip share.
 import { pipeline, type Transform } from "node:stream";
+import { constants, type ZlibOptions } from "node:zlib";
 
 /** Returns the output of a decompressor. An error of either stream is thrown to the reader. */
 export function through(source: AsyncIterable<Uint8Array>, decompressor: Transform): AsyncIterable<Uint8Array> {
@@ -8,6 +9,12 @@ export function through(source: AsyncIterable<Uint8Array>, decompressor: Transfo
 }
 
 export const CHUNK_BYTES = 256 * 1024;
+
+/** @param mayBeCut whether a stream that ends too early gives what it has, instead of an error */
+export const inflateOptions = (mayBeCut = false): ZlibOptions => ({
+  chunkSize: CHUNK_BYTES,
+  ...(mayBeCut && { finishFlush: constants.Z_SYNC_FLUSH }),
+});
 
 /** A file or folder in an archive. */
 export interface ArchiveEntry {

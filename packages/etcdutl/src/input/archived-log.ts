@@ -1,8 +1,6 @@
-// Compares the database in an archive of a data directory with the log in the same archive.
+// Finds the log that belongs to the database in an archive of a data directory.
 import fs from "node:fs";
 import path from "node:path";
-import { compareWithLog } from "@etcd-ts/server/storage";
-import type { CommandContext } from "../context.ts";
 import type { TemporaryFile } from "@etcd-ts/cli";
 
 export interface Unpacked {
@@ -12,27 +10,27 @@ export interface Unpacked {
 }
 
 export const LOG_SEGMENT = /(?:^|\/)wal\/[0-9a-f]{16}-[0-9a-f]{16}\.wal$/;
+/** What only `salvage` reads: raft snapshots, and the copies of segments that etcd has cut. */
+export const OTHER_EVIDENCE = /(?:^|\/)(?:snap\/[0-9a-f-]{33}\.snap|wal\/[0-9a-f-]{33}\.wal\.broken)$/;
+export const MEMBER_DATABASE = /(?:^|\/)snap\/db(?:\.lmdb)?$/;
 
-/** @param parent where a temporary folder may be created */
-export async function compareWithArchivedLog(
-  database: Unpacked,
-  segments: readonly Unpacked[],
-  parent: string,
-  logger: CommandContext["logger"],
-): Promise<void> {
-  if (!/(?:^|\/)snap\/db(?:\.lmdb)?$/.test(database.entry)) return;
-  const walName = path.posix.join(database.entry, "../../wal");
-  const own = new Map(
-    segments
-      .filter(({ entry }) => path.posix.join(entry, "..") === walName)
-      .map(({ entry, file }) => [path.posix.basename(entry), file.path]),
-  );
-  if (own.size === 0) return;
+/**
+ * Links the files of the database's member into `snap` and `wal` of a new folder in `parent`, which the caller removes.
+ * Returns undefined if the archive has no log of that member.
+ */
+export function linkMemberFiles(database: Unpacked, files: readonly Unpacked[], parent: string): string | undefined {
+  if (!MEMBER_DATABASE.test(database.entry)) return undefined;
+  const memberOf = ({ entry }: Unpacked): string => path.posix.join(entry, "../..");
+  const own = files.filter((each) => memberOf(each) === memberOf(database));
+  if (!own.some(({ entry }) => LOG_SEGMENT.test(entry))) return undefined;
   const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
+  const links = new Map(own.map(({ entry, file }) => [path.join(folder, ...entry.split("/").slice(-2)), file.path]));
   try {
-    for (const [name, file] of own) fs.symlinkSync(path.resolve(file), path.join(folder, name));
-    await compareWithLog({ path: database.file.path, name: database.entry }, { path: folder, name: walName }, logger);
-  } finally {
+    for (const name of ["snap", "wal"]) fs.mkdirSync(path.join(folder, name));
+    for (const [link, file] of links) fs.symlinkSync(path.resolve(file), link);
+  } catch (error) {
     fs.rmSync(folder, { recursive: true, force: true });
+    throw error;
   }
+  return folder;
 }

@@ -4,6 +4,7 @@ import path from "node:path";
 import { createGunzip } from "node:zlib";
 import { quote, shellCommand } from "@etcd-ts/cli";
 import {
+  compareWithLog,
   DATABASE_HEAD_BYTES,
   databaseHead,
   indexOfDatabase,
@@ -14,8 +15,8 @@ import {
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
 import { ByteStream, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
-import { compareWithArchivedLog, LOG_SEGMENT, type Unpacked } from "./archived-log.ts";
-import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, through } from "./archive.ts";
+import { LOG_SEGMENT, linkMemberFiles, MEMBER_DATABASE, OTHER_EVIDENCE, type Unpacked } from "./archived-log.ts";
+import { type ArchiveEntry, ArchiveError, inflateOptions, through } from "./archive.ts";
 import {
   ARCHIVE_ENTRIES_MAX,
   LAYERS_MAX,
@@ -24,7 +25,7 @@ import {
   UNPACKED_BYTES_MAX,
 } from "./limits.ts";
 import { isTar, tarEntries } from "./tar.ts";
-import { isZip, zipEntries } from "./zip.ts";
+import { firstZipEntry, isZip, zipEntries } from "./zip.ts";
 
 /** Number of first bytes that {@link isPacked} needs. */
 export const MAGIC_BYTES = 512;
@@ -52,6 +53,13 @@ const SIDE_DATABASE = /(?:^|\/)snap\/(?:db\.imported.*|db(?:\.lmdb)?\.tmp.*|tmp[
 const beyondLimit = (message: string): ArchiveError => new ArchiveError(message, { isDamage: false });
 const binarySize = (bytes: number): string => (bytes >= 2 ** 30 ? `${bytes / 2 ** 30} GiB` : `${bytes / 2 ** 20} MiB`);
 
+/** Returns the words after the name of a damaged input; undefined if the error has another cause. */
+export function damageText(error: unknown): string | undefined {
+  if (error instanceof ArchiveError) return error.isDamage ? error.message : undefined;
+  const { code, message } = error as NodeJS.ErrnoException;
+  return String(code).startsWith("Z_") ? `is damaged or incomplete: ${message}` : undefined;
+}
+
 export interface Packed {
   /** Name of the input in messages. */
   readonly name: string;
@@ -62,6 +70,17 @@ export interface Packed {
   readonly descriptor?: number | undefined;
   /** The path that the user gave, if any. */
   readonly path?: string | undefined;
+  /** Whether to keep what can be read of damaged input, with the other files of its member. */
+  readonly takesRemains?: boolean;
+}
+
+export interface Content {
+  /** The database. Of a member's `db` and `db.lmdb`, it is the newer one. */
+  readonly file: string;
+  /** With `takesRemains`: a folder with the member's other files, if the input has its log. */
+  readonly memberDir?: string | undefined;
+  /** With `takesRemains`: why the input was not read to its end. It follows the name of the input. */
+  readonly problem?: string | undefined;
 }
 
 /** Unpacks one input. Disposing of it removes its temporary files. */
@@ -75,6 +94,7 @@ export class Unpacker implements Disposable {
   readonly #segments: Unpacked[] = [];
   /** A file in the archive that may hold the database, but cannot be read here. */
   #unreadable: string | undefined;
+  #memberDir: string | undefined;
   #entries = 0;
   #skippedBytes = 0;
 
@@ -85,8 +105,7 @@ export class Unpacker implements Disposable {
     this.#folder = folder;
   }
 
-  /** Returns the path of the database. Of a member's `db` and `db.lmdb`, it is the newer one. */
-  async unpack({ signal, onProgress }: JobOptions): Promise<string> {
+  async unpack({ signal, onProgress }: JobOptions): Promise<Content> {
     this.#signal = signal;
     const { pieces, sizeBytes } = this.#input;
     const reported = async function* (): AsyncGenerator<Uint8Array> {
@@ -98,10 +117,26 @@ export class Unpacker implements Disposable {
         yield piece;
       }
     };
-    await this.#visit(reported(), "", 0);
+    let problem: string | undefined;
+    try {
+      await this.#visit(reported(), "", 0);
+    } catch (error) {
+      problem = damageText(error);
+      if (!this.#input.takesRemains || this.#found.length === 0 || problem === undefined) throw error;
+    }
     const database = this.#newest();
-    await compareWithArchivedLog(database, this.#segments, this.#folder, this.#logger);
-    return database.file.path;
+    const file = database.file.path;
+    const memberDir = linkMemberFiles(database, this.#segments, this.#folder);
+    this.#memberDir = memberDir;
+    if (this.#input.takesRemains || memberDir === undefined) return { file, memberDir, problem };
+    const log = { path: path.join(memberDir, "wal"), name: path.posix.join(database.entry, "../../wal") };
+    await compareWithLog({ path: file, name: database.entry }, log, this.#logger);
+    this.#removeLinks();
+    return { file };
+  }
+
+  #removeLinks(): void {
+    if (this.#memberDir !== undefined) fs.rmSync(this.#memberDir, { recursive: true, force: true });
   }
 
   #newest(): Unpacked {
@@ -122,9 +157,10 @@ export class Unpacker implements Disposable {
     const head = await stream.peek(DATABASE_HEAD_BYTES);
     if (!isPacked(head)) {
       const database = databaseHead(head);
-      if (database) await this.#keep(stream, entry, database.declaredBytes);
+      const mayLackHead = this.#input.takesRemains && (entry === "" || MEMBER_DATABASE.test(entry));
+      if (database || mayLackHead) await this.#keep(stream, entry, database?.declaredBytes);
       else if (entry === "") throw notADatabase(this.#input.name, head);
-      return database ? "read" : "skipped";
+      return database || mayLackHead ? "read" : "skipped";
     }
     const program = programFor(head);
     if (program !== undefined || (isZip(head) && entry !== "")) {
@@ -139,11 +175,21 @@ export class Unpacker implements Disposable {
     }
     if (layers === LAYERS_MAX) throw beyondLimit(`is packed more than ${LAYERS_MAX} times, which is the limit`);
     if (isGzip(head))
-      return await this.#visit(through(stream, createGunzip({ chunkSize: CHUNK_BYTES })), entry, layers + 1);
+      return await this.#visit(
+        through(stream, createGunzip(inflateOptions(this.#input.takesRemains))),
+        entry,
+        layers + 1,
+      );
     if (isZip(head)) {
       const outermost = layers === 0 ? this.#input.descriptor : undefined;
       const file = outermost ?? (await this.#write(stream, UNPACKED_BYTES_MAX)).descriptor;
-      for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
+      try {
+        for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
+      } catch (error) {
+        if (this.#input.takesRemains && this.#entries === 0 && damageText(error))
+          await this.#visitEntry(firstZipEntry(file), layers);
+        throw error;
+      }
       return "read";
     }
     for await (const each of tarEntries(stream)) {
@@ -163,15 +209,16 @@ export class Unpacker implements Disposable {
     if (++this.#entries > ARCHIVE_ENTRIES_MAX) {
       throw beyondLimit(`has more than ${ARCHIVE_ENTRIES_MAX} files, which is the limit: unpack the snapshot first`);
     }
-    if (LOG_SEGMENT.test(name) && sizeBytes <= SKIPPED_BYTES_MAX) {
+    const isOfMember = LOG_SEGMENT.test(name) || (this.#input.takesRemains && OTHER_EVIDENCE.test(name));
+    if (isOfMember && sizeBytes <= SKIPPED_BYTES_MAX) {
       await using stream = new ByteStream(content);
-      this.#segments.push({ entry: name, file: await this.#write(stream, sizeBytes) });
+      await this.#write(stream, sizeBytes, (file) => this.#segments.push({ entry: name, file }));
       return "skipped";
     }
     return SIDE_DATABASE.test(name) ? "skipped" : this.#visit(content, name || "?", layers + 1);
   }
 
-  async #keep(stream: ByteStream, entry: string, declaredBytes: number): Promise<void> {
+  async #keep(stream: ByteStream, entry: string, declaredBytes = 0): Promise<void> {
     const other = this.#found.at(-1)?.entry;
     if (other !== undefined && (this.#found.length > 1 || !isPair(other, entry))) {
       throw beyondLimit(`has several databases, such as ${quote(other)} and ${quote(entry)}: unpack the one you need`);
@@ -180,12 +227,15 @@ export class Unpacker implements Disposable {
       throw beyondLimit(`has a database above the limit of ${binarySize(UNPACKED_BYTES_MAX)}: unpack it first`);
     }
     requireSpace(this.#folder, declaredBytes, {});
-    this.#found.push({ entry, file: await this.#write(stream, declaredBytes + TRAILING_BYTES_MAX) });
+    const bytesMax = this.#input.takesRemains ? UNPACKED_BYTES_MAX : declaredBytes + TRAILING_BYTES_MAX;
+    await this.#write(stream, bytesMax, (file) => this.#found.push({ entry, file }));
   }
 
-  async #write(stream: ByteStream, bytesMax: number): Promise<TemporaryFile> {
+  /** @param onOpen gets the file before the stream can fail */
+  async #write(stream: ByteStream, bytesMax: number, onOpen?: (file: TemporaryFile) => void): Promise<TemporaryFile> {
     const file = openTemporaryFile({ folder: this.#folder, needsPath: true });
     this.#files.push(file);
+    onOpen?.(file);
     for await (const piece of this.#bounded(stream, bytesMax)) {
       fs.writeFileSync(file.descriptor, piece);
     }
@@ -207,6 +257,7 @@ export class Unpacker implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    this.#removeLinks();
     for (const file of this.#files) file[Symbol.dispose]();
   }
 }

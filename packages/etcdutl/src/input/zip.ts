@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { crc32, createInflateRaw } from "node:zlib";
 import { fromBytes } from "@etcd-ts/cli";
-import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, through } from "./archive.ts";
+import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, inflateOptions, through } from "./archive.ts";
 
 const LOCAL_HEADER = 0x04034b50;
 const CENTRAL_HEADER = 0x02014b50;
@@ -55,6 +55,22 @@ function widened(values: readonly number[], extra: Buffer): number[] {
   });
 }
 
+async function* piecesAt(file: number, start: number, bytes: number): AsyncGenerator<Uint8Array> {
+  for (let done = 0; done < bytes; done += CHUNK_BYTES) {
+    yield readAt(file, start + done, Math.min(CHUNK_BYTES, bytes - done));
+  }
+}
+
+/** Returns what is left of the first file, for an archive that has lost its list of files. */
+export function firstZipEntry(file: number): ArchiveEntry {
+  const local = readAt(file, 0, 30, LOCAL_HEADER);
+  const start = 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
+  const sizeBytes = Math.min(fs.fstatSync(file).size - start, local.readUInt32LE(18) || Number.POSITIVE_INFINITY);
+  const packed = piecesAt(file, start, sizeBytes);
+  const content = local.readUInt16LE(8) === STORED ? packed : through(packed, createInflateRaw(inflateOptions(true)));
+  return { name: fromBytes(readAt(file, 30, local.readUInt16LE(26))), sizeBytes, content };
+}
+
 /** The content of an entry is only decompressed as far as it is read. Its CRC is checked at its end. */
 export function* zipEntries(file: number): Generator<ArchiveEntry> {
   const directory = findDirectory(file);
@@ -73,13 +89,11 @@ export function* zipEntries(file: number): Generator<ArchiveEntry> {
     const packed = async function* (): AsyncGenerator<Uint8Array> {
       const local = readAt(file, offset, 30, LOCAL_HEADER);
       const start = offset + 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
-      for (let done = 0; done < packedBytes; done += CHUNK_BYTES) {
-        yield readAt(file, start + done, Math.min(CHUNK_BYTES, packedBytes - done));
-      }
+      yield* piecesAt(file, start, packedBytes);
     };
     const content = async function* (): AsyncGenerator<Uint8Array> {
       let crc = 0;
-      const pieces = method === STORED ? packed() : through(packed(), createInflateRaw({ chunkSize: CHUNK_BYTES }));
+      const pieces = method === STORED ? packed() : through(packed(), createInflateRaw(inflateOptions()));
       for await (const piece of pieces) {
         crc = crc32(piece, crc);
         yield piece;

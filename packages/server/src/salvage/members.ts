@@ -3,8 +3,15 @@ import type { Member } from "../storage/index.ts";
 import { memberTableOf, type Remains, trueMembers } from "../storage/internal.ts";
 import type { Requests } from "./requests.ts";
 
+interface FoundMembers {
+  readonly members: readonly Member[];
+  /** The member whose files these are, if that is known. */
+  readonly member: Member | undefined;
+  readonly isRemoved: boolean;
+}
+
 /** Returns no member if no file has the list. */
-export function findMembers({ snap, databases, log }: Remains, { confChanges, attributes }: Requests): Member[] {
+export function findMembers({ snap, databases, log }: Remains, { confChanges, attributes }: Requests): FoundMembers {
   const trees = databases.flatMap((database) => database.trees);
   const listing = trees.find(({ tables }) => tables.get("members")?.length);
   const tree =
@@ -12,15 +19,25 @@ export function findMembers({ snap, databases, log }: Remains, { confChanges, at
   const table = tree && memberTableOf((bucket) => tree.tables.get(bucket) ?? []);
   const isLogWhole = log.indexes[0] === 1 && log.isUnbroken(0, log.lastIndex);
   const from = isLogWhole ? "first entry" : (snap ?? "table");
-  let members: ReadonlyMap<bigint, Member>;
-  try {
-    ({ members } = trueMembers({ from, table, entries: confChanges }));
-  } catch {
-    // An entry without a verified checksum may be anything.
-    ({ members } = trueMembers({ from, table, entries: [] }));
-  }
-  return [...members.values()].map((member) => {
+  const after = (count: number): ReturnType<typeof trueMembers> => {
+    try {
+      return trueMembers({ from, table, entries: confChanges.slice(0, count) });
+    } catch {
+      // An entry without a verified checksum may be anything.
+      return trueMembers({ from, table, entries: [] });
+    }
+  };
+  const named = (member: Member): Member => {
     const { name, clientUrls } = attributes.get(member.id) ?? member;
     return { ...member, name, clientUrls };
-  });
+  };
+  const last = after(confChanges.length);
+  const members = [...last.members.values()].map(named);
+  const { memberId } = log;
+  if (memberId === undefined || !last.removed.has(memberId)) {
+    const member = members.length === 1 ? members[0] : members.find(({ id }) => id === memberId);
+    return { members, member, isRemoved: false };
+  }
+  const former = confChanges.map((_, count) => after(count).members.get(memberId)).findLast(Boolean);
+  return { members, member: former && named(former), isRemoved: true };
 }

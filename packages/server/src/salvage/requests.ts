@@ -119,6 +119,7 @@ export class Requests {
   readonly authChanges: number[] = [];
   readonly authDisables: number[] = [];
   readonly alarmChanges: number[] = [];
+  readonly v2Requests: number[] = [];
   readonly confChanges: Entry[] = [];
   readonly attributes = new Map<bigint, Attributes>();
   /** Additions and deletions of users and roles. */
@@ -175,6 +176,7 @@ export class Requests {
     }
     if (request.authDisable) this.authDisables.push(index);
     if (changesAlarm(request)) this.alarmChanges.push(index);
+    if (v2) this.v2Requests.push(index);
     const change = v2 && v2ChangeOf(v2);
     if (change?.kind === "attributes") this.attributes.set(change.memberId, change.attributes);
     if (clusterMemberAttrSet?.memberAttributes) {

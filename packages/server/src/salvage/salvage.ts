@@ -6,7 +6,16 @@ import { AlarmType } from "@etcd-ts/client/wire";
 import { alarmName } from "../etcdserver/internal.ts";
 import { compareBytes } from "../lib/bytes.ts";
 import { identifyDatabase, type JobOptions, type Member, OfflineError } from "../storage/index.ts";
-import { findRemains, type Job, jobOf, type Remains, requireSnapshotPath, writeSnapshot } from "../storage/internal.ts";
+import {
+  findRemains,
+  type Job,
+  jobOf,
+  type Remains,
+  requireSnapshotPath,
+  v2KeysOf,
+  v2KeysText,
+  writeSnapshot,
+} from "../storage/internal.ts";
 import { type Attempt, attempt } from "./attempt.ts";
 import { appliedOf, type Candidate } from "./candidate.ts";
 import { contentOf } from "./content.ts";
@@ -18,6 +27,9 @@ import { Pace } from "./pace.ts";
 import { Requests } from "./requests.ts";
 import { LOOSE, UNSURE } from "./rows.ts";
 import type { Span } from "./timeline.ts";
+
+/** The type that statfs reports for a file system in user space. */
+const FUSE = 0x65735546;
 
 export interface SalvageOptions extends JobOptions {
   /** A data directory, a snapshot or a database. */
@@ -31,7 +43,7 @@ export interface Salvaged {
   /** Whether the result is provably all that the files held. If not, `doubts` says why. */
   readonly isComplete: boolean;
   /** Undefined if the source is a file of no member. */
-  readonly dataDir: string | undefined;
+  readonly files: Remains["files"];
   /** The database that was used, and where the root of its tree comes from. */
   readonly database: { readonly path: string; readonly root: "newest" | "older" | "search" | "none" } | undefined;
   /** The entries that were applied. */
@@ -57,6 +69,10 @@ export interface Salvaged {
   readonly members: readonly Member[];
   /** The member whose files these are, if that is known. */
   readonly member: Member | undefined;
+  /** Whether its cluster has removed that member. */
+  readonly isRemoved: boolean;
+  /** Number of keys of the v2 API, which no snapshot can hold. */
+  readonly v2Keys: number;
   readonly hasOtherVoters: boolean;
   /** Size of the snapshot, if one was written. */
   readonly sizeBytes: number | undefined;
@@ -68,25 +84,38 @@ export async function salvage(options: SalvageOptions): Promise<Salvaged> {
   const job = jobOf(options);
   if (output !== undefined) requireSnapshotPath(output, walDir ? [source, walDir] : [source]);
   using remains = await findRemains(source, walDir, job);
-  if (output !== undefined && remains.dataDir !== undefined) requireSnapshotPath(output, [remains.dataDir]);
-  const folder = fs.mkdtempSync(path.join(output === undefined ? os.tmpdir() : path.dirname(output), ".etcd-salvage-"));
-  try {
-    return await salvageRemains(remains, options, { job, folder });
-  } finally {
-    fs.rmSync(folder, { recursive: true, force: true });
+  const dataDir = remains.files?.dataDir;
+  if (output !== undefined && dataDir !== undefined) requireSnapshotPath(output, [dataDir]);
+  const parent = output === undefined ? os.tmpdir() : path.dirname(output);
+  using staging = folderIn(parent);
+  // The replay maps a database into memory, which ends in SIGBUS on mounted cloud storage.
+  using scratch = folderIn(fs.statfsSync(parent).type === FUSE ? os.tmpdir() : staging.path);
+  const temporary = path.join(staging.path, "snapshot");
+  return await salvageRemains(remains, options, { job, folder: scratch.path, temporary });
+}
+
+function folderIn(parent: string): Disposable & { readonly path: string } {
+  const folder = fs.mkdtempSync(path.join(parent, ".etcd-salvage-"));
+  return { path: folder, [Symbol.dispose]: () => fs.rmSync(folder, { recursive: true, force: true }) };
+}
+
+function v2KeysIn({ snap, log }: Remains, { v2Requests }: Requests): readonly string[] {
+  function* entries() {
+    for (const index of v2Requests)
+      if (index > (snap?.metadata.index ?? 0)) yield log.entryAt(log.countUpTo(index) - 1);
   }
+  return v2KeysOf({ snapshot: snap, entries: entries() }).keys;
 }
 
 async function salvageRemains(
   remains: Remains,
   { source, output }: SalvageOptions,
-  { job, folder }: { readonly job: Job; readonly folder: string },
+  { job, folder, temporary }: { readonly job: Job; readonly temporary: string; readonly folder: string },
 ): Promise<Salvaged> {
   const { log, databases } = remains;
   const [keys, pace] = [new Keys(), new Pace(job)];
   const requests = await Requests.read(log, keys, pace);
-  const members = findMembers(remains, requests);
-  const member = members.find(({ id }) => id === log.memberId) ?? (members.length === 1 ? members[0] : undefined);
+  const { members, member, isRemoved } = findMembers(remains, requests);
   const hasOtherVoters = members.some((other) => other !== member && !other.isLearner);
   const applied = databases.flatMap(({ trees }) => trees.map((tree) => appliedOf(tree).index));
   const knownIndex = Math.max(log.commit, remains.snapIndex, ...applied);
@@ -97,10 +126,11 @@ async function salvageRemains(
   const content = contentOf(best, members);
   if (content.keys === 0 && !doubts.isEmpty) {
     // It names the cause if it knows one, such as a transfer in text mode.
-    if (remains.dataDir === undefined) identifyDatabase(source, { acceptsDamagedHash: true });
+    if (!remains.files) identifyDatabase(source, { acceptsDamagedHash: true });
     throw new OfflineError(`no key of ${source} can be read`);
   }
-  const temporary = path.join(folder, "snapshot");
+  const v2Keys = v2KeysIn(remains, requests);
+  if (v2Keys.length > 0) doubts.reasons.add(`a snapshot cannot hold the ${v2KeysText(v2Keys)}`);
   const sizeBytes = output === undefined ? undefined : await writeSnapshot(content, { file: output, temporary }, job);
   const { database, tree, isLogAlone } = candidate;
   const isAuthRead = isLogAlone || (tree !== undefined && !tree.damagedTables.has("auth"));
@@ -108,7 +138,7 @@ async function salvageRemains(
   const countOf = (table: string): number => content.tables.get(table)?.length ?? 0;
   return {
     isComplete: doubts.isEmpty,
-    dataDir: remains.dataDir,
+    files: remains.files,
     database: database && !isLogAlone ? { path: database.path, root: tree?.origin ?? "none" } : undefined,
     replayed: firstReplayed <= lastIndex ? { from: firstReplayed, to: lastIndex } : undefined,
     damage: [...new Set([...remains.problems, ...best.damage, ...log.problems])],
@@ -129,6 +159,8 @@ async function salvageRemains(
     alarms: [...new Set(scratch.alarms.get(AlarmType.None).map(({ alarm }) => alarmName(alarm)))],
     members,
     member,
+    isRemoved,
+    v2Keys: v2Keys.length,
     hasOtherVoters,
     sizeBytes,
   };

@@ -151,7 +151,7 @@ export function doubtEnd({ doubts, evidence, tablesIndex }: Base, { tree, databa
     doubts.reasons.add("the log has none of the writes of the database, so it may have replaced one with later writes");
   const isNewest = tree?.origin === "newest" && database === remains.databases[0] && !remains.isDatabaseLost;
   const hasLog = log.indexes.length > 0;
-  if (remains.dataDir !== undefined && !hasLog)
+  if (remains.files && !hasLog)
     doubts.reasons.add("there is no log, which may have had later writes; if it is elsewhere, add --wal-dir");
   else if (tree && !isNewest && (!hasLog || log.lastIndex < tablesIndex)) {
     doubts.reasons.add("the last commit of the database is unknown, and no log has the writes after this one");

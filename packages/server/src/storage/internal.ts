@@ -19,7 +19,7 @@ export { downgradeFromJson, metaKeys } from "./schema/meta.ts";
 export { nameOfRow } from "./schema/names.ts";
 export { isAboutDamage } from "./convert/store.ts";
 export { membersOfDataDir, membersOfFiles, membersOfSnapshot } from "./members/read.ts";
-export { findV2Keys, v2KeysText } from "./offline/v2-keys.ts";
+export { findV2Keys, v2KeysOf, v2KeysText } from "./offline/v2-keys.ts";
 export { type Preparation, prepareForVersion } from "./offline/version/migrate.ts";
 export { refusalOfConfChange } from "./members/refusal.ts";
 export { memberTableOf } from "./members/table.ts";

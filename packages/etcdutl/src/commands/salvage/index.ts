@@ -1,11 +1,12 @@
-import { badArgs, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
+import path from "node:path";
+import { badArgs, exitSilently, flag, isRepository, openColors, temporaryFileError } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { findV2Keys, v2KeysText } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
 import { LOST } from "../../exit.ts";
 import { isJson, printJson, requireFormat } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { isPlainSource, sourceName, withFile } from "../../snapshot-input.ts";
+import { isPlainSource, sourceName, withRemainsOfPacked } from "../../snapshot-input.ts";
 
 const FORMATS = new Set(["simple", "json"]);
 
@@ -17,14 +18,23 @@ interface Request {
 
 async function salvageSource(context: CommandContext, request: Request): Promise<Salvaged> {
   const { salvage } = await import("@etcd-ts/server/salvage");
-  const run = (source: string) => runJob(context, (job) => salvage({ ...job, ...request, source }));
+  const run = (paths: Partial<Request>) =>
+    runJob(context, (job) => salvage({ ...job, ...request, ...paths })).catch((error: NodeJS.ErrnoException) => {
+      throw error.syscall === "mkdtemp" ? temporaryFileError(error, path.dirname(error.path ?? "")) : error;
+    });
   const { source } = request;
-  if (isPlainSource(source)) return run(source);
-  return withFile(context, source, { wrongHash: "ignore" }, async (file) => {
-    const found = await run(file);
-    const path = sourceName(source);
-    const damage = found.damage.map((line) => line.replace(file, () => path));
-    return { ...found, damage, database: found.database && { ...found.database, path } };
+  if (isPlainSource(source)) return run({});
+  return withRemainsOfPacked(context, source, async ({ file, memberDir, problem }) => {
+    const found = await run({ source: file, walDir: request.walDir ?? (memberDir && path.join(memberDir, "wal")) });
+    const name = sourceName(source);
+    const renamed = (line: string): string => line.replace(file, () => name).replace(memberDir ?? file, () => name);
+    return {
+      ...found,
+      isComplete: found.isComplete && problem === undefined,
+      damage: found.damage.map(renamed),
+      doubts: [...(problem === undefined ? [] : [`${name} ${problem}`]), ...found.doubts.map(renamed)],
+      database: found.database && { ...found.database, path: name },
+    };
   });
 }
 
@@ -65,7 +75,12 @@ export const salvage = () =>
       const report = {
         found,
         output: request.output,
-        steps: nextSteps(found, { ...request, output: named, isDryRun }),
+        steps: nextSteps(found, {
+          ...request,
+          output: named,
+          isDryRun,
+          hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]),
+        }),
       };
       if (isJson(context)) printJson(context, reportJson(report));
       else io.out.write(reportText(report, await openColors("auto", io.out.isTerminal, io.env)));

@@ -1,9 +1,12 @@
 // What an operator does with the result of `salvage`.
+import fs from "node:fs";
 import path from "node:path";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { asOperand, hex } from "../../print.ts";
+import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../../salvage-command.ts";
+import { clusterText, nameIn } from "../snapshot/restore-members.ts";
 
 export interface Step {
   readonly text: string;
@@ -16,74 +19,108 @@ export interface Steps {
   readonly steps: readonly Step[];
 }
 
-interface Paths {
+interface Run {
   readonly source: string;
   readonly walDir: string | undefined;
   readonly output: string | undefined;
   readonly isDryRun: boolean;
+  /** Whether ETCDCTL_ENDPOINTS is set, beside which etcdctl refuses the flag. */
+  readonly hasEndpoints: boolean;
 }
 
-/** More than any lost writes, so that no client takes its cached state for the current one. etcd advises this number. */
-const BUMP_REVISION = "1000000000";
+const isSame = (a: string, b: string): boolean => path.resolve(a) === path.resolve(b);
 
-/** The new folder is beside the old one, and its name is unique, so that a repeated command overwrites nothing. */
-const moveAside = (what: string, beside: string): string =>
-  `${shellCommand(["mv", what])} "$(${shellCommand(["mktemp", "-d", `${beside}.damaged.XXXX`])})"`;
+/** Returns whether the source is the member that etcd would start on. */
+const isInPlace = ({ files }: Salvaged): boolean =>
+  files?.dataDir !== undefined && isSame(files.memberDir, path.join(files.dataDir, "member"));
 
-function betterWays({ hasOtherVoters, member, dataDir }: Salvaged): Step[] {
-  if (!hasOtherVoters || dataDir === undefined) return [];
-  const name = member ? member.name || hex(member.id) : "NAME";
+/** It has the member's ID, because after a replacement the name belongs to the new member. */
+function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step {
+  const urls = members.flatMap((other) => (other === member || other.isLearner ? [] : other.clientUrls));
+  const endpoints = hasEndpoints || urls.length === 0 ? [] : [`--endpoints=${urls.join()}`];
+  return {
+    text:
+      "If a majority of the members still works, replace this one. Nothing is lost then.\n" +
+      `Add your usual flags for certificates and the user${member ? "" : ", and put in this member's NAME"}:`,
+    commands: [shellCommand(["etcdctl", "member", "replace", member ? hex(member.id) : "NAME", ...endpoints])],
+  };
+}
+
+function betterWays(found: Salvaged, run: Run): Step[] {
+  const { hasOtherVoters, files, isRemoved } = found;
+  // A restore has ended the cluster of a folder that it has set aside.
+  if (!hasOtherVoters || !files || path.basename(files.memberDir).startsWith("member.replaced-")) return [];
+  const own = isInPlace(found) ? [asOperand(files.dataDir as string)] : [];
+  const logs = run.walDir === undefined ? [] : [...own.map(() => run.walDir as string), "OTHER_WAL_DIR"];
+  const inspect = ["etcdutl", "inspect", ...own, "OTHER_DIR", ...logs.flatMap((dir) => ["--wal-dir", dir])];
   return [
+    isRemoved
+      ? { text: "If that cluster still works, it has newer data than these files. Do not restore them.", commands: [] }
+      : replaceStep(found, run),
     {
-      text: "If a majority of the members still works, replace this one. Nothing is lost then:",
-      commands: [shellCommand(["etcdctl", "member", "replace", name])],
-    },
-    {
-      text: "If not, compare the data directories of all members, because another one may be intact:",
-      commands: [`${shellCommand(["etcdutl", "inspect", asOperand(dataDir)])} OTHER_DIR...`],
+      text: "If not, compare the data directories of all members, because another one may be intact or newer:",
+      commands: [shellCommand(inspect)],
     },
   ];
 }
 
-export function nextSteps(found: Salvaged, { source, walDir, output = SALVAGED_FILE, isDryRun }: Paths): Steps {
-  if (isDryRun) {
-    const write = salvageCommand({ source, walDir, output });
-    return { betterWays: betterWays(found), steps: [{ text: "Write the snapshot:", commands: [write] }] };
+/** Returns the log directory with which etcd runs, if the restore needs to be told. */
+function walDirOf(found: Salvaged, { walDir }: Run): string | undefined {
+  const { files } = found;
+  if (files?.dataDir === undefined) return undefined;
+  if (walDir !== undefined && !isSame(walDir, path.join(files.memberDir, "wal"))) return path.resolve(walDir);
+  const usual = path.resolve(files.dataDir, "member", "wal");
+  if (fs.existsSync(usual) || !fs.existsSync(path.dirname(usual))) return undefined;
+  return isInPlace(found) ? usual : "WAL_DIR";
+}
+
+/** Returns the cluster of only this member; undefined if the restore finds the right members by itself. */
+function clusterOf({ member, members, isRemoved, files }: Salvaged): string | undefined {
+  if (!member) return files && (isRemoved || members.length === 0) ? "NAME=PEER_URL" : undefined;
+  return members.length > 1 || isRemoved ? clusterText(nameIn([], member), member.peerUrls) : undefined;
+}
+
+function restoreStep(found: Salvaged, run: Run): Step {
+  const { files, hasOtherVoters } = found;
+  const dataDir = files?.dataDir === undefined ? "DATA_DIR" : path.resolve(files.dataDir);
+  const [walDir, cluster] = [walDirOf(found, run), clusterOf(found)];
+  const isForAll = hasOtherVoters && cluster === undefined;
+  const flags: RestoreFlags = {
+    "data-dir": [dataDir],
+    "wal-dir": walDir && [walDir],
+    replace: true,
+    "initial-cluster": cluster && [cluster],
+    "print-commands": isForAll || undefined,
+  };
+  const unknown = ["DATA_DIR", "WAL_DIR", "NAME=PEER_URL"].filter((word) => [dataDir, walDir, cluster].includes(word));
+  const sentences = [
+    `${hasOtherVoters ? "Stop all members" : "Keep etcd stopped"}, and restore the snapshot`,
+    isForAll ? "This prints the command for each machine" : "The old data is kept",
+  ];
+  if (unknown.length > 0) sentences.push(`Put in the member's own ${unknown.join(" and ")}`);
+  else if (!isInPlace(found)) sentences.push("Check that etcd runs with this --data-dir");
+  else if (walDir && !run.walDir)
+    sentences.push("If etcd runs with another --wal-dir, first salvage again with that flag");
+  return { text: `${sentences.join(". ")}:`, commands: [restoreCommandLine(run.output ?? SALVAGED_FILE, flags)] };
+}
+
+export function nextSteps(found: Salvaged, run: Run): Steps {
+  if (run.isDryRun) {
+    const write = salvageCommand({ ...run, output: run.output ?? SALVAGED_FILE });
+    return { betterWays: betterWays(found, run), steps: [{ text: "Write the snapshot:", commands: [write] }] };
   }
-  const { member, members, alarms, hasOtherVoters } = found;
-  const dataDir = found.dataDir === undefined ? "DATA_DIR" : path.resolve(found.dataDir);
-  const name = member?.name || "NAME";
-  const urls = member?.peerUrls.length ? member.peerUrls : ["PEER_URL"];
-  const walFlag = walDir === undefined ? [] : ["--wal-dir", walDir];
-  const restore = [
-    ...["etcdutl", "snapshot", "restore", asOperand(output), "--data-dir", dataDir, ...walFlag, "--name", name],
-    ...["--initial-cluster", urls.map((url) => `${name}=${url}`).join(), "--initial-advertise-peer-urls", urls.join()],
-    ...["--bump-revision", BUMP_REVISION, "--mark-compacted"],
-  ];
-  const unknown = ["DATA_DIR", "NAME", "PEER_URL"].filter((word) => restore.includes(word));
-  const aside = [moveAside(path.join(dataDir, "member"), dataDir)];
-  if (walDir !== undefined) aside.push(moveAside(path.resolve(walDir), path.resolve(walDir)));
-  const steps: Step[] = [
-    {
-      text: `${hasOtherVoters ? "Stop all members" : "Keep etcd stopped"}, and set the old data aside:`,
-      commands: aside,
-    },
-    {
-      text: `Restore the snapshot${unknown.length > 0 ? `, with the member's own ${unknown.join(", ")}` : ""}:`,
-      commands: [shellCommand(restore)],
-    },
-    { text: "Start etcd as usual.", commands: [] },
-  ];
+  const { members, alarms } = found;
+  const steps: Step[] = [restoreStep(found, run), { text: "Start etcd as usual.", commands: [] }];
   if (alarms.length > 0) {
     const commands = alarms.includes("NOSPACE") ? ["etcdctl space recover"] : [];
     if (alarms.some((alarm) => alarm !== "NOSPACE")) commands.push("etcdctl alarm disarm");
     steps.push({ text: `It refuses writes until you clear the alarm ${alarms.join(" and ")}:`, commands });
   }
-  if (members.length > 1) {
+  if (members.length > 1 && clusterOf(found) !== undefined) {
     steps.push({
       text: "It is then the only member. Add the others again, each with an empty data directory.",
       commands: [],
     });
   }
-  return { betterWays: betterWays(found), steps };
+  return { betterWays: betterWays(found, run), steps };
 }

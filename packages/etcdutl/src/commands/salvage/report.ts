@@ -102,7 +102,8 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   const parts: string[] = [];
   if (steps.betterWays.length > 0) {
     const ways = steps.betterWays.map((way) => stepsText([way])).join("");
-    parts.push(`This cluster has other voters, so there is a better way than a restore.\n${ways}`);
+    const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
+    parts.push(`${title}, so there is a better way than a restore.\n${ways}`);
   }
   if (damage.length > 0) parts.push(`Damage:\n${indented(listed(damage).map((line) => terminalText(line)))}`);
   const used = [
@@ -124,13 +125,15 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   const title =
     output === undefined ? "Would salvage" : `Salvaged into ${terminalText(output)} (${humanBytes(sizeBytes)})`;
   parts.push(`Used:\n${indented(used)}${title}:\n${indented(result)}`);
+  const unread = found.files?.otherFolders.map((dir) => terminalText(dir)) ?? [];
+  if (unread.length > 0) parts.push(`Folders of earlier members, which you can salvage by name:\n${indented(unread)}`);
   parts.push(found.isComplete ? `${colors.good("Complete:")} this is all that the files held.\n` : doubtsText(found));
   parts.push(`${steps.betterWays.length > 0 ? "If no other member can help" : "Next"}:\n${stepsText(steps.steps)}`);
   return parts.join("\n");
 }
 
 export function reportJson({ found, output, steps }: Report): object {
-  const { isComplete, dataDir, database, replayed, doubtfulKeys, members, member, sizeBytes, ...rest } = found;
+  const { isComplete, files, database, replayed, doubtfulKeys, members, member, sizeBytes, ...rest } = found;
   return {
     verdict: isComplete ? "complete" : "doubtful",
     output: output ?? null,

@@ -4,8 +4,10 @@
  */
 import { quorumOf } from "../../lib/quorum.ts";
 import type { Member } from "../schema/index.ts";
-import type { JobOptions } from "../convert/job.ts";
+import { type JobOptions, jobOf } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { LogRemains, segmentsIn } from "../remains/log.ts";
 import { membersOfDataDir } from "../members/read.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
@@ -40,6 +42,13 @@ export interface Inspected {
 interface Found extends MemberDirs {
   readonly verified: Verified;
   readonly members: readonly Member[];
+  readonly commit: number;
+}
+
+/** `verify` reads a log only up to its first damage. */
+async function commitPastDamage({ dataDir, walDir }: MemberDirs): Promise<number> {
+  using log = await LogRemains.read(segmentsIn(dataDirPaths(dataDir, walDir).walDir), jobOf({}));
+  return log.commit;
 }
 
 /** Throws if a directory contains no member, or if its member is running. */
@@ -51,18 +60,19 @@ export async function inspectDataDirs(
   for (const dir of dirs) {
     const verified = await verifyDataDir({ ...options, ...dir });
     const { members } = await membersOfDataDir(dir);
-    found.push({ ...dir, verified, members });
+    const commit = verified.verdict === "lost" ? await commitPastDamage(dir).catch(() => 0) : 0;
+    found.push({ ...dir, verified, members, commit });
   }
   return compareCopies(found);
 }
 
 function compareCopies(found: readonly Found[]): Inspected {
   const clusterId = mostFrequent(found.map(({ verified }) => verified.clusterId));
-  const copies = found.map((copy) => {
+  const copies = found.map(({ commit, ...copy }) => {
     const { verified, members } = copy;
     const self = members.find(({ id }) => id === verified.memberId);
     // The database contains only committed changes, even if the log does not show yet that they were committed.
-    const committedIndex = Math.max(verified.commit, verified.consistentIndex);
+    const committedIndex = Math.max(commit, verified.commit, verified.consistentIndex);
     return { ...copy, name: self?.name ?? "", problem: problemOf(copy, self, clusterId), committedIndex };
   });
   copies.sort(
@@ -74,9 +84,11 @@ function compareCopies(found: readonly Found[]): Inspected {
   );
   const newest = copies[0]?.problem === undefined ? copies[0] : undefined;
   const voters = (newest?.members ?? []).filter(({ isLearner }) => !isLearner);
+  const damaged = copies.find(({ problem }) => problem === "damaged");
+  const highest = Math.max(newest?.committedIndex ?? 0, damaged?.committedIndex ?? 0);
   const listed = copies.map(({ members: _, ...copy }): Copy => {
     const isComparable = copy.problem !== "other cluster";
-    const lacks = isComparable ? Math.max(0, (newest?.committedIndex ?? 0) - copy.committedIndex) : 0;
+    const lacks = isComparable ? Math.max(0, highest - copy.committedIndex) : 0;
     return { ...copy, lacks };
   });
   const usable = listed.filter(({ problem }) => problem === undefined);
@@ -90,7 +102,7 @@ function compareCopies(found: readonly Found[]): Inspected {
 }
 
 function problemOf(
-  { verified: { verdict, clusterId }, members }: Found,
+  { verified: { verdict, clusterId }, members }: Omit<Found, "commit">,
   self: Member | undefined,
   expected: bigint | undefined,
 ): CopyProblem | undefined {

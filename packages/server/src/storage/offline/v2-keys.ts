@@ -1,6 +1,7 @@
 /** Lists the keys of the v2 API. They are in the raft snapshot and the log, and never in the database. */
 import { isJsonObject, type JsonValue } from "../../lib/json.ts";
 import type { Request } from "../../pb/etcdserverpb.ts";
+import type { Entry } from "../../pb/raftpb.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { type ClusterLog, readClusterLog, readOnlySnaps } from "../members/log.ts";
@@ -25,7 +26,10 @@ type Expiries = Map<string, number>;
 const msOf = (nanoseconds: bigint): number => Number(nanoseconds / 1_000_000n);
 const orNever = (timeMs: number): number => (timeMs > 0 ? timeMs : Number.POSITIVE_INFINITY);
 
-export function v2KeysOf({ snapshot, entries }: Pick<ClusterLog, "snapshot" | "entries">): V2Keys {
+export function v2KeysOf({
+  snapshot,
+  entries,
+}: Pick<ClusterLog, "snapshot"> & { readonly entries: Iterable<Entry> }): V2Keys {
   const found: Expiries = new Map();
   if (snapshot?.data) addNode(found, "", { Children: decodeV2Store(snapshot.data).foreign });
   let hasWrites = false;

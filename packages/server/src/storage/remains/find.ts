@@ -4,7 +4,7 @@ import path from "node:path";
 import type { Snapshot } from "../../pb/raftpb.ts";
 import { OfflineError, withPathInError } from "../convert/errors.ts";
 import type { Job } from "../convert/job.ts";
-import { dataDirPaths, IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
+import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { refuseIfDatabaseInUse, refuseIfInUse } from "../data-dir/lock.ts";
 import { realPath } from "../file-system.ts";
 import { hasRightHashMeanwhile } from "../offline/database-file.ts";
@@ -14,6 +14,7 @@ import { decodeV2Store } from "../schema/index.ts";
 import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
 import { openBoltRemains } from "./bolt.ts";
 import { LmdbRemains } from "./lmdb.ts";
+import { locateMember, type MemberFiles } from "./locate.ts";
 import { findCutSegments, LogRemains, segmentsIn } from "./log.ts";
 import type { DatabaseRemains } from "./types.ts";
 
@@ -23,7 +24,7 @@ const SNAP_BYTES_MAX = 256 * 2 ** 20;
 
 export interface Remains extends Disposable {
   /** Undefined if the source is a file of no member. */
-  readonly dataDir: string | undefined;
+  readonly files: MemberFiles | undefined;
   /** The database in use first, then those that it has replaced or that were about to replace it. */
   readonly databases: readonly DatabaseRemains[];
   /** Whether the member's own database has no page at all. */
@@ -62,27 +63,15 @@ function openDatabase(file: string): DatabaseRemains | undefined {
   return undefined;
 }
 
-/** A member's database stands for the whole member, because its log may have later writes. So does its folder. */
-function dataDirOf(source: string, isDirectory: boolean): string | undefined {
-  if (isDirectory && fs.existsSync(path.join(source, "member"))) return source;
-  const inner = isDirectory ? /^(.*)[\\/]member$/ : /^(.*)[\\/]member[\\/]snap[\\/]db(?:\.lmdb)?$/;
-  const dataDir = inner.exec(realPath(source))?.[1];
-  return dataDir === undefined ? (isDirectory ? source : undefined) : dataDir || path.sep;
-}
-
 /** Throws if the source does not exist, is in use, or is nothing that etcd has written. */
 export async function findRemains(source: string, walDir: string | undefined, job: Job): Promise<Remains> {
-  const stat = withPathInError({ call: "stat", path: source }, () => fs.statSync(source));
+  const files = locateMember(source, walDir);
   const opened: Disposable[] = [];
   const dispose = (): void => {
     for (const each of opened.splice(0)) each[Symbol.dispose]();
   };
   try {
-    const dataDir = dataDirOf(source, stat.isDirectory());
-    if (dataDir === undefined && walDir)
-      throw new OfflineError(`--wal-dir needs a data directory, but ${source} is a file`);
-    const found =
-      dataDir === undefined ? await ofFile(source, job, opened) : await ofMember(dataDir, walDir, job, opened);
+    const found = files ? await ofMember(files, job, opened) : await ofFile(source, job, opened);
     return { ...found, [Symbol.dispose]: dispose };
   } catch (error) {
     dispose();
@@ -92,31 +81,29 @@ export async function findRemains(source: string, walDir: string | undefined, jo
 
 type Found = Omit<Remains, typeof Symbol.dispose>;
 
+/** Any other size than whole sectors is that of a snapshot, whose end may be missing. */
+async function checkHash({ path: file, sizeBytes }: DatabaseRemains): Promise<boolean | undefined> {
+  const rest = sizeBytes % 512;
+  return rest === 0 ? undefined : rest === HASH_BYTES && (await hasRightHashMeanwhile(file));
+}
+
 async function ofFile(file: string, job: Job, opened: Disposable[]): Promise<Found> {
-  if (!fs.statSync(file).isFile()) throw new OfflineError(`${file} is not a regular file`);
   await refuseIfDatabaseInUse(file);
   const database = openDatabase(file);
   if (!database) throw notADatabase(file, headOf(file));
   opened.push(database);
-  // Any other size than whole sectors is that of a snapshot, whose end may be missing.
-  const rest = database.sizeBytes % 512;
-  const hasRightHash = rest === 0 ? undefined : rest === HASH_BYTES && (await hasRightHashMeanwhile(file));
+  const hasRightHash = await checkHash(database);
   const log = await LogRemains.read([], job);
   const none = { snap: undefined, snapIndex: 0, cutSegments: [], problems: [], isDatabaseLost: false };
-  return { ...none, dataDir: undefined, databases: [database], hasRightHash, log };
+  return { ...none, files: undefined, databases: [database], hasRightHash, log };
 }
 
-async function ofMember(dataDir: string, walDir: string | undefined, job: Job, opened: Disposable[]): Promise<Found> {
-  const paths = dataDirPaths(dataDir, walDir);
-  if (!fs.existsSync(paths.memberDir)) {
-    throw new OfflineError(`${dataDir} is not a data directory: it has no folder "member"`);
-  }
-  if (walDir) withPathInError({ call: "stat", path: walDir }, () => fs.statSync(walDir));
+async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Promise<Found> {
   await refuseIfInUse(paths);
   const names = fs.existsSync(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
   const problems: string[] = [];
   const inSnapDir = (name: string): string => path.join(paths.snapDir, name);
-  const own = fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile;
+  const own = paths.database;
   const others = names.filter(
     (name) => name === "db" || name.endsWith(".snap.db") || name.startsWith(IMPORTED_DATABASE),
   );
@@ -134,7 +121,8 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
   const log = await LogRemains.read(segmentsIn(paths.walDir), job);
   opened.push(log);
   if (log.indexes.length === 0) {
-    if (databases.length === 0) throw new OfflineError(`${dataDir} has neither a database nor a log that can be read`);
+    if (databases.length === 0)
+      throw new OfflineError(`${paths.memberDir} has neither a database nor a log that can be read`);
     problems.push(`${paths.walDir}: it has no entries`);
   }
   const cutSegments = (await findCutSegments(paths.walDir, job, log)).map(({ file }) => file);
@@ -148,7 +136,17 @@ async function ofMember(dataDir: string, walDir: string | undefined, job: Job, o
   const indexes = snapNames.map((name) => Number.parseInt(/-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? "0", 16));
   const snapIndex = Math.max(0, ...indexes.filter(Number.isSafeInteger));
   const isDatabaseLost = databases[0]?.path !== own;
-  return { dataDir, databases, isDatabaseLost, hasRightHash: undefined, log, cutSegments, snap, snapIndex, problems };
+  return {
+    files: paths,
+    databases,
+    isDatabaseLost,
+    hasRightHash: undefined,
+    log,
+    cutSegments,
+    snap,
+    snapIndex,
+    problems,
+  };
 }
 
 function readSnap(file: string): Snapshot | undefined {

@@ -15,7 +15,7 @@ import { readFully } from "../pages/page-file.ts";
 import { parseSegmentName } from "../wal/names.ts";
 import { RecordReader } from "../wal/reader.ts";
 import { FRAME_HEADER_BYTES, RecordType } from "../wal/record-buffer.ts";
-import { WalError } from "../wal/types.ts";
+import { SEGMENT_BYTES, WalError } from "../wal/types.ts";
 
 const PROBLEMS_MAX = 5;
 /** A frame is larger than this, so that damaged bytes bound the number of entries that they had. */
@@ -87,6 +87,8 @@ export class LogRemains implements Disposable {
   /** Indexes of the entries that directly follow damage, which has taken the start of their CRC with it. */
   #unverified: number[] = [];
   #mayBeRestored = false;
+  /** etcd begins the next segment with the write that fills one. */
+  #isSegmentFull = false;
   #damagedBytes = 0;
   #bytes: number | undefined;
 
@@ -100,6 +102,10 @@ export class LogRemains implements Disposable {
           job.signal?.throwIfAborted();
           job.progress("reading the log", doneBytes + offset, totalBytes);
         });
+      }
+      if (log.#isSegmentFull) {
+        log.problems.push(`${files.at(-1)}: it is full, but the next file of the log is missing`);
+        log.lostAtEnd = "any";
       }
       log.isFromEmpty = log.indexes[0] === 1 && !log.isRestored && !log.#mayBeRestored;
       return log;
@@ -187,6 +193,7 @@ export class LogRemains implements Disposable {
           if (!this.#add(record, at, reader.offset, true)) lose(at, reader.offset, "one");
           continue;
         }
+        this.#isSegmentFull = at >= SEGMENT_BYTES;
         const found = await reader.skipDamage();
         if (found === "empty") {
           if (at === 0) lose(0, size, "any");

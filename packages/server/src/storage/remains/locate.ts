@@ -1,0 +1,102 @@
+/** Finds the files of a member by what the folders contain, because people rename and copy them before they ask for help. */
+import fs from "node:fs";
+import path from "node:path";
+import { OfflineError, withPathInError } from "../convert/errors.ts";
+import { LOST_AND_FOUND, realPath } from "../file-system.ts";
+import { parseSegmentName } from "../wal/names.ts";
+import { SECTOR_BYTES } from "./row-bytes.ts";
+
+/** If a member has both, it uses the first. */
+const DATABASES = ["db.lmdb", "db"];
+
+export interface MemberFiles {
+  /** The directory with which etcd runs; undefined if the files have been taken out of it. */
+  readonly dataDir: string | undefined;
+  readonly memberDir: string;
+  readonly snapDir: string;
+  readonly walDir: string;
+  /** It may be missing. */
+  readonly database: string;
+  /** The folders of earlier members in the source, which are not read. */
+  readonly otherFolders: readonly string[];
+}
+
+const has = (dir: string, name: string): boolean => fs.existsSync(path.join(dir, name));
+const isMemberFolder = (dir: string): boolean => has(dir, "snap") || has(dir, "wal");
+
+/** Returns nothing for a folder that cannot be listed. Only the source itself must be readable. */
+function entriesOf(dir: string): fs.Dirent[] {
+  try {
+    return fs.readdirSync(dir, { withFileTypes: true });
+  } catch {
+    return [];
+  }
+}
+
+const foldersIn = (dir: string): string[] =>
+  entriesOf(dir).flatMap((each) =>
+    each.isDirectory() && each.name !== LOST_AND_FOUND ? path.join(dir, each.name) : [],
+  );
+const hasSegments = (dir: string): boolean => entriesOf(dir).some(({ name }) => parseSegmentName(name));
+const requireReadable = (dir: string): unknown => withPathInError({ path: dir }, () => fs.readdirSync(dir));
+const nameOf = (file: string): string => path.basename(path.resolve(file));
+
+/** A renamed folder is still in its data directory if nothing but members are beside it. */
+function dataDirOf(memberDir: string): string | undefined {
+  const parent = path.join(memberDir, "..");
+  // A restore keeps the old member inside the new one if that is a mount point.
+  if (nameOf(parent) === "member") return path.join(parent, "..");
+  if (!nameOf(memberDir).includes("member")) return undefined;
+  return has(parent, "member") || foldersIn(parent).every(isMemberFolder) ? parent : undefined;
+}
+
+function filesIn(memberDir: string, walDir: string | undefined): MemberFiles {
+  requireReadable(memberDir);
+  const isFlat = DATABASES.some((name) => has(memberDir, name)) && !has(memberDir, "snap");
+  const snapDir = isFlat ? memberDir : path.join(memberDir, "snap");
+  return {
+    dataDir: dataDirOf(memberDir),
+    memberDir,
+    snapDir,
+    walDir: walDir || (hasSegments(memberDir) ? memberDir : path.join(memberDir, "wal")),
+    database: path.join(snapDir, DATABASES.find((name) => has(snapDir, name)) ?? "db"),
+    otherFolders: [],
+  };
+}
+
+/** Returns the folder of the member for its `snap` or `wal`, and any other folder as it is. */
+const outerFolder = (dir: string): string => (["snap", "wal"].includes(nameOf(dir)) ? path.join(dir, "..") : dir);
+
+function ofFolder(source: string, walDir: string | undefined): MemberFiles {
+  requireReadable(source);
+  const inner = foldersIn(source).filter(isMemberFolder);
+  if (has(source, "member")) {
+    const own = path.join(source, "member");
+    return { ...filesIn(own, walDir), dataDir: source, otherFolders: inner.filter((dir) => dir !== own) };
+  }
+  const hasDatabase = entriesOf(source).some((each) => !each.isDirectory() && DATABASES.includes(each.name));
+  if (has(source, "snap") || hasDatabase || hasSegments(source)) return filesIn(outerFolder(source), walDir);
+  if (inner.length > 1) throw new OfflineError(`${source} has several members: name one of ${inner.join(", ")}`);
+  const [only = source] = inner;
+  if (isMemberFolder(only)) return filesIn(only, walDir);
+  throw new OfflineError(`${source} is not a data directory: it has no folder "member", no database and no log`);
+}
+
+/** A database stands for its whole member, because the log may have later writes. A snapshot stands for itself. */
+function ofFile(source: string, walDir: string | undefined): MemberFiles | undefined {
+  const isOwn = (file: string): boolean => DATABASES.includes(nameOf(file)) && nameOf(path.dirname(file)) === "snap";
+  const own = [source, realPath(source)].find(isOwn);
+  if (own !== undefined) return filesIn(path.join(own, "..", ".."), walDir);
+  const folder = outerFolder(walDir || path.dirname(source));
+  const isSnapshot = fs.statSync(source).size % SECTOR_BYTES !== 0;
+  if (!walDir && (isSnapshot || ![folder, path.join(folder, "wal")].some(hasSegments))) return undefined;
+  return { ...filesIn(folder, walDir), database: source };
+}
+
+/** Returns undefined for a file of no member. Throws if the source cannot be read, or is a folder of no member. */
+export function locateMember(source: string, walDir: string | undefined): MemberFiles | undefined {
+  const stat = withPathInError({ call: "stat", path: source }, () => fs.statSync(source));
+  if (walDir) requireReadable(walDir);
+  if (!stat.isDirectory() && !stat.isFile()) throw new OfflineError(`${source} is not a regular file`);
+  return stat.isDirectory() ? ofFolder(source, walDir) : ofFile(source, walDir);
+}
