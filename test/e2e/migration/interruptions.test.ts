@@ -89,3 +89,10 @@ it("migrate needs a separate log only for a change, and gives its files to the m
   expect(files().filter((file) => file.endsWith(".snap"))).toHaveLength(1);
   expect(new Set(files().map((file) => fs.statSync(file).uid)).size).toBe(1);
 });
+
+it("migrate refuses the log of another cluster", async () => {
+  await using cluster = StockCluster.recorded("healthy");
+  await using other = StockCluster.recorded("updated-url");
+  const options = { ...optionsOf(cluster, "3.6"), walDir: other.at("a/member/wal") };
+  await expect(migrateVersion(options)).rejects.toThrow("no member in common");
+});

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { launchAt, type MemberConfig } from "../harness/cluster.ts";
-import { freePort, type Member, must, ourBin, until } from "../harness/processes.ts";
+import { freePort, type Member, must, ourBin, realBin, until } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
 import { saveAfterCut } from "./cuts.ts";
 import { fastFolder, RecordedMount } from "./mount.ts";
@@ -321,8 +321,9 @@ export const recordings: Readonly<Record<string, RecordingScenario>> = {
     record: tool(["migrate", "--to", "bbolt"], ["migrate", "--to", "lmdb"]),
   },
   "migrate-version": {
-    about: "etcdutl migrate to version 3.6 and back",
-    record: tool(["migrate", "--target-version=3.6"], ["migrate", "--target-version=3.5"]),
+    about: "etcdutl migrate to version 3.6 and back, on the etcd in ETCD_REAL_BIN if that is set",
+    record: (options) =>
+      tool(["migrate", "--target-version=3.6"], ["migrate", "--target-version=3.5"])({ ...options, bin: realBin }),
   },
   restore: { about: "etcdutl snapshot restore", record: restore },
 };

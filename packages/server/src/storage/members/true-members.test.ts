@@ -1,7 +1,7 @@
 import { expect, it } from "vitest";
 import { Request } from "../../pb/etcdserverpb.ts";
-import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
-import { encodeConfChangeContext, type Member } from "../schema/index.ts";
+import { ConfChange, ConfChangeType, ConfState, Entry, EntryType } from "../../pb/raftpb.ts";
+import { emptyV2Content, encodeConfChangeContext, encodeV2Store, type Member } from "../schema/index.ts";
 import type { MemberTable } from "./table.ts";
 import { type MemberSources, trueMembers } from "./true-members.ts";
 
@@ -75,4 +75,11 @@ it("trueMembers() corrects a table without a log by its voters and its removed m
 it("trueMembers() keeps the members that a restore has added to the stored voters", () => {
   const members = [voter(1), voter(2), voter(3)];
   expect(membersOf("table", tableOf(members, { voters: [1n] }))).toEqual(members);
+});
+
+it("trueMembers() corrects the records of a raft snapshot by its voters and learners", () => {
+  const table = tableOf([learner(1), voter(2), voter(3)]);
+  const data = encodeV2Store({ ...emptyV2Content(), members: table.members });
+  const metadata = { index: 9, term: 1, confState: ConfState.create({ voters: [1n], learners: [2n] }) };
+  expect(membersOf({ data, metadata }, table)).toEqual([voter(1), learner(2)]);
 });

@@ -1,10 +1,9 @@
 /** `check v2store`: finds data of the v2 API in a stopped member. Such data prevents etcd 3.6 from starting. */
 import type { Logger } from "../../lib/log.ts";
-import type { Entry } from "../../pb/raftpb.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { decodeV2Store, hasV2UserData } from "../schema/index.ts";
 import { readClusterLog } from "../members/log.ts";
-import { clusterChangeOf, requestOf } from "../schema/requests.ts";
+import { isClientV2Request } from "../schema/requests.ts";
 import { WalError } from "../wal/index.ts";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
@@ -26,6 +25,3 @@ export async function findV2Content(options: MemberDirs & { readonly logger: Log
     throw new OfflineError(text, { cause: error });
   }
 }
-
-/** Detects a client's v2 request. etcd 3.5 itself uses v2 for member attributes and the cluster version. */
-const isClientV2Request = (entry: Entry): boolean => requestOf(entry)?.v2 !== undefined && !clusterChangeOf(entry);

@@ -68,3 +68,10 @@ export function clusterChangeOf(entry: Entry): V2Change | undefined {
 /** Returns whether a client's v2 request may change keys, users or roles. A health probe is a `QGET`. */
 export const isV2Write = ({ method, path }: Request): boolean =>
   ["PUT", "POST", "DELETE"].includes(method) && !path.startsWith("/0/");
+
+/** Detects a client's v2 request. etcd 3.5 itself uses v2 for member attributes and the cluster version. */
+export function isClientV2Request(entry: Entry): boolean {
+  const request = requestOf(entry)?.v2;
+  if (!request) return false;
+  return request.method !== "PUT" || !(request.path === VERSION_PATH || ATTRIBUTES_PATH.test(request.path));
+}

@@ -3,7 +3,7 @@ import { hexId } from "../../../lib/bytes.ts";
 import { releaseNamed } from "../../../lib/releases.ts";
 import type { Entry } from "../../../pb/raftpb.ts";
 import { hasV2UserData, type Member } from "../../schema/index.ts";
-import { clusterChangeOf, requestOf } from "../../schema/requests.ts";
+import { clusterChangeOf, isClientV2Request, requestOf } from "../../schema/requests.ts";
 import { v2KeysText } from "../v2-keys.ts";
 import type { MemberState } from "./state.ts";
 import { compareVersions, isAbove, V3_5, type Version, versionIn, versionText } from "./version.ts";
@@ -50,10 +50,13 @@ export function findObstacles(state: MemberState, goal: Goal): Obstacle[] {
   return found.concat((losesV2Data && v2Data(state, goal)) || []);
 }
 
-function mismatchOf({ at, table, store, log: { snapshot, entries } }: MemberState): string | undefined {
+function mismatchOf({ at, table, membership, store, log: { snapshot, entries } }: MemberState): string | undefined {
   const first = snapshot?.metadata.index ?? 0;
   if (!at)
     return `the database is at index ${table.index}, but the log goes from ${first} to ${first + entries.length}`;
+  if (table.members.size > 0 && ![...table.members.keys()].some((id) => membership.members.has(id))) {
+    return "the database and the log have no member in common";
+  }
   const unknown = snapshot?.metadata.confState.voters.find((id) => !store.members.has(id));
   return unknown === undefined ? undefined : `the raft snapshot has no record of the voter ${hexId(unknown)}`;
 }
@@ -84,17 +87,15 @@ function errorsOfRow(row: Member | undefined, member: Member | undefined): strin
 /** etcd 3.6 applies only the members' own v2 requests, and 3.7 none. */
 function isRefusedV2Request(entry: Entry, target: Version): boolean {
   if (!isAbove(target, V3_5) || !requestOf(entry)?.v2) return false;
-  return !releaseNamed(versionText(target))?.appliesV2Requests || !clusterChangeOf(entry);
+  return !releaseNamed(versionText(target))?.appliesV2Requests || isClientV2Request(entry);
 }
 
 function v2Requests({ log }: MemberState, { target }: Goal): Obstacle | undefined {
   const refused = log.entries.filter((entry) => isRefusedV2Request(entry, target));
   if (refused.length === 0) return undefined;
   const count = `${refused.length} v2 ${refused.length === 1 ? "request" : "requests"}`;
-  const origin = refused.every(clusterChangeOf)
-    ? "etcd 3.5 has written by itself"
-    : "a member with --enable-v2 has written";
-  const problem = `the log has ${count} that ${origin}, on which etcd ${versionText(target)} exits`;
+  const origin = refused.some(isClientV2Request) ? "from clients or health probes" : "from members of 3.5";
+  const problem = `the log has ${count} ${origin}, on which etcd ${versionText(target)} exits`;
   return { kind: "v2 requests", problem, isRemovable: true, remedy: NEW_SNAPSHOT };
 }
 
@@ -160,6 +161,6 @@ function unappliedEntries({ pending }: MemberState, { target }: Goal): Obstacle 
   });
   if (!entry) return undefined;
   const problem = `the member stopped before it had applied entry ${entry.index}, on which etcd ${versionText(target)} exits`;
-  const remedy = `${clusterChangeOf(entry) || !requestOf(entry)?.v2 ? "" : "Remove --enable-v2 from all members. "}${RESTART}`;
+  const remedy = `${isClientV2Request(entry) ? "Remove --enable-v2 from all members. " : ""}${RESTART}`;
   return { kind: "unapplied entries", problem, isRemovable: false, remedy };
 }
