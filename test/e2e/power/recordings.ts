@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
+import { systemFiles } from "../../../packages/server/src/storage/file-system.ts";
 import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { freePort, type Member, must, ourBin, realBin, until } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
@@ -231,10 +232,13 @@ function tool(...commands: readonly (readonly string[])[]) {
     await session.compactAndDefragment(0);
     await session.write(30);
     await session.members[0]?.stop();
+    const { dataDir } = session.configs[0] as MemberConfig;
+    // The original etcd leaves it to the kernel to write the names of its directories and of a defragmented database.
+    if (options.bin)
+      for (const dir of ["..", ".", "member", "member/snap", "member/wal"])
+        await systemFiles.syncDirectory(path.join(dataDir, dir));
     const fromNs = nowNs();
-    for (const command of commands) {
-      await must("etcdutl", [...command, "--data-dir", (session.configs[0] as MemberConfig).dataDir]);
-    }
+    for (const command of commands) await must("etcdutl", [...command, "--data-dir", dataDir]);
     return await session.finish({ fromNs });
   };
 }
