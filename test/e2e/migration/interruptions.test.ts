@@ -65,7 +65,9 @@ it("migrate refuses a v2 request that the member's peers may not have committed"
   const data = Request.encode(Request.create({ id: 1n, method: "QGET" }));
   await wal.save(undefined, [Entry.create({ index: index + 1, term, data })]);
   await wal.close();
-  await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow(`before it had applied entry ${index + 1}`);
+  await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow(
+    new RegExp(`applied entry ${index + 1}.*\n.*with etcd 3.5`),
+  );
 });
 
 it("migrate skips a minor version only if the cluster is stopped", async () => {

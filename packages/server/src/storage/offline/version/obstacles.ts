@@ -32,15 +32,15 @@ export interface Goal {
   readonly dropsV2Keys?: boolean | undefined;
 }
 
-const RESTART =
-  "Start the member with the version that it last ran, wait until it is healthy, and stop it with SIGTERM";
+const restartWith = (version: string): string =>
+  `Start the member with ${version}, wait until it is healthy, and stop it with SIGTERM`;
 const STOP_ALL = "Stop all members, migrate each of them with --cluster-stopped, and only then start them";
 const NEW_SNAPSHOT = "write a raft snapshot, so that etcd does not read these entries";
 
 export function findObstacles(state: MemberState, goal: Goal): Obstacle[] {
   const mismatch = mismatchOf(state);
   if (mismatch !== undefined) {
-    const remedy = `${RESTART}. If it does not start, check --wal-dir, and its files with etcdutl verify`;
+    const remedy = `${restartWith("the version that it last ran")}. If it does not start, check --wal-dir, and its files with etcdutl verify`;
     return [{ kind: "files", problem: mismatch, isRemovable: false, remedy }];
   }
   const checks = [outdatedMembers, v2Requests, newerVersion, skippedVersion, unappliedEntries];
@@ -161,6 +161,10 @@ function unappliedEntries({ pending }: MemberState, { target }: Goal): Obstacle 
   });
   if (!entry) return undefined;
   const problem = `the member stopped before it had applied entry ${entry.index}, on which etcd ${versionText(target)} exits`;
-  const remedy = `${isClientV2Request(entry) ? "Remove --enable-v2 from all members. " : ""}${RESTART}`;
+  // The version that ran last may be the target, which has exited on this entry.
+  const reader = requestOf(entry)?.v2 ? "etcd 3.6" : "the newer version";
+  const remedy = isClientV2Request(entry)
+    ? `Remove --enable-v2 from all members. ${restartWith("etcd 3.5")}`
+    : restartWith(reader);
   return { kind: "unapplied entries", problem, isRemovable: false, remedy };
 }
