@@ -1,4 +1,5 @@
 /** Reads what the raft snapshot and the log of a member say about its cluster. */
+import fs from "node:fs";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
@@ -7,7 +8,7 @@ import type { Job } from "../convert/job.ts";
 import { systemFiles } from "../file-system.ts";
 import type { DataDirPaths } from "../data-dir/data-dir.ts";
 import { requestOf } from "../schema/requests.ts";
-import { SnapStore } from "../snap/index.ts";
+import { isSnapFile, SnapStore } from "../snap/snap-store.ts";
 import { listSegments, selectSegments } from "../wal/names.ts";
 import { SEGMENT_BYTES } from "../wal/types.ts";
 import { skimWal, validSnapshots } from "../wal/open.ts";
@@ -30,8 +31,21 @@ export async function readClusterLog(
   { snapDir, walDir }: Pick<DataDirPaths, "snapDir" | "walDir">,
   job?: Job,
 ): Promise<ClusterLog> {
-  const recorded = await validSnapshots(walDir);
-  const snapshot = await readOnlySnaps(snapDir).loadNewestAvailable(recorded);
+  const snaps = readOnlySnaps(snapDir);
+  // The log nearly always confirms the newest file, and is then read only once.
+  const log = await snaps
+    .newest()
+    .then((newest) => readFrom(newest, walDir, job))
+    .catch(() => undefined);
+  if (
+    log &&
+    (log.snapshot ? log.snapshot.metadata.index <= log.hardState.commit : !fs.readdirSync(snapDir).some(isSnapFile))
+  )
+    return log;
+  return readFrom(await snaps.loadNewestAvailable(await validSnapshots(walDir)), walDir, job);
+}
+
+async function readFrom(snapshot: Snapshot | undefined, walDir: string, job: Job | undefined): Promise<ClusterLog> {
   const start = snapshot?.metadata ?? { index: 0, term: 0 };
   const totalBytes =
     SEGMENT_BYTES * selectSegments(await listSegments(systemFiles, walDir, silentLogger), start.index).length;

@@ -24,6 +24,9 @@ export interface WalReadOptions {
 /** Position to read from: the index and term of a snapshot, or zeros to read the whole log. */
 export type WalStart = Pick<WalSnapshot, "index" | "term">;
 
+/** A position after every entry. */
+const END: WalStart = { index: Number.MAX_SAFE_INTEGER, term: 0 };
+
 export async function walExists(dir: string, files: FileSystem = systemFiles): Promise<boolean> {
   try {
     return (await files.list(dir)).some((name) => name.endsWith(".wal"));
@@ -112,7 +115,7 @@ async function scan(
   let metadata: Uint8Array | undefined;
   let hardState = HardState.create();
   let lastIndex = 0;
-  let hasStart = false;
+  let hasStart = start === END;
   /** Term of the log's entry at `start.index`, if it has one. */
   let termAtStart: number | undefined;
   for (;;) {
@@ -214,28 +217,14 @@ export async function withSegments<T>(
  * write at the end is repaired once: the damaged file is kept as `<name>.broken`, the torn record is removed, and a log
  * line names it. Any other damage raises a WalError.
  */
-export function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
-  return openKeeping(dir, start, options, (entry) => entry);
-}
-
-/** Like {@link openWal}, but never holds the data of the entries in memory. */
-export async function openWalToAppend(dir: string, start: WalStart, options: WalOptions): Promise<Wal> {
-  return (await openKeeping(dir, start, options, (entry) => ({ ...entry, data: undefined }))).wal;
-}
-
-async function openKeeping(
-  dir: string,
-  start: WalStart,
-  options: WalOptions,
-  keep: (entry: Entry) => Entry,
-): Promise<OpenedWal> {
+export async function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
   const files = options.fileSystem ?? systemFiles;
   const { logger } = options;
   let repaired = false;
   for (;;) {
     const segments = selectSegments(await listSegments(files, dir, logger), start.index);
     try {
-      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false, keep));
+      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false));
       return await startWriting(dir, segments, found, options);
     } catch (error) {
       if (repaired || !isTornWrite(error)) throw error;
@@ -244,6 +233,11 @@ async function openKeeping(
       repaired = true;
     }
   }
+}
+
+/** Like {@link openWal}, but reads only the last segment. */
+export async function openWalToAppend(dir: string, options: WalOptions): Promise<Wal> {
+  return (await openWal(dir, END, options)).wal;
 }
 
 async function startWriting(
@@ -284,7 +278,8 @@ export async function readWal(dir: string, start: WalStart, options: WalReadOpti
 
 /** Like {@link readWal}, but returns the entries that are not wanted without their data, which may be gigabytes. */
 export async function skimWal(dir: string, start: WalStart, isWanted: (entry: Entry) => boolean): Promise<WalContent> {
-  const segments = selectSegments(await listSegments(systemFiles, dir, silentLogger), start.index);
+  // At its start, etcd also reads the segments before the snapshot.
+  const segments = await listSegments(systemFiles, dir, silentLogger);
   const keep = (entry: Entry): Entry => ({
     ...entry,
     data: isWanted(entry) ? copyBytes(entry.data ?? EMPTY_BYTES) : undefined,

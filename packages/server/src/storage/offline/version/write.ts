@@ -38,9 +38,9 @@ export async function writeStartingPoint(
   const { paths, job, logger } = files;
   const { log, table } = state;
   const options = quietOptions(logger, { ...job, files: creatingFor(serviceOwner(files.file), job.files) });
-  const start = log.snapshot?.metadata ?? { index: 0, term: 0 };
+  const isRecorded = index === log.snapshot?.metadata.index;
   const snapshot = snapshotOf(state, { index, term }, goal);
-  const wal = await openWalToAppend(paths.walDir, start, options);
+  const wal = await openWalToAppend(paths.walDir, options);
   try {
     // etcd ignores a snapshot beyond the commit index, and exits on one beyond the database's index.
     if (log.hardState.commit < index) {
@@ -51,7 +51,7 @@ export async function writeStartingPoint(
     const applied = index > table.index ? appliedRows({ index, term }) : [];
     await commit(files, [...memberChanges(state), ...applied.map((row) => ["meta", ...row] as const)]);
     await new SnapStore({ ...options, dir: paths.snapDir }).save(snapshot);
-    if (index > start.index) await wal.saveSnapshot(snapshot.metadata);
+    if (!isRecorded) await wal.saveSnapshot(snapshot.metadata);
   } finally {
     await wal.close();
   }
