@@ -36,7 +36,8 @@ async function generate({ name, root, endpoint, peer }: Node, nodes: Node[]) {
       nodeRegistration: { name, criSocket: "unix:///none" },
     },
     {
-      ...{ kind: "ClusterConfiguration", kubernetesVersion: "v1.34.0", encryptionAlgorithm: "ECDSA-P256" },
+      // Later versions get the flags of etcd 3.6.
+      ...{ kind: "ClusterConfiguration", kubernetesVersion: "v1.33.0", encryptionAlgorithm: "ECDSA-P256" },
       etcd: { local: { extraArgs: Object.entries(urls).map(([name, value]) => ({ name, value })) } },
     },
   ];
