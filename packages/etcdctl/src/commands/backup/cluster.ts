@@ -12,7 +12,7 @@ import { quotaBytes } from "../../cluster/quota.ts";
 import type { CommandContext } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { clusterSource } from "../../sources/cluster.ts";
-import { compressed } from "../snapshot/save.ts";
+import { compressed } from "../snapshot/gzip.ts";
 import { outageText } from "./outage.ts";
 
 /** With --user, this logs in, and so fails if the cluster does not answer. */

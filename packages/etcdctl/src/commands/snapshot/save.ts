@@ -1,6 +1,4 @@
 import fs from "node:fs";
-import { pipeline } from "node:stream";
-import { constants, createGzip } from "node:zlib";
 import {
   badArgs,
   bar,
@@ -19,6 +17,7 @@ import { type CommandContext, type Connected, type ConnectOptions, type CtlClien
 import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 import { Patience } from "./busy-member.ts";
+import { compressed } from "./gzip.ts";
 import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
 import { checkLeader } from "./leader-check.ts";
 import { PartFile, refuseSpecialFile } from "./part-file.ts";
@@ -94,14 +93,6 @@ const connect = (context: CommandContext, options: ConnectOptions): Promise<Conn
     if (!(error instanceof ExitError) || error.exitCode !== BAD_CONNECTION) throw error;
     throw new ExitError(INTERRUPTED, error.message, { cause: error });
   });
-
-/** Uses the fastest gzip level, because the member cannot reuse freed pages until the whole snapshot has been read. */
-export function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
-  const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 });
-  // If one of the streams fails, the other one is closed, and the error is thrown to the reader of the result.
-  pipeline(pieces, gzip, () => {});
-  return gzip;
-}
 
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
