@@ -63,8 +63,8 @@ export async function withFile<T>(
 ): Promise<T> {
   const { logger } = context;
   if (!isPlainSource(source)) {
-    return withUnpacked(context, source, options, ({ file }) => {
-      if (options.wrongHash !== "ignore") requireRightHash(file);
+    return withUnpacked(context, source, options, ({ file, isVerified }) => {
+      if (options.wrongHash !== "ignore" && !isVerified) requireRightHash(file);
       return use(file);
     });
   }
@@ -82,6 +82,10 @@ export async function withFile<T>(
   await refuseIfBehindLog(source, logger);
   return use(source);
 }
+
+/** Returns whether a restore can leave out the sha256: {@link withDatabase} has checked that of a file that it has unpacked. */
+export const skipsHashCheck = ({ flags }: CommandContext, source: string, file: string): boolean =>
+  flags.bool("skip-hash-check") || (file !== source && !isRepository(source) && identifyDatabase(file).hasHash);
 
 /** Returns what the flags select, for a command that reads only a repository at an earlier revision. @throws ExitError */
 export function restorePointOf(context: CommandContext, location: string): Selection {

@@ -9,12 +9,12 @@ export function through(source: AsyncIterable<Uint8Array>, decompressor: Transfo
 }
 
 export const CHUNK_BYTES = 256 * 1024;
+/** With these buffers, a thread inflates the next chunk while the reader hashes and writes. An error discards them. */
+const AHEAD = { chunkSize: 8 * CHUNK_BYTES, highWaterMark: 8 * CHUNK_BYTES };
 
 /** @param mayBeCut whether a stream that ends too early gives what it has, instead of an error */
-export const inflateOptions = (mayBeCut = false): ZlibOptions => ({
-  chunkSize: CHUNK_BYTES,
-  ...(mayBeCut && { finishFlush: constants.Z_SYNC_FLUSH }),
-});
+export const inflateOptions = (mayBeCut = false): ZlibOptions =>
+  mayBeCut ? { chunkSize: CHUNK_BYTES, finishFlush: constants.Z_SYNC_FLUSH } : AHEAD;
 
 /** A file or folder in an archive. */
 export interface ArchiveEntry {

@@ -14,7 +14,7 @@ import {
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
-import { ByteStream, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
+import { ByteStream, EndingHash, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 import { LOG_SEGMENT, linkMemberFiles, MEMBER_DATABASE, OTHER_EVIDENCE, type Unpacked } from "./archived-log.ts";
 import { type ArchiveEntry, ArchiveError, inflateOptions, through } from "./archive.ts";
 import {
@@ -77,6 +77,8 @@ export interface Packed {
 export interface Content {
   /** The database. Of a member's `db` and `db.lmdb`, it is the newer one. */
   readonly file: string;
+  /** Whether it ends with the sha256 of its content. */
+  readonly isVerified: boolean;
   /** With `takesRemains`: a folder with the member's other files, if the input has its log. */
   readonly memberDir?: string | undefined;
   /** With `takesRemains`: why the input was not read to its end. It follows the name of the input. */
@@ -95,6 +97,7 @@ export class Unpacker implements Disposable {
   /** A file in the archive that may hold the database, but cannot be read here. */
   #unreadable: string | undefined;
   #memberDir: string | undefined;
+  readonly #hashes = new Map<TemporaryFile, EndingHash>();
   #entries = 0;
   #skippedBytes = 0;
 
@@ -126,13 +129,14 @@ export class Unpacker implements Disposable {
     }
     const database = this.#newest();
     const file = database.file.path;
+    const isVerified = this.#hashes.get(database.file)?.result() === "matches";
     const memberDir = linkMemberFiles(database, this.#segments, this.#folder);
     this.#memberDir = memberDir;
-    if (this.#input.takesRemains || memberDir === undefined) return { file, memberDir, problem };
+    if (this.#input.takesRemains || memberDir === undefined) return { file, isVerified, memberDir, problem };
     const log = { path: path.join(memberDir, "wal"), name: path.posix.join(database.entry, "../../wal") };
     await compareWithLog({ path: file, name: database.entry }, log, this.#logger);
     this.#removeLinks();
-    return { file };
+    return { file, isVerified };
   }
 
   #removeLinks(): void {
@@ -228,7 +232,10 @@ export class Unpacker implements Disposable {
     }
     requireSpace(this.#folder, declaredBytes, {});
     const bytesMax = this.#input.takesRemains ? UNPACKED_BYTES_MAX : declaredBytes + TRAILING_BYTES_MAX;
-    await this.#write(stream, bytesMax, (file) => this.#found.push({ entry, file }));
+    await this.#write(stream, bytesMax, (file) => {
+      this.#found.push({ entry, file });
+      this.#hashes.set(file, new EndingHash());
+    });
   }
 
   /** @param onOpen gets the file before the stream can fail */
@@ -238,6 +245,7 @@ export class Unpacker implements Disposable {
     onOpen?.(file);
     for await (const piece of this.#bounded(stream, bytesMax)) {
       fs.writeFileSync(file.descriptor, piece);
+      this.#hashes.get(file)?.update(piece);
     }
     return file;
   }

@@ -7,6 +7,7 @@ import { chosenBackend } from "../../backend-flag.ts";
 import type { CommandContext } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
 import { restoreCommandLine } from "../../restore-command.ts";
+import { skipsHashCheck } from "../../snapshot-input.ts";
 import type { Bump } from "./restore-revision.ts";
 
 export interface ClusterPlan {
@@ -35,7 +36,7 @@ export function optionsOf(context: CommandContext, plan: ClusterPlan, snapshotPa
     bumpRevision: bump.amount,
     markCompacted: bump.amount > 0n,
     dataDir: flags.string("data-dir"),
-    skipHashCheck: flags.bool("skip-hash-check"),
+    skipHashCheck: skipsHashCheck(context, snapshotName, snapshotPath),
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
     compacts: flags.bool("compact"),

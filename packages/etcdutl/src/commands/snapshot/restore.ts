@@ -5,7 +5,7 @@ import { chownFields, printChown } from "../../chown-advice.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { withDatabase } from "../../snapshot-input.ts";
+import { skipsHashCheck, withDatabase } from "../../snapshot-input.ts";
 import { nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { restoreAll } from "./restore-all.ts";
 import { restoreInPlace } from "./restore-replace.ts";
@@ -81,8 +81,10 @@ async function restoreOne(context: CommandContext, snapshotName: string): Promis
     snapshotName,
     { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
     async (snapshotPath, chosen) => {
+      // The size that a dry run prints leaves out the hash only if that run checks it.
+      const skipHashCheck = isDryRun ? options.skipHashCheck : skipsHashCheck(context, snapshotName, snapshotPath);
       const restored = await runJob(context, (job) =>
-        restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
+        restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName, skipHashCheck }),
       );
       warnOfLostMembers(context, snapshotPath);
       const source = { name: snapshotName, file: snapshotPath, chosen };
