@@ -1,11 +1,12 @@
-// Compares etcdutl with the original on the production-shaped data set: status, restore, defrag and migrate, in
+// Compares the tools with the originals on the production-shaped data set: save, status, restore, defrag and migrate, in
 // alternating runs. Prints medians, ratios, peak resident memory and the sizes of the resulting databases.
 //
-//   node bench/offline/run.mjs --real DIR [--megabytes 1000] [--rounds 3] [--dir DIR] [--only REGEX]
+//   node bench/offline/run.mjs --real DIR [--megabytes 1000] [--rounds 3] [--dir DIR] [--only REGEX] [--ours DIR]
 //
 // --real is the folder of the original programs. --dir keeps the snapshot for later runs. The disk needs seven times the
 // snapshot's size. etcdutl 3.5 has no `migrate`, so ours is compared with its `defrag`, which also rewrites the
-// database. Uses the bundles in dist/, so build first.
+// database. Uses the bundles in dist/, so build first; --ours names the programs of another build.
+// The saves read a member of the original etcd.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -22,12 +23,13 @@ const { values: options } = parseArgs({
     real: { type: "string" },
     megabytes: { type: "string", default: "1000" },
     rounds: { type: "string", default: "3" },
+    ours: { type: "string", default: path.join(root, "bin") },
     dir: { type: "string" },
     only: { type: "string", default: "" },
   },
 });
 if (!options.real) throw new Error("--real DIR is required: the folder of the original programs");
-const ours = path.join(root, "bin", "etcdutl");
+const ours = path.resolve(options.ours, "etcdutl");
 const real = path.join(options.real, "etcdutl");
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
 process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
@@ -84,8 +86,45 @@ function boltMember() {
 const restoredMember = (backend) => () =>
   execFileSync(ours, restore("--backend", backend), { cwd: folder, stdio: "ignore" });
 
-/** For each row, how to prepare and run our etcdutl and the original. */
+const { Member, freePort } = await importBundled("test/e2e/harness/processes.ts");
+const clientPort = await freePort();
+const save = (...words) => ["etcdctl", `--endpoints=127.0.0.1:${clientPort}`, "snapshot", "save", ...words];
+const restoreOf = (file) => ["snapshot", "restore", file, "--data-dir", DATA_DIR];
+let member;
+async function runningMember() {
+  fs.mkdirSync(path.join(folder, DATA_DIR));
+  if (member) return;
+  const dataDir = path.join(folder, "running.etcd");
+  execFileSync(real, restore("--data-dir", dataDir), { stdio: "ignore" });
+  member = await Member.start({ bin: options.real, dataDir, clientPort, flags: ["--quota-backend-bytes=8000000000"] });
+}
+async function packedSnapshot() {
+  await runningMember();
+  fs.rmSync(path.join(folder, "packed"), { force: true });
+  if (!fs.existsSync(path.join(folder, "packed.gz")))
+    await measure(...commandOf(ours, save("--compress", "packed.gz")));
+}
+
+/** The words are those of etcdutl, unless they begin with another program. */
+function commandOf(etcdutl, words) {
+  const program = { gzip: "gzip", etcdctl: path.join(etcdutl, "..", "etcdctl") }[words[0]];
+  return program ? [program, words.slice(1)] : [etcdutl, words];
+}
+
+/** For each row, how to prepare and run our tool and the original. */
 const rows = {
+  "save (plain)": [
+    [runningMember, save(`${DATA_DIR}/s`)],
+    [runningMember, save(`${DATA_DIR}/s`)],
+  ],
+  "save (gzip)": [
+    [runningMember, save("--compress", `${DATA_DIR}/s.gz`)],
+    [runningMember, save(`${DATA_DIR}/s`), ["gzip", "-1", `${DATA_DIR}/s`]],
+  ],
+  "restore (gzip)": [
+    [packedSnapshot, restoreOf("packed.gz")],
+    [packedSnapshot, ["gzip", "-dk", "packed.gz"], restoreOf("packed")],
+  ],
   status: [
     [nothing, status],
     [nothing, status],
@@ -122,6 +161,8 @@ const rows = {
 
 /** Returns the size without the space that etcd allocates in advance; 0 if the command has written no database. */
 function databaseBytes() {
+  const saved = ["s", "s.gz"].map((name) => path.join(folder, DATA_DIR, name)).find(fs.existsSync);
+  if (saved) return fs.statSync(saved).size;
   if (fs.existsSync(`${database}.lmdb`)) return fs.statSync(`${database}.lmdb`).size;
   if (!fs.existsSync(database)) return 0;
   return JSON.parse(execFileSync(real, ["snapshot", "status", database, "-w", "json"])).totalSize;
@@ -129,10 +170,10 @@ function databaseBytes() {
 
 async function runOnce(program, [prepare, ...commands]) {
   fs.rmSync(path.join(folder, DATA_DIR), { recursive: true, force: true });
-  prepare();
+  await prepare();
   const total = { seconds: 0, cpuSeconds: 0, peakBytes: 0 };
   for (const args of commands) {
-    const { seconds, cpuSeconds, peakBytes } = await measure(program, args);
+    const { seconds, cpuSeconds, peakBytes } = await measure(...commandOf(program, args));
     total.seconds += seconds;
     total.cpuSeconds += cpuSeconds;
     total.peakBytes = Math.max(total.peakBytes, peakBytes);
@@ -169,3 +210,4 @@ for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
   ];
   console.log(`| ${[name, ...cells].join(" | ")} |`);
 }
+await member?.kill();
