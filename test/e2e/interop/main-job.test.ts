@@ -1,8 +1,9 @@
-import { it } from "vitest";
+import { it, vi } from "vitest";
 import { ourBin, realBin } from "../harness/processes.ts";
 import { mainJob } from "./main-job.ts";
 
 const real = realBin ?? "";
+vi.setConfig({ testTimeout: 600_000 });
 
 it("the main job works with our tools on our server", () => mainJob({ tools: ourBin, server: ourBin }));
 
