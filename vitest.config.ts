@@ -42,7 +42,7 @@ export default defineConfig({
         exclude: [...defaultExclude, ...MOCKING, ...SLOW_UNIT],
         // Importing the sources anew for each file takes longer than most files' tests.
         isolate: false,
-        setupFiles: ["./test/seed.ts", "./test/restore-globals.ts"],
+        setupFiles: ["./test/seed.ts", "./test/shared-process.ts"],
         testTimeout: 120_000,
       }),
       project({

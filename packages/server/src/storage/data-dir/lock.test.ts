@@ -96,6 +96,8 @@ describe("lockForReading()", () => {
       await using _writer = await lockDataDir(target());
       fs.chmodSync(dir, 0o500);
       await expect(lockForReading(target())).rejects.toThrow(DataDirLockedError);
+      // The writer removes its socket at the end of this block.
+      fs.chmodSync(dir, 0o700);
     } finally {
       fs.chmodSync(dir, 0o700);
     }
