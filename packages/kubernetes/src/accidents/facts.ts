@@ -43,7 +43,7 @@ const isHook = (place: Place, object: KubernetesObject | undefined): boolean =>
 function isTransient(place: Place, object: KubernetesObject | undefined): boolean {
   // Charts also use hooks for passwords that are made once and must stay.
   const policy = textAt(object, "metadata", "annotations", "helm.sh/hook-delete-policy");
-  if (hasRole(place, "precious")) return isHook(place, object) && /hook-(succeeded|failed)/.test(policy);
+  if (hasRole(place, "precious")) return isHook(place, object) && policy.includes("hook-succeeded");
   const { resource } = place;
   const phase = textAt(object, "status", "phase");
   if (hasRole(place, "transient") || isHook(place, object)) return true;

@@ -81,6 +81,7 @@ test("the Secret of a hook is routine if Helm makes it again or is told to delet
   expect(await summaries(cluster)).toEqual(["Secret hook in shop"]);
   expect(await summaries(cluster.write(hook("new")))).toEqual([]);
   expect(await summaries(new Kubernetes(hook("old", "hook-succeeded")).remove(/hook/))).toEqual([]);
+  expect(await summaries(new Kubernetes(hook("old", "hook-failed")).remove(/hook/))).toEqual(["Secret hook in shop"]);
 });
 
 test("a claim that goes with its Pod, and a volume that is held, are listed", async () => {
