@@ -27,6 +27,7 @@ function callsOf(open: (selection: Selection, needs: Needs) => Promise<Source>) 
       return source && added(source);
     },
     announce: async (part: number, revision: number) => parts[part]!.announce?.(revision),
+    keyCountMax: async (part: number) => parts[part]!.keyCountMax?.(),
     revisions: (part: number) => parts[part]!.revisions(),
     read: (part: number, request: KeyRequest) => parts[part]!.read(request),
     grantedTtls: (part: number, leases: readonly bigint[], revision: number) =>
@@ -121,6 +122,7 @@ export async function remoteSource(channel: Channel, selection: Selection, needs
       }
     },
     earlier: () => call("earlier", part).then((found) => found && sourceOf(found)),
+    keyCountMax: () => call("keyCountMax", part),
     announce: (revision) => call("announce", part, revision),
   });
   return sourceOf(await call("open", selection, needs));

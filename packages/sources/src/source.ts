@@ -99,6 +99,8 @@ export interface Source extends StateSource {
   changes(request: ChangeRequest): AsyncIterable<readonly Change[]>;
   /** Of a repository: returns the part before the last gap or restore. */
   earlier?(): Promise<Source | undefined>;
+  /** Of a repository: returns an upper bound for the number of all keys at the end of this part. Reads no base snapshot. */
+  keyCountMax?(): Promise<number | undefined>;
   /**
    * Of a repository: tells the user the time of a revision, and what they must know before they rely on it.
    * @param revision 0 for the one that the user has selected

@@ -4,11 +4,12 @@ import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { expect, it } from "vitest";
 import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { hasScript, Terminal } from "../harness/terminal.ts";
 import { runCounted } from "./meter.ts";
 
 const VALUES = { count: 4, bytes: 5e5 };
 
-it.skipIf(process.platform !== "linux")("deletions and revert read old gaps of a backup only on request", async () => {
+it.skipIf(process.platform !== "linux")("deletions lists old losses, and reads no gap without one", async () => {
   using folder = temporaryFolder("gaps");
   const dataDir = path.join(folder.path, "data");
   await using member = await Member.start({ bin: realBin ?? ourBin, dataDir, flags: ["--unsafe-no-fsync"] });
@@ -27,26 +28,37 @@ it.skipIf(process.platform !== "linux")("deletions and revert read old gaps of a
     await client.maintenance.defragment();
     expect((await ctl(`backup run ${repository} --once`)).code).toBe(0);
   }
-  async function bytesReadAfterLossOf(key: string) {
-    const { header } = await client.kv.delete(key);
-    const read = (...words: string[]) => runCounted([...words, `--from=${repository}`], options, "rchar");
-    return {
-      list: await read("deletions"),
-      revert: await read("revert", `--deletion=${header!.revision}`, "--dry-run"),
-    };
-  }
+  const list = `deletions --from=${repository}`;
+  const idsIn = (text: string): string[] => text.match(/(?<=--deletion=)\S+/g) ?? [];
   for (let i = 0; i < VALUES.count; i++) await client.put(`/large/${i}`, randomBytes(VALUES.bytes));
-  for (const key of ["/early/key", "/late/key"]) await client.put(key, "value");
-  for (let i = 0; i < 2; i++) await backUpAfterGap();
-  const few = await bytesReadAfterLossOf("/early/key");
-  for (let i = 0; i < 2; i++) await backUpAfterGap();
-  const many = await bytesReadAfterLossOf("/late/key");
+  await client.put("/late/key", "value");
+  await backUpAfterGap();
+  // No base has counted this key. The gap replaces it, and so leaves the number of keys as it is.
+  await client.put("/early/key", "value");
+  expect((await ctl(`backup run ${repository} --once`)).code).toBe(0);
+  const early = `${(await client.kv.delete("/early/key")).header!.revision}:/early/`;
+  await client.put("/early/key", "other");
+  await backUpAfterGap();
+  const late = `${(await client.kv.delete("/late/key")).header!.revision}:/late/`;
+  const revert = `revert --deletion=${late} --from=${repository}`;
+
+  async function bytesReadAfterTwoGaps() {
+    for (let i = 0; i < 2; i++) await backUpAfterGap();
+    const read = (line: string) => runCounted(line.split(" "), options, "rchar");
+    return { list: await read(list), revert: await read(`${revert} --dry-run`) };
+  }
+  const [few, many] = [await bytesReadAfterTwoGaps(), await bytesReadAfterTwoGaps()];
   for (const job of ["list", "revert"] as const)
     expect.soft(many[job] - few[job], job).toBeLessThan(VALUES.count * VALUES.bytes);
 
-  const [, search = ""] =
-    /2 older gaps.* run: \S+ (.*)/.exec((await ctl(`deletions --from=${repository}`)).stderr) ?? [];
-  const [, id] = /--deletion=(\d+):\/early\//.exec((await ctl(search)).stdout) ?? [];
-  expect((await ctl(`revert --deletion=${id} --from=${repository}`)).code).toBe(0);
-  expect(await client.get("/early/key").string()).toBe("value");
+  expect(idsIn((await ctl(list)).stdout)).toEqual([late, early]);
+  if (hasScript) {
+    const terminal = new Terminal([path.join(ourBin, "etcdctl"), ...list.split(" ")], options.env);
+    await terminal.waitFor("Compared its end");
+    expect([await terminal.end(), idsIn(terminal.shown)]).toEqual([0, [late]]);
+    const [, search = ""] = /1 older gap .* run: \S+ (.*)/.exec(terminal.shown) ?? [];
+    expect(idsIn((await ctl(search)).stdout)).toEqual([late, early]);
+  }
+  expect((await ctl(revert)).code).toBe(0);
+  expect(await client.get("/late/key").string()).toBe("value");
 });

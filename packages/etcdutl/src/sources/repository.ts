@@ -155,6 +155,21 @@ export class RepositorySource implements Source {
     return { first: this.#span.firstRevision, last: this.#last };
   }
 
+  async keyCountMax(): Promise<number | undefined> {
+    const base = this.#span.bases.findLast(({ revision }) => revision <= this.#last);
+    if (base?.keys === undefined) return undefined;
+    // The keys were counted between the base's two revisions, so a deletion between those may be in the count already.
+    let count = base.keys;
+    const bounds = { from: base.earliestRevision + 1, to: this.#last, sinceMs: 0, untilMs: Number.POSITIVE_INFINITY };
+    for await (const changes of readChanges(this.#bases.opened.repository, this.#span, bounds)) {
+      for (const { revision, events } of changes) {
+        for (const { isDeletion, stored } of events)
+          count += isDeletion ? -Number(revision > base.revision) : Number(readKeyValue(stored).version === 1);
+      }
+    }
+    return count;
+  }
+
   #check(revision: number): void {
     const { name } = this.about;
     const first = this.#span.firstRevision;

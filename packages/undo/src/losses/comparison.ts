@@ -10,6 +10,7 @@ import {
   pairedKeys,
   type Source,
   type StateSource,
+  type StoredKey,
 } from "@etcd-ts/sources";
 import type { Connection } from "../connection.ts";
 
@@ -40,6 +41,8 @@ interface Interest {
   /** Returns whether the source's history has a deletion of the key that has not been undone. */
   isOpen(key: Uint8Array): boolean;
   mayLinger(key: string): boolean;
+  /** Gets each key at the end of the source, without its value. */
+  onKey(stored: StoredKey): void;
 }
 
 /** Reads the names of the keys on both sides, and no values. */
@@ -58,6 +61,7 @@ export async function compare(
     eachKey(cluster.keys, span, { revision: cluster.revision, keysOnly: true }),
   );
   for await (const { key, earlier, later } of pairs) {
+    if (earlier) interest.onKey(earlier);
     if (!later) missing.push(Buffer.from(key));
     const isKept = later !== undefined && later.createRevision <= last;
     if (earlier && !isKept) gone.push(Buffer.from(key));

@@ -22,6 +22,7 @@ import {
   readKey,
   type Revisions,
   type Source,
+  type StoredKey,
   UnreadableError,
 } from "@etcd-ts/sources";
 import { changesSince, compare, type Kinship, type LiveCluster } from "./comparison.ts";
@@ -30,6 +31,7 @@ import { withoutExcused } from "./excused.ts";
 import { routineAmong } from "./routine.ts";
 import { runSummary, runsOf } from "./runs.ts";
 import { type Deleted, labelOf, Recorder } from "./scan.ts";
+import { isLossless, type Survivors } from "./survivors.ts";
 
 interface DeletionsRequest {
   readonly span: KeySpan;
@@ -48,10 +50,11 @@ interface DeletionsRequest {
   /** Does not compare the two sides of a backup's gaps, which needs two of its bases at a time. */
   readonly omitsGaps?: boolean | undefined;
   /**
-   * Returns whether the gap after a part of a backup is compared, which reads a base snapshot. Default: all are.
-   * @param position 0 for the newest gap
+   * Returns whether the gap after a part of a backup is compared, which reads a base snapshot. Default: all that
+   * may have lost a key.
+   * @param comparedGaps the number of newer gaps that have been compared
    */
-  readonly wantsGap?: ((before: Revisions, position: number) => boolean) | undefined;
+  readonly wantsGap?: ((before: Revisions, comparedGaps: number) => boolean) | undefined;
   /** Returns whether the earlier parts of a backup are of no interest. */
   readonly isEnough?: (entries: readonly Deletion[]) => boolean;
   readonly signal?: AbortSignal | undefined;
@@ -71,7 +74,7 @@ export interface Deletions {
     | undefined;
   /** Why the two sides of a gap could not be compared. */
   readonly gapFailure?: unknown;
-  /** Number of gaps that were not compared, because the request did not want them. */
+  /** Number of gaps that may have lost a key, and that the request did not want compared. */
   readonly skippedGaps?: number;
   /** The parts of the source that were examined, newest first. */
   readonly parts: readonly Source[];
@@ -84,6 +87,12 @@ interface EarlierPart {
   /** What has the latest state of the keys. */
   readonly latest: State;
   readonly wantsGap: boolean;
+  readonly survivors: Survivors;
+}
+
+interface SearchedPart extends Deletions {
+  /** For the gap before this part. */
+  readonly survivors: Survivors;
 }
 
 /** A compaction during the search ends it. It is then repeated with the history that is left. */
@@ -91,7 +100,8 @@ const ATTEMPTS = 3;
 
 /** Examines a repository's parts before its gaps too, unless the request has a first revision. */
 export async function findDeletions(source: Source, request: DeletionsRequest): Promise<Deletions> {
-  let found = await searchPart(source, request);
+  let { survivors, ...found } = await searchPart(source, request);
+  let comparedGaps = 0;
   let comparesGaps = !request.omitsGaps;
   let latest: State | undefined;
   for await (const part of partsOf(source)) {
@@ -107,15 +117,21 @@ export async function findDeletions(source: Source, request: DeletionsRequest): 
       : undefined;
     latest ??=
       isCompared(found) && request.cluster ? await request.cluster() : { keys: source, revision: found.lastRevision };
-    const wantsGap = request.wantsGap?.(before, found.parts.length - 1) ?? true;
-    const earlier = await searchPart(part, { ...request, cluster, takesAnyCluster: false }, { latest, wantsGap });
+    const wantsGap = request.wantsGap?.(before, comparedGaps) ?? true;
+    const earlier = await searchPart(
+      part,
+      { ...request, cluster, takesAnyCluster: false },
+      { latest, wantsGap, survivors },
+    );
+    survivors = earlier.survivors;
+    if (earlier.compared) comparedGaps++;
     found = {
       ...found,
       entries: [...found.entries, ...earlier.entries.map((each) => ({ ...each, isInGap: each.isUndated }))],
       routineKeys: found.routineKeys + earlier.routineKeys,
       firstRevision: earlier.firstRevision,
       gapFailure: found.gapFailure ?? earlier.compared?.failure,
-      skippedGaps: (found.skippedGaps ?? 0) + Number(comparesGaps && !earlier.compared),
+      skippedGaps: (found.skippedGaps ?? 0) + (earlier.skippedGaps ?? 0),
       parts: [...found.parts, part],
     };
   }
@@ -126,7 +142,7 @@ export async function findDeletions(source: Source, request: DeletionsRequest): 
 export const isCompared = ({ compared }: Pick<Deletions, "compared">): boolean =>
   compared?.kinship === "same" || compared?.kinship === "unknown";
 
-async function searchPart(source: Source, request: DeletionsRequest, earlier?: EarlierPart): Promise<Deletions> {
+async function searchPart(source: Source, request: DeletionsRequest, earlier?: EarlierPart): Promise<SearchedPart> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await search(source, request, earlier);
@@ -146,7 +162,11 @@ const ifKept = (error: unknown): undefined => {
   if (!(error instanceof CompactedError) && kindOf(error) !== "Compacted") throw error;
 };
 
-async function search(source: Source, request: DeletionsRequest, earlier: EarlierPart | undefined): Promise<Deletions> {
+async function search(
+  source: Source,
+  request: DeletionsRequest,
+  earlier: EarlierPart | undefined,
+): Promise<SearchedPart> {
   const { latest, wantsGap = true } = earlier ?? {};
   const { span, sinceMs, signal, includesRoutine = false } = request;
   const { first, last } = await source.revisions();
@@ -167,7 +187,17 @@ async function search(source: Source, request: DeletionsRequest, earlier: Earlie
   const recorder = new Recorder(objects, includesRoutine);
   const changes =
     from > last ? [] : source.changes({ ...span, from, to: last, sinceMs, signal, withPrevious: "deletions" });
-  for await (const batch of changes) for (const change of batch) await recorder.add(change);
+  const [ofHistory, atEnd]: [number[], number[]] = [[], []];
+  const noteSurvivor = (list: number[], { key, createRevision, modRevision }: StoredKey): void => {
+    if (source.about.kind === "repository" && createRevision < first)
+      list.push(objects.mayLinger(fromBytes(key)) ? modRevision : createRevision);
+  };
+  for await (const batch of changes) {
+    for (const change of batch) {
+      await recorder.add(change);
+      if (!change.stored && change.previous) noteSurvivor(ofHistory, change.previous);
+    }
+  }
   const keysUnder = (prefix: string) => {
     const range = overlap(prefixSpan(toBytes(prefix)), span);
     return range ? eachKey(now.keys, range, { revision: now.revision, keysOnly: false }) : [];
@@ -184,9 +214,13 @@ async function search(source: Source, request: DeletionsRequest, earlier: Earlie
   const interest = {
     isOpen: (key: Uint8Array) => recorder.isOpen(key),
     mayLinger: (key: string) => objects.mayLinger(key),
+    onKey: (stored: StoredKey) => noteSurvivor(atEnd, stored),
   };
+  // A gap that has lost nothing may still have created a deleted key again.
+  const isIntact =
+    earlier && request.cluster && recorder.all.length === 0 && (await isLossless(source, earlier.survivors));
   // Only the other side of a gap shows how a deletion has ended that was under way.
-  const otherSide = wantsGap || recorder.hasTerminating ? request.cluster : undefined;
+  const otherSide = (wantsGap && !isIntact) || recorder.hasTerminating ? request.cluster : undefined;
   const found = await otherSide?.()
     .then(async (cluster) => ({ cluster, comparison: await compare(source, cluster, span, interest) }))
     .catch((failure: unknown) => {
@@ -286,7 +320,9 @@ async function search(source: Source, request: DeletionsRequest, earlier: Earlie
     lastRevision: last,
     routineKeys: recorder.routineCount + routine.length,
     compared,
+    skippedGaps: request.cluster && !otherSide && !isIntact ? 1 : 0,
     parts: [source],
+    survivors: ofHistory.concat(found ? atEnd : (earlier?.survivors ?? [])),
   };
 }
 

@@ -1,6 +1,6 @@
 // Searches a source for deletions, and compares it with the cluster.
 import { parseTime } from "@etcd-ts/backup";
-import { badArgs, fromBytes, isRepository, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, fromBytes, isPerson, isRepository, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
 import { prefixSpan, type Source } from "@etcd-ts/sources";
 import {
   CannotCheckError,
@@ -36,11 +36,10 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
   const kubernetes = await kubernetesOptions(context);
   const span = prefixSpan(toBytes(prefix));
   const search = { prefix, sinceMs: selection && isRepository(selection.location) ? sinceMs : undefined };
-  const find = (source: Source, cluster?: () => Promise<LiveCluster>): Promise<Deletions> => {
+  const find = (source: Source, cluster?: () => Promise<LiveCluster>, wantsAllGaps = true): Promise<Deletions> => {
     const { encryption, prefix: etcdPrefix } = kubernetes;
     const request = { span, encryption, etcdPrefix, sinceMs: search.sinceMs, includesRoutine: flags.bool("all") };
-    const wantsAllGaps = flags.bool("all") || sinceMs !== undefined;
-    return findDeletions(source, { ...request, cluster, wantsGap: (_, position) => wantsAllGaps || position === 0 });
+    return findDeletions(source, { ...request, cluster, wantsGap: (_, compared) => wantsAllGaps || compared === 0 });
   };
   if (selection) {
     const printer = await context.printer();
@@ -58,7 +57,9 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
       if (compares) await connect().catch(() => {});
       const progress = await startProgress(io, "Reading the history");
       const cluster = compares ? async () => liveCluster(await connect(), span) : undefined;
-      const found = await find(source, cluster).finally(() => progress.stop());
+      // A program would not read the warning about the gaps that are left out.
+      const wantsAllGaps = !(isPerson(io) && printer.isForPeople) || flags.bool("all") || sinceMs !== undefined;
+      const found = await find(source, cluster, wantsAllGaps).finally(() => progress.stop());
       if (isCompared(found)) {
         const connection = await connect();
         await warnOfClaims(connection, found.entries.filter(isOpen), kubernetes);
