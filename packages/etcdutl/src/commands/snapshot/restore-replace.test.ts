@@ -77,6 +77,8 @@ it("--replace of several members prints commands that make one cluster from one 
   const before = tree(all);
   const { code, out } = await restore(file, `--data-dir=${all}/a`, "--replace");
   expect([code, tree(all)]).toEqual([1, before]);
+  for (const other of ["--name=d", "--initial-advertise-peer-urls=http://127.0.0.1:4"])
+    expect((await restore(file, `--data-dir=${all}/a`, "--replace", other)).err).toContain(`the old data: ${THREE}.`);
   const lines = out.match(/(?<=^etcdutl ).*/gm)!;
   const on = (name: string, line: string) => run(line.replace(`${all}/a`, `${all}/${name}`).split(" "));
   expect((await on("a", lines[0]!.replace(file, bare))).err).toContain("copy the same snapshot");

@@ -2,7 +2,14 @@
 import path from "node:path";
 import { alignColumns, answersYes, badArgs, ERROR, ExitError, shouldConfirm, terminalText } from "@etcd-ts/cli";
 import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import { findOldMember, membersOfFiles, type Replaced, replaceMember, requireStopped } from "@etcd-ts/server/tools";
+import {
+  findOldMember,
+  membersOfFiles,
+  type Replaced,
+  RestoreRefusal,
+  replaceMember,
+  requireStopped,
+} from "@etcd-ts/server/tools";
 import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
 import { currentKeysOf, revisionOf } from "../../database.ts";
@@ -68,8 +75,17 @@ export async function restoreInPlace(context: CommandContext, snapshotName: stri
     const replacement = { context, source, old, plan, warnOfMembers: members.warn };
     const isAgreed = flags.changed("initial-cluster-token") && flags.changed("bump-revision");
     const isAlone = parseInitialCluster(initialCluster).size === 1;
-    if (local && !prints && (isAlone || isAgreed)) await replaceHere(replacement, local);
-    else await printForEachMachine(replacement, local, members.origin);
+    try {
+      if (local && !prints && (isAlone || isAgreed)) await replaceHere(replacement, local);
+      else await printForEachMachine(replacement, local, members.origin);
+    } catch (error) {
+      if (!(error instanceof RestoreRefusal) || error.kind === "notEmpty" || members.origin === "the flags")
+        throw error;
+      const text =
+        `--name or --initial-advertise-peer-urls does not match the members in ${members.origin}: ${terminalText(initialCluster)}. ` +
+        "For other names or addresses, list all members in --initial-cluster";
+      throw new ExitError(ERROR, text, { cause: error });
+    }
   });
 }
 
