@@ -212,3 +212,22 @@ it("a backup shows what was lost in its gap, and what has been replaced since", 
   expect(await revert(lost!)).toMatchObject({ code: 0, stdout: "2 keys put, 0 keys deleted\n" });
   expect(await list()).toEqual([later, early]);
 });
+
+it("an object that began to terminate in a gap is listed until that is taken back", async () => {
+  const backUp = async () => expect((await ctl("backup", "run", at("held"), "--once")).code).toBe(0);
+  const key = "/registry/clusterroles/held";
+  const role = (marks = {}) => {
+    const metadata = { name: "held", uid: "held", finalizers: ["example.com/hold"], ...marks };
+    return JSON.stringify({ apiVersion: "rbac.authorization.k8s.io/v1", kind: "ClusterRole", metadata });
+  };
+  await client.put(key, role());
+  await backUp();
+  for (let i = 0; i < 3; i++) await client.put(key, role({ deletionTimestamp: "2026-01-01T00:00:00Z" }));
+  await client.kv.compact(await revision(), { physical: true });
+  await backUp();
+  const list = async () => (await entries(`--from=${at("held")}`)).filter(({ keys }) => keys[0]?.key === key);
+  const [held] = await list();
+  expect(held?.keys).toEqual([{ key, state: "terminating" }]);
+  expect(await revert(held!)).toMatchObject({ code: 0 });
+  expect(await list()).toEqual([]);
+});

@@ -123,6 +123,7 @@ export function entryOf(
     // An encrypted object shows no UID. It is taken to be restored if it has come back after others were.
     const isAmongRestored = object?.uid === "" && deleted.state === "replaced" && recreatedRevision > rescueRevision;
     const state = isAmongRestored ? "restored" : deleted.state;
+    const isTerminating = !Number.isFinite(revision) && !deleted.isTakenBack;
     return {
       key: toBytes(key),
       revision: start,
@@ -130,8 +131,8 @@ export function entryOf(
       isEssential: isEssential && !(state === "replaced" && deleted.hasSubstitute),
       isEncrypted: object?.uid === "",
       namespace: object && scopeOf(object.place),
-      state: Number.isFinite(revision) ? state : "terminating",
-      isHeld: !Number.isFinite(revision) && object !== undefined && !holdsOthers(object.place),
+      state: isTerminating ? "terminating" : state,
+      isHeld: isTerminating && object !== undefined && !holdsOthers(object.place),
       isTakenBack: deleted.isTakenBack ?? false,
       disk: diskOf(deleted, last),
     };

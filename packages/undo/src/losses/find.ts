@@ -301,6 +301,7 @@ async function search(
       .filter((key) => recorder.isOpen(key));
     for await (const stored of eachListedKey(latest.keys, names, latest.revision))
       await recorder.add({ revision: undated, key: stored.key, stored });
+    await settleTerminating(listed, latest, objects);
   }
   // A key that was restored and then updated is back. A comparison has seen only the update.
   for (const { key, state, hasSubstitute, isUpdated, object, recreatedRevision = 0 } of listed) {
@@ -324,6 +325,18 @@ async function search(
     parts: [source],
     survivors: ofHistory.concat(found ? atEnd : (earlier?.survivors ?? [])),
   };
+}
+
+/** Notes which of the objects that were terminating in an earlier part of a backup are back by now. */
+async function settleTerminating(listed: Iterable<Deleted>, latest: State, objects: ObjectReader): Promise<void> {
+  for (const each of listed) {
+    if (Number.isFinite(each.revision)) continue;
+    const stored = await readKey(latest.keys, toBytes(each.key), latest.revision);
+    const now = stored && (await objects.factsOf(each.key, stored.value));
+    if (now?.uid !== each.identity || now.markedMs !== undefined) continue;
+    each.state = "restored";
+    each.isTakenBack = true;
+  }
 }
 
 function draftOf(run: readonly Deleted[], isRoutine: boolean): Draft {

@@ -28,8 +28,8 @@ export interface Deleted {
   /** It was replaced by one that serves as well. */
   hasSubstitute?: boolean;
   backRevision?: number;
-  /** The object was terminating, and its key was never deleted. */
-  readonly isTakenBack?: boolean;
+  /** The object was terminating, and is back without a deletion of its key in this history. */
+  isTakenBack?: boolean;
   /** The revision at which the key was last created again. */
   recreatedRevision?: number;
   /** The key that was created again has been written since. */
