@@ -47,7 +47,7 @@ export function chooseCuts(recording: Recording, log: Buffer, seed: number, numb
   return numbers
     .map((number) => {
       const random = new Random(seed * 1_000_003 + number);
-      const near = random.pick(nameChanges) + random.below(12) - 4;
+      const near = random.pick(nameChanges.length > 0 ? nameChanges : moments) + random.below(12) - 4;
       const at = random.below(2) === 0 ? random.pick(moments) : Math.min(last, Math.max(first, near));
       const how = { content: random.pick(CONTENT_LOSSES), names: random.pick(NAME_LOSSES) };
       return { number, record: at, how, random };

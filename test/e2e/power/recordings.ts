@@ -179,6 +179,29 @@ async function oneMember(options: RecordingOptions): Promise<Recording> {
   return await session.finish();
 }
 
+/** Most rows are short and outdated, so each compaction moves the others together. The cuts fall among the compactions. */
+async function packing(options: RecordingOptions): Promise<Recording> {
+  await using session = await Session.open(1, options);
+  await session.start(0);
+  const client = await session.client();
+  const random = new Random(options.seed);
+  // One writer's keys last, between those that the others overwrite.
+  const writers = [10_000, 2, 2, 2].map((keys, n) =>
+    writeUntil(session.writes, () => session.writes.length >= 1200, {
+      ...{ client, random, keys, name: `short${n}`, valueBytes: [200, 700] },
+      endpoint: () => session.endpoint(0),
+    }),
+  );
+  await Promise.all(writers);
+  const revision = Math.max(...session.writes.map((write) => write.revision ?? 1));
+  const fromNs = nowNs();
+  for (const share of [0.25, 0.5, 0.75, 1]) {
+    const compaction = client.kv.compact(Math.floor(share * revision), { physical: true, timeoutMs: 30_000 });
+    await Promise.all([compaction, session.write(1, [200])]);
+  }
+  return await session.finish({ fromNs });
+}
+
 /** Keeps each member down in turn until the entries it lacks are compacted, so that it needs a snapshot. */
 async function cluster(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(3, options);
@@ -305,6 +328,7 @@ export interface RecordingScenario {
 
 export const recordings: Readonly<Record<string, RecordingScenario>> = {
   member: { about: "one member under load, with snapshots, compactions and defragmentations", record: oneMember },
+  packing: { about: "one member whose compactions move the remaining rows together", record: packing },
   cluster: { about: "three members under load; each receives a snapshot after its downtime", record: cluster },
   "first-start": { about: "one member starts for the first time", record: firstStart },
   "first-start-of-three": { about: "three members start for the first time", record: firstStartOfCluster },
