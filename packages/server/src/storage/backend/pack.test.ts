@@ -69,6 +69,13 @@ it("a few deletions do not split full leaves", async () => {
   expect(stored(backend.path).leaves).toBeLessThanOrEqual(leaves);
 });
 
+it("commits that each replace all leaves need room for only one copy of them", async () => {
+  const { backend, thinOut } = await filled([200]);
+  const { fileBytes } = backend.fileSizes();
+  await thinOut(75, 5);
+  expect(backend.fileSizes().fileBytes / fileBytes).toBeLessThan(2.2);
+});
+
 it("a damaged row stays recognisable when it is moved", async () => {
   const { backend, rows, thinOut } = await filled([200]);
   const at = fs.readFileSync(backend.path).indexOf(rows.slice(1000).find(({ lot }) => lot >= 75)?.value ?? "");
