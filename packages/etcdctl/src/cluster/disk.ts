@@ -34,10 +34,13 @@ export const diskText = ({ holds, freeBytes }: Disk): string =>
 
 export const isShort = ({ freeBytes, reserveBytes }: Disk): boolean => freeBytes < reserveBytes;
 
-/** Describes a short disk, and tells whether the database is large enough to make up for what is missing. */
-export const shortageOf = (member: string, disk: Disk) => ({
+/** Describes the short one of a member's `disks`, and tells whether the database can make up for what is missing. */
+export const shortageOf = (member: string, disk: Disk, disks: readonly Disk[]) => ({
   text:
     `${member} refuses writes, because ${diskText(disk)} and needs ${humanBytes(disk.reserveBytes)}. ` +
     "Free space there or enlarge the disk, and it accepts writes again by itself",
-  canShrinkEnough: disk.freeBytes + disk.fileBytes > disk.reserveBytes,
+  // If the database has that much room, the short disk is that of a separate --wal-dir.
+  canShrinkEnough:
+    disk.freeBytes + disk.fileBytes > disk.reserveBytes &&
+    disks.some(({ holds, freeBytes }) => holds === "database" && freeBytes < disk.reserveBytes),
 });

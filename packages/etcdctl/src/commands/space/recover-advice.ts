@@ -15,7 +15,7 @@ export const stillFull = ({ endpoint, status }: Answering, limit: string, otherC
 export function stillRefuses(at: Answering, { disks }: MemberFacts): ExitError {
   const short = disks.find(isShort);
   if (short) {
-    const { text } = shortageOf(terminalText(at.endpoint), short);
+    const { text } = shortageOf(terminalText(at.endpoint), short, disks);
     return new ExitError(ERROR, `${text}. If the current values fill the disk, delete keys and run this again`);
   }
   if (!at.member.isLearner) return stillFull(at, "and refuses writes");

@@ -12,8 +12,9 @@ export async function disksNeedRecovery(context: CommandContext): Promise<boolea
   await using connected = await context.connect({ isProbe: true, isAnonymous: true });
   const { endpoints } = connected.client;
   const found = endpoints.map(async (endpoint) => {
-    const disk = disksOf(await readMetrics(connected, endpoint)).find(isShort);
-    return disk ? [shortageOf(terminalText(endpoint), disk)] : [];
+    const disks = disksOf(await readMetrics(connected, endpoint));
+    const disk = disks.find(isShort);
+    return disk ? [shortageOf(terminalText(endpoint), disk, disks)] : [];
   });
   const shortages = (await Promise.all(found)).flat();
   const areAllShort = shortages.length === endpoints.length;

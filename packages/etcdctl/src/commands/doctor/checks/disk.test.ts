@@ -9,6 +9,8 @@ test.each([
   ["a disk near its reserve", 8e7, 3e7, 5e8, [/^problem: .*database has 80 MB free: below 30 MB, it will refuse/]],
   ["a log's disk near its reserve", 5e8, 3e7, 7e7, [/^problem: .*log has 70 MB free: below 67 MB, it will refuse/]],
   ["a disk below its reserve", 8e7, 3e7, 1e7, [/^problem: it refuses writes, .*log has 10 MB free and needs 67 MB/]],
+  ["a short disk that the database shares", 1e7, 0, 1e7, [/which deletes the history$/]],
+  ["a short disk that has only the log", 5e8, 0, 1e7, [/accepts writes again by itself$/]],
 ])("checkDisk() judges %s", (_what, free, reserve, walFree, texts) => {
   const page = [
     `etcd_ts_disk_free_bytes ${free}`,

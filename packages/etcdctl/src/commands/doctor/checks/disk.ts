@@ -20,7 +20,7 @@ export const checkDisk = ({ members }: Examination): readonly Finding[] =>
     const disks = disksOf(metrics?.last);
     const short = disks.find(isShort);
     if (short) {
-      const { text, canShrinkEnough } = shortageOf("it", short);
+      const { text, canShrinkEnough } = shortageOf("it", short, disks);
       return found("problem", short, canShrinkEnough ? `${text}. ${HISTORY_ADVICE}` : text);
     }
     const tight = disks.find(({ freeBytes, reserveBytes }) => freeBytes < WARNING_RESERVES * reserveBytes);
