@@ -2,8 +2,8 @@
 import { expect, it } from "vitest";
 import { findV2Keys } from "@etcd-ts/server/tools";
 import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
-import { Member } from "../harness/processes.ts";
-import { StockCluster } from "./stock-cluster.ts";
+import { httpRequest, Member } from "../harness/processes.ts";
+import { BINS, StockCluster } from "./stock-cluster.ts";
 
 const NAMED = '2 keys of the v2 API: "/kept/1", "/kept/2"';
 const DROP = "--v2-deprecation=write-only-drop-data";
@@ -54,4 +54,22 @@ it("health probes of the v2 API do not stop a move to this server", async () => 
   await using cluster = StockCluster.recorded("v2-probes");
   await using member = await Member.start({ dataDir: cluster.at("a"), flags: ["--enable-v2"] });
   expect(await member.isHealthy()).toBe(true);
+});
+
+it.runIf(BINS["3.5"])("v2 keys with a TTL must leave all members before the first is upgraded", async () => {
+  await using cluster = new StockCluster();
+  cluster.names = ["a", "b"];
+  await cluster.start("3.5", "--enable-v2");
+  await httpRequest(`${cluster.first.clientUrl}/v2/keys/subnet?value=x&ttl=86400`, { method: "PUT" });
+  await cluster.start("3.5");
+  await cluster.stop();
+  const migrate = (name: string, flags: string) =>
+    utl(["migrate", "--data-dir", cluster.at(name), ...flags.split(" ")]);
+  const [upgrade, remedy] = ["--target-version 3.6 --drop-v2-keys", "--target-version 3.5 --drop-v2-keys"];
+  expect(await migrate("a", upgrade)).toMatchObject({ code: 1, err: expect.stringContaining(remedy) });
+  for (const name of cluster.names) expect(await migrate(name, remedy)).toMatchObject({ code: 0 });
+  await cluster.start("3.5");
+  await cluster.first.stop();
+  expect(await migrate("a", upgrade)).toMatchObject({ code: 0 });
+  await (await cluster.launch("a", BINS["3.6"] ? "3.6" : "3.5")).ready();
 });

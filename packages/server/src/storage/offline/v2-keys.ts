@@ -18,6 +18,8 @@ export interface V2Keys {
   readonly keys: readonly string[];
   /** Whether the log has writes that the raft snapshot lacks. Only etcd 3.5 and older can apply them. */
   readonly hasWrites: boolean;
+  /** Whether one of the keys has a TTL. A leader of 3.5 then logs a v2 request twice a second, even without `--enable-v2`. */
+  readonly hasTtl: boolean;
 }
 
 /** The time at which each key expires, in Unix milliseconds, by path. */
@@ -42,7 +44,8 @@ export function v2KeysOf({
     applyWrite(found, request, entry.index);
   }
   const live = [...found].filter(([path, expiryMs]) => DATA_PATH.test(path) && expiryMs > syncedMs);
-  return { keys: live.map(([path]) => path.replace(/^\/(?:1|2\/)/, "")).sort(), hasWrites };
+  const hasTtl = live.some(([, expiryMs]) => Number.isFinite(expiryMs));
+  return { keys: live.map(([path]) => path.replace(/^\/(?:1|2\/)/, "")).sort(), hasWrites, hasTtl };
 }
 
 function addNode(found: Expiries, path: string, node: JsonValue | undefined): void {

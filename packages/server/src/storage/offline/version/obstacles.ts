@@ -99,14 +99,23 @@ function v2Requests({ log }: MemberState, { target }: Goal): Obstacle | undefine
   return { kind: "v2 requests", problem, isRemovable: true, remedy: NEW_SNAPSHOT };
 }
 
-function v2Data({ v2: { keys }, store }: MemberState, { dropsV2Keys = false }: Goal): Obstacle | undefined {
+function v2Data(state: MemberState, { target, isClusterStopped, dropsV2Keys = false }: Goal): Obstacle | undefined {
+  const { keys, hasTtl } = state.v2;
+  const mayFollowOldLeader = state.hasPeers && !isClusterStopped && !isAbove(agreedVersion(state), V3_5);
+  if (hasTtl && mayFollowOldLeader && isAbove(target, V3_5)) {
+    const remedy =
+      `While a leader of 3.5 has v2 keys with a TTL, it sends requests on which etcd ${versionText(target)} exits. ` +
+      "Copy the keys that you need to the v3 API. Then delete them from one member after the other: " +
+      "stop it, migrate it with --target-version 3.5 --drop-v2-keys, and start it with 3.5";
+    return { kind: "v2 keys", problem: `the member has ${v2KeysText(keys)}`, isRemovable: false, remedy };
+  }
   if (keys.length > 0) {
     const remedy = dropsV2Keys
       ? "delete them"
       : "Copy those that you need to the v3 API with etcd 3.5. Then add --drop-v2-keys, which deletes them";
     return { kind: "v2 keys", problem: `the member has ${v2KeysText(keys)}`, isRemovable: dropsV2Keys, remedy };
   }
-  if (!hasV2UserData(store)) return undefined;
+  if (!hasV2UserData(state.store)) return undefined;
   const problem = "the raft snapshot has empty directories or deleted keys of the v2 API";
   return { kind: "v2 keys", problem, isRemovable: true, remedy: "write a raft snapshot without them" };
 }
