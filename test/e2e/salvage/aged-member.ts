@@ -83,7 +83,9 @@ class Traffic {
   }
 
   #put(key: string, more: Partial<PutRequest> = {}): RequestOp {
-    const value = Uint8Array.from({ length: this.#random.pick(VALUE_BYTES) }, () => this.#random.below(256));
+    // A repeated pattern lets a stored member be compressed.
+    const pattern = Uint8Array.from({ length: 7 }, () => this.#random.below(256));
+    const value = Buffer.alloc(this.#random.pick(VALUE_BYTES), pattern);
     return { request: { kind: "requestPut", value: PutRequest.create({ key: toBytes(key), value, ...more }) } };
   }
 

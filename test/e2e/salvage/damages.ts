@@ -6,6 +6,7 @@ import { type AgedMember, recordOffsets } from "./aged-member.ts";
 
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
+const [BRANCH, LEAF] = [1, 2];
 
 export interface Target {
   readonly aged: AgedMember;
@@ -147,3 +148,34 @@ export type Damage = keyof typeof DAMAGES;
 
 /** These can erase the last writes without a trace, so that the files are those of an earlier time. */
 export const ERASES_END: readonly Damage[] = ["a log without its end", "a truncated log", "zeros in the log"];
+
+/** Zeroes some sectors at the end of the log, as a cache does that writes in any order. */
+export function tearEndOfLog(target: Target): void {
+  change(filesOf(target, "wal", ".wal").at(-1), (bytes) => {
+    const { random } = target;
+    const sectors = Math.ceil(bytes.length / SECTOR_BYTES);
+    for (let sector = sectors - random.pick([30, 100, 300]); sector < sectors; sector++) {
+      if (random.below(4) === 0) fill(bytes, sector * SECTOR_BYTES, SECTOR_BYTES, () => 0);
+    }
+    return bytes;
+  });
+}
+
+/** Puts a branch or leaf of an earlier time in the place of the root of the keys, in a database of etcd. */
+export function makeRootStale(target: Target): void {
+  const image = imageOf(target);
+  const kind = target.random.pick([BRANCH, LEAF]);
+  const keyBytesAt = kind === BRANCH ? 20 : 24;
+  const pages = Array.from({ length: usedPages(image) }, (_, i) => partOf(image, i * PAGE_BYTES, PAGE_BYTES)).filter(
+    (page, i) => page.readUInt32LE(0) === i && page[8] === kind && page[12] === 0 && page[keyBytesAt] === 17,
+  );
+  change(databaseOf(target), (bytes) => {
+    target.random.pick(pages).copy(bytes, rootOfKeys(bytes) * PAGE_BYTES + 8, 8);
+    return bytes;
+  });
+}
+
+function rootOfKeys(bytes: Buffer): number {
+  const meta = bytes.readUInt32LE(64) > bytes.readUInt32LE(PAGE_BYTES + 64) ? 0 : PAGE_BYTES;
+  return bytes.readUInt32LE(bytes.indexOf("key", bytes.readUInt32LE(meta + 32) * PAGE_BYTES) + "key".length);
+}
