@@ -30,18 +30,47 @@ function lossText({ keys, doubtfulKeys, lostRevisions, lostEntries, doubts }: Sa
   return `${keys} keys can be salvaged; in doubt: ${losses.length > 0 ? losses.join("; ") : doubts[0]}`;
 }
 
-/** Adds which keys are affected. If the files of the only voter still have everything, nothing is lost. */
-export async function withLosses(
-  verified: Verified,
-  { source, name, walDir }: Checked,
-  job: JobOptions,
-): Promise<Verified> {
-  if (verified.verdict !== "lost") return verified;
+const isSuspect = ({ kind }: Finding): boolean => kind === "suspect";
+
+async function dryRun({ source, walDir }: Omit<Checked, "name">, job: JobOptions): Promise<Salvaged | undefined> {
   const { salvage } = await import("@etcd-ts/server/salvage");
   // The findings stand without it, for example if there is no room for its temporary files.
   const found = await salvage({ ...job, source, walDir: walDir || undefined }).catch(() => undefined);
   job.signal?.throwIfAborted();
-  if (!found) return verified;
+  return found;
+}
+
+/** Turns a suspicion into a loss if `salvage` confirms it, and otherwise drops it. */
+function settled(verified: Verified, found: Salvaged | undefined): Verified {
+  const suspect = verified.findings.find(isSuspect);
+  if (!suspect || !found) return verified;
+  const findings = verified.findings.filter((finding) => finding !== suspect);
+  if (!found.isTreeStale) return { ...verified, findings };
+  const problem = `${suspect.problem}, because a page has the content of an earlier time`;
+  const consequence = `etcd would start with keys missing or outdated: ${found.hasOtherVoters ? "replace the member" : "do not start it"}`;
+  return {
+    ...verified,
+    verdict: "lost",
+    findings: [...findings, { severity: "lost", path: suspect.path, problem, consequence }],
+  };
+}
+
+export const withoutSuspicion = async (
+  verified: Verified,
+  checked: Omit<Checked, "name">,
+  job: JobOptions,
+): Promise<Verified> => (verified.findings.some(isSuspect) ? settled(verified, await dryRun(checked, job)) : verified);
+
+/** Adds which keys are affected. If the files of the only voter still have everything, nothing is lost. */
+export async function withLosses(
+  first: Verified,
+  { source, name, walDir }: Checked,
+  job: JobOptions,
+): Promise<Verified> {
+  if (first.verdict !== "lost" && !first.findings.some(isSuspect)) return first;
+  const found = await dryRun({ source, walDir }, job);
+  const verified = settled(first, found);
+  if (!found || verified.verdict !== "lost") return verified;
   const command = salvageCommand({ source: name, walDir, output: SALVAGED_FILE });
   const isOnlyVoter = found.files !== undefined && !found.hasOtherVoters;
   const hasOtherCopies = found.files !== undefined && found.hasOtherVoters;

@@ -175,7 +175,7 @@ export function makeRootStale(target: Target): void {
   });
 }
 
-function rootOfKeys(bytes: Buffer): number {
+export function rootOfKeys(bytes: Buffer): number {
   const meta = bytes.readUInt32LE(64) > bytes.readUInt32LE(PAGE_BYTES + 64) ? 0 : PAGE_BYTES;
   return bytes.readUInt32LE(bytes.indexOf("key", bytes.readUInt32LE(meta + 32) * PAGE_BYTES) + "key".length);
 }

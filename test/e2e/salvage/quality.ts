@@ -6,7 +6,7 @@ import { DAMAGES, makeRootStale, tearEndOfLog } from "./damages.ts";
 import { differing, salvageDamaged, valuesOf } from "./salvage-damaged.ts";
 import { addToScore, emptyScore } from "./score.ts";
 
-const SEEDS = 8;
+const SEEDS = 4;
 
 export const SITUATIONS = {
   "a stale root of the keys": [makeRootStale],

@@ -11,6 +11,7 @@ import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { allocateMembers, ctl, launchAt, type MemberConfig, tryCtl } from "../harness/cluster.ts";
 import { type Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { recordOffsets } from "./aged-member.ts";
+import { rootOfKeys } from "./damages.ts";
 import { readSnapshot } from "./snapshot-state.ts";
 
 const PAGE_BYTES = 4096;
@@ -177,6 +178,39 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, keys: 30, doubts });
   });
 
+  it("is clean for verify after a last put that it has refused", async () => {
+    const dataDir = copy("refused");
+    await using member = await start({ ...config, dataDir });
+    expect((await tryCtl(member, "put", "/k", "v", "--lease=1234")).code).toBe(1);
+    await ctl(member, "lease", "grant", "1000");
+    await member.stop();
+    expect(await must("etcdutl", ["verify", dataDir])).not.toContain("lacks");
+  });
+
+  it("has its old keys after etcd has started and written on a stale root, which verify and inspect find", async () => {
+    const dataDir = copy("stale-root");
+    await using before = await start({ ...config, dataDir });
+    await ctl(before, "compaction", "63", "--physical");
+    await ctl(before, "put", "/new/7", "last");
+    await before.stop();
+    edit(databaseOf(dataDir), (bytes) => {
+      const root = rootOfKeys(bytes) * PAGE_BYTES;
+      // Keeps only the second child. Each element has the distance to its key.
+      bytes.writeUInt16LE(1, root + 10);
+      bytes.copy(bytes, root + 16, root + 32, root + 48);
+      bytes.writeUInt32LE(bytes.readUInt32LE(root + 16) + 16, root + 16);
+    });
+    expect((await run("etcdutl", ["verify", dataDir])).stdout).toContain("a page has the content of an earlier time");
+    expect((await run("etcdutl", ["inspect", dataDir])).stdout).toContain("Directory 1 is damaged");
+    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ keys: 60 });
+    await using after = await start({ ...config, dataDir });
+    await ctl(after, "put", "/new/8", "after the start");
+    await after.stop();
+    // Each commit of etcd has overwritten a few of the pages that it took for free.
+    const { code, keys } = await salvage(dataDir, "--dry-run");
+    expect([code, keys > 40]).toEqual([20, true]);
+  });
+
   it("has a changed value reported, and replaced from the log", async () => {
     const dataDir = copy("changed");
     edit(databaseOf(dataDir), (bytes) => {
@@ -307,7 +341,11 @@ describe("a damaged snapshot", () => {
   it("without its sha256 has a key named whose value ends in a sector of another write", async () => {
     const file = damaged("end.db", (bytes) => fillSectorAt(bytes, "large", 9004, 0x7a));
     fs.truncateSync(file, whole.length - 32);
-    expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, doubtfulKeys: [{ doubt: "damaged" }] });
+    expect(await salvage(file, "--dry-run")).toMatchObject({
+      code: 20,
+      doubtfulKeys: [{ doubt: "damaged" }],
+      loss: expect.stringMatching(/^1 key may be wrong, and no other loss/),
+    });
   });
 
   it("whose root of the keys reaches neither end has the earlier keys too", async () => {
@@ -324,8 +362,9 @@ describe("a damaged snapshot", () => {
       for (let at = 16; at <= 16 * count; at += 16) branch.writeUInt32LE(branch.readUInt32LE(at) + 16, at);
       zeroPagesWith(bytes, "/registry/secrets/");
     });
-    const doubtfulKeys = expect.arrayContaining([{ key: keyOf(0), doubt: "revived" }]);
-    expect(await salvage(file, "--dry-run")).toMatchObject({ code: 20, doubtfulKeys });
+    const output = inFolder("middle-out.db");
+    expect(await salvage(file, "--output", output)).toMatchObject({ code: 20, doubtfulKeys: [] });
+    expect(readSnapshot(output).pairs.has(keyOf(0))).toBe(true);
   });
 
   it("is read by the commands that print keys, which then fail, and refused by revert", async () => {
@@ -351,7 +390,7 @@ describe("a damaged snapshot", () => {
     const file = damaged("value.db", (bytes) => zeroPagesWith(bytes, "large"));
     const { code, stdout } = await run("etcdutl", ["salvage", file, "--dry-run"]);
     expect([code, stdout]).toEqual([20, expect.stringContaining("may be damaged   /registry/secrets/shop/\\x1b[2J\n")]);
-    expect(stdout).toMatch(/\n {2}secrets +shop +0 +0 +0 +1\n/);
+    expect(stdout).toMatch(/\n {2}1 {2}secrets in shop\n/);
   });
 
   it("without any root page says that authentication is off in the result, also from a packed file", async () => {
@@ -377,6 +416,15 @@ describe("a damaged snapshot", () => {
       inFolder("d"),
     ]);
     expect(restored.stderr).toMatch(/\nError: [ -~]*page \d+: [ -~]* is not a bucket[ -~]*\n$/);
+  });
+
+  it("that is cut in half has a report that begins with the unread part, and names no right key", async () => {
+    fs.writeFileSync(inFolder("half.db"), whole.subarray(0, whole.length / 2));
+    const { stdout } = await run("etcdutl", ["salvage", inFolder("half.db"), "--dry-run"]);
+    const [, unread, all] =
+      /^The size of the loss is unknown: .* least (\d+) kB of the database's (\d+) kB/.exec(stdout) ?? [];
+    expect(Number(unread) / Number(all)).toBeCloseTo(0.5, 1);
+    expect(stdout).not.toContain("to check");
   });
 
   it("is read from a gzip or zip file that is cut off", async () => {

@@ -7,6 +7,7 @@ import { expect, it } from "vitest";
 import { followAdvice, runInstalled, serves } from "../harness/advice.ts";
 import { allocateMembers, ctl, launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { type Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
+import { recordOffsets } from "./aged-member.ts";
 
 const bin = realBin ?? ourBin;
 const DATABASE = realBin ? "snap/db" : "snap/db.lmdb";
@@ -95,16 +96,27 @@ it("a damaged member is replaced while it has peers, and salvaged if it is ahead
   await serves(replaced);
   await replaced.stop();
 
+  await serves(first);
   await until("the others take a write", () => ctl(first, "put", "late", "write"));
   await second.kill();
-  await first.stop();
-  damage(a);
+  await first.kill();
+  // The record that commits the last write has not reached the disk.
+  const segment = path.join(a.dataDir, `member/wal/${"0".repeat(16)}-${"0".repeat(16)}.wal`);
+  const log = fs.readFileSync(segment);
+  fs.truncateSync(
+    segment,
+    recordOffsets(log).find((at) => at > log.lastIndexOf("late")),
+  );
+  fs.rmSync(path.join(a.dataDir, "member", "snap"), { recursive: true });
   const values = { OTHER_DIR: c.dataDir };
   const inspected = await followAdvice(await printed(cwd, "salvage", a.dataDir, "--dry-run"), {
     only: /inspect/,
     values,
   });
-  await followAdvice(await followAdvice(inspected, { cwd, only: /salvage / }), { cwd, only: /snapshot restore/ });
+  await followAdvice(await followAdvice(inspected, { cwd, only: /salvage /, exitCodes: [20] }), {
+    cwd,
+    only: /snapshot restore/,
+  });
   await using alone = await start(a, all);
   expect(await ctl(alone, "get", "late")).toBe("late\nwrite\n");
 });

@@ -18,9 +18,17 @@ interface NextStep {
   readonly commands: string[];
 }
 
+/** A member stores its commit index late, so the end of its log may have acknowledged writes too. */
+function entriesAhead(copy: Copy, other: Copy): number {
+  const isSameTerm = copy.verified.lastTerm === other.verified.lastTerm;
+  return (
+    copy.committedIndex - other.committedIndex || (isSameTerm ? copy.verified.lastIndex - other.verified.lastIndex : 0)
+  );
+}
+
 /** Returns how to continue from a directory that etcd cannot start a new cluster on. */
 function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
-  const { dataDir, walDir, problem, committedIndex } = copy;
+  const { dataDir, walDir, problem } = copy;
   const isDamaged = problem === "damaged";
   const intact = copies.find(
     (each) => each.committedIndex > 0 && each.problem !== "damaged" && each.problem !== "other cluster",
@@ -29,7 +37,7 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
     `Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
   ];
   if (intact && intact !== copy) {
-    const behind = entries(committedIndex - intact.committedIndex);
+    const behind = entries(entriesAhead(copy, intact));
     lines.push(
       `Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. To continue from it instead, run inspect on it alone.`,
     );
@@ -44,11 +52,8 @@ export function nextStep({ copies, clusterId, voters, quorum }: Inspected): Next
   const [newest] = copies;
   const [ahead] = copies
     .filter(({ problem }) => problem !== undefined && problem !== "other cluster")
-    .filter(({ committedIndex }) => committedIndex > (isUsable(newest) ? newest.committedIndex : 0))
-    .sort(
-      (a, b) =>
-        b.committedIndex - a.committedIndex || Number(a.problem === "damaged") - Number(b.problem === "damaged"),
-    );
+    .filter((copy) => (isUsable(newest) ? entriesAhead(copy, newest) : copy.committedIndex) > 0)
+    .sort((a, b) => entriesAhead(b, a) || Number(a.problem === "damaged") - Number(b.problem === "damaged"));
   // A quorum has every committed entry in one of its logs.
   if (ahead && !quorum) return salvageStep(ahead, copies);
   if (!isUsable(newest)) {

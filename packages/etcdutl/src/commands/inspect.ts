@@ -1,10 +1,12 @@
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
-import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
+import { type Copy, type Inspected, verifyDataDir } from "@etcd-ts/server/storage";
+import { inspectWith } from "@etcd-ts/server/tools";
 import { command } from "../context.ts";
 import { LOST } from "../exit.ts";
 import { hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
+import { withoutSuspicion } from "../verify-losses.ts";
 import { dirFlags, entries, idText, isUsable, nextStep } from "./inspect-advice.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
@@ -36,9 +38,14 @@ export const inspect = () =>
       }
       requireFormat(context);
       const inspected = await withProgress(io, (onProgress) =>
-        inspectDataDirs(
+        inspectWith(
           dirs.map((dataDir, i) => ({ dataDir, walDir: walDirs[i] ?? "" })),
-          { onProgress },
+          async (dir) =>
+            withoutSuspicion(
+              await verifyDataDir({ ...dir, onProgress }),
+              { ...dir, source: dir.dataDir },
+              { onProgress },
+            ),
         ),
       );
       const format = flags.string("write-out");

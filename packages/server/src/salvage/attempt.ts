@@ -7,8 +7,9 @@ import type { Evidence } from "./evidence.ts";
 import { type History, readHistory } from "./history.ts";
 import { Leases } from "./leases.ts";
 import { type Replayed, replay } from "./replay.ts";
-import { LOOSE, UNSURE } from "./rows.ts";
+import { UNSURE } from "./rows.ts";
 import { Scratch, type Tables } from "./scratch.ts";
+import { contradictionOf } from "./stale-tree.ts";
 import { substitute } from "./substitutes.ts";
 import type { Match } from "./timeline.ts";
 import { confirm, doubtEnd, doubtRows, doubtTree } from "./verdict.ts";
@@ -21,6 +22,8 @@ export interface Attempt extends AsyncDisposable {
   readonly replayed: Replayed;
   /** The history up to this revision is incomplete. */
   readonly incompleteUpTo: number;
+  /** Why the tree was not trusted where it looks whole. */
+  readonly contradiction?: string;
 }
 
 const NO_TABLES: Tables = new Map();
@@ -28,28 +31,15 @@ const RULE_TABLES = ["auth", "authUsers", "authRoles"];
 
 export async function attempt(evidence: Evidence, candidate: Candidate): Promise<Attempt> {
   const first = await attemptWith(evidence, candidate, false);
-  const { doubts, history } = first.base;
-  // After one stale page, the log replaces what it hides. After many, only loose leaves have the older rows.
-  const isWhole = candidate.tree?.origin === "newest" && history.holes.length === 0;
-  if (isWhole || !(doubts.hasHiddenHoles || mayHaveStaleRoot(first))) return first;
+  const contradiction = await contradictionOf(first).catch(async (error: unknown) => {
+    await first[Symbol.asyncDispose]();
+    throw error;
+  });
+  if (contradiction === undefined) return first;
   await first[Symbol.asyncDispose]();
   const second = await attemptWith(evidence, candidate, true);
-  const cause = doubts.hasHiddenHoles ? "has" : "may have";
-  second.base.doubts.reasons.add(`the database ${cause} stale pages that look valid, so rows may be missing anywhere`);
-  return second;
-}
-
-/**
- * Returns whether a tree lacks its end, and other leaves have rows from before its start. Its root may then be a stale
- * page that was once a lower branch. No entry can show that, because the missing keys may be older than the log.
- */
-function mayHaveStaleRoot({ base: { history, holes, doubts } }: Attempt): boolean {
-  const { rows, order, foundCount } = history;
-  const [first] = order;
-  if (doubts.isEmpty) return false;
-  if (first === undefined || holes.at(-1)?.to !== Number.POSITIVE_INFINITY || rows.has(first, LOOSE)) return false;
-  const isEarlier = (main: number): boolean => main < rows.mainOf(first);
-  return rows.main.subarray(0, foundCount).some(isEarlier);
+  second.base.doubts.reasons.add("the database has stale pages that look valid, so rows may be missing anywhere");
+  return { ...second, contradiction };
 }
 
 async function attemptWith(evidence: Evidence, candidate: Candidate, isDistrusted: boolean): Promise<Attempt> {
@@ -58,24 +48,9 @@ async function attemptWith(evidence: Evidence, candidate: Candidate, isDistruste
   const isUnknown = !tree && !isLogAlone;
   const compactRevision = isUnknown ? Number.POSITIVE_INFINITY : compactRevisionOf(tables);
   const tablesIndex = appliedOf({ tables }).index;
-  const planWith = async (laterCompactRevision: number): Promise<Plan> => {
-    const history = await readHistory(evidence, {
-      database,
-      tree,
-      compactRevision,
-      laterCompactRevision,
-      isDistrusted,
-    });
-    markUnlogged(evidence, history);
-    return {
-      evidence,
-      candidate,
-      history,
-      tablesIndex,
-      compactRevision: Math.max(compactRevision, laterCompactRevision),
-    };
-  };
-  let plan = await planWith(0);
+  const history = await readHistory(evidence, { database, tree, compactRevision, isDistrusted });
+  markUnlogged(evidence, history);
+  const plan = { evidence, candidate, history, tablesIndex, compactRevision };
   const match = isLogAlone ? { index: 0, revision: 1 } : chooseMatch(plan);
   let objections = new Doubts();
   if (match) {
@@ -84,11 +59,6 @@ async function attemptWith(evidence: Evidence, candidate: Candidate, isDistruste
     if (isLogAlone) for (const reason of objections.reasons) exact.base.doubts.reasons.add(reason);
     if (isLogAlone || objections.isEmpty) return exact;
     await exact[Symbol.asyncDispose]();
-  }
-  const { removedUpTo, holes } = plan.history;
-  if (removedUpTo > compactRevision && (holes.length > 0 || headOf(plan).isEstimate)) {
-    plan = await planWith(removedUpTo);
-    objections.reasons.add("a compaction has reached only some pages of the database");
   }
   return run(plan, headOf(plan), objections);
 }
@@ -130,7 +100,10 @@ function headOf({ history, tablesIndex, evidence, candidate }: Plan): Start {
   const { rows, order, timeline, treeHead, holes } = history;
   const revision = Math.max(treeHead, order.length > 0 ? rows.mainOf(order.at(-1) as number) : 1);
   const isTreeWhole = revision === treeHead && holes.at(-1)?.to !== Number.POSITIVE_INFINITY;
-  if (isTreeWhole) return { index: tablesIndex, revision };
+  // A restore resets the index, so its database does not tell which entries of the old log it contains.
+  const isRestoredOver = candidate.tree && appliedOf(candidate.tree).term === 1 && !evidence.remains.log.isRestored;
+  if (isTreeWhole && !(isRestoredOver && timeline.matches.some(({ index }) => index > tablesIndex)))
+    return { index: tablesIndex, revision };
   const last = timeline.lastMatch({ revision, index: Number.POSITIVE_INFINITY });
   const firstIndex = evidence.remains.log.indexes[0] ?? 1;
   const index = last ? last.index + revision - last.revision : candidate.tree ? 0 : firstIndex - 1;

@@ -11,10 +11,11 @@ import { EMPTY_BYTES } from "../lib/bytes.ts";
 import { holdsForPair, keyRange, readsPastRevision } from "../mvcc/index.ts";
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { encodeKeyValue, keyValueLength, readKeyValue } from "../storage/index.ts";
+import { type Branch, requestOf, seenRevisionOf, type Write, writesOf } from "../storage/internal.ts";
 import { type Base, wasAdmitted } from "./base.ts";
 import { overlaps } from "./doubts.ts";
 import { digestOf, sumOfPut } from "./keys.ts";
-import { type Branch, countBetween, requestOf, seenRevisionOf, type Write, writesOf } from "./requests.ts";
+import { countBetween } from "./requests.ts";
 import { TOMBSTONE, UNSURE } from "./rows.ts";
 import type { Span } from "./timeline.ts";
 
@@ -29,6 +30,8 @@ interface Finding {
   readonly seen: number | undefined;
   /** The write is that of the key's last row, whose value differs. */
   readonly isTorn?: boolean;
+  /** The write has succeeded, but a lost entry may have followed it. */
+  readonly hasHappened?: boolean;
 }
 
 interface Step {
@@ -230,7 +233,7 @@ class CrossCheck {
     if (!isLive && (!write.put || main >= revisions.from)) return;
     const known = this.#findings.get(keyId);
     const seen = seenRevisionOf(write);
-    const finding = { at, ordinal, revisions, seen };
+    const finding = { at, ordinal, revisions, seen, hasHappened: outcome === true };
     // A lost entry may have deleted the key again, but after the last compaction that would have left a row.
     const uncompacted =
       this.#base.holes.length === 0 ? history.timeline.around(this.#base.compactRevision)[1] : undefined;
@@ -275,7 +278,7 @@ class CrossCheck {
       if (isUsed && !write.put?.ignoreValue) {
         newest[keyId] = this.#addRow(keyId, finding, write, FIRST_SUB + added.length);
         added.push(newest[keyId] as number);
-        if (certainty === "certain" || isTorn) {
+        if (certainty !== "possible" || finding.hasHappened) {
           doubts.reasons.add(TAKEN);
           continue;
         }

@@ -17,9 +17,17 @@ export class Doubts {
   /** Whether the log has shown rows to be missing where the tree looks whole. */
   hasHiddenHoles = false;
 
+  readonly #reasonsOfKeys = new Set<string>();
+
   addKey(keyId: number, doubt: KeyDoubt, reason: string): void {
     if (!this.keys.has(keyId)) this.keys.set(keyId, doubt);
     this.reasons.add(reason);
+    this.#reasonsOfKeys.add(reason);
+  }
+
+  /** Whether each reason comes with the keys that it concerns. */
+  get areAllNamed(): boolean {
+    return this.reasons.size === this.#reasonsOfKeys.size && this.revisions.length === 0;
   }
 
   get isEmpty(): boolean {

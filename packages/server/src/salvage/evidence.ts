@@ -9,7 +9,7 @@ export interface Evidence {
   readonly requests: Requests;
   readonly keys: Keys;
   readonly pace: Pace;
-  /** The last entry to apply: the last of the log for the only voter, otherwise the last committed one. */
+  /** The last entry of the log. */
   readonly lastIndex: number;
   /** The highest index that some file proves to have been committed. */
   readonly knownIndex: number;

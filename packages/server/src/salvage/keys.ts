@@ -33,6 +33,14 @@ export class Keys {
     return [this.#countBelow(start), end === undefined ? this.count : this.#countBelow(end)];
   }
 
+  /** Sets the marks of the IDs whose keys are in one of the ranges. */
+  mark(ranges: Iterable<KeyRange>, marks: Uint8Array): void {
+    let done = 0;
+    for (const [from, to] of [...ranges].map((range) => this.positionsOf(range)).sort((a, b) => a[0] - b[0])) {
+      for (done = Math.max(done, from); done < to; done++) marks[this.sorted[done] as number] = 1;
+    }
+  }
+
   #countBelow(key: Uint8Array): number {
     const { sorted } = this;
     let [low, high] = [0, sorted.length];

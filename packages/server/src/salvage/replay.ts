@@ -4,13 +4,14 @@ import { type ApplyDeps, applyRequest, applyV2Request, disputedRefusal } from ".
 import { keyRange, readsPastRevision } from "../mvcc/index.ts";
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import type { Entry } from "../pb/raftpb.ts";
-import type { Row } from "../storage/internal.ts";
+import { type Row, seenRevisionOf, type Write, requestOf, writesOf } from "../storage/internal.ts";
 import { type Base, haveRulesChanged } from "./base.ts";
 import { appendSpan } from "./doubts.ts";
-import { requestOf, seenRevisionOf, type Write, writesOf } from "./requests.ts";
 
 export interface Replayed {
   readonly revision: number;
+  /** The last revision that an entry up to the index of the tables has made; 0 if none was applied. */
+  readonly revisionOfTables: number;
   /** Includes the compactions in the log. */
   readonly compactRevision: number;
   /** Revisions that entries have made only if a guess is right, with the keys of these entries. */
@@ -73,10 +74,7 @@ async function touchedRows({ evidence, history, newest }: Base, first: number, e
     if (request.leaseRevoke?.id) leases.add(keys.numberOfLease(request.leaseRevoke.id));
     if (pace.isDue()) await pace.pause("preparing the replay", remains.log.bytesUpTo(at), remains.log.bytes);
   }
-  let done = 0;
-  for (const [from, to] of [...ranges.values()].map((range) => keys.positionsOf(range)).sort((a, b) => a[0] - b[0])) {
-    for (done = Math.max(done, from); done < to; done++) isTouched[keys.sorted[done] as number] = 1;
-  }
+  keys.mark(ranges.values(), isTouched);
   const touched = newest.filter(
     (row, id) => rows.isPut(row) && (isTouched[id] || leases.has(rows.lease[row] as number)),
   );
@@ -101,6 +99,7 @@ class Replay {
   readonly #guessed = new Map<number, number[]>();
   #compactRevision: number;
   #lastSkipped = 0;
+  #revisionOfTables = 0;
   /** The last revision up to which revisions are the true ones; infinite while all are. */
   #exactUpTo: number;
   /** For each key that the replay has written, a revision that a client has seen only if it missed that write. */
@@ -116,7 +115,13 @@ class Replay {
 
   result(): Replayed {
     const revision = this.#state.store.currentRevision;
-    return { revision, compactRevision: this.#compactRevision, guessed: this.#guessed, lastSkipped: this.#lastSkipped };
+    return {
+      revision,
+      revisionOfTables: this.#revisionOfTables,
+      compactRevision: this.#compactRevision,
+      guessed: this.#guessed,
+      lastSkipped: this.#lastSkipped,
+    };
   }
 
   /** Passes over the lost entries after `after` and up to `last`. Most entries make a revision, so each gets one. */
@@ -166,6 +171,7 @@ class Replay {
       doubt(GUESSED);
     }
     if (store.currentRevision === before) return true;
+    if (index <= tablesIndex) this.#revisionOfTables = store.currentRevision;
     const usesPresumed = writes.some(({ put }) => put && this.#options.presumedLeases.has(put.lease));
     if (isAdmitted || usesPresumed) this.#guessed.set(store.currentRevision, keyIds);
     for (const [i, write] of writes.entries()) {
@@ -212,7 +218,7 @@ class Replay {
     const isEstimate = row >= history.foundCount;
     const ofBase = isEstimate ? 0 : history.rows.isPut(row) ? main - 1 : main;
     const succeeds = seen > (this.#outdatedAt.get(keyId) ?? ofBase);
-    if (seen !== main) doubts.addKey(keyId, "outdated", GUESSED);
+    if (seen !== main) doubts.reasons.add(GUESSED);
     const { success, failure } = request.txn;
     return { ...request, txn: { compare: [], success: succeeds ? success : failure, failure: [] } };
   }

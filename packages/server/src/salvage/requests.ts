@@ -1,77 +1,13 @@
-/** The requests of the log: what each may write, and a summary of all that is made in one pass. */
-import {
-  AlarmAction,
-  type Compare,
-  CompareResult,
-  CompareTarget,
-  type DeleteRangeRequest,
-  type PutRequest,
-  type TxnRequest,
-} from "@etcd-ts/client/wire";
-import { asV2Request, v2ChangeOf } from "../etcdserver/internal.ts";
-import { equalBytes } from "../lib/bytes.ts";
+/** A summary of the requests in the log, which is made in one pass. */
+import { AlarmAction, type Compare } from "@etcd-ts/client/wire";
 import { countUpTo } from "../lib/sort.ts";
-import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
+import { type KeyRange, keyRange } from "../mvcc/index.ts";
+import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../pb/raftpb.ts";
 import type { Attributes } from "../storage/index.ts";
-import type { LogRemains } from "../storage/internal.ts";
+import { type LogRemains, requestOf, seenRevisionOf, v2ChangeOf, writesOf } from "../storage/internal.ts";
 import { digestOf, type Keys, sumOfPut } from "./keys.ts";
 import type { Pace } from "./pace.ts";
-
-/** One of the two branches of a transaction. */
-export interface Branch {
-  readonly txn: TxnRequest;
-  readonly isSuccess: boolean;
-  readonly parent: Branch | undefined;
-}
-
-/** A put or a deletion, which happens if its branch is chosen. */
-export type Write = { readonly key: Uint8Array; readonly branch: Branch | undefined } & (
-  | { readonly put: PutRequest; readonly deletion?: undefined }
-  | { readonly put?: undefined; readonly deletion: DeleteRangeRequest }
-);
-
-/** Returns undefined for an entry without a request. Throws if the request cannot be decoded. */
-export function requestOf({ type, data }: Entry): InternalRaftRequest | undefined {
-  if (type !== EntryType.EntryNormal || !data || data.length === 0) return undefined;
-  const v2 = asV2Request(data);
-  return v2 ? InternalRaftRequest.create({ v2 }) : InternalRaftRequest.decode(data);
-}
-
-/** Returns the writes of all branches, and adds their conditions to `compares`. */
-export function writesOf({ put, deleteRange, txn }: InternalRaftRequest, compares: Compare[] = []): Write[] {
-  if (put) return [{ key: put.key, put, branch: undefined }];
-  if (deleteRange) return [{ key: deleteRange.key, deletion: deleteRange, branch: undefined }];
-  const writes: Write[] = [];
-  const visit = (txn: TxnRequest, parent: Branch | undefined): void => {
-    for (const compare of txn.compare) compares.push(compare);
-    for (const isSuccess of [true, false]) {
-      const branch = { txn, isSuccess, parent };
-      for (const { request } of isSuccess ? txn.success : txn.failure) {
-        if (request?.kind === "requestTxn") visit(request.value, branch);
-        else if (request?.kind === "requestPut") writes.push({ key: request.value.key, put: request.value, branch });
-        else if (request?.kind === "requestDeleteRange") {
-          writes.push({ key: request.value.key, deletion: request.value, branch });
-        }
-      }
-    }
-  };
-  if (txn) visit(txn, undefined);
-  return writes;
-}
-
-/**
- * For a write on the sole condition that its key is unchanged, returns the revision of the key that the client has
- * seen, or 0 if the key must not exist. Kubernetes writes in no other way.
- */
-export function seenRevisionOf({ key, branch }: Write): number | undefined {
-  if (!branch?.isSuccess || branch.parent || branch.txn.compare.length !== 1) return undefined;
-  const [{ key: compared, rangeEnd, result, target, targetUnion }] = branch.txn.compare as [Compare];
-  if (result !== CompareResult.Equal || rangeEnd.length > 0 || !equalBytes(compared, key)) return undefined;
-  if (target === CompareTarget.Mod) return targetUnion?.kind === "modRevision" ? targetUnion.value : 0;
-  const isCounter = target === CompareTarget.Create || target === CompareTarget.Version;
-  return isCounter && !targetUnion?.value ? 0 : undefined;
-}
 
 export const changesAuth = (request: InternalRaftRequest): boolean =>
   (request.authEnable ??
@@ -115,6 +51,8 @@ export class Requests {
   /** Keys of puts that keep the value or the lease, whose rows therefore have another digest. */
   readonly inheriting = new Set<number>();
   readonly leaseEvents = new Map<bigint, LeaseEvent[]>();
+  readonly #deletedKeys = new Set<number>();
+  readonly #deletedRanges = new Map<string, KeyRange>();
   readonly revocations: number[] = [];
   readonly authChanges: number[] = [];
   readonly authDisables: number[] = [];
@@ -151,8 +89,14 @@ export class Requests {
     const seen = writes[0] ? seenRevisionOf(writes[0]) : request.compaction?.revision;
     this.seenRevision = Math.max(this.seenRevision, seen ?? 0);
     for (const { key } of compares) keys.idOf(key);
-    for (const { key, put } of writes) {
+    for (const { key, put, deletion } of writes) {
       const keyId = keys.idOf(key);
+      if (deletion?.rangeEnd.length) {
+        this.#deletedRanges.set(
+          `${keyId} ${deletion.rangeEnd.join()}`,
+          keyRange(Buffer.from(key), Buffer.from(deletion.rangeEnd)),
+        );
+      } else if (deletion) this.#deletedKeys.add(keyId);
       if (!put) continue;
       this.putKeys.add(keyId);
       if (put.ignoreValue || put.ignoreLease) this.inheriting.add(keyId);
@@ -182,6 +126,14 @@ export class Requests {
     if (clusterMemberAttrSet?.memberAttributes) {
       this.attributes.set(clusterMemberAttrSet.memberId, clusterMemberAttrSet.memberAttributes);
     }
+  }
+
+  /** Returns a test of whether some entry may have deleted one of the keys so far, or has revoked its lease. */
+  deletionTest(keys: Keys): (keyId: number, lease: bigint) => boolean {
+    const isInRange = new Uint8Array(keys.count);
+    keys.mark(this.#deletedRanges.values(), isInRange);
+    const isRevoked = (lease: bigint) => (this.leaseEvents.get(lease) ?? []).some(({ ttl }) => ttl === undefined);
+    return (keyId, lease) => isInRange[keyId] === 1 || this.#deletedKeys.has(keyId) || isRevoked(lease);
   }
 
   /** Returns how many revisions the entries after `after` and up to `last` can have made. Lost entries count too. */

@@ -25,6 +25,8 @@ export const LOOSE = 8;
 export const FOLLOWS = 16;
 /** The row is loose, and in no readable leaf. */
 export const STRAY = 32;
+/** Some leaf has rows before and after this one, but not this one. */
+export const SPANNED = 64;
 
 const SUB_MAX = 2 ** 32 - 1;
 

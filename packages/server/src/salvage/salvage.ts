@@ -26,10 +26,12 @@ import { findMembers } from "./members.ts";
 import { Pace } from "./pace.ts";
 import { Requests } from "./requests.ts";
 import { LOOSE, UNSURE } from "./rows.ts";
+import { lacksLastWrites } from "./stale-tree.ts";
 import type { Span } from "./timeline.ts";
 
 /** The type that statfs reports for a file system in user space. */
 const FUSE = 0x65735546;
+const PAGE_PROBLEMS_MAX = 20;
 
 export interface SalvageOptions extends JobOptions {
   /** A data directory, a snapshot or a database. */
@@ -50,7 +52,15 @@ export interface Salvaged {
   readonly replayed: Span | undefined;
   /** The damage that was found, whether it has caused a loss or not. */
   readonly damage: readonly string[];
+  /** Whether the other evidence contradicts the newest tree. */
+  readonly isTreeStale: boolean;
   readonly doubts: readonly string[];
+  /** Whether `doubtfulKeys` and `v2Keys` account for all doubts. */
+  readonly isLossKnown: boolean;
+  /** Size of the database before it was damaged; 0 if there is none. */
+  readonly databaseBytes: number;
+  /** At least so much of it is cut off, erased or damaged. */
+  readonly unreadableBytes: number;
   readonly lostRevisions: readonly Span[];
   readonly lostEntries: readonly Span[];
   /** In the order of the keys. */
@@ -118,8 +128,9 @@ async function salvageRemains(
   const { members, member, isRemoved } = findMembers(remains, requests);
   const hasOtherVoters = members.some((other) => other !== member && !other.isLearner);
   const applied = databases.flatMap(({ trees }) => trees.map((tree) => appliedOf(tree).index));
+  // A member stores its commit index late, so it may have acknowledged any entry of its log.
+  const { lastIndex } = log;
   const knownIndex = Math.max(log.commit, remains.snapIndex, ...applied);
-  const lastIndex = hasOtherVoters ? (log.indexes[log.countUpTo(knownIndex) - 1] ?? 0) : log.lastIndex;
   await using best = await bestAttempt({ remains, requests, keys, pace, lastIndex, knownIndex, folder });
   const { candidate, base } = best;
   const { doubts, scratch } = base;
@@ -129,6 +140,10 @@ async function salvageRemains(
     if (!remains.files) identifyDatabase(source, { acceptsDamagedHash: true });
     throw new OfflineError(`no key of ${source} can be read`);
   }
+  if (hasOtherVoters && lastIndex > knownIndex && requests.revisionsMax(knownIndex, lastIndex) > 0) {
+    doubts.reasons.add(`the entries after index ${knownIndex} were applied, although they may not have been committed`);
+  }
+  const isLossKnown = doubts.areAllNamed;
   const v2Keys = v2KeysIn(remains, requests);
   if (v2Keys.length > 0) doubts.reasons.add(`a snapshot cannot hold the ${v2KeysText(v2Keys)}`);
   const sizeBytes = output === undefined ? undefined : await writeSnapshot(content, { file: output, temporary }, job);
@@ -142,7 +157,10 @@ async function salvageRemains(
     database: database && !isLogAlone ? { path: database.path, root: tree?.origin ?? "none" } : undefined,
     replayed: firstReplayed <= lastIndex ? { from: firstReplayed, to: lastIndex } : undefined,
     damage: [...new Set([...remains.problems, ...best.damage, ...log.problems])],
+    isTreeStale: best.isTreeStale,
     doubts: [...doubts.reasons],
+    isLossKnown,
+    ...sizesOf(best),
     lostRevisions: doubts.revisions,
     lostEntries: doubts.entries,
     doubtfulKeys: [...doubts.keys]
@@ -166,6 +184,12 @@ async function salvageRemains(
   };
 }
 
+function sizesOf({ candidate: { database }, base }: Attempt): Pick<Salvaged, "databaseBytes" | "unreadableBytes"> {
+  const { sizeBytes = 0, cutBytes = 0, erasedBytes = 0, pageBytes = 0 } = database ?? {};
+  const unreadableBytes = Math.max(cutBytes + erasedBytes, base.history.problems.length * pageBytes);
+  return { databaseBytes: sizeBytes + cutBytes, unreadableBytes };
+}
+
 function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
   const candidates = databases.flatMap((database) => [...new Set(database.trees)].map((tree) => ({ database, tree })));
   // The root of the newest meta page may be a stale one.
@@ -185,14 +209,16 @@ function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
 }
 
 /** Returns the first attempt without doubts, or else the one with the fewest. */
-async function bestAttempt(evidence: Evidence): Promise<Attempt & { readonly damage: readonly string[] }> {
+async function bestAttempt(evidence: Evidence): Promise<Attempt & Pick<Salvaged, "damage" | "isTreeStale">> {
   const { remains } = evidence;
   const [own] = remains.databases;
   const damage = own?.problems.map((problem) => `${own.path}: ${problem}`) ?? [];
+  let isTreeStale = false;
   let best: Attempt | undefined;
   try {
     for (const candidate of candidatesOf(remains)) {
       const next = await attempt(evidence, candidate);
+      if (!best) isTreeStale = next.contradiction !== undefined || lacksLastWrites(next);
       if (!best) damage.push(...damageOf(next));
       else if (damage.length === 0 && next.base.doubts.isEmpty) damage.push(`${own?.path}: it contradicts the log`);
       const isBetter = !best || next.base.doubts.weight < best.base.doubts.weight;
@@ -204,13 +230,17 @@ async function bestAttempt(evidence: Evidence): Promise<Attempt & { readonly dam
     await best?.[Symbol.asyncDispose]();
     throw error;
   }
-  return { ...(best as Attempt), damage };
+  return { ...(best as Attempt), damage, isTreeStale };
 }
 
-function damageOf({ candidate: { database, tree }, base }: Attempt): string[] {
+function damageOf(result: Attempt): string[] {
+  const { base, contradiction } = result;
+  const { database, tree } = result.candidate;
   const { snapIndex, log } = base.evidence.remains;
   const { tablesIndex } = base;
-  const problems = [...base.history.problems, ...(tree?.damagedTables.values() ?? [])];
+  const problems = [...base.history.problems.slice(0, PAGE_PROBLEMS_MAX), ...(tree?.damagedTables.values() ?? [])];
+  if (contradiction !== undefined) problems.push(contradiction);
+  if (problems.length === 0 && lacksLastWrites(result)) problems.push("its tree lacks the last writes");
   const { rows, order } = base.history;
   const unsure = order.filter((row) => rows.has(row, UNSURE) && !rows.has(row, LOOSE)).length;
   if (unsure > 0) problems.push(unsure === 1 ? "a value looks damaged" : `${unsure} values look damaged`);

@@ -22,8 +22,8 @@ const FROM_OLDER_PAGES = "some keys are from older pages, and may have been dele
 
 /** Adds the doubts about the rows of the base. Returns the revision up to which their history is incomplete. */
 export function doubtRows(base: Base, order: readonly number[], isEstimate: boolean): number {
-  const { history, doubts, newest, revision, compactRevision, evidence, keysIndex } = base;
-  const { rows, timeline } = history;
+  const { history, doubts, newest, revision, compactRevision } = base;
+  const { rows } = history;
   let incompleteUpTo = 0;
   const doubt = (upTo: number, reason: string): void => {
     incompleteUpTo = Math.max(incompleteUpTo, Math.min(upTo, revision));
@@ -34,8 +34,13 @@ export function doubtRows(base: Base, order: readonly number[], isEstimate: bool
   }
   if (isEstimate) doubt(revision, "the last revision of the database is unknown, so later revisions are estimates");
   for (const { from, to } of history.uncovered) appendSpan(doubts.revisions, { from, to: Math.min(to, revision) });
-  for (const row of base.substitutes.restored) {
-    if (newest[rows.keyIdOf(row)] === row) doubts.addKey(rows.keyIdOf(row), "revived", FROM_OLDER_PAGES);
+  const found = base.substitutes.order;
+  const restored = new Set(base.substitutes.restored);
+  for (const [at, row] of found.entries()) {
+    if (!restored.has(row) || newest[rows.keyIdOf(row)] !== row) continue;
+    // A whole run of such rows is the sign of one torn leaf, and says nothing about their keys.
+    const isInRun = restored.has(found[at - 1] ?? -1) && restored.has(found[at + 1] ?? -1);
+    if (!isInRun) doubts.addKey(rows.keyIdOf(row), "revived", FROM_OLDER_PAGES);
   }
   for (const each of history.keyDoubts) {
     const isLive = rows.isPut(newest[each.keyId] as number);
@@ -59,9 +64,9 @@ export function doubtRows(base: Base, order: readonly number[], isEstimate: bool
       if (isNewest) doubts.addKey(keyId, "damaged", reason);
       doubt(main, reason);
     } else if (isNewest && rows.has(row, LOOSE) && rows.isPut(row) && main <= compactRevision) {
-      const [before] = timeline.around(main);
-      if (before && evidence.remains.log.isUnbroken(before.index, keysIndex)) continue;
-      doubts.addKey(keyId, "revived", FROM_OLDER_PAGES);
+      const [before] = history.timeline.around(main);
+      if (before && base.evidence.remains.log.isUnbroken(before.index, base.keysIndex)) continue;
+      doubts.reasons.add(FROM_OLDER_PAGES);
     }
   }
   return incompleteUpTo;
@@ -137,9 +142,6 @@ export function doubtEnd({ doubts, evidence, tablesIndex }: Base, { tree, databa
   }
   if (log.lostAtEnd === "any" || (log.lostAtEnd === "one" && log.lastIndex >= tablesIndex)) {
     doubts.reasons.add(`the end of the log is damaged, so writes after index ${reached} may be lost`);
-  }
-  if (evidence.requests.revisionsMax(reached, Math.max(reached, log.lastIndex)) > 0) {
-    doubts.reasons.add(`the entries after index ${reached} were left out, because they may not have been committed`);
   }
   for (const file of remains.cutSegments) {
     doubts.reasons.add(

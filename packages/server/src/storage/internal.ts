@@ -5,6 +5,7 @@ export { usedBytesOfLmdb } from "./offline/space.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
+export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { countCurrentKeys } from "./offline/hash-kv.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
@@ -12,6 +13,7 @@ export { type Job, jobOf } from "./convert/job.ts";
 export { keyValueProblem } from "./offline/verify/rows.ts";
 export type { Row, RowCursor } from "./pages/rows.ts";
 export { findRemains, type Remains } from "./remains/find.ts";
+export { type Branch, seenRevisionOf, type Write, writesOf } from "./schema/writes.ts";
 export { LogRemains } from "./remains/log.ts";
 export { requireSnapshotPath, writeSnapshot } from "./remains/snapshot.ts";
 export type { DatabaseRemains, RowSink, Tree } from "./remains/types.ts";
@@ -24,4 +26,12 @@ export { type Preparation, prepareForVersion } from "./offline/version/migrate.t
 export { refusalOfConfChange } from "./members/refusal.ts";
 export { memberTableOf } from "./members/table.ts";
 export { trueMembers } from "./members/true-members.ts";
-export { asV2Request, attributesPath, isV2Write, type V2Change, v2ChangeOf, VERSION_PATH } from "./schema/requests.ts";
+export {
+  asV2Request,
+  attributesPath,
+  isV2Write,
+  requestOf,
+  type V2Change,
+  v2ChangeOf,
+  VERSION_PATH,
+} from "./schema/requests.ts";

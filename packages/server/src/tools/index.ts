@@ -3,6 +3,7 @@ export {
   countCurrentKeys,
   findOldMember,
   membersOfFiles,
+  inspectWith,
   REBUILD_FROM_LOG,
   type Replaced,
   RestoreRefusal,

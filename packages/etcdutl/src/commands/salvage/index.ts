@@ -31,6 +31,7 @@ async function salvageSource(context: CommandContext, request: Request): Promise
     return {
       ...found,
       isComplete: found.isComplete && problem === undefined,
+      isLossKnown: found.isLossKnown && problem === undefined,
       damage: found.damage.map(renamed),
       doubts: [...(problem === undefined ? [] : [`${name} ${problem}`]), ...found.doubts.map(renamed)],
       database: found.database && { ...found.database, path: name },

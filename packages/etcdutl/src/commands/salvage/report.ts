@@ -3,6 +3,7 @@ import { alignColumns, type Colors, fromBytes, humanBytes, jsonBytes, terminalTe
 import { DEFAULT_PREFIX, placeOf, prefixesOf } from "@etcd-ts/kubernetes";
 import type { KeyDoubt, Salvaged } from "@etcd-ts/server/salvage";
 import { hex } from "../../print.ts";
+import { counted, lossSentence } from "./loss.ts";
 import type { Step, Steps } from "./next-steps.ts";
 
 export interface Report {
@@ -25,7 +26,6 @@ const ROOTS = {
   none: ", from single pages",
 } as const;
 
-const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const indented = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join("");
 
 function listed(lines: readonly string[], count = lines.length): string[] {
@@ -37,6 +37,8 @@ const spansText = (spans: Salvaged["lostRevisions"]): string =>
   listed(spans.map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`))).join(", ");
 
 type ObjectCounts = { readonly resource: string; readonly namespace: string } & Record<KeyDoubt, number>;
+
+const total = (group: ObjectCounts): number => DOUBTS.reduce((sum, doubt) => sum + group[doubt], 0);
 
 /** Counts the doubtful objects of Kubernetes by kind and namespace, the largest group first. */
 function objectCounts({ doubtfulKeys }: Salvaged): ObjectCounts[] {
@@ -50,7 +52,6 @@ function objectCounts({ doubtfulKeys }: Salvaged): ObjectCounts[] {
     group[doubt]++;
     groups.set(name, group);
   }
-  const total = (group: ObjectCounts): number => DOUBTS.reduce((sum, doubt) => sum + group[doubt], 0);
   return [...groups.values()].sort((a, b) => total(b) - total(a));
 }
 
@@ -73,20 +74,11 @@ export function doubtsText(found: Salvaged): string {
   text += `${counted(doubtfulKeys.length, "key")} to check:\n${indented(listed(keyLines, doubtfulKeys.length))}`;
   const groups = objectCounts(found);
   if (groups.length === 0) return text;
-  const rows = groups
-    .slice(0, LISTED_MAX)
-    .map((group) => [
-      terminalText(group.resource),
-      terminalText(group.namespace || "-"),
-      ...DOUBTS.map((doubt) => String(group[doubt])),
-    ]);
-  const [header = "", ...lines] = alignColumns([
-    ["KIND", "NAMESPACE", ...DOUBTS.map((doubt) => doubt.toUpperCase())],
-    ...rows,
-  ])
-    .trimEnd()
-    .split("\n");
-  return `${text}Kubernetes objects among them:\n${indented([header, ...listed(lines, groups.length)])}`;
+  const rows = groups.map((group) => [
+    String(total(group)),
+    `${group.resource}${group.namespace && ` in ${group.namespace}`}`,
+  ]);
+  return `${text}Kubernetes objects among them:\n${indented(listed(alignColumns(rows).trimEnd().split("\n")))}`;
 }
 
 const stepsText = (steps: readonly Step[]): string =>
@@ -99,7 +91,7 @@ const stepsText = (steps: readonly Step[]): string =>
 
 export function reportText({ found, output, steps }: Report, colors: Colors): string {
   const { damage, database, replayed, sizeBytes = 0, auth } = found;
-  const parts: string[] = [];
+  const parts = found.isComplete && damage.length === 0 ? [] : [`${terminalText(lossSentence(found))}\n`];
   if (steps.betterWays.length > 0) {
     const ways = steps.betterWays.map((way) => stepsText([way])).join("");
     const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
@@ -133,9 +125,11 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
 }
 
 export function reportJson({ found, output, steps }: Report): object {
-  const { isComplete, files, database, replayed, doubtfulKeys, members, member, sizeBytes, ...rest } = found;
+  const { isComplete, isTreeStale, files, database, replayed, doubtfulKeys, members, member, sizeBytes, ...rest } =
+    found;
   return {
     verdict: isComplete ? "complete" : "doubtful",
+    loss: lossSentence(found),
     output: output ?? null,
     sizeBytes: sizeBytes ?? null,
     database: database ?? null,

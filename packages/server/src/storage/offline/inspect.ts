@@ -56,9 +56,17 @@ export async function inspectDataDirs(
   dirs: readonly MemberDirs[],
   options: Pick<JobOptions, "onProgress">,
 ): Promise<Inspected> {
+  return await inspectWith(dirs, (dir) => verifyDataDir({ ...options, ...dir }));
+}
+
+/** Like {@link inspectDataDirs}, with another check of each directory. */
+export async function inspectWith(
+  dirs: readonly MemberDirs[],
+  verify: (dir: MemberDirs) => Promise<Verified>,
+): Promise<Inspected> {
   const found: Found[] = [];
   for (const dir of dirs) {
-    const verified = await verifyDataDir({ ...options, ...dir });
+    const verified = await verify(dir);
     const { members } = await membersOfDataDir(dir);
     const commit = verified.verdict === "lost" ? await commitPastDamage(dir).catch(() => 0) : 0;
     found.push({ ...dir, verified, members, commit });

@@ -142,19 +142,19 @@ class BoltRemains implements DatabaseRemains {
   readonly problems: string[] = [];
   readonly trees: Tree[] = [];
   readonly #pages: BoltPages;
-  readonly #pageBytes: number;
-  /** The three offsets of each row in the file that no other row begins in. */
-  #places: number[] | undefined;
+  readonly pageBytes: number;
+  readonly cutBytes: number;
+  erasedBytes = 0;
 
   constructor(path: string, pages: BoltPages, metas: readonly Meta[]) {
     this.path = path;
     this.#pages = pages;
-    this.#pageBytes = pages.meta.pageSizeBytes;
+    this.pageBytes = pages.meta.pageSizeBytes;
     if (metas.length < 2)
       this.problems.push(metas.length === 0 ? "both meta pages are damaged" : "a meta page is damaged");
-    const declaredBytes = (metas[0]?.highWater ?? 0) * this.#pageBytes;
-    if (declaredBytes > this.sizeBytes)
-      this.problems.push(`it is truncated to ${this.sizeBytes} bytes of ${declaredBytes}`);
+    const declaredBytes = (metas[0]?.highWater ?? 0) * this.pageBytes;
+    this.cutBytes = Math.max(0, declaredBytes - this.sizeBytes);
+    if (this.cutBytes > 0) this.problems.push(`it is truncated to ${this.sizeBytes} bytes of ${declaredBytes}`);
     for (const [i, { root }] of metas.entries()) {
       const isNewest = i === 0 && metas.length === 2;
       const same = root === metas[0]?.root ? this.trees[0] : undefined;
@@ -206,7 +206,7 @@ class BoltRemains implements DatabaseRemains {
       }
       const foreignFrom = this.#foreignFrom(walk);
       // A leaf that begins among this one's overflow pages is for the scan to find.
-      const pages = walk.number === 0 ? 0 : (foreignFrom - walk.at) / this.#pageBytes;
+      const pages = walk.number === 0 ? 0 : (foreignFrom - walk.at) / this.pageBytes;
       for (let i = 0; i < pages; i++) accepted.add(walk.number + i);
       for (const rows = new LeafRows(walk); rows.next(); ) this.#emit(walk, rows, foreignFrom, sink);
       sink.endLeaf();
@@ -215,8 +215,8 @@ class BoltRemains implements DatabaseRemains {
 
   /** Returns the offset of the first overflow page that another page has replaced, or else the end of the leaf. */
   #foreignFrom({ buffer, at, bytes, number }: Leaf): number {
-    for (let i = 1; number > 0 && i * this.#pageBytes < bytes; i++) {
-      if (isPageHeader(buffer, at + i * this.#pageBytes, number + i)) return at + i * this.#pageBytes;
+    for (let i = 1; number > 0 && i * this.pageBytes < bytes; i++) {
+      if (isPageHeader(buffer, at + i * this.pageBytes, number + i)) return at + i * this.pageBytes;
     }
     return at + bytes;
   }
@@ -226,14 +226,14 @@ class BoltRemains implements DatabaseRemains {
       sink.row(row, undefined, false);
       return;
     }
-    const isSuspect = row.valueEnd > foreignFrom || looksTorn(row, at, this.#pageBytes);
-    sink.row(row, number * this.#pageBytes + row.valueAt - at, isSuspect);
+    const isSuspect = row.valueEnd > foreignFrom || looksTorn(row, at, this.pageBytes);
+    sink.row(row, number * this.pageBytes + row.valueAt - at, isSuspect);
   }
 
   /** Returns the flags and the key length of a leaf's first element; undefined if the page is no leaf with rows. */
   #firstElement(number: number): { readonly flags: number; readonly keyBytes: number } | undefined {
     const { file } = this.#pages;
-    if (!file.locate(number * this.#pageBytes, this.#pageBytes)) return undefined;
+    if (!file.locate(number * this.pageBytes, this.pageBytes)) return undefined;
     const { buffer, at } = file;
     if (!hasNumber(buffer, at, number) || buffer.readUInt16LE(at + 8) !== FLAG_LEAF) return undefined;
     if (buffer.readUInt16LE(at + 10) === 0) return undefined;
@@ -243,9 +243,12 @@ class BoltRemains implements DatabaseRemains {
 
   *scan(sink: RowSink, skipped: PageFilter): Generator<void> {
     const pages = this.#pages;
-    for (let number = 2; number < pages.meta.highWater; number++) {
+    const zeros = Buffer.alloc(this.pageBytes);
+    for (let number = 0, zeroBytes = 0; number < pages.meta.highWater; number++) {
       if (number % SLICE_PAGES === 0) yield;
       const keyBytes = skipped.has(number) ? 0 : this.#firstElement(number)?.keyBytes;
+      if (keyBytes !== undefined) this.erasedBytes = zeroBytes;
+      else if (this.read(number * zeros.length, zeros.length).equals(zeros)) zeroBytes += zeros.length;
       if (keyBytes !== REVISION_BYTES && keyBytes !== TOMBSTONE_REVISION_BYTES) continue;
       try {
         pages.locate(number);
@@ -256,21 +259,23 @@ class BoltRemains implements DatabaseRemains {
       const leaf = { buffer: pages.buffer, at: pages.at, bytes: pages.bytes, count: pages.count, number };
       // Pages are written whole and in one piece, so whatever has reused an overflow page begins with a header.
       let end = this.#foreignFrom(leaf);
-      for (let at = leaf.at + this.#pageBytes; at < end; at += this.#pageBytes) {
-        if (skipped.has(number + (at - leaf.at) / this.#pageBytes)) end = at;
+      for (let at = leaf.at + this.pageBytes; at < end; at += this.pageBytes) {
+        if (skipped.has(number + (at - leaf.at) / this.pageBytes)) end = at;
       }
       for (const rows = new LeafRows(leaf); rows.next() && rows.valueEnd <= end; ) this.#emit(leaf, rows, end, sink);
       sink.endLeaf();
     }
   }
 
-  *#findPlaces(): Generator<void, number[]> {
+  /** Returns the three offsets of each unknown row that no other row begins in. */
+  *#findPlaces(isKnown: (position: number) => boolean): Generator<void, number[]> {
     const places: number[] = [];
     for (let start = 0; start < this.sizeBytes; start += SEARCH_BYTES) {
       const bytes = this.read(start, Math.min(SEARCH_BYTES + SEARCH_OVERLAP_BYTES, this.sizeBytes - start));
       for (let row = nextRowPlace(bytes, 0); row && row.at < SEARCH_BYTES; row = nextRowPlace(bytes, row.valueAt)) {
         if ((places.at(-1) ?? 0) > start + row.at) places.length -= 3;
-        if (start + row.end <= this.sizeBytes) places.push(start + row.at, start + row.valueAt, start + row.end);
+        if (start + row.end <= this.sizeBytes && !isKnown(start + row.valueAt))
+          places.push(start + row.at, start + row.valueAt, start + row.end);
       }
       yield;
     }
@@ -278,21 +283,21 @@ class BoltRemains implements DatabaseRemains {
   }
 
   *strays(sink: RowSink, isKnown: (position: number) => boolean): Generator<void> {
-    this.#places ??= yield* this.#findPlaces();
+    const places = yield* this.#findPlaces(isKnown);
     const row = new PlacedRow();
-    for (let i = 0; i < this.#places.length; i += 3) {
+    for (let i = 0; i < places.length; i += 3) {
       if (i % SLICE_PAGES === 0) yield;
-      const [at, valueAt, end] = this.#places.slice(i, i + 3) as [number, number, number];
-      if (isKnown(valueAt) || isSplitTombstone({ at, valueAt, end })) continue;
-      const number = Math.floor(at / this.#pageBytes);
-      const start = number * this.#pageBytes;
+      const [at, valueAt, end] = places.slice(i, i + 3) as [number, number, number];
+      if (isSplitTombstone({ at, valueAt, end })) continue;
+      const number = Math.floor(at / this.pageBytes);
+      const start = number * this.pageBytes;
       const buffer = this.read(start, Math.min(end + LEASE_BYTES_MAX + SECTOR_BYTES, this.sizeBytes) - start);
       const valueEnd = endOfLease(buffer, end - start);
       Object.assign(row, { keyIn: buffer, keyAt: at - start, keyEnd: valueAt - start });
       Object.assign(row, { valueIn: buffer, valueAt: valueAt - start, valueEnd });
       const bytes = Math.min(valueEnd, buffer.length - PAGE_HEADER_BYTES);
       const isForeign = this.#foreignFrom({ buffer, at: 0, bytes, count: 1, number }) < bytes;
-      if (isForeign || looksTorn(row, 0, this.#pageBytes)) continue;
+      if (isForeign || looksTorn(row, 0, this.pageBytes)) continue;
       sink.row(row, valueAt, false);
       sink.endLeaf();
     }

@@ -36,6 +36,8 @@ const isDamage = (error: unknown): error is Error => error instanceof LmdbFileEr
 
 export class LmdbRemains implements DatabaseRemains {
   readonly path: string;
+  readonly pageBytes: number;
+  readonly cutBytes: number;
   readonly #hasSums: boolean;
   readonly problems: string[] = [];
   readonly trees: Tree[] = [];
@@ -58,6 +60,8 @@ export class LmdbRemains implements DatabaseRemains {
       if (valid.length < 2) this.problems.push(metas ? "a meta page is damaged" : "both meta pages are damaged");
       const pageBytes = metas?.pageBytes ?? DEFAULT_PAGE_BYTES;
       const lastPage = Math.floor(fs.fstatSync(this.#fd).size / pageBytes) - 1;
+      this.pageBytes = pageBytes;
+      this.cutBytes = Math.max(0, (valid[0]?.lastPage ?? 0) - lastPage) * pageBytes;
       const blank = { magic: MAGIC, version: VERSION, address: 0n, mapSize: 0n, free: EMPTY_TREE };
       const meta = { ...blank, names: EMPTY_TREE, lastPage, transaction: Number.MAX_SAFE_INTEGER };
       this.#whole = this.#open(meta, pageBytes);

@@ -34,6 +34,11 @@ export interface DatabaseRemains extends Disposable {
   readonly path: string;
   readonly sizeBytes: number;
   readonly bytesRead: number;
+  readonly pageBytes: number;
+  /** By how much the file is shorter than its meta page says. */
+  readonly cutBytes: number;
+  /** Size of the pages of zeros that {@link scan} has found before the last leaf, if the format never leaves any. */
+  readonly erasedBytes?: number;
   /** Damage of the meta pages, the roots, and the size of the file. */
   readonly problems: readonly string[];
   /** The trees of the meta pages that have a readable root, the newest first. In a snapshot, both are the same. */

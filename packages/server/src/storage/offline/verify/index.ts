@@ -24,6 +24,7 @@ import {
   newerUnusedDatabase,
 } from "../../convert/member-dir.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
+import { missingLastPut } from "./last-write.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
 import {
@@ -154,9 +155,10 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
   await refuseIfInUse(paths);
   const report = new Report();
-  const log = await verifyLog(paths.walDir, report);
+  const table = memberTableOfFile(database);
+  const log = await verifyLog(paths.walDir, report, table?.index);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
-  const sources = { from: snap?.snapshot ?? "first entry", table: memberTableOfFile(database) } as const;
+  const sources = { from: snap?.snapshot ?? "first entry", table } as const;
   const { members } = trueMembers({ ...sources, entries: log?.confEntries ?? [] });
   const hasOtherVoters = [...members.values()].some(({ id, isLearner }) => !isLearner && id !== log?.memberId);
   const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters;
@@ -236,6 +238,12 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       "the member starts without their writes. Move this file away once you have them back or accept the loss";
     if (isOnlyVoter) report.on(file).lost(problem, lost);
     else report.on(file).note(problem, "the member needs them from the other voters");
+  }
+  const isComparable = backend === "bbolt" && report.verdict !== "lost" && log?.lastApplied.at(-1)?.index === index;
+  const missing = isComparable ? missingLastPut(database, log.lastApplied) : undefined;
+  if (missing !== undefined) {
+    const consequence = "unless the member has refused it, a page is stale: `etcdutl salvage` tells which is the case";
+    onDatabase.note(`it lacks the write of entry ${missing}`, consequence, "suspect");
   }
   if (isOnlyVoter) report.replaceAdvice(LOST_UNTIL_SALVAGE);
   return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);

@@ -36,6 +36,9 @@ class State {
   snapshots: { readonly index: number; readonly term: number }[] = [];
   /** Membership changes, in order. */
   confEntries: Entry[] = [];
+  appliedIndex = 0;
+  /** The last entries up to `appliedIndex`. */
+  lastApplied: Entry[] = [];
 }
 
 /** The whole log. Lists only the snapshots and membership changes that are committed. */
@@ -44,10 +47,12 @@ export interface LogContent extends Readonly<State> {
   readonly clusterId: bigint;
 }
 
+/** Each start of a member adds two or three entries without a write. */
+const LAST_APPLIED_MAX = 64;
 const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the log is ${LOST}`;
 const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
 
-export async function verifyLog(walDir: string, report: Report): Promise<LogContent | undefined> {
+export async function verifyLog(walDir: string, report: Report, appliedIndex = 0): Promise<LogContent | undefined> {
   const onLog = report.on(walDir);
   let segments: SegmentName[];
   try {
@@ -57,6 +62,7 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
     return undefined;
   }
   const state = new State();
+  state.appliedIndex = appliedIndex;
   for (const [i, segment] of segments.entries()) {
     const file = path.join(walDir, segment.name);
     const before = segments[i - 1];
@@ -270,6 +276,9 @@ function checkEntry(data: Uint8Array, state: State): string | undefined {
   if (state.firstIndex === 0) state.firstIndex = entry.index;
   if (entry.index <= state.hardState.commit && state.entries > 0 && entry.index <= state.lastIndex) {
     return `entry ${entry.index} is written again after it was committed`;
+  }
+  if (entry.index <= state.appliedIndex && entry.index > state.appliedIndex - LAST_APPLIED_MAX) {
+    state.lastApplied = [...state.lastApplied.filter(({ index }) => index < entry.index), entry];
   }
   state.entries++;
   state.lastIndex = entry.index;

@@ -14,8 +14,8 @@ export interface Finding {
   readonly problem: string;
   /** Consequence: what is lost, or how to repair it. */
   readonly consequence: string;
-  /** `rebuildable`: the member can rebuild the damaged file from its log. */
-  readonly kind?: "rebuildable";
+  /** `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. */
+  readonly kind?: "rebuildable" | "suspect";
 }
 
 export const RESTORE_OR_REMOVE = "restore a snapshot, or remove the member and add it again";

@@ -1,0 +1,64 @@
+/**
+ * Checks a tree against the other evidence. A lost write can leave an earlier page in its place that looks valid. If that
+ * is the root of the keys, the tree is any old branch or leaf, and a compaction seems to have removed all other rows.
+ *
+ * Rows outside of the tree prove nothing alone: free pages keep the keys of a deletion that is older than the log.
+ */
+import { mainOfRevisionKey, subOfRevisionKey } from "../storage/index.ts";
+import type { RowSink, Tree } from "../storage/internal.ts";
+import type { Base } from "./base.ts";
+import { appliedOf, type Candidate, compactRevisionOf } from "./candidate.ts";
+import type { Replayed } from "./replay.ts";
+
+interface Result {
+  readonly candidate: Candidate;
+  readonly base: Base;
+  readonly replayed: Replayed;
+}
+
+/** Returns whether the entries that a tree claims to contain lead to a later revision than its own. */
+export function lacksLastWrites({ candidate, base: { history, tablesIndex }, replayed }: Result): boolean {
+  const match = history.timeline.lastMatch({ revision: Number.POSITIVE_INFINITY, index: tablesIndex });
+  return candidate.tree !== undefined && Math.max(replayed.revisionOfTables, match?.revision ?? 0) > history.treeHead;
+}
+
+/** Returns whether an intact tree has one of the orphans, and a deletion since its commit would have left a trace. */
+async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Promise<boolean> {
+  const { history, evidence, tablesIndex, compactRevision } = base;
+  const isCompactedSince = compactRevisionOf(other.tables) < compactRevision;
+  if (isCompactedSince && !evidence.remains.log.isUnbroken(appliedOf(other).index, tablesIndex)) return false;
+  const wanted = new Set(orphans.map((row) => `${history.rows.mainOf(row)}.${history.rows.sub[row]}`));
+  let [isFound, isIntact] = [false, true];
+  const damage = (): void => {
+    isIntact = false;
+  };
+  const row: RowSink["row"] = ({ key }) => {
+    try {
+      isFound ||= wanted.has(`${mainOfRevisionKey(key)}.${subOfRevisionKey(key)}`);
+    } catch {
+      damage();
+    }
+  };
+  for (const _ of other.walk({ row, damage, endLeaf: () => {} }))
+    await evidence.pace.pause("comparing the trees", 0, 0);
+  return isFound && isIntact;
+}
+
+/** Returns what shows that a tree may lack rows where it looks whole; undefined if nothing does. */
+export async function contradictionOf(result: Result): Promise<string | undefined> {
+  const { base, candidate } = result;
+  const { rows, treeCount, timeline, lastOfTree, orphans } = base.history;
+  if (!candidate.tree) return undefined;
+  if (base.doubts.hasHiddenHoles) return "its tree lacks keys that the log has written";
+  if (orphans.length === 0) return undefined;
+  const isAhead = (timeline.around(lastOfTree)[0]?.index ?? 0) > base.tablesIndex;
+  const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
+  const isOutside = (row: number): boolean =>
+    treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;
+  if (hasWrongEnd && orphans.some(isOutside))
+    return "its tree ends at the wrong revision, and other pages have keys outside of it";
+  const other = candidate.database?.trees.find((tree) => tree !== candidate.tree);
+  return other && (await hasAnyOf(other, orphans, base))
+    ? "its tree lacks keys that its other meta page leads to"
+    : undefined;
+}
