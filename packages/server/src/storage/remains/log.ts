@@ -10,7 +10,7 @@ import { Entry, HardState } from "../../pb/raftpb.ts";
 import { Record, Snapshot } from "../../pb/walpb.ts";
 import type { Job } from "../convert/job.ts";
 import { hasCode, systemFiles } from "../file-system.ts";
-import { fitsItsType } from "../offline/verify/log.ts";
+import { FULL_LAST_SEGMENT, fitsItsType } from "../offline/verify/log.ts";
 import { readFully } from "../pages/page-file.ts";
 import { parseSegmentName } from "../wal/names.ts";
 import { RecordReader } from "../wal/reader.ts";
@@ -104,7 +104,7 @@ export class LogRemains implements Disposable {
         });
       }
       if (log.#isSegmentFull) {
-        log.problems.push(`${files.at(-1)}: it is full, but the next file of the log is missing`);
+        log.problems.push(`${files.at(-1)}: ${FULL_LAST_SEGMENT}`);
         log.lostAtEnd = "any";
       }
       log.isFromEmpty = log.indexes[0] === 1 && !log.isRestored && !log.#mayBeRestored;

@@ -22,6 +22,7 @@ import { WalError } from "../../wal/index.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
+import { SEGMENT_BYTES } from "../../wal/types.ts";
 import { type FileReport, LOST, type Report } from "./report.ts";
 
 /** What has been read of the log so far. */
@@ -49,6 +50,7 @@ export interface LogContent extends Readonly<State> {
 
 /** Each start of a member adds two or three entries without a write. */
 const LAST_APPLIED_MAX = 64;
+export const FULL_LAST_SEGMENT = "it is full, so a later file is missing, unless etcd had no room to create one";
 const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the log is ${LOST}`;
 const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
 
@@ -132,6 +134,9 @@ async function verifySegment(
         report.repairable(`the record at byte ${at} has wrong padding`, "the server can still read it");
       }
       count++;
+    }
+    if (position.isLast && reader.offset >= SEGMENT_BYTES) {
+      report.note(FULL_LAST_SEGMENT, `such a file had the entries after ${state.lastIndex}`);
     }
     if (position.isLast) await verifyTail(file, size, reader.offset, state, report);
     else if (reader.offset < size) {
