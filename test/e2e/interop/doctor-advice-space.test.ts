@@ -130,7 +130,9 @@ describe.runIf(hasSmallDisks)("the advice on a full disk of etcd-ts ends with a 
     await using client = await connect({ endpoints: member.endpoint });
     await expect(putMany(client, 1000, 200_000)).rejects.toThrow("database space exceeded");
     await ctl(member.endpoint, "del", "large/1", "large/3");
-    expect((await finding(member.endpoint, /refuses writes/)).text).toContain("run `etcdctl space recover`");
+    expect((await finding(member.endpoint, /refuses writes/)).text).toContain(
+      "`etcdctl space recover --without-alarm`",
+    );
     expect(await recover(member.endpoint)).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("writes are accepted again"),

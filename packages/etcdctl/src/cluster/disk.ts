@@ -39,8 +39,9 @@ export const shortageOf = (member: string, disk: Disk, disks: readonly Disk[]) =
   text:
     `${member} refuses writes, because ${diskText(disk)} and needs ${humanBytes(disk.reserveBytes)}. ` +
     "Free space there or enlarge the disk, and it accepts writes again by itself",
-  // If the database has that much room, the short disk is that of a separate --wal-dir.
+  // The database's reserve shrinks with it. The log gains only if it shares the database's disk, which is then as full.
   canShrinkEnough:
-    disk.freeBytes + disk.fileBytes > disk.reserveBytes &&
-    disks.some(({ holds, freeBytes }) => holds === "database" && freeBytes < disk.reserveBytes),
+    disk.holds === "database" ||
+    (disk.freeBytes + disk.fileBytes > disk.reserveBytes &&
+      disks.every(({ freeBytes }) => freeBytes < disk.reserveBytes)),
 });

@@ -11,6 +11,7 @@ test.each([
   ["a disk below its reserve", 8e7, 3e7, 1e7, [/^problem: it refuses writes, .*log has 10 MB free and needs 67 MB/]],
   ["a short disk that the database shares", 1e7, 0, 1e7, [/which deletes the history$/]],
   ["a short disk that has only the log", 5e8, 0, 1e7, [/accepts writes again by itself$/]],
+  ["a disk that buffered writes will fill", 5e8, 7e8, 5e8, [/which deletes the history$/]],
 ])("checkDisk() judges %s", (_what, free, reserve, walFree, texts) => {
   const page = [
     `etcd_ts_disk_free_bytes ${free}`,

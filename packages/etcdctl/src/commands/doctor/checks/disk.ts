@@ -9,7 +9,7 @@ const WARNING_RESERVES = 3;
 /** The leader's database is stored as it arrives, and then converted. */
 const RECEIVED_COPIES = 2;
 const HISTORY_ADVICE =
-  "If the database fills the disk, run `etcdctl space recover` on the endpoint of this member, which deletes the history";
+  "If the database fills the disk, run `etcdctl space recover --without-alarm`, which deletes the history";
 
 /** Finds members that refuse writes for lack of disk space, or soon will. */
 export const checkDisk = ({ members }: Examination): readonly Finding[] =>
