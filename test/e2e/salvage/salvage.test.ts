@@ -189,26 +189,46 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
 
   it("has its old keys after etcd has started and written on a stale root, which verify and inspect find", async () => {
     const dataDir = copy("stale-root");
-    await using before = await start({ ...config, dataDir });
+    await using before = await start({ ...config, dataDir }, ["--backend-batch-interval=1h"]);
     await ctl(before, "compaction", "63", "--physical");
     await ctl(before, "put", "/new/7", "last");
-    await before.stop();
-    edit(databaseOf(dataDir), (bytes) => {
-      const root = rootOfKeys(bytes) * PAGE_BYTES;
-      // Keeps only the second child. Each element has the distance to its key.
-      bytes.writeUInt16LE(1, root + 10);
-      bytes.copy(bytes, root + 16, root + 32, root + 48);
-      bytes.writeUInt32LE(bytes.readUInt32LE(root + 16) + 16, root + 16);
-    });
-    expect((await run("etcdutl", ["verify", dataDir])).stdout).toContain("a page has the content of an earlier time");
+    await ctl(before, "snapshot", "save", `${dataDir}.committed`);
+    await before.kill();
+    const intact = fs.readFileSync(databaseOf(dataDir));
+    const root = rootOfKeys(intact) * PAGE_BYTES;
+    // The root loses its first child, and then all but its second. Each element has the distance to its key.
+    for (const count of [intact.readUInt16LE(root + 10) - 1, 1]) {
+      edit(databaseOf(dataDir), (bytes) => {
+        bytes.writeUInt16LE(count, root + 10);
+        intact.copy(bytes, root + 16, root + 32, root + 32 + 16 * count);
+        for (let at = root + 16; at <= root + 16 * count; at += 16)
+          bytes.writeUInt32LE(bytes.readUInt32LE(at) + 16, at);
+      });
+      expect((await run("etcdutl", ["verify", dataDir])).stdout).toMatch(
+        /content of an earlier time.* 60 keys can be/s,
+      );
+    }
     expect((await run("etcdutl", ["inspect", dataDir])).stdout).toContain("Directory 1 is damaged");
-    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ keys: 60 });
     await using after = await start({ ...config, dataDir });
     await ctl(after, "put", "/new/8", "after the start");
     await after.stop();
     // Each commit of etcd has overwritten a few of the pages that it took for free.
     const { code, keys } = await salvage(dataDir, "--dry-run");
     expect([code, keys > 40]).toEqual([20, true]);
+  });
+
+  it("has a write whose row was lost, and whose revision etcd has used again", async () => {
+    const dataDir = copy("reused");
+    edit(databaseOf(dataDir), (bytes) => {
+      const root = rootOfKeys(bytes) * PAGE_BYTES;
+      const lastLeaf = bytes.readUInt32LE(root + 16 * bytes.readUInt16LE(root + 10) + 8) * PAGE_BYTES;
+      bytes.writeUInt16LE(bytes.readUInt16LE(lastLeaf + 10) - 1, lastLeaf + 10);
+    });
+    await using member = await start({ ...config, dataDir });
+    await ctl(member, "put", "/new/9", "after the start");
+    await member.stop();
+    await salvage(dataDir, "--output", `${dataDir}.db`);
+    expect(await must("etcdutl", ["get", `${dataDir}.db`, "/new/6"])).toContain("again-6-");
   });
 
   it("has a changed value reported, and replaced from the log", async () => {

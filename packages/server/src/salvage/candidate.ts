@@ -25,3 +25,8 @@ export function compactRevisionOf(tables: Tables): number {
   );
   return Math.max(0, ...stored.map((bytes) => (bytes ? mainOfRevisionKey(bytes) : 0)));
 }
+
+export function finishedCompactionOf(tables: Tables): number {
+  const stored = metaOf(tables, metaKeys.finishedCompactRevision);
+  return stored ? mainOfRevisionKey(stored) : 0;
+}

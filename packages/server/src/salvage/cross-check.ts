@@ -90,11 +90,16 @@ class CrossCheck {
     const revisions = history.timeline.revisionsOf(index);
     // An entry without a verified checksum is better than a hole, but proves nothing against the tree.
     const isUsable = remains.log.isUnbroken(index - 1, index) || overlaps(this.#base.holes, revisions);
-    const found = revisions.from <= revisions.to && isUsable && this.#writesAt(at);
+    const found = isUsable && this.#writesAt(at);
     if (!found) return;
     const { request, writes } = found;
     const targets = writes.map((write) => this.#openKeysOf(write));
     if (targets.every((ids) => ids.length === 0)) return;
+    if (revisions.from > revisions.to) {
+      const step = { at, index, request, revisions: { ...revisions, to: revisions.from }, confirmed: undefined };
+      this.#questionWithoutRevision(step, writes, targets);
+      return;
+    }
     const digests = writes.map(({ key, put }) => put && digestOf(keys.idOf(key), sumOfPut(put)));
     const match = history.timeline.matchAt(index);
     const matching = match ? writes.filter((_, i) => digests[i] === match.digest) : [];
@@ -111,6 +116,27 @@ class CrossCheck {
     for (const [ordinal, write] of writes.entries()) {
       for (const keyId of targets[ordinal] as number[]) {
         if (!this.#isClosed[keyId]) this.#question(step, write, { keyId, ordinal, outcome: outcomes[ordinal] });
+      }
+    }
+  }
+
+  /**
+   * Checks an entry for which the rows leave no revision. It has failed, unless etcd was started on a tree that had lost
+   * its row, and has used that revision again.
+   */
+  #questionWithoutRevision(step: Step, writes: readonly Write[], targets: readonly number[][]): void {
+    const { history, newest, evidence } = this.#base;
+    const { rows } = history;
+    const outcomes = writes.map((write) => this.#hasHappened(step, write));
+    for (const [ordinal, write] of writes.entries()) {
+      const { put } = write;
+      if (outcomes[ordinal] !== true) continue;
+      for (const keyId of targets[ordinal] as number[]) {
+        const row = newest[keyId] as number;
+        const isLater = row >= 0 && rows.mainOf(row) >= step.revisions.from;
+        const isSame = put && rows.isPut(row) && rows.digest(row) === digestOf(keyId, sumOfPut(put));
+        if (isLater || isSame || evidence.requests.inheriting.has(keyId)) continue;
+        this.#question(step, write, { keyId, ordinal, outcome: true });
       }
     }
   }

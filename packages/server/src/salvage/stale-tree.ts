@@ -7,8 +7,11 @@
 import { mainOfRevisionKey, subOfRevisionKey } from "../storage/index.ts";
 import type { RowSink, Tree } from "../storage/internal.ts";
 import type { Base } from "./base.ts";
-import { appliedOf, type Candidate, compactRevisionOf } from "./candidate.ts";
+import { appliedOf, type Candidate, compactRevisionOf, finishedCompactionOf } from "./candidate.ts";
 import type { Replayed } from "./replay.ts";
+
+/** Each start of etcd makes a few commits, whose roots hide that of the last intact tree. */
+const EARLIER_ROOTS_MAX = 12;
 
 interface Result {
   readonly candidate: Candidate;
@@ -22,7 +25,7 @@ export function lacksLastWrites({ candidate, base: { history, tablesIndex }, rep
   return candidate.tree !== undefined && Math.max(replayed.revisionOfTables, match?.revision ?? 0) > history.treeHead;
 }
 
-/** Returns whether an intact tree has one of the orphans, and a deletion since its commit would have left a trace. */
+/** Returns whether another tree has one of the orphans, and a deletion since its commit would have left a trace. */
 async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Promise<boolean> {
   const { history, evidence, tablesIndex, compactRevision } = base;
   const isCompactedSince = compactRevisionOf(other.tables) < compactRevision;
@@ -41,7 +44,7 @@ async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Pr
   };
   for (const _ of other.walk({ row, damage, endLeaf: () => {} }))
     await evidence.pace.pause("comparing the trees", 0, 0);
-  return isFound && isIntact;
+  return isFound && (isIntact || finishedCompactionOf(other.tables) === compactRevision);
 }
 
 /** Returns what shows that a tree may lack rows where it looks whole; undefined if nothing does. */
@@ -57,8 +60,12 @@ export async function contradictionOf(result: Result): Promise<string | undefine
     treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;
   if (hasWrongEnd && orphans.some(isOutside))
     return "its tree ends at the wrong revision, and other pages have keys outside of it";
-  const other = candidate.database?.trees.find((tree) => tree !== candidate.tree);
-  return other && (await hasAnyOf(other, orphans, base))
-    ? "its tree lacks keys that its other meta page leads to"
-    : undefined;
+  const { database } = candidate;
+  const searched = (orphans.some(isOutside) && database?.searchTrees(base.tablesIndex, EARLIER_ROOTS_MAX)) || [];
+  const sinceCompaction = searched.filter(({ tables }) => finishedCompactionOf(tables) === base.compactRevision);
+  for (const other of [...(database?.trees ?? []), ...sinceCompaction]) {
+    if (other !== candidate.tree && (await hasAnyOf(other, orphans, base)))
+      return "its tree lacks keys that another root leads to";
+  }
+  return undefined;
 }

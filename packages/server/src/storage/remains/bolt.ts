@@ -303,7 +303,7 @@ class BoltRemains implements DatabaseRemains {
     }
   }
 
-  searchTrees(indexMax: number): Tree[] {
+  searchTrees(indexMax: number, countMax = SEARCHED_TREES_MAX): Tree[] {
     const found: { readonly number: number; readonly index: number }[] = [];
     for (let number = 2; number < this.#pages.meta.highWater; number++) {
       if (this.#firstElement(number)?.flags !== ELEMENT_IS_BUCKET) continue;
@@ -313,7 +313,7 @@ class BoltRemains implements DatabaseRemains {
     }
     return found
       .sort((a, b) => b.index - a.index)
-      .slice(0, SEARCHED_TREES_MAX)
+      .slice(0, countMax)
       .map(({ number }) => this.#treeAt(number, "search"))
       .filter((tree) => typeof tree !== "string");
   }

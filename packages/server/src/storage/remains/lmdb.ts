@@ -168,7 +168,7 @@ export class LmdbRemains implements DatabaseRemains {
     }
   }
 
-  searchTrees(indexMax: number): Tree[] {
+  searchTrees(indexMax: number, countMax = SEARCHED_TREES_MAX): Tree[] {
     const { meta } = this.#whole;
     const roots: { readonly root: number; readonly transaction: number }[] = [];
     for (let root = 2; root <= meta.lastPage; root++) {
@@ -180,7 +180,7 @@ export class LmdbRemains implements DatabaseRemains {
       .slice(0, OPENED_ROOTS_MAX)
       .map(({ root, transaction }) => this.#treeOf({ ...meta, names: { ...EMPTY_TREE, root }, transaction }, "search"))
       .flatMap((tree) => (typeof tree === "string" || tree.consistentIndex > indexMax ? [] : [tree]))
-      .slice(0, SEARCHED_TREES_MAX);
+      .slice(0, countMax);
   }
 
   read(position: number, length: number): Buffer {

@@ -44,7 +44,7 @@ export interface DatabaseRemains extends Disposable {
   /** The trees of the meta pages that have a readable root, the newest first. In a snapshot, both are the same. */
   readonly trees: readonly Tree[];
   /** Searches all pages for roots. Returns the newest few whose consistent index is at most `indexMax`. */
-  searchTrees(indexMax: number): Tree[];
+  searchTrees(indexMax: number, countMax?: number): Tree[];
   /** Reads every leaf that is not in `skipped`. Such a page is free, so it has rows of an unknown earlier time. */
   scan(sink: RowSink, skipped: PageFilter): Generator<void>;
   /**

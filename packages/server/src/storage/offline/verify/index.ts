@@ -24,6 +24,7 @@ import {
   newerUnusedDatabase,
 } from "../../convert/member-dir.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
+import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
@@ -241,9 +242,9 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   }
   const isComparable = backend === "bbolt" && report.verdict !== "lost" && log?.lastApplied.at(-1)?.index === index;
   const missing = isComparable ? missingLastPut(database, log.lastApplied) : undefined;
-  if (missing !== undefined) {
-    const consequence = "unless the member has refused it, a page is stale: `etcdutl salvage` tells which is the case";
-    onDatabase.note(`it lacks the write of entry ${missing}`, consequence, "suspect");
+  if (missing !== undefined || (isComparable && hasLostFirstRow(database))) {
+    const what = missing === undefined ? "the first rows of its previous commit" : `the write of entry ${missing}`;
+    onDatabase.note(`it lacks ${what}`, "a page may be stale, which `etcdutl salvage` finds out", "suspect");
   }
   if (isOnlyVoter) report.replaceAdvice(LOST_UNTIL_SALVAGE);
   return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);
