@@ -5,7 +5,7 @@ import fs from "node:fs";
 /** @type {readonly (readonly [cause: string, test: RegExp, applies?: boolean])[]} */
 const CAUSES = [
   ["no package repository has etcd 3.6 or 3.7", /interop\/(?:releases|upgrade)\.test|\b3\.[67]\b/],
-  ["this machine has no FUSE device", /power\.test/, !fs.existsSync("/dev/fuse")],
+  ["this machine has no FUSE device", /e2e\/power\//, !fs.existsSync("/dev/fuse")],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
   ["the scripts of the Go raft library are not in this repository", /golden files of the Go library/],
 ];

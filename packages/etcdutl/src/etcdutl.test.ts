@@ -40,7 +40,9 @@ describe("etcdutl", () => {
     writeSnapshot(file, 10);
     const person = (...words: string[]) => run(words, {}, [], true);
     const status = await person("snapshot", "status", file);
-    expect(status.err).toMatch(/^The first number is the hash of all data in the file:/);
+    expect(status.err).toMatch(
+      /^Current keys in the snapshot: 10\.\nThe first number is the hash of all data in the file:/,
+    );
     expect(status.out).toBe((await run(["snapshot", "status", file])).out);
     expect((await person("hashkv", file)).err).toMatch(
       / up to revision 11\.[\s\S]*`etcdctl endpoint hashkv --rev 11`\.\n$/,
