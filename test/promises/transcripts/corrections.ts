@@ -99,6 +99,14 @@ export const CORRECTIONS: readonly Correction[] = [
     reason: "the printed steps left an empty cluster beside the files of k3s, and the report hid the size of the loss",
     allows: ["output"],
   },
+  ...["0.1.0", "0.4.0"].map(
+    (release): Correction => ({
+      release,
+      lines: /^etcdctl member replace default /,
+      reason: "a member's name was refused as a bad ID, although the advice of salvage had one",
+      allows: ["exit code"],
+    }),
+  ),
   ...["0.1.0", "0.2.0", "0.3.0"].map(
     (release): Correction => ({
       release,
