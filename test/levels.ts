@@ -13,7 +13,7 @@ export const SLOW_UNIT: readonly string[] = [
   "packages/etcdutl/src/{directories,input/input,commands/snapshot/restore-all}.test.ts",
   "packages/server/src/{boot,boot.cluster,auth/auth.model,raft/sim/sim,transport/transport}.test.ts",
   "packages/server/src/storage/{backend/backend,bolt/bolt}.test.ts",
-  "packages/server/src/storage/offline/{offline,properties}.test.ts",
+  "packages/server/src/storage/offline/{faults,offline,properties}.test.ts",
 ];
 
 /** Only `--long` runs these: random load and faults over many rounds, and further combinations of programs. */
