@@ -112,7 +112,8 @@ it("the size of this server's member falls only with a defragmentation, as the d
   const planned = await json(["defrag", "--data-dir", `${dataDir}-copy`, "--dry-run"]);
   expect(await json(["defrag", "--data-dir", `${dataDir}-copy`])).toEqual({ ...planned, dryRun: undefined });
   await using second = await Member.start({ dataDir });
-  expect((await statusOf(second)).dbSize).toBe(dbSize);
+  // The commits of a stop and a start may take a few new pages.
+  expect((await statusOf(second)).dbSize / dbSize).toBeCloseTo(1, 2);
   await ctl(second, "defrag");
   expect((await statusOf(second)).dbSize / dbSizeInUse).toBeCloseTo(1, 2);
 });

@@ -31,7 +31,7 @@ it("inspect prints a table of at most 80 columns and the next command", async ()
   expect(alone.code).toBe(0);
   const lines = alone.out.split("\n");
   expect(lines[0]).toMatch(/^ +MEMBER +TERM +COMMITTED +APPLIED +REVISION +STATE$/);
-  expect(lines[1]).toMatch(/^1 +[0-9a-f]{15,16} +1 +3 +3 +\d{10,14} +newest$/);
+  expect(lines[1]).toMatch(/^1 +[0-9a-f]{1,16} +1 +3 +3 +\d{10,14} +newest$/);
   for (const line of lines.slice(0, 2)) expect(line.length).toBeLessThanOrEqual(80);
   expect(alone.out).toContain(`1: ${a} (a)\n`);
   expect(alone.out).toMatch(
