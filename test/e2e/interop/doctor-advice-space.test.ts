@@ -109,6 +109,10 @@ describe.runIf(hasSmallDisks)("the advice on a full disk of etcd-ts ends with a 
     const { endpoint } = member;
     const { bavail, bsize } = fs.statfsSync(disk.root);
     fs.writeFileSync(`${disk.root}/other`, Buffer.alloc(bavail * bsize - 3 * MIB));
+    await until("the idle member is short of disk", async () =>
+      (await recover(endpoint)).stderr.includes("Free space"),
+    );
+    expect(await recover(endpoint)).toMatchObject({ code: 0, stdout: expect.stringContaining("nothing to do") });
     await until("a write is refused", async () =>
       (await run("etcdctl", [`--endpoints=${endpoint}`, "put", "k", "v"])).stderr.includes("space exceeded"),
     );

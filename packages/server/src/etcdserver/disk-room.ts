@@ -6,6 +6,7 @@ import fs from "node:fs";
 import { diskSpaceOf } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../lib/go-format.ts";
 import type { Backend } from "../storage/index.ts";
+import type { Marker } from "../storage/internal.ts";
 import type { Environment } from "./environment.ts";
 
 /** The database may take this share of its file and the free space. The rest is for a compaction and a copy. */
@@ -39,6 +40,7 @@ const isShort = ({ freeBytes, reserveBytes }: Disk): boolean => freeBytes < rese
 export class DiskRoom {
   readonly #backend: Pick<Backend, "path" | "usage">;
   readonly #walDir: string;
+  readonly #refusal: Marker;
   readonly #env: Pick<Environment, "clock" | "logger">;
   #disks: Disks | undefined;
   #short: Disk | undefined;
@@ -47,9 +49,15 @@ export class DiskRoom {
   #loggedAtMs = Number.NEGATIVE_INFINITY;
   #isLoggedAsShort = false;
 
-  constructor(backend: Pick<Backend, "path" | "usage">, walDir: string, env: Pick<Environment, "clock" | "logger">) {
+  constructor(
+    backend: Pick<Backend, "path" | "usage">,
+    walDir: string,
+    refusal: Marker,
+    env: Pick<Environment, "clock" | "logger">,
+  ) {
     this.#backend = backend;
     this.#walDir = walDir;
+    this.#refusal = refusal;
     this.#env = env;
   }
 
@@ -73,8 +81,12 @@ export class DiskRoom {
 
   /** Requests without cost, such as deletions, are always allowed. */
   allows(costBytes: number): boolean {
+    if (costBytes === 0) return true;
     this.#bytesSinceLook += costBytes;
-    return costBytes === 0 || !this.isShort;
+    const { isShort } = this;
+    // If the disk has no room even for an empty file, the fact lasts only until a restart.
+    if (isShort !== this.#refusal.isSet) (isShort ? this.#refusal.set() : this.#refusal.clear()).catch(() => {});
+    return !isShort;
   }
 
   #look(): Disks {

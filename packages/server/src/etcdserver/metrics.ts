@@ -39,12 +39,9 @@ export function serverMetrics(registry: Registry, cluster: Cluster, config: Conf
 }
 
 /** Returns the metrics that are read from the running server. */
-export function serverGauges({
-  disks: { database, wal },
-  pendingProposals,
-  quotaBytes,
-  quotaUsedBytes,
-}: Server): Family[] {
+export function serverGauges(server: Server): Family[] {
+  const { hasRefusedForDisk, pendingProposals, quotaBytes, quotaUsedBytes } = server;
+  const { database, wal } = server.disks;
   return [
     gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals),
     // Negative without a quota, as in etcd. Alerts divide by it, and would take 0 for a full quota.
@@ -55,6 +52,11 @@ export function serverGauges({
       "etcd_ts_disk_reserve_bytes",
       "Free space for the database below which writes are refused.",
       database.reserveBytes,
+    ),
+    gauge(
+      "etcd_ts_disk_write_refused",
+      "1 if the last write was refused for lack of disk space.",
+      Number(hasRefusedForDisk),
     ),
     gauge("etcd_ts_wal_disk_free_bytes", "Free space on the disk of the write-ahead log.", wal.freeBytes),
     gauge("etcd_ts_wal_disk_reserve_bytes", "Free space for the log below which writes are refused.", wal.reserveBytes),

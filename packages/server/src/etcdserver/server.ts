@@ -150,7 +150,7 @@ export class Server {
     });
     const alarms = new AlarmStore(backend);
     const { snapDir, walDir } = dataDirPaths(config.dataDir, config.walDir);
-    const disk = new DiskRoom(backend, walDir, env);
+    const disk = new DiskRoom(backend, walDir, markers.diskFull, env);
     const quota = createQuota(config.quotaBackendBytes, () => backend.usage.countedBytes, logger);
     const state = { ...deps.state, alarms, quota };
     const readIndex = new ReadIndex({
@@ -572,6 +572,11 @@ export class Server {
   /** Free space on the disk of the database. */
   get diskFreeBytes(): number {
     return this.#deps.disk.disks.database.freeBytes;
+  }
+
+  /** Whether the last write of a client was refused for lack of disk space, also before a restart. @internal */
+  get hasRefusedForDisk(): boolean {
+    return this.#deps.markers.diskFull.isSet;
   }
 
   /** @internal */

@@ -4,24 +4,29 @@ import { disksOf, isShort, shortageOf } from "../../cluster/disk.ts";
 import { readMetrics } from "../../cluster/metrics.ts";
 import type { CommandContext } from "../../context.ts";
 
+const REFUSED_METRIC = "etcd_ts_disk_write_refused";
+
 /**
- * Names the endpoints that refuse writes for their disk. Returns true if all do, and a smaller database can help them.
- * @throws ExitError if all do and it cannot, except in a dry run
+ * Names the endpoints that are short of disk. If all are, and one has refused a write, that outage counts as an alarm.
+ * Returns true if a smaller database can end it.
+ * @throws ExitError if it cannot, except in a dry run
  */
 export async function disksNeedRecovery(context: CommandContext): Promise<boolean> {
   await using connected = await context.connect({ isProbe: true, isAnonymous: true });
   const { endpoints } = connected.client;
   const found = endpoints.map(async (endpoint) => {
-    const disks = disksOf(await readMetrics(connected, endpoint));
+    const metrics = await readMetrics(connected, endpoint);
+    const disks = disksOf(metrics);
     const disk = disks.find(isShort);
-    return disk ? [shortageOf(terminalText(endpoint), disk, disks)] : [];
+    const hasRefused = metrics?.value(REFUSED_METRIC) === 1;
+    return disk ? [{ ...shortageOf(terminalText(endpoint), disk, disks), hasRefused }] : [];
   });
   const shortages = (await Promise.all(found)).flat();
-  const areAllShort = shortages.length === endpoints.length;
+  const isOutage = shortages.length === endpoints.length && shortages.some(({ hasRefused }) => hasRefused);
   const canHelp = shortages.some(({ canShrinkEnough }) => canShrinkEnough);
-  if (areAllShort && !canHelp && !context.flags.bool("dry-run")) {
+  if (isOutage && !canHelp && !context.flags.bool("dry-run")) {
     throw new ExitError(ERROR, `there is no NOSPACE alarm, but ${shortages.map(({ text }) => text).join("\n")}`);
   }
   for (const { text } of shortages) context.io.err.write(`Warning: ${text}. That keeps the history.\n`);
-  return areAllShort && canHelp;
+  return isOutage && canHelp;
 }

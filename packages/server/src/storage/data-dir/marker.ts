@@ -9,6 +9,9 @@ export const UNVERIFIED_MARKER = "db.lmdb.unverified";
 /** The database came from etcd, whose log may have further entries that the member has not applied yet. */
 export const ETCD_LOG_MARKER = "db.lmdb.etcd-log";
 
+/** The member has refused the last write of its clients for lack of disk space. */
+export const DISK_FULL_MARKER = "db.lmdb.disk-full";
+
 /** The other members that run etcd: see etcdserver/apply/peer-releases.ts. */
 export const PEER_RELEASES = "etcd-members.state";
 
@@ -50,9 +53,11 @@ export class Marker {
 export interface Markers {
   readonly unverified: Marker;
   readonly etcdLog: Marker;
+  readonly diskFull: Marker;
 }
 
 export const markersIn = (snapDir: string): Markers => ({
   unverified: new Marker(snapDir, UNVERIFIED_MARKER),
   etcdLog: new Marker(snapDir, ETCD_LOG_MARKER),
+  diskFull: new Marker(snapDir, DISK_FULL_MARKER),
 });

@@ -14,7 +14,13 @@ import { Snapshot as RaftSnapshot } from "../../pb/raftpb.ts";
 import { Snapshot as SnapFile } from "../../pb/snappb.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { type FileSystem, hasCode, systemFiles, writeFully } from "../file-system.ts";
-import { AUDIT_STATE, ETCD_LOG_MARKER, PEER_RELEASES, UNVERIFIED_MARKER } from "../data-dir/marker.ts";
+import {
+  AUDIT_STATE,
+  DISK_FULL_MARKER,
+  ETCD_LOG_MARKER,
+  PEER_RELEASES,
+  UNVERIFIED_MARKER,
+} from "../data-dir/marker.ts";
 import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import type { WalSnapshot } from "../wal/index.ts";
 
@@ -47,6 +53,7 @@ const KNOWN_FILES: ReadonlySet<string> = new Set([
   "db.lmdb.damaged",
   UNVERIFIED_MARKER,
   ETCD_LOG_MARKER,
+  DISK_FULL_MARKER,
   AUDIT_STATE,
   PEER_RELEASES,
   IMPORTED_DATABASE,
