@@ -49,8 +49,6 @@ export const disarmIsEnough = (percent: number): string =>
 
 /** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
 const GROWTH_MAX = 1.5;
-/** From this share of its quota, a database counts as full. */
-export const FULL_PERCENT = 95;
 
 export const isTight = ({ dbSize, dbSizeInUse }: StatusResponse): boolean => dbSize - dbSizeInUse < 0.02 * dbSize;
 

@@ -114,12 +114,22 @@ test("space recover does not let etcd enlarge a tight database, and says if disa
 });
 
 test.for([
-  ["is full, although it reports no free page", { dbSizeQuota: 1_010_000, dbSizeInUse: 1_000_000 }, true],
-  ["is tight and fits its quota", { dbSizeQuota: 1_150_000, dbSizeInUse: 1_000_000 }, false],
+  ["is full, although it reports no free page", { dbSizeQuota: 1_000_000, dbSizeInUse: 1_000_000 }, true],
+  ["is tight and fits its quota", { dbSizeQuota: 1_030_000, dbSizeInUse: 1_000_000 }, false],
   ["has enough room, which a rewrite could take", { dbSizeQuota: 1_300_000, dbSizeInUse: 950_000 }, false],
 ] as const)("space recover decides on a member that %s", async ([, status, isDefragmented]) => {
   const { calls } = await etcdctl(["space", "recover"], { answers: withStatus(status) });
   expect(changes(calls).includes("Defragment 0")).toBe(isDefragmented);
+});
+
+test("space recover defragments a tight member once another has shrunk below its size", async () => {
+  const cluster = withStatus({ dbSizeQuota: 1_030_000 });
+  const Status: Answers[string] = (request, options) => ({
+    ...(cluster["Status"]!(request, options) as object),
+    dbSizeInUse: options.endpoint === urls[1] ? 1_000_000 : 900_000,
+  });
+  const { exit, calls } = await etcdctl(["space", "recover"], { answers: { ...cluster, Status } });
+  expect([exit, changes(calls)]).toEqual([0, ["Compact", ...[2, 0, 1].map((i) => `Defragment ${i}`), "Alarm"]]);
 });
 
 test("space recover defragments a tight member of unknown quota once it has refused a write", async () => {

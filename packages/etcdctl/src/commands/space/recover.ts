@@ -16,15 +16,7 @@ import {
 import { type Answering, rootNeeded } from "../../maintenance/survey.ts";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
-import {
-  disarmIsEnough,
-  FULL_PERCENT,
-  haveRoom,
-  isTight,
-  mayExceed,
-  quotaText,
-  ROOM_PERCENT,
-} from "../../cluster/quota.ts";
+import { disarmIsEnough, haveRoom, isTight, mayExceed, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 
@@ -135,8 +127,8 @@ async function recover(context: CommandContext): Promise<void> {
     const bytesAt = (percent: number): number => ((quotaOf(voter) ?? Number.NaN) * (hasAlarm ? percent : 100)) / 100;
     // An outage does not wait for the exact sizes of a member that has enough room.
     if (facts.get(member.id)?.isOwnServer || !(areExact || (hasAlarm && status.dbSize < bytesAt(share)))) return false;
-    // A full member has nothing to lose, and may gain from the gaps in its pages.
-    const isFull = status.dbSize >= bytesAt(Math.max(share, FULL_PERCENT));
+    // A member beyond its quota has nothing to lose, and may gain from the gaps in its pages.
+    const isFull = status.dbSize >= bytesAt(Math.max(share, 100));
     if (isFull || !(isTight(status) || mayExceed(status, bytesAt(share)))) return false;
     io.err.write(outgrowNote(endpoint));
     skipped.push(voter);
@@ -154,17 +146,32 @@ async function recover(context: CommandContext): Promise<void> {
   let disarmed = 0;
   /** The second round for skipped members, if the cluster turns out to be full. */
   let late: ReturnType<typeof defragmentSteps> | undefined;
+  const lacksRoom = (voter: Answering): boolean => {
+    const quota = quotaOf(voter);
+    return hasAlarm && quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share);
+  };
+  /** All members have the same data, so one that etcd has rewritten shows the size that another would get. */
+  const wouldShrink = ({ status }: Answering): boolean =>
+    [...done].some(([id, { afterBytes }]) => !facts.get(id)?.isOwnServer && afterBytes < status.dbSize);
+  /** Plans the second round. Returns false if it has no member, or is over. */
+  const planLate = (isChosen: (voter: Answering) => boolean): boolean => {
+    const chosen = late ? [] : skipped.filter(isChosen);
+    if (chosen.length > 0) late = defragmentSteps(cluster, { chosen, log });
+    return chosen.length > 0;
+  };
   const disarming: Step = {
     title: "disarming the alarm",
     ifStopped: () =>
       `the history is compacted${done.size === found.voters.length ? " and the members are defragmented" : ""}`,
     async run({ voters, learners }) {
-      for (const voter of voters) {
-        const quota = quotaOf(voter);
-        if (hasAlarm && quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share)) {
-          const room = ". First free space on its disk, so that the defragmentation fits";
-          throw stillFull(voter, quotaText(quota), withoutRoom.has(voter.member.id) ? room : "");
-        }
+      const full = voters.find(lacksRoom);
+      if (full) {
+        if (planLate(wouldShrink)) return;
+        const room = ". First free space on its disk, so that the defragmentation fits";
+        const gaps =
+          ". If `etcdctl space` shows far less than that size, its pages have gaps, which `etcdctl defrag` closes";
+        const isLeft = !late && skipped.some(({ member }) => member.id === full.member.id);
+        throw stillFull(full, quotaText(quotaOf(full)), withoutRoom.has(full.member.id) ? room : isLeft ? gaps : "");
       }
       // Other members may have raised the alarm in the meantime.
       for (const alarm of await spaceAlarms(connected)) {
@@ -175,11 +182,7 @@ async function recover(context: CommandContext): Promise<void> {
       if (warnings.length > 0) return;
       for (const voter of voters) {
         if (await acceptsWrites(connected, voter.endpoint)) continue;
-        const chosen = skipped.splice(0).filter((each) => quotaOf(each) === undefined);
-        if (chosen.length > 0) {
-          late = defragmentSteps(cluster, { chosen, log });
-          return;
-        }
+        if (planLate((each) => quotaOf(each) === undefined)) return;
         const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
         const owner = [...learners, ...voters].find(({ member }) => owners.includes(member.id)) ?? voter;
         throw stillRefuses(owner, await cluster.factsOf(owner));

@@ -1,7 +1,6 @@
 // Checks for damaged or full databases and large values.
 import { humanBytes, percent } from "@etcd-ts/cli";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
-import { FULL_PERCENT } from "../../../cluster/quota.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding } from "../finding.ts";
 import {
@@ -76,7 +75,7 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
 
 /** etcd-ts counts only a part of its free space towards the quota. */
 const COUNTED_METRIC = "etcd_ts_quota_used_bytes";
-const FULL = `size > ${FULL_PERCENT}%`;
+const FULL = "size > 95%";
 const NEARLY_FULL = "size > 80%";
 const MOSTLY_FREE = "free > 200MiB && free > 50%";
 
