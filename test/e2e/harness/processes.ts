@@ -121,6 +121,8 @@ export interface RunOptions {
   cwd?: string;
   stdin?: string | Uint8Array;
   env?: Record<string, string>;
+  /** Interrupts the program once its standard error matches. */
+  interruptAt?: RegExp;
 }
 
 /** Runs a program to its end. Does not throw for a non-zero exit code. */
@@ -140,7 +142,10 @@ export async function runFile(file: string, args: readonly string[], options: Ru
   const out: Buffer[] = [];
   const err: Buffer[] = [];
   child.stdout.on("data", (chunk: Buffer) => out.push(chunk));
-  child.stderr.on("data", (chunk: Buffer) => err.push(chunk));
+  child.stderr.on("data", (chunk: Buffer) => {
+    err.push(chunk);
+    if (options.interruptAt?.test(Buffer.concat(err).toString())) child.kill("SIGINT");
+  });
   // Ignore the error of writing to a program that exits without reading its input.
   child.stdin.on("error", () => {});
   child.stdin.end(options.stdin ?? "");

@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
+import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { followAdvice, runInstalled, serves } from "../harness/advice.ts";
 import { freePort, Member, must, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { type Slot, TestCluster } from "../harness/test-cluster.ts";
@@ -39,7 +40,10 @@ describe.skipIf(!realBin).concurrent("beside etcd", () => {
     const member = await cluster.launch(a);
     await until("it has started", () => member.log.includes("starting a new election"));
     const [save, doctor] = await Promise.all([
-      ctl(a, "snapshot", "save", `${cwd}/none.db`),
+      runInstalled("etcdctl", [`--endpoints=${a.endpoint}`, "snapshot", "save", "none.db"], {
+        cwd,
+        interruptAt: /waiting/,
+      }),
       ctl(a, "doctor", "-w", "json"),
     ]);
     for (const text of [save.stderr, doctor.stdout])
@@ -112,6 +116,21 @@ describe.skipIf(!realBin).concurrent("beside etcd", () => {
         },
       },
     );
+  });
+
+  it("the hints of an offline defragmentation lead to one that works", async () => {
+    await using cluster = await start(1);
+    const [slot] = cluster.slots as [Slot];
+    const hintFor = async (dir: string) =>
+      (await utl(["defrag", `--data-dir=${dir}`], { NO_COLOR: "1" }, [], true)).err.replaceAll(
+        /\betcd[cu]tl(?= )/g,
+        "$&-ts",
+      );
+    const env = { ETCDCTL_ENDPOINTS: slot.endpoint };
+    expect(await followAdvice(await hintFor(slot.dataDir), { env })).toContain("Finished defragmenting");
+    await cluster.kill(slot);
+    const check = () => cluster.restart(slot).then(() => serves(slot));
+    expect(await followAdvice(await hintFor(`${slot.dataDir}/member`), { check })).toContain("finished defragmenting");
   });
 
   it("defrag reaches a member through a forwarded port, and sees what an idle member has just freed", async () => {
