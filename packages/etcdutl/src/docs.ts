@@ -25,6 +25,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
 - With \`-w json\`, a command prints one object; \`export\` and \`history\` print one for each key or change. \`version\`,
   \`check v2store\`, \`help\` and \`completion\` print text. \`get\` also has \`-w yaml\`.
+  \`ls\`, \`snapshot restore\`, \`snapshot save\`, \`defrag\`, \`migrate\` and \`backup\` also have \`-w jsonl\` and \`-w yaml\`.
 - \`--backend\`, or the environment variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
   the default. \`lmdb\` is for etcd-ts only, which then needs no conversion at its first start.
 - After a command that root ran, the files belong to the owner of the data directory: see

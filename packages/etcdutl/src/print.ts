@@ -38,10 +38,22 @@ export function requireFormat({ flags }: CommandContext, supported: ReadonlySet<
   throw new ExitError(BAD_FEATURE, isKnown ? `${format} not supported as output format` : "unsupported output format");
 }
 
-export const isJson = ({ flags }: CommandContext): boolean => flags.string("write-out") === "json";
+/** etcdctl passes `jsonl` and `yaml` on, to commands that refuse no format. */
+const DATA_FORMATS = new Set(["json", "jsonl", "yaml"]);
+let yaml: typeof import("@etcd-ts/kubernetes/yaml") | undefined;
 
-export function printJson({ io }: CommandContext, value: object): void {
-  io.out.write(`${terminalJson(JSON.stringify(value))}\n`);
+/** Loads what the format needs, before a command runs. */
+export async function loadFormat(format: string): Promise<void> {
+  if (format === "yaml") yaml = await import("@etcd-ts/kubernetes/yaml");
+}
+
+/** Returns whether standard output gets only data, through {@link printJson}. */
+export const isJson = ({ flags }: CommandContext): boolean => DATA_FORMATS.has(flags.string("write-out"));
+
+export function printJson({ flags, io }: CommandContext, value: object): void {
+  const json = JSON.stringify(value);
+  if (yaml && flags.string("write-out") === "yaml") io.out.write(terminalJson(yaml.yamlText(JSON.parse(json))));
+  else io.out.write(`${terminalJson(json)}\n`);
 }
 
 export function printAnswer(context: CommandContext, answer: Answer): void {

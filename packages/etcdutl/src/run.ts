@@ -7,6 +7,7 @@ import {
   ExitError,
   explainUnknownCommand,
   FlagError,
+  Flags,
   isCompletionRequest,
   mistakeText,
   openColors,
@@ -26,6 +27,7 @@ import { dataDirAdvice } from "./data-dir-advice.ts";
 import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
+import { loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
@@ -50,6 +52,7 @@ export async function runCli(io: ToolIo): Promise<number> {
   try {
     const { command, rest } = program.resolve(io.argv);
     program.hook("preAction", () => waitForMembers(command, io));
+    program.hook("preAction", () => loadFormat(new Flags(command).string("write-out")));
     // `snapshot save` is deprecated except with --data-dir, which etcd's tool never supported.
     if (command.deprecation !== undefined && !rest.some((word) => /^--(data-dir|from)/.test(word))) {
       io.err.write(`Command "${command.name()}" is deprecated, ${command.deprecation}\n`);
