@@ -92,12 +92,22 @@ it("--replace changes nothing for a damaged snapshot, a neighbouring directory o
   const { folder, file, dir, replace } = await staged((at) => `--wal-dir=${at}/log`);
   const before = tree(folder);
   expect((await replace()).err).toContain("Pass the --wal-dir");
-  for (const near of [folder, `${dir}/member`])
-    expect((await replace(`--data-dir=${near}`)).err).toContain(`but ${dir} has one`);
+  expect((await replace(`--data-dir=${dir}/member`)).err).toContain(`but ${dir} has one`);
   const bytes = fs.readFileSync(file);
   fs.writeFileSync(file, bytes.fill(0, bytes.length - 32));
   expect(await replace(`--wal-dir=${folder}/log`)).toMatchObject({ code: 1, err: expect.stringContaining("sha256") });
   expect(tree(folder)).toEqual(before);
+});
+
+it("--replace takes a directory that holds an unused restore, but not the parent of another member", async () => {
+  const { folder, bare, dir, replace } = await staged();
+  const inParent = (...more: string[]) => replace(`--data-dir=${folder}`, ...TEST, ...more);
+  expect((await inParent("--dry-run")).code).toBe(0);
+  fs.writeFileSync(`${dir}/member/snap/db`, fs.readFileSync(bare).subarray(0, 100));
+  expect((await inParent()).err).toMatch(/one has one: pass that.*create the empty folder/);
+  fs.mkdirSync(`${folder}/member`);
+  expect((await inParent()).code).toBe(0);
+  expect((await verified(`--data-dir=${folder}`)).verdict).toBe("clean");
 });
 
 it.each(["member", "member/wal"])(

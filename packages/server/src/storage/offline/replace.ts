@@ -7,6 +7,7 @@ import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
+import { memberTableOfFile } from "../members/read.ts";
 import { namesIn } from "./fresh-member.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
@@ -33,6 +34,13 @@ function oldMemberOf({ interrupted, paths }: MemberSwap): OldMember | undefined 
   return fs.existsSync(memberDir) ? { memberDir, walDir, database } : undefined;
 }
 
+/** A restore leaves one entry for each member, and the first start adds more. */
+function isUnusedRestore(dataDir: string): boolean {
+  const { backendFile, boltFile } = dataDirPaths(dataDir);
+  const table = memberTableOfFile(fs.existsSync(backendFile) ? backendFile : boltFile);
+  return table !== undefined && table.index === table.members.size;
+}
+
 /** Finds the member, also after an interrupted run. Throws if the directories are not those with which etcd runs. */
 export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | undefined {
   const { dataDir } = dirs;
@@ -43,10 +51,14 @@ export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | unde
   swap.requirePossible();
   const old = oldMemberOf(swap);
   if (!old) {
-    const near = names.includes("snap") ? [".."] : names;
+    const near = names.includes("snap") ? [".."] : names.filter((name) => !isUnusedRestore(path.join(dataDir, name)));
     const meant = near.map((name) => path.join(dataDir, name)).find((dir) => fs.existsSync(dataDirPaths(dir).snapDir));
-    if (meant !== undefined)
-      throw new OfflineError(`${dataDir} has no member, but ${meant} has one: pass that as --data-dir`);
+    if (meant !== undefined) {
+      throw new OfflineError(
+        `${dataDir} has no member, but ${meant} has one: pass that as --data-dir. ` +
+          `If etcd does run with ${dataDir}, first create the empty folder ${swap.paths.memberDir}`,
+      );
+    }
   } else if (dirs.walDir === "" && fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir)) {
     throw new OfflineError(
       `${old.memberDir} has no log, and an old log elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
