@@ -96,12 +96,12 @@ export class BoltFile implements RowStore {
     return this.pageFile.rowCrc(row, previous);
   }
 
-  /** Performs bbolt's integrity check. Returns the problems found, or an empty list. */
+  /** Performs bbolt's integrity check. Returns the problems found, or an empty list. @internal */
   problems(): BoltProblem[] {
     return listProblems(this.#pages);
   }
 
-  /** Returns the texts of {@link problems}. */
+  /** Performs bbolt's integrity check. Returns the texts of the problems found, or an empty list. */
   check(): string[] {
     return this.problems().map(({ text }) => text);
   }

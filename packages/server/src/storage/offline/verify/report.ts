@@ -7,6 +7,8 @@
 export type Severity = "note" | "repairable" | "lost";
 export type Verdict = "clean" | "repairable" | "lost";
 
+type FindingKind = "rebuildable" | "suspect";
+
 export interface Finding {
   readonly severity: Severity;
   readonly path: string;
@@ -14,8 +16,8 @@ export interface Finding {
   readonly problem: string;
   /** Consequence: what is lost, or how to repair it. */
   readonly consequence: string;
-  /** `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. */
-  readonly kind?: "rebuildable" | "suspect";
+  /** `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. @internal */
+  readonly kind?: FindingKind;
 }
 
 export const RESTORE_OR_REMOVE = "restore a snapshot, or remove the member and add it again";
@@ -39,12 +41,10 @@ export const LOST_UNTIL_SALVAGE = "lost in this file: `etcdutl salvage` rebuilds
 const FINDINGS_PER_FILE_MAX = 50;
 
 /** Adds findings about one file or directory. */
-export type FileReport = Readonly<
-  Record<Severity, (problem: string, consequence: string, kind?: Finding["kind"]) => void>
->;
+export type FileReport = Readonly<Record<Severity, (problem: string, consequence: string, kind?: FindingKind) => void>>;
 
 /** Returns a report that gives other advice in place of {@link LOST}. */
-export const withAdvice = (report: FileReport, advice: string, kind?: Finding["kind"]): FileReport => ({
+export const withAdvice = (report: FileReport, advice: string, kind?: FindingKind): FileReport => ({
   ...report,
   lost: (problem, consequence) => report.lost(problem, consequence.replace(LOST, advice), kind),
 });
@@ -56,7 +56,7 @@ export class Report {
   verdict: Verdict = "clean";
 
   on(path: string): FileReport {
-    const adder = (severity: Severity) => (problem: string, consequence: string, kind?: Finding["kind"]) =>
+    const adder = (severity: Severity) => (problem: string, consequence: string, kind?: FindingKind) =>
       this.#add({ severity, path, problem, consequence, ...(kind && { kind }) });
     return { note: adder("note"), repairable: adder("repairable"), lost: adder("lost") };
   }
