@@ -13,6 +13,7 @@ import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import { compareMembers } from "./compare.ts";
+import { findFormerMembers } from "./checks/former-members.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
@@ -98,6 +99,7 @@ export async function examine(
   const comparison = await compareMembers(connected, members, { comparesHashes });
   return {
     members,
+    formerIds: await findFormerMembers(members, connected),
     differences: comparison.differences,
     undecided: comparison.undecided ?? [],
     areHashesEqual: comparison.areHashesEqual ?? false,

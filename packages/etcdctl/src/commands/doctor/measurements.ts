@@ -16,6 +16,8 @@ export interface Examination {
   readonly undecided?: readonly Difference["ids"][];
   /** Whether the hashes of all voters that answer were compared, and are equal. */
   readonly areHashesEqual?: boolean;
+  /** Listed members that the leader's raft node does not have. */
+  readonly formerIds?: readonly bigint[];
   /** The version to which the operator wants to change, such as `3.6`. */
   readonly targetVersion?: string;
   /** What could not be checked, and why. */

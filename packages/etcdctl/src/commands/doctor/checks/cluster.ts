@@ -54,8 +54,9 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
 export const ACTIVE_PEERS = "etcd_network_active_peers";
 
 /** Finds members that do not answer, or have never started. */
-export const checkConnections = ({ members }: Examination): readonly Finding[] =>
+export const checkConnections = ({ members, formerIds = [] }: Examination): readonly Finding[] =>
   members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
+    if (formerIds.includes(id ?? 0n)) return [];
     const finding = { step: "connection", severity: "problem", member: name } as const;
     if (endpoint === undefined) {
       const start = "added, but never started: start it with --initial-cluster-state existing";

@@ -15,6 +15,7 @@ import {
 import { checkData } from "./data.ts";
 import { checkDisk } from "./disk.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
+import { checkFormerMembers } from "./former-members.ts";
 import { checkPeerLinks } from "./peer-links.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
@@ -26,6 +27,7 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkListing,
   checkPeerUrls,
   checkPeerLinks,
+  checkFormerMembers,
   checkAlarms,
   checkData,
   checkDamage,
