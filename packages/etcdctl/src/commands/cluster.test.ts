@@ -58,6 +58,7 @@ test("lease keep-alive prints renewals and the expiry", async () => {
   expect({ out, exit }).toEqual({ out: `${line}${line}lease 000000000000001f expired or revoked.\n`, exit: 0 });
   const asYaml = await etcdctl(["lease", "keep-alive", "1f", "-w", "yaml"], { keepAlive });
   expect(asYaml.out.split("---\n")).toHaveLength(2);
+  expect((await etcdctl(["lease", "keep-alive", "1f", "-w", "table"], { keepAlive: () => [] })).out).toBe("");
 });
 
 test("member list --consistency=s sends a serializable request", async () => {

@@ -99,5 +99,5 @@ const leaseKeepAlive = () =>
       } catch (error) {
         throw exitWith(BAD_CONNECTION, error);
       }
-      printer.note(`lease ${hex16(id)} expired or revoked.\n`);
+      if (!printer.isTable) printer.note(`lease ${hex16(id)} expired or revoked.\n`);
     });
