@@ -21,6 +21,8 @@ export interface Finding {
   readonly advice: string;
   /** Set with the step `time-out`. */
   readonly silence?: Silence;
+  /** Set with the step `tls`, if the server wants a client certificate, or another one. */
+  readonly isClientRefused?: boolean;
 }
 
 /** What an open port that answers no call does with the HTTP/2 preface: it accepts, ignores or rejects it. */
@@ -124,6 +126,10 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
   const silent = (silence: Silence): Finding => ({ endpoint, step: "time-out", silence, ...SILENCES[silence] });
+  const refused = (reaction: string): Finding => ({
+    ...found("tls", ...refusedClient(options.tls, reaction)),
+    isClientRefused: true,
+  });
   const orRepair = async (otherwise: Finding): Promise<Finding> => {
     const state = await repairState(endpoint, options.tls);
     return state ? found("repair", state, "use another member") : otherwise;
@@ -149,11 +155,10 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
         const secure = await handshake(socket, host, clientTlsOf(options.tls));
         reply = await greetingOf(secure);
         if (reply === "none") reply = await replyToPreface(secure);
-        else if (reply === "closed")
-          return await orRepair(found("tls", ...refusedClient(options.tls, "closes the connection")));
+        else if (reply === "closed") return await orRepair(refused("closes the connection"));
       } catch (error) {
         const alert = CLIENT_ALERT.exec((error as Error).message)?.[1];
-        if (alert) return found("tls", ...refusedClient(options.tls, `answers "${alert}"`));
+        if (alert) return refused(`answers "${alert}"`);
         const plain = await connectTo(where).then(replyToPreface, () => "none");
         if (plain === "none" && reason(error) === "no answer") return silent("not serving");
         return plain === "settings" || plain === "other"

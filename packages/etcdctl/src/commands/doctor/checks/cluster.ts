@@ -126,10 +126,10 @@ export function checkListing({ members }: Examination): readonly Finding[] {
   return [{ ...finding, severity: "problem", text: `member ${lost.join(", ")} is not connected; ${text}`, source }];
 }
 
-function nextOf({ step, problem }: Outage, name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
+function nextOf({ step, isClientRefused }: Outage, name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
   const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");
   if (step === "dns") return { next: shellCommand(["getent", "hosts", host.replace(/:\d+$/, "")]) };
-  if (step === "tls" && problem.includes("client certificate")) return { next: "etcdctl doctor --cert CERT --key KEY" };
+  if (isClientRefused) return { next: "etcdctl doctor --cert CERT --key KEY" };
   if (step === "tls") return { next: shellCommand(["curl", "-v", `https://${host}/health`]) };
   return { next: "systemctl status etcd", nextOn: name };
 }
