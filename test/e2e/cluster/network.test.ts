@@ -1,6 +1,7 @@
 /** Tests the programs on networks other than IPv4 loopback with one self-signed CA. Everything stays on loopback. */
 import { once } from "node:events";
 import fs from "node:fs";
+import https from "node:https";
 import net from "node:net";
 import os from "node:os";
 import path from "node:path";
@@ -131,7 +132,11 @@ it("a new member neither waits for silent members nor keeps those waiting that a
   const member = await Member.launch({ dataDir: path.join(folder.path, "d"), flags });
   onTestFinished(() => member.kill());
   await once(silent, "connection");
-  await once(net.connect(peerPort, "127.0.0.1").resume(), "close");
+  const [cert, key] = ["cert", "key"].map((name) => fs.readFileSync(path.join(folder.path, name)));
+  const request = https.get(`${url}/members`, { cert, key, rejectUnauthorized: false, agent: false });
+  const [response] = await once(request, "response");
+  // 503 while it starts, and 200 if it has given up on the silent members meanwhile.
+  expect([503, 200]).toContain(response.resume().statusCode);
   await until("it serves peers", () => member.log.includes("serving peer traffic"), 30_000);
   expect(asked.length).toBeGreaterThanOrEqual(2);
 });
