@@ -5,8 +5,9 @@ import { type Client, connect } from "@etcd-ts/client";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { DEFINITION, definition, object, terminating } from "../../../packages/etcdctl/src/testing/kubernetes.ts";
-import { Backup, storedRevision, tools } from "../backup/harness.ts";
-import { Member, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { Backup, storedRevision } from "../backup/harness.ts";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
+import { Member, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const folder = temporaryFolder("deletions");
 const at = (name: string) => path.join(folder.path, name);
@@ -22,11 +23,13 @@ interface Entry {
   keys: { key: string; state: string }[];
 }
 
-const ctl = (...words: string[]) => run("etcdctl", words, { bin: tools, env });
+const ctl = (...words: string[]) => runInstalled("etcdctl", words, { env });
 const entries = async (...words: string[]): Promise<Entry[]> =>
   JSON.parse((await ctl("deletions", "-w", "json", ...words)).stdout).deletions;
-const revert = ({ command }: Entry, ...more: string[]) =>
-  ctl(...command.split(" ").slice(command.split(" ").indexOf("revert")), ...more);
+/** Returns the standard output, and then the standard error. */
+const revert = ({ command }: Entry, more = "", exitCode = 0) =>
+  followAdvice([`${command} ${more}`], { env, exitCodes: [exitCode] });
+const STDOUT_ONLY = "2> /dev/null";
 const revision = async (): Promise<number> => (await client.kv.get("none")).header!.revision;
 
 async function state(): Promise<Record<string, string>> {
@@ -108,8 +111,7 @@ it("all sources list exactly the accidents, and reverting one changes no other k
   for (const index of [1, 2, 0, 3]) {
     const entry = found[index % sources.length]![index]!;
     const before = await state();
-    const { code, stderr } = await revert(entry);
-    expect([code, stderr]).toEqual([0, expect.stringContaining(`${entry.keys.length} restored`)]);
+    expect(await revert(entry, "> /dev/null")).toContain(`${entry.keys.length} restored`);
     const changed = Object.entries(await state()).filter(([key, value]) => before[key] !== value);
     expect(changed.map(([key, value]) => [key, value.split(" ")[0]])).toEqual(
       entry.keys.map(({ key }) => [key, values.get(key)]),
@@ -117,7 +119,7 @@ it("all sources list exactly the accidents, and reverting one changes no other k
     expect(await state()).toMatchObject(before);
   }
   expect(await entries()).toEqual([]);
-  expect(await revert(found[0]![0]!)).toMatchObject({ code: 0, stdout: "0 keys put, 0 keys deleted\n" });
+  expect(await revert(found[0]![0]!, STDOUT_ONLY)).toBe("0 keys put, 0 keys deleted\n");
 });
 
 it("a key that was made again is left alone until --replace names it", async () => {
@@ -126,9 +128,9 @@ it("a key that was made again is left alone until --replace names it", async () 
   await client.put("/app/a", "default");
   const [entry] = await entries("/app/");
   expect(entry!.keys.map(({ state }) => state)).toEqual(["replaced", "missing"]);
-  expect(await revert(entry!)).toMatchObject({ code: 1, stderr: expect.stringContaining("with --replace=/app/a") });
+  expect(await revert(entry!, "> /dev/null", 1)).toContain("with --replace=/app/a");
   expect(await client.get("/app/a").string()).toBe("default");
-  expect((await revert(entry!, "--replace=/app/a")).code).toBe(0);
+  await revert(entry!, "--replace=/app/a");
   expect(await client.get("/app/a").string()).toBe("old");
 });
 
@@ -156,8 +158,9 @@ it("a running backup logs a mass deletion with the command that lists it", async
   const { header } = await client.kv.delete("/many/", { prefix: true });
   await other.logs("mass deletion: 40 keys");
   expect(storedRevision(at("second"))).toBe(header!.revision);
-  const [, words = ""] = /run: etcdctl.* deletions (.*)/.exec(other.log) ?? [];
-  expect(await entries(...words.split(" "))).toMatchObject([{ summary: "40 keys under /many/" }]);
+  // The backup runs under the stock name.
+  const listed = await followAdvice(other.log, { env, values: { "etcdctl ": `${STDOUT_ONLY} etcdctl-ts -w json ` } });
+  expect(JSON.parse(listed).deletions).toMatchObject([{ summary: "40 keys under /many/" }]);
 });
 
 it.for([
@@ -182,11 +185,7 @@ it.for([
     for (const key of [second, root]) await client.delete(key);
 
     const [entry] = await entries("/registry/", `--from=${at("middle.db")}`);
-    expect(await revert(entry!)).toMatchObject({
-      code: 0,
-      stdout: "3 keys put, 0 keys deleted\n",
-      stderr: expect.stringContaining("3 restored"),
-    });
+    expect(await revert(entry!)).toMatch(/^3 keys put, 0 keys deleted\n.*3 restored/s);
     expect(await entries("/registry/")).toEqual([]);
   },
 );
@@ -209,7 +208,7 @@ it("a backup shows what was lost in its gap, and what has been replaced since", 
   const [later, lost, early] = await list();
   expect([later?.summary, lost?.summary]).toEqual(["key /gap/lost/later", "2 keys under /gap/lost/"]);
   expect(early?.keys).toEqual([{ key: "/gap/early/a", state: "replaced" }]);
-  expect(await revert(lost!)).toMatchObject({ code: 0, stdout: "2 keys put, 0 keys deleted\n" });
+  expect(await revert(lost!, STDOUT_ONLY)).toBe("2 keys put, 0 keys deleted\n");
   expect(await list()).toEqual([later, early]);
 });
 
@@ -228,6 +227,6 @@ it("an object that began to terminate in a gap is listed until that is taken bac
   const list = async () => (await entries(`--from=${at("held")}`)).filter(({ keys }) => keys[0]?.key === key);
   const [held] = await list();
   expect(held?.keys).toEqual([{ key, state: "terminating" }]);
-  expect(await revert(held!)).toMatchObject({ code: 0 });
+  await revert(held!);
   expect(await list()).toEqual([]);
 });

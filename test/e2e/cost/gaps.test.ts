@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { expect, it } from "vitest";
+import { followAdvice } from "../harness/advice.ts";
 import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { hasScript, Terminal } from "../harness/terminal.ts";
 import { runCounted } from "./meter.ts";
@@ -56,8 +57,9 @@ it.skipIf(process.platform !== "linux")("deletions lists old losses, and reads n
     const terminal = new Terminal([path.join(ourBin, "etcdctl"), ...list.split(" ")], options.env);
     await terminal.waitFor("Compared its end");
     expect([await terminal.end(), idsIn(terminal.shown)]).toEqual([0, [late]]);
-    const [, search = ""] = /1 older gap .* run: \S+ (.*)/.exec(terminal.shown) ?? [];
-    expect(idsIn((await ctl(search)).stdout)).toEqual([late, early]);
+    const [advice = ""] = /1 older gap .*/.exec(terminal.shown) ?? [];
+    const values = { "etcdctl ": "2> /dev/null etcdctl-ts " };
+    expect(idsIn(await followAdvice(advice, { ...options, values }))).toEqual([late, early]);
   }
   expect((await ctl(revert)).code).toBe(0);
   expect(await client.get("/late/key").string()).toBe("value");

@@ -7,8 +7,9 @@ import fs from "node:fs";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { Backup, tools } from "../backup/harness.ts";
-import { Member, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { Backup } from "../backup/harness.ts";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
+import { Member, realBin, temporaryFolder, until } from "../harness/processes.ts";
 import { ControlPlane, hasHelm, hasKubernetes } from "./control-plane.ts";
 
 const definition = (kind: string, scope: string) => ({
@@ -67,7 +68,7 @@ describe.skipIf(!realBin || !hasKubernetes || !hasHelm)(
         ["apply", "--server-side", "--validate=false", "-f", "-"],
         JSON.stringify({ apiVersion: "v1", kind: "List", items }),
       );
-    const ctl = (...words: string[]) => run("etcdctl", words, { bin: tools, env });
+    const ctl = (...words: string[]) => runInstalled("etcdctl", words, { env });
     const ownedBy = async (kind: string, name: string) => {
       const uid = await kubectl(`get ${kind} ${name} -n certs -o jsonpath={.metadata.uid}`);
       return { ownerReferences: [{ apiVersion: "example.com/v1", kind, name, uid }] };
@@ -101,13 +102,12 @@ describe.skipIf(!realBin || !hasKubernetes || !hasHelm)(
     async function undo(summary: RegExp, ...flags: string[]): Promise<void> {
       await moreTraffic(1);
       const { stdout } = await ctl("deletions", ...flags);
-      const [title, command = "", ...others] = stdout.trim().split("\n");
+      const [title, _command, ...others] = stdout.trim().split("\n");
       expect([title, others], stdout).toEqual([expect.stringMatching(summary), []]);
-      const { code, stderr } = await ctl(...command.trim().split(" ").slice(1));
-      expect(code, stderr).toBe(0);
+      const output = await followAdvice(stdout, { env });
       // The deletion of a Lease is routine, so the probe makes no entry.
       await plane.garbageIsCollected("coordination.k8s.io/v1", "Lease");
-      for (const [namespace, lines] of restored) expect(await objects(namespace), stderr).toEqual(lines);
+      for (const [namespace, lines] of restored) expect(await objects(namespace), output).toEqual(lines);
       expect((await ctl("deletions")).stdout).toBe("");
     }
 
