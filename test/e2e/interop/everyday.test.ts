@@ -17,7 +17,7 @@ async function adviceOfDoctor(slot: Slot, text: RegExp): Promise<{ member: strin
   return findings.filter((each: { text: string }) => text.test(each.text));
 }
 
-describe.skipIf(!realBin).concurrent("beside etcd", () => {
+describe.skipIf(!realBin)("beside etcd", () => {
   it("a save names a lost quorum, and its advice leads to a cluster that serves", async () => {
     await using cluster = await start(2);
     const [a, b] = cluster.slots as [Slot, Slot];
@@ -74,8 +74,10 @@ describe.skipIf(!realBin).concurrent("beside etcd", () => {
       slot.flags = [...slot.flags, `--listen-peer-urls=${urls.get(slot.name)}`];
       await cluster.restart(slot);
     }
-    const found = (await unreached()).filter(({ member }) => urls.has(member));
-    expect(found).toHaveLength(2);
+    const found = await until("doctor names both members", async () => {
+      const moved = (await unreached()).filter(({ member }) => urls.has(member));
+      return moved.length === 2 && moved;
+    });
     for (const { member, command } of found) {
       await followAdvice([command], { values: { PEER_URL: urls.get(member)! }, check: () => serves(leader) });
     }
