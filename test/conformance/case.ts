@@ -86,7 +86,9 @@ export type Step = (
   | { readonly close: string }
   | (Comparison & { readonly signal: string; readonly sig: NodeJS.Signals })
   | (Comparison & { readonly finish: string })
-  // Milliseconds, for states that etcd's tools cannot see, and to show that nothing more is printed.
+  // Waits for a metric of the first member.
+  | { readonly metric: string; readonly is: number }
+  // Milliseconds, for a rule of etcd that depends on the time alone.
   | { readonly sleep: number }
 ) & {
   /** Marks a step that depends on etcd's own database file, or on its panics. */
@@ -115,6 +117,10 @@ export interface Case extends Comparison {
   readonly setup?: readonly (Step | string)[];
   readonly steps: readonly (Step | string)[];
 }
+
+/** Returns whether a case waits for timeouts, for the end of a lease or for elections. Those need an idle machine. */
+export const dependsOnTime = ({ cluster, steps }: Case): boolean =>
+  cluster?.members === 3 || /timeout=(?:\d+ms|[12]s)|lease grant \d"/.test(JSON.stringify(steps));
 
 export const readCases = (): Case[] =>
   fs.readdirSync(path.join(TESTDATA, "cases")).map((file) => ({

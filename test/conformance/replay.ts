@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { freePort, type Program, temporaryFolder, until } from "../e2e/harness/processes.ts";
+import { freePort, httpGet, type Program, temporaryFolder, until } from "../e2e/harness/processes.ts";
 import { type Case, type CommandStep, type Comparison, type FileStep, type Step, TESTDATA } from "./case.ts";
 import { labelOf, RunningCommand, wordsOf } from "./command.ts";
 import { applyRules, normalize } from "./normalize.ts";
@@ -104,6 +104,9 @@ class Replay implements AsyncDisposable {
       const [command, pattern] = [this.#named(step.wait), new RegExp(expand(step.for), "gm")];
       const count = () => command.output("stdout").toString().match(pattern)?.length ?? 0;
       await until(`${labelOf(command.step)} prints ${step.for}`, () => count() >= (step.times ?? 1));
+    } else if ("metric" in step) {
+      const line = `${step.metric} ${step.is}`;
+      await until(line, async () => (await httpGet(`${this.#variables.get("url")}/metrics`)).includes(`\n${line}\n`));
     } else if ("write" in step) this.#named(step.write).child.stdin?.write(expand(step.text));
     else if ("close" in step) this.#named(step.close).child.stdin?.end();
     else if ("sleep" in step) await delay(step.sleep);
