@@ -2,18 +2,21 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
-import { LONG_E2E, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
+import { LONG_E2E, LONG_UNIT, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
 
 // No test may reach the cluster of the developer's current etcdctl context.
 process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
+// Node 20 parses these certificates at each start. Only npm needs them, and gets them from `registryEnvironment()`.
+process.env["REGISTRY_CA_CERTS"] ||= process.env["NODE_EXTRA_CA_CERTS"] ?? "";
+delete process.env["NODE_EXTRA_CA_CERTS"];
 
 /** scripts/test.mjs sets the level. Without one, `vitest FILE` finds every test. */
 const level = process.env["ETCD_TS_LEVEL"] ?? "";
 const E2E: Readonly<Record<string, readonly string[]>> = { quick: QUICK_E2E, long: LONG_E2E };
-const CONFORMANCE: Readonly<Record<string, string>> = { all: "ours", long: "with-etcd" };
+const CONFORMANCE: Readonly<Record<string, string>> = { all: "ours", long: "{timeouts,with-etcd}" };
 
 const UNIT = ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"];
 const fromRoot = (name: string): string => path.join(import.meta.dirname, name);
@@ -39,7 +42,7 @@ export default defineConfig({
       project({
         name: "unit",
         include: UNIT,
-        exclude: [...defaultExclude, ...MOCKING, ...SLOW_UNIT],
+        exclude: [...defaultExclude, ...MOCKING, ...SLOW_UNIT, ...LONG_UNIT],
         // Importing the sources anew for each file takes longer than most files' tests.
         isolate: false,
         setupFiles: ["./test/seed.ts", "./test/shared-process.ts"],
@@ -47,7 +50,7 @@ export default defineConfig({
       }),
       project({
         name: "unit-isolated",
-        include: [...MOCKING, ...SLOW_UNIT],
+        include: level === "long" ? [...LONG_UNIT] : [...MOCKING, ...SLOW_UNIT, ...(level ? [] : LONG_UNIT)],
         exclude: [...defaultExclude, ...(level === "quick" ? SLOW_UNIT : [])],
         testTimeout: 120_000,
       }),
@@ -55,6 +58,7 @@ export default defineConfig({
         name: "e2e",
         include: [...(E2E[level] ?? ["test/{e2e,promises}/**/*.test.ts"])],
         exclude: [...defaultExclude, ...(level === "all" ? LONG_E2E : [])],
+        setupFiles: ["./test/seed.ts", "./test/e2e/harness/end-members.ts"],
         testTimeout: 300_000,
         hookTimeout: 120_000,
       }),

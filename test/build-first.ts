@@ -1,12 +1,15 @@
 /** Worker threads and end-to-end tests run the bundles in dist/, so they are brought up to date before any test. */
 import { spawnSync } from "node:child_process";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
+import { repoRoot } from "./e2e/harness/processes.ts";
+import { registryEnvironment } from "./e2e/harness/tarballs.ts";
 
 export default function setup(): void {
   // Saves a second for tests that need no bundle.
   if (process.env["ETCD_TS_SKIP_BUILD"] === "1") return;
-  const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
-  const { status } = spawnSync(process.execPath, [path.join(root, "scripts", "ensure.mjs")], { stdio: "inherit" });
+  const { status } = spawnSync(process.execPath, [path.join(repoRoot, "scripts", "ensure.mjs")], {
+    env: registryEnvironment(),
+    stdio: "inherit",
+  });
   if (status !== 0) throw new Error("the build failed");
 }

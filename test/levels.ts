@@ -8,21 +8,35 @@ export const QUICK_E2E: readonly string[] = [
 
 /** Each takes more than five seconds. */
 export const SLOW_UNIT: readonly string[] = [
-  "packages/client/src/{failover,tls}.test.ts",
+  "packages/client/src/{failover,net/trust,range-pages,tls}.test.ts",
   "packages/etcd-ts/src/*.test.ts",
-  "packages/etcdutl/src/{directories,input/input,commands/snapshot/restore-all}.test.ts",
-  "packages/server/src/{boot,boot.cluster,auth/auth.model,raft/sim/sim,transport/transport}.test.ts",
-  "packages/server/src/storage/{backend/backend,bolt/bolt}.test.ts",
-  "packages/server/src/storage/offline/{faults,offline,properties}.test.ts",
+  "packages/etcdctl/src/commands/{deletions/kubernetes,revert/rescue,revert/verdict}.test.ts",
+  "packages/etcdutl/src/{directories,etcdutl,input/input,snapshot-input}.test.ts",
+  "packages/etcdutl/src/commands/{inspect,snapshot/restore-all,snapshot/restore-replace}.test.ts",
+  "packages/server/src/{boot,boot.cluster,boot.snapshot,mvcc/store.model,rpc/tls,transport/transport}.test.ts",
+  "packages/server/src/{auth/auth.model,raft/sim/sim}.test.ts",
+  "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,wal/wal}.test.ts",
+  "packages/server/src/storage/offline/{faults.other-commands,inspect,offline}.test.ts",
+  "packages/sources/src/browse.test.ts",
 ];
 
-/** Only `--long` runs these: random load and faults over many rounds, and further combinations of programs. */
+/** Only `--long` runs these, and those of {@link LONG_E2E}. docs/internals/testing.md lists both. */
+export const LONG_UNIT: readonly string[] = [
+  "packages/server/src/storage/offline/{faults.variants,properties}.test.ts",
+];
+
+/** Random load and faults over many rounds, further combinations of programs, and slow tests beside the main jobs. */
 export const LONG_E2E: readonly string[] = [
-  "test/e2e/backup/{model,year}.test.ts",
+  "test/e2e/backup/{model,stores,year}.test.ts",
+  "test/e2e/cli/{from,json-output,slow-link,slow-reader,ui,ui-edit,ui-time}.test.ts",
   "test/e2e/client/long-waits.test.ts",
-  "test/e2e/cluster/{audit,auto-defrag,cluster,corruption,damage,lagging}.test.ts",
-  "test/e2e/interop/{apply-rules,churn,main-job-other-tools,mixed,mixed-versions,upgrade}.test.ts",
-  "test/e2e/kubernetes/{deletions,rescue}.test.ts",
-  "test/e2e/power/power.test.ts",
-  "test/e2e/server/{failpoints,hostile-content,long-writes,overload,torment}.test.ts",
+  "test/e2e/cluster/{audit,auto-defrag,cluster,corruption,damage,lagging,robustness,short-disk}.test.ts",
+  "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls}.test.ts",
+  "test/e2e/interop/{apply-rules,certificates,churn,mixed,mixed-versions,releases,surface-real,upgrade}.test.ts",
+  "test/e2e/interop/{doctor-advice-looks,main-job-other-tools}.test.ts",
+  "test/e2e/kubernetes/{deletions,manifest,rescue,salvage}.test.ts",
+  "test/e2e/power/*.test.ts",
+  "test/e2e/salvage/properties.test.ts",
+  "test/e2e/server/{crash,failpoints,full-disk,hostile-connections,hostile-content,long-writes,overload,torment}.test.ts",
+  "test/e2e/server/{alerts,announced,grpc-proxy,stalled-outputs,tracing}.test.ts",
 ];

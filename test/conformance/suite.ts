@@ -4,7 +4,7 @@ import path from "node:path";
 import { beforeAll, it } from "vitest";
 import { makeAuthority } from "../../packages/client/src/testing/certificates.ts";
 import { ourBin, recordedBin, temporaryFolder } from "../e2e/harness/processes.ts";
-import { readCases, TESTDATA } from "./case.ts";
+import { type Case, readCases, TESTDATA } from "./case.ts";
 import { type Programs, replay, withoutRealSteps } from "./replay.ts";
 
 async function writeCertificates(folder: string): Promise<void> {
@@ -21,8 +21,7 @@ async function writeCertificates(folder: string): Promise<void> {
   for (const [name, { key }] of Object.entries(pairs)) fs.writeFileSync(path.join(folder, `${name}.key`), key);
 }
 
-/** @param only selects cases by name */
-export function conformanceTests(programs: Programs, only = /./): void {
+export function conformanceTests(programs: Programs, isChosen: (each: Case) => boolean = () => true): void {
   const hasRealSteps = programs.etcd !== ourBin;
   const isRecording = process.env["UPDATE_GOLDEN"] && Object.values(programs).every((bin) => bin === recordedBin);
   let certs: string;
@@ -32,7 +31,7 @@ export function conformanceTests(programs: Programs, only = /./): void {
     await writeCertificates(certs);
     return () => folder[Symbol.dispose]();
   });
-  for (const each of readCases().filter(({ name }) => only.test(name))) {
+  for (const each of readCases().filter(isChosen)) {
     it.concurrent(`${each.name}: ${each.about}`, async ({ expect }) => {
       const file = path.join(TESTDATA, "golden", `${each.name}.txt`);
       const actual = await replay(each, { programs, certs, hasRealSteps });

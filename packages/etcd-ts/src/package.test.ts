@@ -13,7 +13,7 @@ import os from "node:os";
 import path from "node:path";
 import { rolldown } from "rolldown";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
-import { tarballsIn } from "../../../test/e2e/harness/tarballs.ts";
+import { registryEnvironment, tarballsIn } from "../../../test/e2e/harness/tarballs.ts";
 import { reservePorts } from "./ports.ts";
 
 /** Timeout for every wait, long enough for a busy machine. */
@@ -27,7 +27,14 @@ const temporary = path.join(folder, "temporary");
 const children: ChildProcess[] = [];
 
 function run(command: string, args: readonly string[], cwd = project): string {
-  return execFileSync(command, args, { cwd, encoding: "utf8", stdio: "pipe", shell: process.platform === "win32" });
+  const env = command === "npm" ? registryEnvironment() : process.env;
+  return execFileSync(command, args, {
+    cwd,
+    env,
+    encoding: "utf8",
+    stdio: "pipe",
+    shell: process.platform === "win32",
+  });
 }
 
 const node = (...args: string[]) => run(process.execPath, args);

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
 import { Output } from "../harness/output.ts";
-import { must, repoRoot, run, until } from "../harness/processes.ts";
+import { must, repoRoot, run, until, SHARED_CACHE } from "../harness/processes.ts";
 
 /** The backup commands are always ours, whichever server is tested. */
 export const tools = path.join(repoRoot, "bin");
@@ -25,7 +25,7 @@ export class Backup implements AsyncDisposable {
 
   constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}, bin = tools) {
     this.process = spawn(path.join(bin, "etcdctl"), ["backup", "run", ...args], {
-      env: { PATH: process.env["PATH"], ...env },
+      env: { PATH: process.env["PATH"], ...SHARED_CACHE, ...env },
     });
     this.#output = new Output(this.process.stderr);
     this.#exit = once(this.process, "close");

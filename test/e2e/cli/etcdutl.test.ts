@@ -42,7 +42,7 @@ async function raiseNoSpace(member: Member, bin: string): Promise<void> {
   const ctl = (...args: string[]) => run("etcdctl", ["--endpoints", member.endpoint, ...args], { bin, env: PATIENCE });
   for (let i = 0; i < 40; i++) {
     const { code, stderr } = await run("etcdctl", ["--endpoints", member.endpoint, "put", `big-${i}`], {
-      bin: ourBin,
+      bin,
       env: PATIENCE,
       stdin: "x".repeat(1_000_000),
     });
@@ -56,7 +56,8 @@ async function raiseNoSpace(member: Member, bin: string): Promise<void> {
 
 /** Returns everything that a client can read, and the hash of the keys. */
 async function seen(member: Member): Promise<string> {
-  const bin = ourBin;
+  // It starts faster than ours.
+  const bin = realBin as string;
   const ctl = (...args: string[]) => must("etcdctl", ["--endpoints", member.endpoint, ...args], { bin, env: PATIENCE });
   const parts: string[] = [`hash ${await hashKv(member, bin)}`];
   for (const revision of [0, 16, 20, 25, 30]) {
@@ -224,7 +225,10 @@ describe("a member's data", () => {
       const snapDir = path.join(dataDir, "member", "snap");
       const [ours, theirs] = [path.join(snapDir, "db.lmdb"), path.join(snapDir, "db")];
       const put = (member: Member, i: number) =>
-        must("etcdctl", ["--endpoints", member.endpoint, "put", `key-${i}`, `value ${i}`], { env: PATIENCE });
+        must("etcdctl", ["--endpoints", member.endpoint, "put", `key-${i}`, `value ${i}`], {
+          bin: real,
+          env: PATIENCE,
+        });
       {
         await using member = await Member.start({ dataDir });
         for (let i = 0; i < 5; i++) await put(member, i);

@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { Authority } from "../harness/certificates.ts";
 import { onFreePorts, runScript } from "../harness/doc-blocks.ts";
-import { ourBin, realBin, repoRoot } from "../harness/processes.ts";
+import { ourBin, realBin, repoRoot, SHARED_CACHE } from "../harness/processes.ts";
 import { stagePage } from "./stage.ts";
 
 const manifest = fs.readFileSync(path.join(repoRoot, "test/e2e/testdata/kubeadm-etcd.yaml"), "utf8");
@@ -19,7 +19,7 @@ it.skipIf(!realBin)(
       const authority = await Authority.create(pki);
       for (const name of ["server", "peer", "healthcheck-client"]) await authority.issue(name, name);
       const local = script.replace("@manifest\n", () => manifest).replaceAll("/opt/etcd-ts/bin", ourBin);
-      const env = { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: folder, ETCD_REAL_BIN: realBin };
+      const env = { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: folder, ...SHARED_CACHE, ETCD_REAL_BIN: realBin };
       return { script: await onFreePorts(local), env };
     });
     expect(output).toMatch(/exit code 0$/);

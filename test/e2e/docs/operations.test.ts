@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "../harness/doc-blocks.ts";
-import { ourBin, repoRoot } from "../harness/processes.ts";
+import { ourBin, repoRoot, SHARED_CACHE } from "../harness/processes.ts";
 import { shapeOf, stagePage } from "./stage.ts";
 
 const folder = "docs/operating";
@@ -16,7 +16,7 @@ it.each(pages)(`all command blocks of ${folder}/%s work as described`, async (pa
   const { script, outputs, shownLines } = stagePage(page);
   const output = await runScript(async (home) => ({
     script: await onFreePorts(script),
-    env: { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: home },
+    env: { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: home, ...SHARED_CACHE },
   }));
   expect(output).toMatch(/exit code 0$/);
   expect(outputs.length).toBeGreaterThan(0);

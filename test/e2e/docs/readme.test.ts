@@ -5,7 +5,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, runScript } from "../harness/doc-blocks.ts";
 import { freePort, repoRoot } from "../harness/processes.ts";
-import { tarballsIn } from "../harness/tarballs.ts";
+import { registryEnvironment, tarballsIn } from "../harness/tarballs.ts";
 
 /**
  * Simulates the reader's second terminal: the server running there gets Ctrl-C before the next one starts. Job control
@@ -23,7 +23,7 @@ serve() {
 /** Returns whether `npm install` can work. An empty cache makes npm ask the registry. */
 function hasRegistry(folder: string): boolean {
   const args = ["view", "lmdb", "version", "--fetch-retries=0", "--cache", path.join(folder, "cache")];
-  const { status } = spawnSync("npm", args, { shell: process.platform === "win32" });
+  const { status } = spawnSync("npm", args, { env: registryEnvironment(), shell: process.platform === "win32" });
   if (status !== 0) console.warn("README: `npm install` is skipped, as there is no registry");
   return status === 0;
 }
@@ -35,7 +35,7 @@ async function onFreePorts(): Promise<NodeJS.ProcessEnv> {
     ...[`ETCD_LISTEN_CLIENT_URLS=${client}`, `ETCD_ADVERTISE_CLIENT_URLS=${client}`, `ETCD_LISTEN_PEER_URLS=${peer}`],
     ...[`ETCD_INITIAL_ADVERTISE_PEER_URLS=${peer}`, `ETCD_INITIAL_CLUSTER=default=${peer}`],
   ];
-  return { ...process.env, SETTINGS: settings.join(" "), ETCDCTL_ENDPOINTS: client };
+  return { ...registryEnvironment(), SETTINGS: settings.join(" "), ETCDCTL_ENDPOINTS: client };
 }
 
 it("all shell blocks of README.md work in order", async () => {

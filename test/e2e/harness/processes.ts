@@ -99,6 +99,9 @@ export function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessE
   return { ...Object.fromEntries(kept), ...extra };
 }
 
+/** Lets a program with another HOME, or none, use the cache of bytecode. */
+export const SHARED_CACHE = { XDG_CACHE_HOME: process.env["XDG_CACHE_HOME"] ?? path.join(os.homedir(), ".cache") };
+
 /** `npm test -- --slow-disk` sets this, to expose tests that assume a write or a snapshot is on disk at once. */
 const slowDiskMs = process.env["ETCD_TS_SLOW_DISK_MS"];
 
@@ -180,10 +183,11 @@ export interface MemberOptions {
 
 /** Running servers, to be killed at exit: a test that exceeds its time limit does not stop them itself. */
 const running = new Set<ChildProcess>();
-process.on("exit", () => {
+export function removeLeftovers(): void {
   for (const child of running) child.kill("SIGKILL");
   for (const folder of folders) removeFolder(folder);
-});
+}
+process.on("exit", removeLeftovers);
 
 /** One running server process. */
 export class Member implements AsyncDisposable {

@@ -4,6 +4,12 @@ import fs from "node:fs";
 import path from "node:path";
 import { repoRoot } from "./processes.ts";
 
+/** Returns the variables with which npm reaches its registry. */
+export const registryEnvironment = (): NodeJS.ProcessEnv => ({
+  ...process.env,
+  NODE_EXTRA_CA_CERTS: process.env["REGISTRY_CA_CERTS"] || undefined,
+});
+
 /** Puts the packages into a folder, and returns their files. */
 export function tarballsIn(folder: string): Readonly<Record<"server" | "tools" | "client", string>> {
   const packed = process.env["ETCD_TS_TARBALLS"];

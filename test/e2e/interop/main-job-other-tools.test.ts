@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { it, vi } from "vitest";
 import { ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
+import { archive, installFromDeb, installFromNpm } from "./installs.ts";
 import { mainJob } from "./main-job.ts";
 
-const archive = process.env["ETCD_TS_ARCHIVE"];
 const real = realBin ?? "";
 vi.setConfig({ testTimeout: 600_000 });
 
@@ -13,4 +13,13 @@ it.skipIf(!real || !archive)("the main job works with the archive's tools on etc
   using folder = temporaryFolder("unpacked");
   execFileSync("tar", ["-xzf", `${archive}`, "--strip-components=1", "-C", folder.path]);
   await mainJob({ tools: folder.path, server: real });
+});
+
+it.for([
+  ["npm package", installFromNpm, real],
+  [".deb", installFromDeb, real && archive],
+] as const)("the main job works with the tools of the %s on etcd", async ([, install, canRun], { skip }) => {
+  skip(!canRun);
+  using folder = temporaryFolder("install");
+  await mainJob({ tools: install(folder.path), suffix: "-ts", server: real });
 });

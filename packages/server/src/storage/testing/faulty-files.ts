@@ -45,7 +45,7 @@ export class FaultyFiles implements FileSystem {
     const writeNow = (pieces: readonly Uint8Array[], position: number): number => {
       const bytes = Buffer.concat(pieces);
       // The WAL preallocates by writing zeros, and ignores a failure of that write.
-      const what = `write ${bytes.every((byte) => byte === 0) ? "zeros " : ""}${path}`;
+      const what = `write ${bytes.equals(Buffer.alloc(bytes.length)) ? "zeros " : ""}${path}`;
       if (this.#step(what)) {
         file.writeNow([bytes.subarray(0, bytes.length >>> 1)], position);
         this.#fail(what);

@@ -1,0 +1,8 @@
+import { describe } from "vitest";
+import { ourBin } from "../e2e/harness/processes.ts";
+import { dependsOnTime } from "./case.ts";
+import { conformanceTests } from "./suite.ts";
+
+describe("our tools match the recordings of timeouts and elections on our server", () => {
+  conformanceTests({ etcd: ourBin, etcdctl: ourBin, etcdutl: ourBin }, dependsOnTime);
+});

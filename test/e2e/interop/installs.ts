@@ -1,0 +1,46 @@
+/**
+ * Each way to install only the tools into a folder. Each returns the folder of the programs. The archive of the tools and
+ * the .deb lie beside ETCD_TS_ARCHIVE.
+ */
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { expect } from "vitest";
+import { registryEnvironment, tarballsIn } from "../harness/tarballs.ts";
+
+export const archive = process.env["ETCD_TS_ARCHIVE"];
+
+const exec = (command: string, args: string[], cwd: string) =>
+  execFileSync(command, args, { cwd, env: registryEnvironment(), encoding: "utf8", stdio: "pipe" });
+
+function built(pattern: RegExp): string {
+  const parent = path.dirname(String(archive));
+  return path.join(parent, String(fs.readdirSync(parent).find((name) => pattern.test(name))));
+}
+
+export function installFromNpm(folder: string): string {
+  const prefix = path.join(folder, "prefix");
+  exec("npm", ["install", "--global", "--prefer-offline", "--prefix", prefix, tarballsIn(folder).tools], folder);
+  expect(fs.readdirSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/deploy`)).toContain("etcd-backup.service");
+  return path.join(prefix, "bin");
+}
+
+export function installFromArchive(folder: string): string {
+  exec("tar", ["-xzf", built(/^etcd-ts-tools-v.*-linux-amd64/), "--strip-components=1"], folder);
+  expect(fs.existsSync(path.join(folder, "etcd"))).toBe(false);
+  for (const _ of ["install", "upgrade"]) exec("./install", [path.join(folder, "prefix")], folder);
+  for (const name of ["etcdctl", "etcdutl"]) fs.rmSync(path.join(folder, name));
+  return path.join(folder, "prefix/bin");
+}
+
+export function installFromDeb(folder: string): string {
+  const root = path.join(folder, "root");
+  for (const name of ["info", "updates"]) fs.mkdirSync(path.join(root, "var/lib/dpkg", name), { recursive: true });
+  const options = [`--root=${root}`, `--log=${folder}/log`, "--force-depends,not-root,bad-path"];
+  exec("dpkg", [...options, "--install", built(/_amd64\.deb$/)], folder);
+  const files = exec("find", ["usr", "-type", "f"], root).trim().split("\n");
+  expect(files.filter((file) => !/etcd[cu]tl-ts|etcd-ts-tools/.test(file))).toEqual([]);
+  expect(files).toContain("usr/share/bash-completion/completions/etcdctl-ts");
+  expect(exec("zcat", ["usr/share/man/man1/etcdctl-ts.1.gz"], root)).toContain('.SS "etcdctl\\-ts backup run ');
+  return path.join(root, "usr/bin");
+}
