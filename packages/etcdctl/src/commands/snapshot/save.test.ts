@@ -87,6 +87,14 @@ test("snapshot save --require-leader outlasts an election, and saves if it canno
   });
 });
 
+test("snapshot save checks for a leader before its first write, which may block", async () => {
+  const file = path.join(folder, "s.db");
+  const sizes: number[] = [];
+  const Status = () => ({ leader: BigInt(sizes.push(fs.statSync(`${file}.part`).size) - 1) });
+  const { exit } = await etcdctl(["snapshot", "save", file], { stream, answers: { Status } });
+  expect([exit, sizes]).toEqual([0, [0, 0]]);
+});
+
 test("snapshot save closes its file before it renames it, and reports a failed close", async () => {
   const { closeSync } = fs;
   using _close = vi.spyOn(fs, "closeSync").mockImplementation((descriptor) => {

@@ -102,7 +102,6 @@ async function* download(
 ): AsyncGenerator<Uint8Array> {
   const { flags, io } = context;
   const isRequired = flags.bool("require-leader");
-  let leaderCheck: Promise<void> | undefined;
   const logAsClient = (level: "info" | "warn" | "error", where: string, message: string, fields = {}): void => {
     // On a terminal, the command's own error says the same.
     if (!io.err.isTerminal) writeLog(io, level, `v3/${where}`, message, fields, "client");
@@ -131,18 +130,17 @@ async function* download(
   try {
     const options = hasLimit ? { timeoutMs } : { signal: unreachable.signal };
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
-      if (check.size === 0) reportOpened();
+      const isFirst = check.size === 0;
+      if (isFirst) reportOpened();
       check.update(blob);
-      // The member answers by now. A check that only warns runs beside the download.
-      leaderCheck ??= checkLeader(context, client, { isRequired, signal: unreachable.signal });
-      if (isRequired) await leaderCheck;
+      // The member answers by now. The check ends before the first write, which a slow pipe blocks beyond its timeout.
+      if (isFirst) await checkLeader(context, client, { isRequired, signal: unreachable.signal });
       yield blob;
       if (io.now() - shownMs < PROGRESS_INTERVAL_MS) continue;
       shownMs = io.now();
       const total = check.size + Number(remainingBytes);
       progress.update(`Saving ${bar(check.size, total)}  ${humanBytes(check.size)} of ${humanBytes(total)}`);
     }
-    await leaderCheck;
   } catch (error) {
     // Stop the spinner before writing log lines.
     progress.stop();
