@@ -134,7 +134,8 @@ class CrossCheck {
       for (const keyId of targets[ordinal] as number[]) {
         const row = newest[keyId] as number;
         const isLater = row >= 0 && rows.mainOf(row) >= step.revisions.from;
-        const isSame = put && rows.isPut(row) && rows.digest(row) === digestOf(keyId, sumOfPut(put));
+        const isSame = put ? rows.isPut(row) && rows.digest(row) === digestOf(keyId, sumOfPut(put)) : !rows.isPut(row);
+        if (isSame) this.#isClosed[keyId] = 1;
         if (isLater || isSame || evidence.requests.inheriting.has(keyId)) continue;
         this.#question(step, write, { keyId, ordinal, outcome: true });
       }

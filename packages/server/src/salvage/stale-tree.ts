@@ -54,7 +54,9 @@ export async function contradictionOf(result: Result): Promise<string | undefine
   if (!candidate.tree) return undefined;
   if (base.doubts.hasHiddenHoles) return "its tree lacks keys that the log has written";
   if (orphans.length === 0) return undefined;
-  const isAhead = (timeline.around(lastOfTree)[0]?.index ?? 0) > base.tablesIndex;
+  const [last] = timeline.around(lastOfTree);
+  // A later entry that puts the same value again matches an old row too.
+  const isAhead = last?.revision === lastOfTree && lastOfTree > base.compactRevision && last.index > base.tablesIndex;
   const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
   const isOutside = (row: number): boolean =>
     treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;
