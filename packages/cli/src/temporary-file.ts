@@ -27,7 +27,7 @@ export interface TemporaryFileOptions {
   readonly needsPath?: boolean;
 }
 
-function cannotWrite(error: unknown, folder: string): ExitError {
+export function cannotWriteTemporary(error: unknown, folder: string): ExitError {
   const advice = folder === os.tmpdir() ? "; set TMPDIR to a writable folder with enough free space" : "";
   return new ExitError(ERROR, `cannot write a temporary file in ${folder}: ${errnoText(error)}${advice}`, {
     cause: error,
@@ -36,7 +36,7 @@ function cannotWrite(error: unknown, folder: string): ExitError {
 
 /** Translates a full disk under a temporary file that was written through its descriptor. Returns other errors as is. */
 export const temporaryFileError = (error: unknown, folder: string = os.tmpdir()): unknown =>
-  NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWrite(error, folder) : error;
+  NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWriteTemporary(error, folder) : error;
 
 /** @throws ExitError that names the folder, and TMPDIR if that selects it */
 export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: TemporaryFileOptions = {}): TemporaryFile {
@@ -47,7 +47,7 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
     descriptor = fs.openSync(name, "wx+", 0o600);
     if (!keepsName) fs.unlinkSync(name);
   } catch (error) {
-    throw cannotWrite(error, folder);
+    throw cannotWriteTemporary(error, folder);
   }
   let size = 0;
   const write = (position: number, bytes: Uint8Array): void => {
@@ -56,7 +56,7 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
         done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
       }
     } catch (error) {
-      throw cannotWrite(error, folder);
+      throw cannotWriteTemporary(error, folder);
     }
   };
   return {

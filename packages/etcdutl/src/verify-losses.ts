@@ -17,13 +17,13 @@ type Finding = Verified["findings"][number];
 
 const NAMED_KEYS_MAX = 5;
 
-function lossText({ keys, doubtfulKeys, lostRevisions, lostEntries, doubts }: Salvaged): string {
+function lossText({ keys, doubtfulKeys, lostRevisions, lostEntries, doubts, isLossKnown }: Salvaged): string {
   const names = doubtfulKeys.slice(0, NAMED_KEYS_MAX).map(({ key }) => terminalText(key.subarray(0, 200)));
   const more = doubtfulKeys.length > names.length ? ` and ${doubtfulKeys.length - names.length} more` : "";
   const range = (spans: Salvaged["lostRevisions"]): string =>
     spans[0]?.from === spans.at(-1)?.to ? `${spans[0]?.from}` : `between ${spans[0]?.from} and ${spans.at(-1)?.to}`;
   const losses = [
-    ...(names.length > 0 ? [`the keys ${names.join(", ")}${more}`] : []),
+    ...(names.length > 0 ? [`the keys ${names.join(", ")}${more}${isLossKnown ? "" : ", and possibly others"}`] : []),
     ...(lostRevisions.length > 0 ? [`the keys of revisions ${range(lostRevisions)}`] : []),
     ...(lostEntries.length > 0 ? [`the writes of log entries ${range(lostEntries)}`] : []),
   ];

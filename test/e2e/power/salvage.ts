@@ -98,10 +98,20 @@ async function afterCut(
     if (code !== 0 && code !== 20) return [`${state}: salvage has ended with ${code}: ${stderr}`];
     if (code === 0) tally.complete++;
     await must("etcdutl", ["snapshot", "restore", output, "--data-dir", path.join(work, state)], { bin });
-    const { revision, doubtfulKeys } = JSON.parse(stdout) as { revision: number; doubtfulKeys: { key: string }[] };
+    const { revision, isLossKnown, doubtfulKeys } = JSON.parse(stdout) as {
+      revision: number;
+      isLossKnown: boolean;
+      doubtfulKeys: { key: string }[];
+    };
     const compared = compare(readSnapshot(output).pairs, sent, code === 0 ? revision : undefined);
-    addToScore(tally[state], { ...compared, named: doubtfulKeys.map(({ key }) => key) });
-    return compared.problems.map((problem) => `${state}: ${problem}`);
+    const named = doubtfulKeys.map(({ key }) => key);
+    addToScore(tally[state], { ...compared, named });
+    const denied = isLossKnown ? compared.wrong.filter((key) => !named.includes(key)) : [];
+    const problems = [
+      ...compared.problems,
+      ...denied.map((key) => `the loss is called known, but ${key} is not named`),
+    ];
+    return problems.map((problem) => `${state}: ${problem}`);
   };
   try {
     const seed = cut.random.below(2 ** 31);
@@ -123,7 +133,7 @@ export interface SalvageCuts {
   print(line: string): void;
 }
 
-/** A cut fails if `salvage` writes no snapshot, or exits with 0 although a key is wrong. */
+/** A cut fails if `salvage` writes no snapshot, or denies that a key may be wrong although it is. */
 export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) {
   let failed = 0;
   const past = await recordPast(bin, seed);

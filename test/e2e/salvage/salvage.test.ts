@@ -178,6 +178,15 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, keys: 30, doubts });
   });
 
+  it("is not complete with a changed snapshot in place of its database", async () => {
+    const dataDir = copy("with-snapshot");
+    await must("etcdutl", ["snapshot", "save", `${dataDir}.db`, "--data-dir", dataDir]);
+    edit(`${dataDir}.db`, (bytes) => bytes.write("bad", bytes.indexOf("old-7-")));
+    fs.rmSync(databaseOf(dataDir));
+    const { code, doubts } = await salvage(`${dataDir}.db`, `--wal-dir=${dataDir}/member/wal`, "--dry-run");
+    expect([code, doubts]).toEqual([20, expect.arrayContaining([expect.stringContaining("sha256")])]);
+  });
+
   it("is clean for verify after a last put that it has refused", async () => {
     const dataDir = copy("refused");
     await using member = await start({ ...config, dataDir });
@@ -219,16 +228,38 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
 
   it("has a write whose row was lost, and whose revision etcd has used again", async () => {
     const dataDir = copy("reused");
+    await using before = await start({ ...config, dataDir }, ["--backend-batch-interval=1h"]);
+    await ctl(before, "put", "/new/6", "lost-6-");
+    await ctl(before, "put", "/new/6-deleted", "revived");
+    await ctl(before, "del", "/new/6-deleted");
+    await before.stop();
     edit(databaseOf(dataDir), (bytes) => {
       const root = rootOfKeys(bytes) * PAGE_BYTES;
       const lastLeaf = bytes.readUInt32LE(root + 16 * bytes.readUInt16LE(root + 10) + 8) * PAGE_BYTES;
-      bytes.writeUInt16LE(bytes.readUInt16LE(lastLeaf + 10) - 1, lastLeaf + 10);
+      bytes.writeUInt16LE(bytes.readUInt16LE(lastLeaf + 10) - 3, lastLeaf + 10);
     });
     await using member = await start({ ...config, dataDir });
     await ctl(member, "put", "/new/9", "after the start");
     await member.stop();
     await salvage(dataDir, "--output", `${dataDir}.db`);
-    expect(await must("etcdutl", ["get", `${dataDir}.db`, "/new/6"])).toContain("again-6-");
+    expect(await must("etcdutl", ["get", `${dataDir}.db`, "/new/6", "--prefix"])).toBe("/new/6\nlost-6-\n");
+  });
+
+  it("is complete if its only write repeats an old value, and free pages have deleted keys", async () => {
+    const dataDir = copy("repeated");
+    await using before = await start({ ...config, dataDir });
+    await ctl(before, "del", "/old/", "--prefix");
+    await ctl(before, "compaction", "64", "--physical");
+    await ctl(before, "put", "/last", "write");
+    await ctl(before, "compaction", "65", "--physical");
+    await ctl(before, "snapshot", "save", `${dataDir}.db`);
+    await before.kill();
+    fs.rmSync(dataDir, { recursive: true });
+    await must("etcdutl", ["snapshot", "restore", `${dataDir}.db`, "--data-dir", dataDir], { bin: config.bin });
+    await using member = await start({ ...config, dataDir }, ["--backend-batch-interval=1h"]);
+    await ctl(member, "put", "/last", "write");
+    await member.kill();
+    expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 0, keys: 31 });
   });
 
   it("has a changed value reported, and replaced from the log", async () => {
@@ -411,6 +442,7 @@ describe("a damaged snapshot", () => {
     const { code, stdout } = await run("etcdutl", ["salvage", file, "--dry-run"]);
     expect([code, stdout]).toEqual([20, expect.stringContaining("may be damaged   /registry/secrets/shop/\\x1b[2J\n")]);
     expect(stdout).toMatch(/\n {2}1 {2}secrets in shop\n/);
+    expect(stdout).toContain("Keys that are not listed below may be missing or wrong too.");
   });
 
   it("without any root page says that authentication is off in the result, also from a packed file", async () => {
@@ -449,7 +481,8 @@ describe("a damaged snapshot", () => {
 
   it("is read from a gzip or zip file that is cut off", async () => {
     const zipHeader = Buffer.concat([Buffer.from("504b0304140008000800", "hex")], 30);
-    for (const packed of [gzipSync(whole), Buffer.concat([zipHeader, deflateRawSync(whole)])]) {
+    const folderHeader = Buffer.concat([zipHeader.subarray(0, 6)], 30);
+    for (const packed of [gzipSync(whole), Buffer.concat([folderHeader, zipHeader, deflateRawSync(whole)])]) {
       fs.writeFileSync(inFolder("cut"), packed.subarray(0, -20));
       expect(await salvage(inFolder("cut"), "--dry-run")).toMatchObject({ code: 20, keys: KEYS + 1 });
     }
@@ -472,6 +505,8 @@ describe("a damaged snapshot", () => {
       const { code, stdout, stderr } = await run("etcdutl", ["salvage", source, "--output", output]);
       expect([code, stdout, stderr]).toEqual([1, "", expect.stringContaining(message)]);
     }
+    const env = { TMPDIR: inFolder("none") };
+    expect((await run("etcdutl", ["salvage", inFolder("whole.db"), "--dry-run"], { env })).stderr).toContain("TMPDIR");
     expect(fs.readdirSync(folder.path)).toEqual(before);
     expect(fs.readFileSync(inFolder("whole.db")).equals(whole)).toBe(true);
   });

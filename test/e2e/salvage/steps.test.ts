@@ -64,7 +64,7 @@ it("the log is read wherever the files of a member have been put", async () => {
   const renamed = path.join(config.dataDir, "member.bak");
   const script = `mv "$1/member" "$2"; rm -f "$2"/snap/db* "$2"/wal/*.tmp; truncate -s 65536 "$2"/wal/*.wal
     head -c -32 old.db > "$2/snap/db"; mkdir copy flat; cp -r "$2/snap" "$2/wal" copy; cp copy/snap/db copy/wal/* flat
-    cp flat/db copy/snap/db.broken; tar -czf copy.tgz --exclude db.broken copy`;
+    cp flat/db copy/snap/db.broken; tar -czf copy.tgz --exclude db.broken copy; tar -cf flat.tar flat`;
   execFileSync("sh", ["-ec", script, "sh", config.dataDir, renamed], { cwd });
   const inPlace = [config.dataDir, renamed, `${renamed}/snap`, `${renamed}/snap/db`];
   for (const source of [...inPlace, "copy", "copy/snap/db.broken", "flat", "flat/db"]) {
@@ -72,8 +72,10 @@ it("the log is read wherever the files of a member have been put", async () => {
     expect(await salvage({ source: path.resolve(cwd, source) }), source).toMatchObject({ doubts: [], keys: 1, files });
   }
   expect(await salvage({ source: `${cwd}/old.db`, walDir: `${cwd}/flat` })).toMatchObject({ doubts: [], keys: 1 });
-  expect(await must("etcdutl", ["salvage", `${cwd}/copy.tgz`, "--dry-run"])).toContain("1 key at revision 2");
-  await followAdvice(await printed(cwd, "salvage", renamed, "--output=out.db"), { cwd });
+  expect((await salvage({ source: `${cwd}/copy` })).files?.otherSources).toEqual([`${cwd}/copy/snap/db.broken`]);
+  for (const archive of ["copy.tgz", "flat.tar"])
+    expect(await must("etcdutl", ["salvage", archive, "--dry-run"], { cwd })).toContain("1 key at revision 2");
+  await followAdvice(await printed(cwd, "salvage", renamed, `--output=${renamed}.db`), { cwd });
   await using restored = await start(config);
   expect(await ctl(restored, "get", "key")).toBe("key\nvalue\n");
 });
@@ -90,6 +92,9 @@ it("a damaged member is replaced while it has peers, and salvaged if it is ahead
   await serves(third);
   await third.stop();
   damage(c);
+  const env = { ETCDCTL_ENDPOINTS: third.endpoint };
+  const { stdout } = await runInstalled("etcdutl", ["salvage", c.dataDir, "--dry-run"], { env });
+  await followAdvice(stdout, { only: /member replace/, values: { replace: "replace --dry-run" }, env });
   await followAdvice(await printed(cwd, "salvage", c.dataDir, "--dry-run"), { only: /member replace/ });
   fs.rmSync(c.dataDir, { recursive: true });
   await using replaced = await start(c, all, "--initial-cluster-state=existing");
@@ -113,10 +118,9 @@ it("a damaged member is replaced while it has peers, and salvaged if it is ahead
     only: /inspect/,
     values,
   });
-  await followAdvice(await followAdvice(inspected, { cwd, only: /salvage /, exitCodes: [20] }), {
-    cwd,
-    only: /snapshot restore/,
-  });
+  const report = await followAdvice(inspected, { cwd, only: /salvage /, exitCodes: [20] });
+  expect(report).toContain("No loss was found");
+  await followAdvice(report, { cwd, only: /snapshot restore/ });
   await using alone = await start(a, all);
   expect(await ctl(alone, "get", "late")).toBe("late\nwrite\n");
 });

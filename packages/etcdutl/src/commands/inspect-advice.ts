@@ -39,7 +39,7 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
   if (intact && intact !== copy) {
     const behind = entries(entriesAhead(copy, intact));
     lines.push(
-      `Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. To continue from it instead, run inspect on it alone.`,
+      `Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. If the salvage loses more than that, run inspect on it alone.`,
     );
   }
   lines.push(

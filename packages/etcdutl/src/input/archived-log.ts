@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import type { TemporaryFile } from "@etcd-ts/cli";
+import { ArchiveError } from "./archive.ts";
 
 export interface Unpacked {
   /** Name in the archive; empty outside of one. */
@@ -10,21 +11,38 @@ export interface Unpacked {
 }
 
 export const LOG_SEGMENT = /(?:^|\/)wal\/[0-9a-f]{16}-[0-9a-f]{16}\.wal$/;
-/** What only `salvage` reads: raft snapshots, and the copies of segments that etcd has cut. */
-export const OTHER_EVIDENCE = /(?:^|\/)(?:snap\/[0-9a-f-]{33}\.snap|wal\/[0-9a-f-]{33}\.wal\.broken)$/;
+/** What `salvage` reads in any folder: segments, the copies of those that etcd has cut, and raft snapshots. */
+export const OTHER_EVIDENCE = /(?:^|\/)[0-9a-f-]{33}\.(?:wal|wal\.broken|snap)$/;
 export const MEMBER_DATABASE = /(?:^|\/)snap\/db(?:\.lmdb)?$/;
 
+const isSegment = ({ entry }: Unpacked): boolean => entry.endsWith(".wal");
+const folderOf = ({ entry }: Unpacked): string => path.posix.dirname(entry);
+
+/** Returns the files that are where etcd keeps them for this database. */
+export function filesOfMember(database: Unpacked, files: readonly Unpacked[]): readonly Unpacked[] {
+  const folders = ["snap", "wal"].map((name) => path.posix.join(database.entry, "../..", name));
+  const isOwn = (each: Unpacked): boolean => folders.includes(path.posix.normalize(folderOf(each)));
+  return MEMBER_DATABASE.test(database.entry) ? files.filter(isOwn) : [];
+}
+
+/** Like {@link filesOfMember}, but also takes a log in another place, such as a separate WAL directory. */
+export function remainsOfMember(database: Unpacked, files: readonly Unpacked[]): readonly Unpacked[] {
+  const own = filesOfMember(database, files);
+  if (own.some(isSegment)) return own;
+  if (new Set(files.filter(isSegment).map(folderOf)).size <= 1) return files;
+  throw new ArchiveError("has several logs: unpack it, and name one with --wal-dir", { isDamage: false });
+}
+
 /**
- * Links the files of the database's member into `snap` and `wal` of a new folder in `parent`, which the caller removes.
- * Returns undefined if the archive has no log of that member.
+ * Links the files of a member into `snap` and `wal` of a new folder in `parent`, which the caller removes.
+ * Returns undefined if they include no log.
  */
-export function linkMemberFiles(database: Unpacked, files: readonly Unpacked[], parent: string): string | undefined {
-  if (!MEMBER_DATABASE.test(database.entry)) return undefined;
-  const memberOf = ({ entry }: Unpacked): string => path.posix.join(entry, "../..");
-  const own = files.filter((each) => memberOf(each) === memberOf(database));
-  if (!own.some(({ entry }) => LOG_SEGMENT.test(entry))) return undefined;
+export function linkMemberFiles(own: readonly Unpacked[], parent: string): string | undefined {
+  if (!own.some(isSegment)) return undefined;
   const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
-  const links = new Map(own.map(({ entry, file }) => [path.join(folder, ...entry.split("/").slice(-2)), file.path]));
+  const linkOf = (entry: string): string =>
+    path.join(folder, entry.endsWith(".snap") ? "snap" : "wal", path.posix.basename(entry));
+  const links = new Map(own.map(({ entry, file }) => [linkOf(entry), file.path]));
   try {
     for (const name of ["snap", "wal"]) fs.mkdirSync(path.join(folder, name));
     for (const [link, file] of links) fs.symlinkSync(path.resolve(file), link);

@@ -15,7 +15,15 @@ import {
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
 import { ByteStream, EndingHash, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
-import { LOG_SEGMENT, linkMemberFiles, MEMBER_DATABASE, OTHER_EVIDENCE, type Unpacked } from "./archived-log.ts";
+import {
+  filesOfMember,
+  LOG_SEGMENT,
+  linkMemberFiles,
+  MEMBER_DATABASE,
+  OTHER_EVIDENCE,
+  remainsOfMember,
+  type Unpacked,
+} from "./archived-log.ts";
 import { type ArchiveEntry, ArchiveError, inflateOptions, through } from "./archive.ts";
 import {
   ARCHIVE_ENTRIES_MAX,
@@ -25,7 +33,7 @@ import {
   UNPACKED_BYTES_MAX,
 } from "./limits.ts";
 import { isTar, tarEntries } from "./tar.ts";
-import { firstZipEntry, isZip, zipEntries } from "./zip.ts";
+import { cutZipEntries, isZip, zipEntries } from "./zip.ts";
 
 /** Number of first bytes that {@link isPacked} needs. */
 export const MAGIC_BYTES = 512;
@@ -130,7 +138,8 @@ export class Unpacker implements Disposable {
     const database = this.#newest();
     const file = database.file.path;
     const isVerified = this.#hashes.get(database.file)?.result() === "matches";
-    const memberDir = linkMemberFiles(database, this.#segments, this.#folder);
+    const own = (this.#input.takesRemains ? remainsOfMember : filesOfMember)(database, this.#segments);
+    const memberDir = linkMemberFiles(own, this.#folder);
     this.#memberDir = memberDir;
     if (this.#input.takesRemains || memberDir === undefined) return { file, isVerified, memberDir, problem };
     const log = { path: path.join(memberDir, "wal"), name: path.posix.join(database.entry, "../../wal") };
@@ -191,7 +200,7 @@ export class Unpacker implements Disposable {
         for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
       } catch (error) {
         if (this.#input.takesRemains && this.#entries === 0 && damageText(error))
-          await this.#visitEntry(firstZipEntry(file), layers);
+          for (const each of cutZipEntries(file)) await this.#visitEntry(each, layers);
         throw error;
       }
       return "read";

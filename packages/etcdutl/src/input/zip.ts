@@ -61,14 +61,23 @@ async function* piecesAt(file: number, start: number, bytes: number): AsyncGener
   }
 }
 
-/** Returns what is left of the first file, for an archive that has lost its list of files. */
-export function firstZipEntry(file: number): ArchiveEntry {
-  const local = readAt(file, 0, 30, LOCAL_HEADER);
-  const start = 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
-  const sizeBytes = Math.min(fs.fstatSync(file).size - start, local.readUInt32LE(18) || Number.POSITIVE_INFINITY);
-  const packed = piecesAt(file, start, sizeBytes);
-  const content = local.readUInt16LE(8) === STORED ? packed : through(packed, createInflateRaw(inflateOptions(true)));
-  return { name: fromBytes(readAt(file, 30, local.readUInt16LE(26))), sizeBytes, content };
+/** Reads an archive that has lost its list of files, up to the first file whose header does not have its size. */
+export function* cutZipEntries(file: number): Generator<ArchiveEntry> {
+  const { size } = fs.fstatSync(file);
+  for (let at = 0; at + 30 <= size; ) {
+    const local = readAt(file, at, 30);
+    const start = at + 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
+    if (local.readUInt32LE(0) !== LOCAL_HEADER || start > size) return;
+    const isStreamed = (local.readUInt16LE(6) & 8) !== 0;
+    const sizeBytes = Math.min(size - start, local.readUInt32LE(18) || (isStreamed ? size : 0));
+    const content = async function* (): AsyncGenerator<Uint8Array> {
+      const packed = piecesAt(file, start, sizeBytes);
+      yield* local.readUInt16LE(8) === STORED ? packed : through(packed, createInflateRaw(inflateOptions(true)));
+    };
+    const name = fromBytes(readAt(file, at + 30, local.readUInt16LE(26)));
+    yield { name, sizeBytes: local.readUInt32LE(22) || sizeBytes, content: content() };
+    at = start + sizeBytes;
+  }
 }
 
 /** The content of an entry is only decompressed as far as it is read. Its CRC is checked at its end. */

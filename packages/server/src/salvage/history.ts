@@ -51,7 +51,7 @@ async function findRows({ keys, pace, remains }: Evidence, source: HistorySource
   const holesBefore = new Set<number>(tree ? [] : [0]);
   const problems = new Set<string>();
   if (!database) return { rows, treeCount: 0, holesBefore, problems };
-  const isHashed = remains.hasRightHash === true;
+  const isHashed = remains.hasRightHash === true && database === remains.databases[0];
   let origin = 0;
   let follows = 0;
   const sink: RowSink = {

@@ -55,7 +55,7 @@ export interface Salvaged {
   /** Whether the other evidence contradicts the newest tree. */
   readonly isTreeStale: boolean;
   readonly doubts: readonly string[];
-  /** Whether `doubtfulKeys` and `v2Keys` account for all doubts. */
+  /** Whether `doubtfulKeys` and `v2Keys` account for all signs of a loss. */
   readonly isLossKnown: boolean;
   /** Size of the database before it was damaged; 0 if there is none. */
   readonly databaseBytes: number;
@@ -95,13 +95,13 @@ export async function salvage(options: SalvageOptions): Promise<Salvaged> {
   if (output !== undefined) requireSnapshotPath(output, walDir ? [source, walDir] : [source]);
   using remains = await findRemains(source, walDir, job);
   const dataDir = remains.files?.dataDir;
-  if (output !== undefined && dataDir !== undefined) requireSnapshotPath(output, [dataDir]);
+  // The restore moves that folder away.
+  if (output !== undefined && dataDir !== undefined) requireSnapshotPath(output, [path.join(dataDir, "member")]);
   const parent = output === undefined ? os.tmpdir() : path.dirname(output);
   using staging = folderIn(parent);
-  // The replay maps a database into memory, which ends in SIGBUS on mounted cloud storage.
+  // Mounted cloud storage can neither map a file into memory nor seek in one that is being written.
   using scratch = folderIn(fs.statfsSync(parent).type === FUSE ? os.tmpdir() : staging.path);
-  const temporary = path.join(staging.path, "snapshot");
-  return await salvageRemains(remains, options, { job, folder: scratch.path, temporary });
+  return await salvageRemains(remains, options, { job, folder: scratch.path, staging: staging.path });
 }
 
 function folderIn(parent: string): Disposable & { readonly path: string } {
@@ -120,7 +120,7 @@ function v2KeysIn({ snap, log }: Remains, { v2Requests }: Requests): readonly st
 async function salvageRemains(
   remains: Remains,
   { source, output }: SalvageOptions,
-  { job, folder, temporary }: { readonly job: Job; readonly temporary: string; readonly folder: string },
+  { job, folder, staging }: { readonly job: Job; readonly staging: string; readonly folder: string },
 ): Promise<Salvaged> {
   const { log, databases } = remains;
   const [keys, pace] = [new Keys(), new Pace(job)];
@@ -140,13 +140,14 @@ async function salvageRemains(
     if (!remains.files) identifyDatabase(source, { acceptsDamagedHash: true });
     throw new OfflineError(`no key of ${source} can be read`);
   }
+  const isLossKnown = doubts.areAllNamed;
   if (hasOtherVoters && lastIndex > knownIndex && requests.revisionsMax(knownIndex, lastIndex) > 0) {
     doubts.reasons.add(`the entries after index ${knownIndex} were applied, although they may not have been committed`);
   }
-  const isLossKnown = doubts.areAllNamed;
   const v2Keys = v2KeysIn(remains, requests);
   if (v2Keys.length > 0) doubts.reasons.add(`a snapshot cannot hold the ${v2KeysText(v2Keys)}`);
-  const sizeBytes = output === undefined ? undefined : await writeSnapshot(content, { file: output, temporary }, job);
+  const sizeBytes =
+    output === undefined ? undefined : await writeSnapshot(content, { file: output, scratch: folder, staging }, job);
   const { database, tree, isLogAlone } = candidate;
   const isAuthRead = isLogAlone || (tree !== undefined && !tree.damagedTables.has("auth"));
   const firstReplayed = log.indexes[log.countUpTo(Math.min(base.keysIndex, base.tablesIndex))] ?? lastIndex + 1;

@@ -72,10 +72,11 @@ export function doubtRows(base: Base, order: readonly number[], isEstimate: bool
   return incompleteUpTo;
 }
 
-export function doubtTree(base: Base, { tree, isLogAlone }: Candidate): void {
+export function doubtTree(base: Base, { database, tree, isLogAlone }: Candidate): void {
   const { doubts, evidence, history, compactRevision } = base;
-  const { log, hasRightHash } = evidence.remains;
-  if (hasRightHash === false) doubts.reasons.add("the sha256 of the snapshot is wrong, so any value may be damaged");
+  const { log, hasRightHash, databases } = evidence.remains;
+  if (hasRightHash === false && database === databases[0] && !isLogAlone)
+    doubts.reasons.add("the sha256 of the snapshot is wrong, so any value may be damaged");
   if (!tree) {
     if (!isLogAlone) doubts.reasons.add("the users, roles and leases could not be read, except for those in the log");
     return;

@@ -1,5 +1,5 @@
 import path from "node:path";
-import { badArgs, exitSilently, flag, isRepository, openColors, temporaryFileError } from "@etcd-ts/cli";
+import { badArgs, cannotWriteTemporary, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { findV2Keys, v2KeysText } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
@@ -20,7 +20,7 @@ async function salvageSource(context: CommandContext, request: Request): Promise
   const { salvage } = await import("@etcd-ts/server/salvage");
   const run = (paths: Partial<Request>) =>
     runJob(context, (job) => salvage({ ...job, ...request, ...paths })).catch((error: NodeJS.ErrnoException) => {
-      throw error.syscall === "mkdtemp" ? temporaryFileError(error, path.dirname(error.path ?? "")) : error;
+      throw error.syscall === "mkdtemp" ? cannotWriteTemporary(error, path.dirname(error.path ?? "")) : error;
     });
   const { source } = request;
   if (isPlainSource(source)) return run({});
@@ -47,7 +47,7 @@ export const salvage = () =>
       "Reads what is left of the database and the log of a stopped member, or of a damaged snapshot, and writes a snapshot\n" +
         "that any etcd can restore. It never changes its source. It prints what is damaged, and the commands to run next.\n" +
         "Exits with 0 if the snapshot has all that the files held. Exits with 20 if it has written a snapshot but something\n" +
-        "is in doubt, and names the revisions and keys in question. Exits with 1, and writes nothing, on any other failure.",
+        "is in doubt, and says what it knows about the loss. Exits with 1, and writes nothing, on any other failure.",
     )
     .examples("etcdutl salvage /var/lib/etcd --output salvaged.db", "etcdutl salvage damaged.db --dry-run -w json")
     .flags(

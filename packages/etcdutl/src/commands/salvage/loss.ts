@@ -23,6 +23,7 @@ export function lossSentence(found: Salvaged): string {
       ...(doubtfulKeys.length > 0 ? [`${counted(doubtfulKeys.length, "key")} may be wrong`] : []),
       ...(v2Keys > 0 ? [`${counted(v2Keys, "key")} of the v2 API cannot be kept`] : []),
     ];
+    if (losses.length === 0) return `No loss was found: ${saved}, but ${found.doubts[0]}.`;
     return `${losses.join(", ")}, and no other loss was found: ${saved}.`;
   }
   const parts = unreadableParts(found);

@@ -37,12 +37,15 @@ const isInPlace = ({ files }: Salvaged): boolean =>
 /** It has the member's ID, because after a replacement the name belongs to the new member. */
 function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step {
   const urls = members.flatMap((other) => (other === member || other.isLearner ? [] : other.clientUrls));
-  const endpoints = hasEndpoints || urls.length === 0 ? [] : [`--endpoints=${urls.join()}`];
+  const words = ["etcdctl", "member", "replace", member ? hex(member.id) : "NAME"];
+  // On the machine of a member, the variable usually names only that member.
+  const variable = urls.length > 0 && hasEndpoints ? `ETCDCTL_ENDPOINTS=${shellCommand([urls.join()])} ` : "";
+  if (urls.length > 0 && !hasEndpoints) words.push(`--endpoints=${urls.join()}`);
   return {
     text:
       "If a majority of the members still works, replace this one. Nothing is lost then.\n" +
       `Add your usual flags for certificates and the user${member ? "" : ", and put in this member's NAME"}:`,
-    commands: [shellCommand(["etcdctl", "member", "replace", member ? hex(member.id) : "NAME", ...endpoints])],
+    commands: [variable + shellCommand(words)],
   };
 }
 
@@ -98,8 +101,8 @@ function restoreStep(found: Salvaged, run: Run): Step {
     isForAll ? "This prints the command for each machine" : "The old data is kept",
   ];
   if (unknown.length > 0) sentences.push(`Put in the member's own ${unknown.join(" and ")}`);
-  else if (!isInPlace(found)) sentences.push("Check that etcd runs with this --data-dir");
-  else if (walDir && !run.walDir)
+  else sentences.push("If the source is a copy, put in the --data-dir of etcd");
+  if (isInPlace(found) && walDir && !run.walDir)
     sentences.push("If etcd runs with another --wal-dir, first salvage again with that flag");
   return { text: `${sentences.join(". ")}:`, commands: [restoreCommandLine(run.output ?? SALVAGED_FILE, flags)] };
 }

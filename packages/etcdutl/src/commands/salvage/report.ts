@@ -71,6 +71,7 @@ export function doubtsText(found: Salvaged): string {
     const shown = terminalText(key.subarray(0, KEY_BYTES_MAX));
     return `may be ${doubt.padEnd(8)}  ${shown}${key.length > KEY_BYTES_MAX ? "..." : ""}`;
   });
+  if (!found.isLossKnown) text += "Keys that are not listed below may be missing or wrong too.\n";
   text += `${counted(doubtfulKeys.length, "key")} to check:\n${indented(listed(keyLines, doubtfulKeys.length))}`;
   const groups = objectCounts(found);
   if (groups.length === 0) return text;
@@ -117,8 +118,9 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   const title =
     output === undefined ? "Would salvage" : `Salvaged into ${terminalText(output)} (${humanBytes(sizeBytes)})`;
   parts.push(`Used:\n${indented(used)}${title}:\n${indented(result)}`);
-  const unread = found.files?.otherFolders.map((dir) => terminalText(dir)) ?? [];
-  if (unread.length > 0) parts.push(`Folders of earlier members, which you can salvage by name:\n${indented(unread)}`);
+  const unread = found.files?.otherSources.map((dir) => terminalText(dir)) ?? [];
+  if (unread.length > 0)
+    parts.push(`Not read. If one of these has your keys, salvage it by name:\n${indented(unread)}`);
   parts.push(found.isComplete ? `${colors.good("Complete:")} this is all that the files held.\n` : doubtsText(found));
   parts.push(`${steps.betterWays.length > 0 ? "If no other member can help" : "Next"}:\n${stepsText(steps.steps)}`);
   return parts.join("\n");
@@ -135,6 +137,7 @@ export function reportJson({ found, output, steps }: Report): object {
     database: database ?? null,
     replayed: replayed ?? null,
     ...rest,
+    otherSources: files?.otherSources ?? [],
     doubtfulKeys: doubtfulKeys.map(({ key, doubt }) => ({ key: jsonBytes(key), doubt })),
     kubernetes: objectCounts(found),
     memberId: member ? hex(member.id) : null,

@@ -34,7 +34,7 @@ export const adviceWithoutPeers = (hasWholeLog: boolean): string =>
     ? "to rebuild it from the log, stop the member, run `mv member/snap/db.lmdb member/snap/db.lmdb.damaged` in its " +
       "data directory, and start it again"
     : "to keep what its files still have, stop the member and run `etcdutl salvage DATA_DIR --output salvaged.db`; " +
-      "to go back to a snapshot, run `etcdutl snapshot restore SNAPSHOT --data-dir NEW_DIR`; " +
+      "to go back to a snapshot, run `etcdutl snapshot restore SNAPSHOT --data-dir DATA_DIR --replace`; " +
       "`etcdutl verify` shows what is lost, and a restart is enough if that is only the index";
 
 interface DamageDeps {

@@ -29,7 +29,7 @@ export interface Remains extends Disposable {
   readonly databases: readonly DatabaseRemains[];
   /** Whether the member's own database has no page at all. */
   readonly isDatabaseLost: boolean;
-  /** The result of comparing a snapshot's sha256; undefined if there is none. */
+  /** The result of comparing the sha256 of the first database; undefined if it is no snapshot. */
   readonly hasRightHash: boolean | undefined;
   readonly log: LogRemains;
   /** Copies of segments with committed entries that etcd has cut off the log, taking damage for a torn end. */
@@ -136,11 +136,13 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Pro
   const indexes = snapNames.map((name) => Number.parseInt(/-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? "0", 16));
   const snapIndex = Math.max(0, ...indexes.filter(Number.isSafeInteger));
   const isDatabaseLost = databases[0]?.path !== own;
+  // etcd leaves the sha256 at the end of a snapshot that was copied into its place, and then changes the content.
+  const isSnapshot = !isDatabaseLost && own !== inSnapDir("db") && fs.statSync(own).size % 512 === HASH_BYTES;
   return {
     files: paths,
     databases,
     isDatabaseLost,
-    hasRightHash: undefined,
+    hasRightHash: isSnapshot ? await hasRightHashMeanwhile(own) : undefined,
     log,
     cutSegments,
     snap,

@@ -8,6 +8,8 @@ import { SECTOR_BYTES } from "./row-bytes.ts";
 
 /** If a member has both, it uses the first. */
 const DATABASES = ["db.lmdb", "db"];
+/** Matches `db.bak` and the like, but none of the names that a server uses. */
+const RENAMED_DATABASE = /^db(?!\.lmdb|\.imported|\.tmp)./;
 
 export interface MemberFiles {
   /** The directory with which etcd runs; undefined if the files have been taken out of it. */
@@ -17,8 +19,8 @@ export interface MemberFiles {
   readonly walDir: string;
   /** It may be missing. */
   readonly database: string;
-  /** The folders of earlier members in the source, which are not read. */
-  readonly otherFolders: readonly string[];
+  /** The folders of earlier members and the renamed databases in the source, which are not read. */
+  readonly otherSources: readonly string[];
 }
 
 const has = (dir: string, name: string): boolean => fs.existsSync(path.join(dir, name));
@@ -60,7 +62,9 @@ function filesIn(memberDir: string, walDir: string | undefined): MemberFiles {
     snapDir,
     walDir: walDir || (hasSegments(memberDir) ? memberDir : path.join(memberDir, "wal")),
     database: path.join(snapDir, DATABASES.find((name) => has(snapDir, name)) ?? "db"),
-    otherFolders: [],
+    otherSources: entriesOf(snapDir).flatMap(({ name }) =>
+      RENAMED_DATABASE.test(name) ? path.join(snapDir, name) : [],
+    ),
   };
 }
 
@@ -72,7 +76,8 @@ function ofFolder(source: string, walDir: string | undefined): MemberFiles {
   const inner = foldersIn(source).filter(isMemberFolder);
   if (has(source, "member")) {
     const own = path.join(source, "member");
-    return { ...filesIn(own, walDir), dataDir: source, otherFolders: inner.filter((dir) => dir !== own) };
+    const files = filesIn(own, walDir);
+    return { ...files, dataDir: source, otherSources: [...files.otherSources, ...inner.filter((dir) => dir !== own)] };
   }
   const hasDatabase = entriesOf(source).some((each) => !each.isDirectory() && DATABASES.includes(each.name));
   if (has(source, "snap") || hasDatabase || hasSegments(source)) return filesIn(outerFolder(source), walDir);
@@ -90,7 +95,7 @@ function ofFile(source: string, walDir: string | undefined): MemberFiles | undef
   const folder = outerFolder(walDir || path.dirname(source));
   const isSnapshot = fs.statSync(source).size % SECTOR_BYTES !== 0;
   if (!walDir && (isSnapshot || ![folder, path.join(folder, "wal")].some(hasSegments))) return undefined;
-  return { ...filesIn(folder, walDir), database: source };
+  return { ...filesIn(folder, walDir), database: source, otherSources: [] };
 }
 
 /** Returns undefined for a file of no member. Throws if the source cannot be read, or is a folder of no member. */

@@ -1,13 +1,14 @@
 /** Writes a snapshot from rows that come from no single database. */
 import fs from "node:fs";
 import path from "node:path";
+import { pipeline } from "node:stream/promises";
 import { crc32c } from "../../lib/crc32c.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { convert } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
 import type { Job } from "../convert/job.ts";
 import type { Store } from "../convert/store.ts";
-import { pathWithin } from "../file-system.ts";
+import { hasCode, pathWithin } from "../file-system.ts";
 import { IteratorCursor } from "../offline/rewrite.ts";
 import { appendHash } from "../offline/save.ts";
 import { requireSpace } from "../offline/space.ts";
@@ -32,15 +33,16 @@ export function requireSnapshotPath(file: string, sources: readonly string[]): v
 
 /**
  * Writes the snapshot with its sha256, and returns its size. The file is durable on success, and absent on failure.
- * @param temporary a path on the same disk
+ * It is built in the folder `scratch`. From another disk, it is copied through the folder `staging` on that of `file`.
  */
 export async function writeSnapshot(
   { tables, keyRows, keyBytes }: SnapshotContent,
-  { file, temporary }: { readonly file: string; readonly temporary: string },
+  { file, scratch, staging }: Readonly<Record<"file" | "scratch" | "staging", string>>,
   job: Job,
 ): Promise<number> {
   const folder = path.dirname(path.resolve(file));
-  requireSpace(folder, keyBytes, {});
+  for (const each of [folder, scratch]) requireSpace(each, keyBytes, {});
+  const temporary = path.join(scratch, "snapshot");
   let bytesRead = 0;
   function* counted(): Generator<Row> {
     for (const row of keyRows) {
@@ -64,7 +66,13 @@ export async function writeSnapshot(
   const { sizeBytes } = await convert(store, { to: "bbolt", path: temporary, job, what: "writing" });
   await appendHash(temporary, sizeBytes, job);
   job.signal?.throwIfAborted();
-  await job.files.rename(temporary, file);
+  await job.files.rename(temporary, file).catch(async (error: unknown) => {
+    if (!hasCode(error, "EXDEV")) throw error;
+    const copy = path.join(staging, "snapshot");
+    const target = fs.createWriteStream(copy, { mode: 0o600, flush: true });
+    await pipeline(fs.createReadStream(temporary), target, { signal: job.signal });
+    await job.files.rename(copy, file);
+  });
   await job.files.syncDirectory(folder);
   return sizeBytes;
 }
