@@ -15,6 +15,7 @@ import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts"
 import { Request } from "../../../packages/server/src/pb/etcdserverpb.ts";
 import { Entry } from "../../../packages/server/src/pb/raftpb.ts";
 import { FaultyFiles } from "../../../packages/server/src/storage/testing/faulty-files.ts";
+import { must, realBin } from "../harness/processes.ts";
 import { StockCluster } from "./stock-cluster.ts";
 
 const optionsOf = (cluster: StockCluster, target: string) => ({
@@ -97,4 +98,14 @@ it("migrate refuses the log of another cluster", async () => {
   await using other = StockCluster.recorded("updated-url");
   const options = { ...optionsOf(cluster, "3.6"), walDir: other.at("a/member/wal") };
   await expect(migrateVersion(options)).rejects.toThrow("no member in common");
+});
+
+it.skipIf(!realBin)("migrate sets only the version of a copy from etcd's legacy backup", async () => {
+  await using cluster = StockCluster.recorded("healthy");
+  fs.renameSync(cluster.at("a"), cluster.at("old"));
+  const words = ["backup", "--with-v3", `--data-dir=${cluster.at("old")}`, `--backup-dir=${cluster.at("a")}`];
+  await must("etcdutl", words, { bin: String(realBin) });
+  expect(await migrateVersion(optionsOf(cluster, "3.6"))).toMatchObject({ from: "3.5", isChanged: true });
+  expect(await migrateVersion(optionsOf(cluster, "3.5"))).toMatchObject({ from: "3.6", isChanged: true });
+  await cluster.start("3.5", "--force-new-cluster");
 });

@@ -34,7 +34,7 @@ export interface Preparation {
   readonly from: string;
   readonly to: string;
   readonly isChanged: boolean;
-  /** Undefined if they are unknown, because the log was not found. */
+  /** Undefined if they are unknown, because the log was not found or has no members. */
   readonly obstacles?: readonly Obstacle[];
   readonly v2Keys?: readonly string[];
   /** The obstacles that the operator must remove, as an error message. Nothing has been changed. */
@@ -70,6 +70,13 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
   }
   const unsupported = schemaProblem(storageVersion, target, state.log.entries);
   if (unsupported !== undefined && !options.force) throw new OfflineError(unsupported);
+  if (state.at && state.membership.members.size === 0) {
+    // The legacy `backup` of etcd removes the members from the log. Only --force-new-cluster starts such a copy.
+    logger.warn("checked only the storage version", { error: "the log has no members" });
+    if (from === to) logUpToDate();
+    else if (lock) await refuseIfFilesAreLocked(paths).then(() => forceVersion(files, options));
+    return { ...unchanged, isChanged: from !== to };
+  }
   const obstacles = findObstacles(state, options);
   const found = { ...unchanged, obstacles, v2Keys: state.v2.keys };
   const refusal = unsupported ?? refusalOf(obstacles, to);
