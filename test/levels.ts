@@ -14,7 +14,6 @@ export const SLOW_UNIT: readonly string[] = [
   "packages/etcdutl/src/{directories,etcdutl,input/input,snapshot-input}.test.ts",
   "packages/etcdutl/src/commands/{inspect,snapshot/restore-all,snapshot/restore-replace}.test.ts",
   "packages/server/src/{boot,boot.cluster,boot.snapshot,mvcc/store.model,rpc/tls,transport/transport}.test.ts",
-  "packages/server/src/{auth/auth.model,raft/sim/sim}.test.ts",
   "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,wal/wal}.test.ts",
   "packages/server/src/storage/offline/{faults.other-commands,inspect,offline}.test.ts",
   "packages/sources/src/browse.test.ts",
@@ -22,6 +21,7 @@ export const SLOW_UNIT: readonly string[] = [
 
 /** Only `--long` runs these, and those of {@link LONG_E2E}. docs/internals/testing.md lists both. */
 export const LONG_UNIT: readonly string[] = [
+  "packages/server/src/{auth/auth.model,raft/sim/sim}.test.ts",
   "packages/server/src/storage/offline/{faults.variants,properties}.test.ts",
 ];
 
@@ -31,12 +31,12 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/cli/{from,json-output,slow-link,slow-reader,ui,ui-edit,ui-time}.test.ts",
   "test/e2e/client/long-waits.test.ts",
   "test/e2e/cluster/{audit,auto-defrag,cluster,corruption,damage,lagging,robustness,short-disk}.test.ts",
-  "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls}.test.ts",
+  "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls,run-cluster}.test.ts",
   "test/e2e/interop/{apply-rules,certificates,churn,mixed,mixed-versions,releases,surface-real,upgrade}.test.ts",
   "test/e2e/interop/{doctor-advice-looks,main-job-other-tools}.test.ts",
   "test/e2e/kubernetes/{deletions,manifest,rescue,salvage}.test.ts",
   "test/e2e/power/*.test.ts",
   "test/e2e/salvage/properties.test.ts",
   "test/e2e/server/{crash,failpoints,full-disk,hostile-connections,hostile-content,long-writes,overload,torment}.test.ts",
-  "test/e2e/server/{alerts,announced,grpc-proxy,stalled-outputs,tracing}.test.ts",
+  "test/e2e/server/{alerts,announced,configuration,debug,gateway,grpc-proxy,stalled-outputs,tracing}.test.ts",
 ];
