@@ -2,7 +2,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
-import { LONG_E2E, LONG_UNIT, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
+import { HEAP_BOUND_UNIT, LONG_E2E, LONG_UNIT, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
@@ -26,6 +26,7 @@ const MOCKING = fs
   .map((name) => `packages/${name.replaceAll(path.sep, "/")}`)
   .filter((file) => file.endsWith(".test.ts"))
   .filter((file) => /\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/.test(fs.readFileSync(fromRoot(file), "utf8")));
+const ISOLATED = [...MOCKING, ...HEAP_BOUND_UNIT, ...SLOW_UNIT];
 
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
@@ -42,15 +43,16 @@ export default defineConfig({
       project({
         name: "unit",
         include: UNIT,
-        exclude: [...defaultExclude, ...MOCKING, ...SLOW_UNIT, ...LONG_UNIT],
+        exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT],
         // Importing the sources anew for each file takes longer than most files' tests.
         isolate: false,
         setupFiles: ["./test/seed.ts", "./test/shared-process.ts"],
         testTimeout: 120_000,
       }),
+      // Projects run in the order of their names, so the shortest files come last and no worker idles.
       project({
-        name: "unit-isolated",
-        include: level === "long" ? [...LONG_UNIT] : [...MOCKING, ...SLOW_UNIT, ...(level ? [] : LONG_UNIT)],
+        name: "isolated-unit",
+        include: level === "long" ? [...LONG_UNIT] : [...ISOLATED, ...(level ? [] : LONG_UNIT)],
         exclude: [...defaultExclude, ...(level === "quick" ? SLOW_UNIT : [])],
         testTimeout: 120_000,
       }),

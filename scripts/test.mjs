@@ -106,7 +106,7 @@ if (options.all) pack();
 const level = ["all", "long"].find((name) => options[name]) ?? "quick";
 process.env.ETCD_TS_LEVEL = level;
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
-tests(...(options.long ? [] : ["unit"]), "unit-isolated", "e2e", ...(level === "quick" ? [] : ["conformance"]));
+tests(...(options.long ? [] : ["unit"]), "isolated-unit", "e2e", ...(level === "quick" ? [] : ["conformance"]));
 
 if (options["no-skips"]) {
   const causes = skips.map(causeOfSkip);

@@ -6,15 +6,21 @@ export const QUICK_E2E: readonly string[] = [
   "test/e2e/cli/printed-flags.test.ts",
 ];
 
+/** These walk the heap, or cause many full garbage collections. That is slow in the large shared process. */
+export const HEAP_BOUND_UNIT: readonly string[] = [
+  "packages/etcdutl/src/{commands/snapshot/restore-advice,later-releases}.test.ts",
+  "packages/server/src/{api/http/pprof,storage/offline/faults}.test.ts",
+];
+
 /** Each takes more than five seconds. */
 export const SLOW_UNIT: readonly string[] = [
   "packages/client/src/{failover,net/trust,range-pages,tls}.test.ts",
   "packages/etcd-ts/src/*.test.ts",
   "packages/etcdctl/src/commands/{deletions/kubernetes,revert/rescue,revert/verdict}.test.ts",
-  "packages/etcdutl/src/{directories,etcdutl,input/input,snapshot-input}.test.ts",
+  "packages/etcdutl/src/{data-formats,directories,etcdutl,input/input,snapshot-input}.test.ts",
   "packages/etcdutl/src/commands/{inspect,snapshot/restore-all,snapshot/restore-replace}.test.ts",
   "packages/server/src/{boot,boot.cluster,boot.snapshot,mvcc/store.model,rpc/tls,transport/transport}.test.ts",
-  "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,wal/wal}.test.ts",
+  "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,lmdb/intact,wal/wal}.test.ts",
   "packages/server/src/storage/offline/{faults.other-commands,inspect,offline}.test.ts",
   "packages/sources/src/browse.test.ts",
 ];
