@@ -8,7 +8,7 @@ import { type Client, connect, Election, Mutex, putOp, type Session } from "@etc
 import fc from "fast-check";
 import { rolldown } from "rolldown";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { httpGet, Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
+import { Member, ourBin, realBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
 
 const SEED = Number(process.env["ETCD_TS_SEED"] ?? 1);
 const folder = temporaryFolder("lost-locks");
@@ -67,24 +67,18 @@ describe.each(Object.entries(LOSSES))("if %s", (name, lose) => {
   });
 });
 
-it("holders that first look at their signals after a loss see it, and only 16 of them have a watch", async () => {
+it("a holder that first looks at its signal after a loss sees it, and has opened no watch", async () => {
   await using own = await connect({ endpoints: member.endpoint });
   await using session = await own.session();
+  const mutex = new Mutex(session, "late");
+  await mutex.lock();
   const [calls, watches] = [vi.spyOn(own, "call"), vi.spyOn(own.kv, "watch")];
-  const [polled, ...watched] = Array.from({ length: 17 }, (_, i) => new Mutex(session, `late/${i}`));
-  await Promise.all(watched.map((mutex) => mutex.lock()));
-  await until("the keys are watched", () => watches.mock.calls.length === 16);
-  await polled?.lock();
-  calls.mockClear();
-  await client.delete(polled?.key ?? "");
-  await until("the key is missed", () => calls.mock.settledResults.some(({ value }) => value?.count === 0));
-  expect([polled?.signal.aborted, watches.mock.calls.length]).toEqual([true, 16]);
-  const watchers = async () =>
-    Number(/^etcd_debugging_mvcc_watcher_total (\d+)/m.exec(await httpGet(`${member.clientUrl}/metrics`))?.[1]);
-  await until("the member has the watches", async () => (await watchers()) === 16);
-  await client.delete(watched[0]?.key ?? "");
-  await until("a watch has ended", async () => (await watchers()) === 15);
-  expect(watched[0]?.signal.aborted).toBe(true);
+  const hasRead = (count: number) => calls.mock.settledResults.some(({ value }) => value?.count === count);
+  await until("the key is read", () => hasRead(1));
+  await client.delete(mutex.key ?? "");
+  await until("the key is missed", () => hasRead(0));
+  expect(mutex.signal.aborted).toBe(true);
+  expect(watches).not.toHaveBeenCalled();
 });
 
 it("a copy of a held lock has its signal", async () => {

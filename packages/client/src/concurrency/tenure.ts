@@ -6,17 +6,14 @@ import { type Holder, waitDelete } from "./holder.ts";
 
 /** Interval at which the key is read while the server refuses to watch it. */
 const POLL_MS = 1_000;
-/** A key is watched after this time, so that a late first look at the signal sees a loss. */
-const UNWATCHED_MS = 100;
-/** Each watch takes a stream. Beyond this number in a process, keys whose signal is unused are read at growing intervals. */
-const UNASKED_WATCHES_MAX = 16;
+/** A key that is not watched is read at growing intervals, so that a late first look at the signal sees a loss. */
+const CHECK_MS_MIN = 250;
 const CHECK_MS_MAX = 5_000;
 const CHECK_GROWTH = 1.25;
 /** The intervals also grow with the number of such keys, so that a process sends about 20 of these reads a second at most. */
 const CHECK_MS_PER_KEY = 50;
 
 const unwatched = new Set<Tenure>();
-const watchedUnasked = new Set<Tenure>();
 
 interface OwnKey {
   readonly key: Uint8Array;
@@ -24,7 +21,7 @@ interface OwnKey {
 }
 
 /**
- * Ends when the key is deleted, the session is lost, or the owner gives the key up. A short tenure whose
+ * Ends when the key is deleted, the session is lost, or the owner gives the key up. A tenure whose
  * {@link signal} is not used costs the member no watch.
  */
 export class Tenure {
@@ -45,22 +42,16 @@ export class Tenure {
     // Without a session, nothing might end the reads.
     if (!holder.lostSignal) return;
     unwatched.add(this);
-    this.#checkAfter(UNWATCHED_MS);
+    this.#checkAfter(CHECK_MS_MIN);
     this.#followSession();
   }
 
   #checkAfter(intervalMs: number): void {
     const check = async (): Promise<void> => {
-      if (watchedUnasked.size < UNASKED_WATCHES_MAX) {
-        watchedUnasked.add(this);
-        this.#listen();
-        return;
-      }
       await this.#readKey();
       if (unwatched.has(this)) this.#checkAfter(Math.min(intervalMs * CHECK_GROWTH, CHECK_MS_MAX));
     };
-    const polledKeys = unwatched.size + watchedUnasked.size - UNASKED_WATCHES_MAX;
-    this.#timer = setTimeout(() => void check(), Math.max(intervalMs, polledKeys * CHECK_MS_PER_KEY)).unref();
+    this.#timer = setTimeout(() => void check(), Math.max(intervalMs, unwatched.size * CHECK_MS_PER_KEY)).unref();
   }
 
   #stopChecks(): void {
@@ -99,7 +90,6 @@ export class Tenure {
   end(cause?: unknown): void {
     if (this.#over.signal.aborted) return;
     this.#stopChecks();
-    watchedUnasked.delete(this);
     this.#holder.lostSignal?.removeEventListener("abort", this.#onSessionLost);
     this.#over.abort(Object.assign(new EtcdError(this.#lostKind), cause === undefined ? {} : { cause }));
   }
