@@ -46,7 +46,7 @@ export async function follow({ command }: Finding, values: Record<string, string
 }
 
 export async function fill({ endpoint }: Slot): Promise<void> {
-  const put = () => run("etcdctl", [`--endpoints=${endpoint}`, "put", "large", "v".repeat(100_000)], { bin });
+  const put = () => run("etcdctl", [`--endpoints=${endpoint}`, "put", "large", "v".repeat(100_000)]);
   await until("the quota is reached", async () => (await put()).stderr.includes("space exceeded"));
 }
 
