@@ -175,7 +175,26 @@ export function makeRootStale(target: Target): void {
   });
 }
 
+/** Makes both meta pages lead to the same keys, as a commit without writes does. */
+export function commitNothing(target: Target): void {
+  change(databaseOf(target), (bytes) => {
+    const meta = newestMeta(bytes);
+    bytes.copy(bytes, PAGE_BYTES - meta + 8, meta + 8, meta + PAGE_BYTES);
+    return bytes;
+  });
+}
+
+export function eraseRoot(target: Target): void {
+  change(databaseOf(target), (bytes) => {
+    const at = rootOfKeys(bytes) * PAGE_BYTES;
+    return bytes.fill(0, at, at + PAGE_BYTES);
+  });
+}
+
+const newestMeta = (bytes: Buffer): number =>
+  bytes.readUInt32LE(64) > bytes.readUInt32LE(PAGE_BYTES + 64) ? 0 : PAGE_BYTES;
+
 export function rootOfKeys(bytes: Buffer): number {
-  const meta = bytes.readUInt32LE(64) > bytes.readUInt32LE(PAGE_BYTES + 64) ? 0 : PAGE_BYTES;
+  const meta = newestMeta(bytes);
   return bytes.readUInt32LE(bytes.indexOf("key", bytes.readUInt32LE(meta + 32) * PAGE_BYTES) + "key".length);
 }

@@ -2,7 +2,10 @@
 import fs from "node:fs";
 import { expect, it } from "vitest";
 import { temporaryFolder } from "../harness/processes.ts";
+import { Random } from "../harness/traffic.ts";
+import { commitNothing, eraseRoot } from "./damages.ts";
 import { SITUATIONS, type Situation, scoreOf } from "./quality.ts";
+import { salvageDamaged } from "./salvage-damaged.ts";
 import { storedMember } from "./stored-member.ts";
 
 const FILE = new URL("testdata/quality.txt", import.meta.url);
@@ -18,3 +21,11 @@ it("salvage gets as many keys right, and names as few, as the reviewed file says
   if (process.env["UPDATE_GOLDEN"] === "1") fs.writeFileSync(FILE, text);
   expect(text).toBe(fs.readFileSync(FILE, "utf8"));
 }, 300_000);
+
+it("salvage loses nothing if both meta pages lead to a lost root, and an earlier root is intact", async () => {
+  using folder = temporaryFolder("quality");
+  const aged = await storedMember(folder.path);
+  const result = await salvageDamaged(aged, [commitNothing, eraseRoot], new Random(1));
+  expect(result?.found).toMatchObject({ isComplete: true, database: { root: "search" } });
+  expect(result?.state).toEqual(aged.states.get(aged.revision));
+});

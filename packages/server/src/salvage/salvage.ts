@@ -32,6 +32,8 @@ import type { Span } from "./timeline.ts";
 /** The type that statfs reports for a file system in user space. */
 const FUSE = 0x65735546;
 const PAGE_PROBLEMS_MAX = 20;
+/** Each reads the whole database. */
+const EARLIER_ATTEMPTS_MAX = 5;
 
 export interface SalvageOptions extends JobOptions {
   /** A data directory, a snapshot or a database. */
@@ -209,6 +211,24 @@ function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
   if (count === 0) yield { database, tree: undefined };
 }
 
+/**
+ * After a commit without writes, both meta pages lead to the same keys, and so to the same damage. Returns the attempt
+ * of an earlier root that leaves no doubt. Its pages may have been reused, so it must also account for all loose keys.
+ */
+async function earlierWholeAttempt(evidence: Evidence): Promise<Attempt | undefined> {
+  const { databases, log } = evidence.remains;
+  const [database] = databases;
+  const [newest, older] = database?.trees.map((tree) => appliedOf(tree).index) ?? [];
+  if (!database || newest === undefined || newest !== older || log.lastIndex < newest) return undefined;
+  for (const tree of database.searchTrees(newest - 1, EARLIER_ATTEMPTS_MAX)) {
+    if (!log.isUnbroken(appliedOf(tree).index, log.lastIndex)) break;
+    const next = await attempt(evidence, { database, tree });
+    if (next.base.doubts.isEmpty && next.base.history.orphans.length === 0) return next;
+    await next[Symbol.asyncDispose]();
+  }
+  return undefined;
+}
+
 /** Returns the first attempt without doubts, or else the one with the fewest. */
 async function bestAttempt(evidence: Evidence): Promise<Attempt & Pick<Salvaged, "damage" | "isTreeStale">> {
   const { remains } = evidence;
@@ -226,6 +246,12 @@ async function bestAttempt(evidence: Evidence): Promise<Attempt & Pick<Salvaged,
       await (isBetter ? best : next)?.[Symbol.asyncDispose]();
       if (isBetter) best = next;
       if (next.base.doubts.isEmpty) break;
+    }
+    const hasLostPages = best && !best.base.doubts.isEmpty && best.base.history.holes.length > 0;
+    const earlier = hasLostPages && (await earlierWholeAttempt(evidence));
+    if (earlier) {
+      await best?.[Symbol.asyncDispose]();
+      best = earlier;
     }
   } catch (error) {
     await best?.[Symbol.asyncDispose]();
