@@ -43,6 +43,6 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/kubernetes/{deletions,manifest,rescue,salvage}.test.ts",
   "test/e2e/power/*.test.ts",
   "test/e2e/salvage/properties.test.ts",
-  "test/e2e/server/{crash,failpoints,full-disk,hostile-connections,hostile-content,long-writes,overload,torment}.test.ts",
+  "test/e2e/server/{failpoints,full-disk,hostile-connections,hostile-content,long-writes,overload,torment}.test.ts",
   "test/e2e/server/{alerts,announced,configuration,debug,gateway,grpc-proxy,stalled-outputs,tracing}.test.ts",
 ];
