@@ -43,7 +43,8 @@ export class Marker {
 
   #change(isSet: boolean, write: () => Promise<void>): Promise<void> {
     if (isSet !== this.#isSet) {
-      this.#writing = this.#writing.then(write).then(() => systemFiles.syncDirectory(path.dirname(this.#file)));
+      // An earlier failure, as on a full disk, has gone to its own caller.
+      this.#writing = this.#writing.then(write, write).then(() => systemFiles.syncDirectory(path.dirname(this.#file)));
     }
     this.#isSet = isSet;
     return this.#writing;
