@@ -1,6 +1,6 @@
 /** Finds the members of the cluster in the `.snap` file, the log and the database. */
 import type { Member } from "../storage/index.ts";
-import { memberTableOf, type Remains, trueMembers } from "../storage/internal.ts";
+import { memberTableOf, newestMembers, type Remains } from "../storage/internal.ts";
 import type { Requests } from "./requests.ts";
 
 interface FoundMembers {
@@ -17,14 +17,15 @@ export function findMembers({ snap, databases, log }: Remains, { confChanges, at
   const tree =
     listing ?? (snap || log.indexes[0] === 1 ? undefined : databases[0]?.searchTrees(Number.POSITIVE_INFINITY)[0]);
   const table = tree && memberTableOf((bucket) => tree.tables.get(bucket) ?? []);
-  const isLogWhole = log.indexes[0] === 1 && log.isUnbroken(0, log.lastIndex);
-  const from = isLogWhole ? "first entry" : (snap ?? "table");
-  const after = (count: number): ReturnType<typeof trueMembers> => {
+  const { memberId } = log;
+  const isUnbroken = (from: number, last: number): boolean => log.isUnbroken(from, last);
+  const after = (count: number): ReturnType<typeof newestMembers> => {
+    const evidence = { snapshot: snap, table };
     try {
-      return trueMembers({ from, table, entries: confChanges.slice(0, count) });
+      return newestMembers({ ...evidence, log: { memberId, isUnbroken, entries: confChanges.slice(0, count) } });
     } catch {
       // An entry without a verified checksum may be anything.
-      return trueMembers({ from, table, entries: [] });
+      return newestMembers({ ...evidence, log: undefined });
     }
   };
   const named = (member: Member): Member => {
@@ -33,7 +34,6 @@ export function findMembers({ snap, databases, log }: Remains, { confChanges, at
   };
   const last = after(confChanges.length);
   const members = [...last.members.values()].map(named);
-  const { memberId } = log;
   if (memberId === undefined || !last.removed.has(memberId)) {
     const member = members.length === 1 ? members[0] : members.find(({ id }) => id === memberId);
     return { members, member, isRemoved: false };

@@ -23,6 +23,7 @@ export { isAboutDamage } from "./convert/store.ts";
 export { membersOfDataDir, membersOfFiles, membersOfSnapshot } from "./members/read.ts";
 export { findV2Keys, v2KeysOf, v2KeysText } from "./offline/v2-keys.ts";
 export { type Preparation, prepareForVersion } from "./offline/version/migrate.ts";
+export { newestMembers } from "./members/newest-members.ts";
 export { refusalOfConfChange } from "./members/refusal.ts";
 export { memberTableOf } from "./members/table.ts";
 export { trueMembers } from "./members/true-members.ts";

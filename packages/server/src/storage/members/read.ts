@@ -4,19 +4,21 @@ import type { MemberDirs } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { compareIds, type Member } from "../schema/index.ts";
-import { readClusterLog } from "./log.ts";
+import { readClusterLog, readOnlySnaps } from "./log.ts";
+import { type KnownLog, type MemberEvidence, newestMembers } from "./newest-members.ts";
 import { type MemberTable, readMemberTable } from "./table.ts";
-import { type MemberSources, trueMembers } from "./true-members.ts";
 
 export interface MembersOfDataDir {
   /** Ordered by ID. Empty if neither the log nor the database can be read. */
   readonly members: readonly Member[];
-  /** The directory's own member. Undefined if the log cannot be read; `members` then come from the database alone. */
+  /** The directory's own member. Undefined if the log cannot be read. */
   readonly memberId: bigint | undefined;
+  /** The highest index in any of the files. */
+  readonly lastIndex: number;
 }
 
-const listOf = (sources: MemberSources): Member[] =>
-  [...trueMembers(sources).members.values()].sort((a, b) => compareIds(a.id, b.id));
+const listOf = (evidence: MemberEvidence): Member[] =>
+  [...newestMembers(evidence).members.values()].sort((a, b) => compareIds(a.id, b.id));
 
 /** Returns undefined if the database is missing or damaged. */
 export function memberTableOfFile(file: string): MemberTable | undefined {
@@ -33,7 +35,7 @@ export function memberTableOfFile(file: string): MemberTable | undefined {
  * 3.5.1 to 3.5.19 has the first peer URLs of each member, and no names of those that were added later.
  */
 export const membersOfSnapshot = (file: string): Member[] =>
-  listOf({ from: "table", entries: [], table: memberTableOfFile(file) });
+  listOf({ log: undefined, snapshot: undefined, table: memberTableOfFile(file) });
 
 /** Returns the members after the last entry that is known to be committed. */
 export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<MembersOfDataDir> {
@@ -46,8 +48,23 @@ export async function membersOfFiles(
 ): Promise<MembersOfDataDir> {
   const table = memberTableOfFile(files.database);
   const log = await readClusterLog(files).catch(() => undefined);
-  if (!log) return { members: listOf({ from: "table", entries: [], table }), memberId: undefined };
-  const committedIndex = Math.max(log.hardState.commit, table?.index ?? 0);
-  const entries = log.entries.filter(({ index }) => index <= committedIndex);
-  return { members: listOf({ from: log.snapshot ?? "first entry", entries, table }), memberId: log.memberId };
+  const snapshot = log
+    ? log.snapshot
+    : await readOnlySnaps(files.snapDir)
+        .newest()
+        .catch(() => undefined);
+  const firstIndex = snapshot?.metadata.index ?? 0;
+  const logIndex = log?.entries.at(-1)?.index ?? firstIndex;
+  const tableIndex = table?.index ?? 0;
+  const known: KnownLog | undefined = log && {
+    memberId: log.memberId,
+    entries: log.entries.filter(({ index }) => index <= Math.max(log.hardState.commit, tableIndex)),
+    // The reader takes an erased sector for the end of the log.
+    isUnbroken: (after, last) => after >= firstIndex && last <= logIndex,
+  };
+  return {
+    members: listOf({ log: known, snapshot, table }),
+    memberId: log?.memberId,
+    lastIndex: Math.max(logIndex, tableIndex),
+  };
 }
