@@ -49,6 +49,8 @@ export interface Reached {
   readonly alarms: readonly Alarm[] | undefined;
   /** Counts all keys, whatever the scope. */
   readonly keys: KeyCount;
+  /** Revisions of the base's rows without a key, which restores with a bump have written. */
+  readonly bumps: readonly number[];
 }
 
 export interface Rebuilt extends Reached, Disposable {
@@ -71,13 +73,13 @@ export class UnusableBaseError extends UnusableObjectError {}
 export async function replay(options: ReplayOptions): Promise<Replayed> {
   const { folder, job } = options;
   using rebuilt = await rebuild({ ...options, keeps: "uncompacted" });
-  const { index, base, leases, compactRevision, revision, timeMs, earliestMs, keys } = rebuilt;
+  const { index, base, leases, compactRevision, revision, timeMs, earliestMs, keys, bumps } = rebuilt;
   const file = openTemporaryFile({ folder, needsPath: true });
   try {
     const alarms = rebuilt.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
     const keyRows = { [Symbol.iterator]: () => index.storedRows() };
     await rewriteSnapshot({ ...job, keyRows, leases, alarms, compactRevision, base, path: file.path });
-    return { file, revision, timeMs, earliestMs, alarms: rebuilt.alarms, keys };
+    return { file, revision, timeMs, earliestMs, alarms: rebuilt.alarms, keys, bumps };
   } catch (error) {
     file[Symbol.dispose]();
     throw temporaryFileError(error, folder);
@@ -110,7 +112,9 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
     };
     // The base lacks the earlier versions of a key, so only a table tells whether a row creates it.
     let existing: KeyTable | undefined = new KeyTable(1);
+    const bumps: number[] = [];
     await readRows(database, job, (row) => {
+      if (row.stored.length === 0) bumps.push(row.revision);
       const [at, exists] = [existing!.at(row.key), row.isDeletion ? 0 : 1];
       keys.add(row.revision, exists - existing!.numbers[at]!);
       existing!.numbers[at] = exists;
@@ -142,6 +146,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
       earliestMs,
       alarms,
       keys,
+      bumps,
       [Symbol.dispose]: dispose,
     };
   } catch (error) {

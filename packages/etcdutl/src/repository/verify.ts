@@ -18,6 +18,7 @@ import {
   UnusableObjectError,
 } from "@etcd-ts/backup";
 import { type JobOptions, snapshotHashKv } from "@etcd-ts/server/storage";
+import { formerHashKv } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../context.ts";
 import { LOST } from "../exit.ts";
 import { isJson, printJson } from "../print.ts";
@@ -150,8 +151,11 @@ async function verifyBase(
   if (!replayed) return undefined;
   using file = replayed.file;
   const hash = checkpoint ? snapshotHashKv(file.path, revision).hash : null;
-  if (hash === (checkpoint?.hash ?? null))
-    return { base: base.snapshot.name, time: new Date(base.timeMs), revision, hash, ...(incomplete && { incomplete }) };
+  const recorded = checkpoint?.hash ?? null;
+  if (hash === recorded || formerHashKv(file.path, revision, replayed.bumps) === recorded) {
+    const time = new Date(base.timeMs);
+    return { base: base.snapshot.name, time, revision, hash: recorded, ...(incomplete && { incomplete }) };
+  }
   const hashes = `hashkv ${hash} at revision ${revision}, but the cluster had ${checkpoint?.hash}`;
   problems.add(`${repository.pathOf(base.snapshot.name)} and its changes give ${hashes}; the members may differ`);
   return undefined;

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { crc32c } from "./crc32c.ts";
+import { crc32c, joinCrc32c } from "./crc32c.ts";
 
 test("crc32c() gives the same sums if there is no address space for WebAssembly", async () => {
   const bytes = Uint8Array.from({ length: 120_000 }, (_, i) => (i * i + (i >> 7)) & 0xff);
@@ -14,4 +14,12 @@ test("crc32c() gives the same sums if there is no address space for WebAssembly"
   vi.resetModules();
   expect(sums((await import("./crc32c.ts")).crc32c)).toEqual(expected);
   expect(Memory).toHaveBeenCalled();
+});
+
+test("joinCrc32c() gives the checksum of two inputs in a row", () => {
+  const bytes = Uint8Array.from({ length: 70_000 }, (_, i) => (i * i + (i >> 7)) & 0xff);
+  for (const at of [0, 1, 17, 4096, 69_999, 70_000]) {
+    const second = { crc: crc32c(bytes.subarray(at)), bytes: bytes.length - at };
+    expect(joinCrc32c(crc32c(bytes.subarray(0, at)), second)).toBe(crc32c(bytes));
+  }
 });

@@ -61,6 +61,27 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
   return sum;
 }
 
+/** Multiplies two polynomials modulo the CRC's. The highest bit stands for 1. */
+function multiply(a: number, b: number): number {
+  let product = 0;
+  for (let rest = a, term = b; rest !== 0; rest <<= 1) {
+    if (rest & 0x80000000) product ^= term;
+    term = term & 1 ? (term >>> 1) ^ POLYNOMIAL : term >>> 1;
+  }
+  return product;
+}
+
+/** Returns the checksum of two inputs in a row, from the checksum of each and the length of the second. */
+export function joinCrc32c(first: number, second: { readonly crc: number; readonly bytes: number }): number {
+  let shifted = first;
+  // Each byte multiplies the checksum before it by x^8.
+  for (let rest = second.bytes, power = 0x00800000; rest > 0; rest = Math.floor(rest / 2)) {
+    if (rest % 2 === 1) shifted = multiply(shifted, power);
+    power = multiply(power, power);
+  }
+  return (shifted ^ second.crc) >>> 0;
+}
+
 /**
  * x^209 + x^144 + x^54 + x^39 + x^14 + 1 is a multiple of the CRC's polynomial, and so are its powers. Its 32nd power
  * says that the checksum stays the same if a byte is cleared and XORed into the bytes at these five distances after it.

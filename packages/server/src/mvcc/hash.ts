@@ -7,9 +7,12 @@
  * rows that the compaction keeps: the values that are current at the requested revision.
  *
  * If no key exists at the requested revision, etcd includes all remaining rows instead, and so does this module.
+ *
+ * A restore with a bump writes a row without a key. For etcd that is a put of the empty key, which the next such row
+ * supersedes. Here those rows are not indexed, and no compaction removes them.
  */
 import { utf8Bytes } from "../lib/bytes.ts";
-import { crc32c } from "../lib/crc32c.ts";
+import { crc32c, joinCrc32c } from "../lib/crc32c.ts";
 import type { Slices } from "../lib/scheduling/slices.ts";
 import {
   type BackendReader,
@@ -28,6 +31,7 @@ import {
 import type { IndexReader } from "./index-reader.ts";
 import { readAt } from "./key-index.ts";
 import { READ_SLICE_KEYS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS } from "./limits.ts";
+import type { KeyValueHash } from "./types.ts";
 
 /** Visits the rows before `end`. If the reader changes between slices, the visitor sees rows of different states. */
 function* scanInSlices(
@@ -60,10 +64,12 @@ export function* hashAll(reader: BackendReader): Slices<number> {
   let hash = 0;
   for (const bucket of BUCKETS) {
     hash = crc32c(utf8Bytes(bucket), hash);
+    const sums = new RowSums(hash);
     yield* scanInSlices(reader, bucket, undefined, (key, value) => {
-      if (bucket === "meta" && isExcludedFromHash(key)) return;
-      hash = crc32c(value, crc32c(key, hash));
+      if (bucket === "key") sums.add(key, value, true);
+      else if (bucket !== "meta" || !isExcludedFromHash(key)) hash = crc32c(value, crc32c(key, hash));
     });
+    if (bucket === "key") hash = sums.result(true).hash;
   }
   return hash;
 }
@@ -76,15 +82,58 @@ export interface KeyTableHashRequest {
   readonly isCompactionHash?: boolean;
 }
 
-export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest): Slices<number> {
+export type Hashes = Pick<KeyValueHash, "hash" | "formerHash">;
+
+/** Consecutive rows that a hash includes or leaves out together. */
+interface Run {
+  readonly isKeyless: boolean;
+  readonly isCompacted: boolean;
+  crc: number;
+  bytes: number;
+}
+
+/** Sums up rows in runs, because only the end shows which row without a key is the newest. */
+class RowSums {
+  readonly #runs: Run[] = [];
+  readonly #before: number;
+
+  /** `before` is the checksum that the rows continue. */
+  constructor(before: number) {
+    this.#before = before;
+  }
+
+  add(key: Uint8Array, value: Uint8Array, isCompacted: boolean): void {
+    const isKeyless = value.length === 0;
+    let run = this.#runs.at(-1);
+    if (!run || isKeyless || run.isKeyless || run.isCompacted !== isCompacted) {
+      run = { isKeyless, isCompacted, crc: 0, bytes: 0 };
+      this.#runs.push(run);
+    }
+    run.crc = crc32c(value, crc32c(key, run.crc));
+    run.bytes += key.length + value.length;
+  }
+
+  /** Without `hasKeys`, the compacted rows that were added are not current. */
+  result(hasKeys: boolean): Hashes {
+    const join = (runs: readonly Run[]): number => runs.reduce(joinCrc32c, this.#before);
+    const newest = this.#runs.findLast(({ isKeyless }) => isKeyless);
+    const counts = (run: Run): boolean => !newest || !run.isCompacted || run === newest || (hasKeys && !run.isKeyless);
+    const hash = join(this.#runs.filter(counts));
+    const formerHash = join(this.#runs);
+    return hash === formerHash ? { hash } : { hash, formerHash };
+  }
+}
+
+export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest): Slices<Hashes> {
   const { revision, compactRevision } = request;
-  const aliveAt = compactRevision >= 0 && (yield* hasKeysAtRevision(reader, request)) ? revision : compactRevision;
-  let hash = crc32c(utf8Bytes("key"));
+  const hasKeys = compactRevision >= 0 && (yield* hasKeysAtRevision(reader, request));
+  const aliveAt = hasKeys ? revision : compactRevision;
+  const sums = new RowSums(crc32c(utf8Bytes("key")));
   yield* scanInSlices(reader.backend, "key", revisionKey(Math.max(revision + 1, 0), 0), (key, value) => {
-    if (mainOfRevisionKey(key) <= compactRevision && !isAliveAt(reader, key, value, aliveAt)) return;
-    hash = crc32c(value, crc32c(key, hash));
+    const isCompacted = mainOfRevisionKey(key) <= compactRevision;
+    if (!isCompacted || isAliveAt(reader, key, value, aliveAt)) sums.add(key, value, isCompacted);
   });
-  return hash;
+  return sums.result(hasKeys);
 }
 
 function* hasKeysAtRevision(reader: IndexReader, { revision, isCompactionHash }: KeyTableHashRequest): Slices<boolean> {
@@ -108,7 +157,6 @@ function* hasKeysAtRevision(reader: IndexReader, { revision, isCompactionHash }:
 function isAliveAt(reader: IndexReader, key: Uint8Array, value: Uint8Array, revision: number): boolean {
   if (isTombstoneKey(key)) return false;
   const userKey = keyOfKeyValue(value);
-  // A row written by `restore --bump-revision`: it has no key and is never superseded.
   if (userKey.length === 0) return true;
   const main = mainOfRevisionKey(key);
   const sub = subOfRevisionKey(key);

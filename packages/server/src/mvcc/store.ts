@@ -450,7 +450,7 @@ export class MvccStore {
     failpoint("compactAfterCommitScheduledCompact");
     // Only the removal below changes rows up to the compact revision, so the hash needs no snapshot.
     const hashed = { revision, compactRevision: previousRevision, isCompactionHash: true };
-    const hash = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
+    const hashes = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
@@ -463,13 +463,13 @@ export class MvccStore {
     this.#logger.info("finished scheduled compaction", {
       "compact-revision": revision,
       took: goDuration(this.#clock.monotonicMs() - startMs),
-      hash,
+      hash: hashes.hash,
       "current-db-size-bytes": sizeBytes,
       "current-db-size": humanBytes(sizeBytes),
       "current-db-size-in-use-bytes": sizeInUseBytes,
       "current-db-size-in-use": humanBytes(sizeInUseBytes),
     });
-    if (isHashStored) this.#storeHash({ hash, revision, compactRevision: previousRevision });
+    if (isHashStored) this.#storeHash({ ...hashes, revision, compactRevision: previousRevision });
     else this.#logger.info("previous compaction was interrupted, skip storing compaction hash value");
   }
 
@@ -511,8 +511,8 @@ export class MvccStore {
       this.#checkHashRevision(upTo);
       const { compactRevision } = this.#state;
       return (function* (): Slices<HashAt> {
-        const hash = yield* hashKeyTable(snapshot, { revision: upTo, compactRevision });
-        return { hash, revision: upTo, compactRevision, currentRevision };
+        const hashes = yield* hashKeyTable(snapshot, { revision: upTo, compactRevision });
+        return { ...hashes, revision: upTo, compactRevision, currentRevision };
       })();
     }).catch((error: unknown) => {
       // Retry if the revision that was current at the call was compacted before the hash could start.

@@ -7,7 +7,7 @@ export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
 export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
-export { countCurrentKeys } from "./offline/hash-kv.ts";
+export { countCurrentKeys, formerHashKv } from "./offline/hash-kv.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
 export { type Job, jobOf } from "./convert/job.ts";
 export { keyValueProblem } from "./offline/verify/rows.ts";

@@ -1,6 +1,7 @@
 /** tools: what etcdutl needs of storage beyond its published exports. This entry is not published. */
 export {
   countCurrentKeys,
+  formerHashKv,
   findOldMember,
   membersOfFiles,
   inspectWith,

@@ -21,6 +21,8 @@ import type { Environment } from "../environment.ts";
 /** Hash of a member's history up to a revision, with the member's revisions. */
 export interface HistoryHash {
   readonly hash: number;
+  /** What releases up to 0.5.0 compute for the same history, if that differs. */
+  readonly formerHash?: number | undefined;
   /** Last hashed revision. */
   readonly revision: number;
   readonly compactRevision: number;
@@ -30,6 +32,12 @@ export interface HistoryHash {
 
 /** Hash as reported by a peer. */
 export type PeerHash = Omit<HistoryHash, "revision">;
+
+type Hashes = Pick<HistoryHash, "hash" | "formerHash">;
+
+/** Returns whether two members have the same history, also if one of them runs a release up to 0.5.0. */
+export const isSameHash = (a: Hashes, b: Hashes): boolean =>
+  a.hash === b.hash || a.hash === b.formerHash || a.formerHash === b.hash;
 
 export interface CorruptionDeps extends Pick<Environment, "clock" | "logger"> {
   readonly memberId: bigint;
@@ -90,7 +98,7 @@ export async function checkInitially(deps: InitialCheckDeps): Promise<void> {
     if (!found) {
       const message = error instanceof EtcdError && REFUSAL_MESSAGES[error.kind];
       if (message) logger.warn(message, { ...fields, error });
-    } else if (found.hash !== own.hash) {
+    } else if (!isSameHash(found, own)) {
       const isSameHistory = found.compactRevision === own.compactRevision;
       if (isSameHistory) mismatches++;
       logger.warn(`found different ${isSameHistory ? "hash" : "compact revision"} values from remote peer`, {
@@ -160,7 +168,7 @@ export class CorruptionChecker {
           ...peer,
         });
       }
-      if (found.compactRevision === before.compactRevision && found.hash !== before.hash) {
+      if (found.compactRevision === before.compactRevision && !isSameHash(found, before)) {
         reportMismatch("same compact revision then hashes must match", {
           "leader-compact-revision": after.compactRevision,
           "leader-hash": before.hash,
@@ -192,7 +200,7 @@ export class CorruptionChecker {
       let checked = 0;
       for (const { id, found } of answers) {
         if (found?.compactRevision !== own.compactRevision) continue;
-        if (found.hash !== own.hash) {
+        if (!isSameHash(found, own)) {
           this.#deps.raiseCorrupt();
           logger.error("failed compaction hash check", {
             revision: own.revision,

@@ -117,8 +117,8 @@ export class Verification {
           () => false,
         ),
       hash: async (at) => {
-        const { hash, compactRevision, revision } = await store.hashKv(at, { signal: stop });
-        return { hash, compactRevision, currentRevision: revision };
+        const { hash, formerHash, compactRevision, revision } = await store.hashKv(at, { signal: stop });
+        return { hash, formerHash, compactRevision, currentRevision: revision };
       },
     };
   }
