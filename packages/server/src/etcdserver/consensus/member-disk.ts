@@ -8,6 +8,7 @@ export class MemberDisk {
   readonly #wal: Wal;
   readonly #snaps: SnapStore;
   readonly #retention: { readonly maxSnapshotFiles: number; readonly maxWalFiles: number };
+  #recordedIndex = 0;
 
   constructor(wal: Wal, snaps: SnapStore, config: Pick<Config, "maxSnapshotFiles" | "maxWalFiles">) {
     this.#wal = wal;
@@ -53,6 +54,9 @@ export class MemberDisk {
 
   saveSnapshotRecord(snapshot: Snapshot): Promise<void> {
     const { index, term, confState } = snapshot.metadata;
+    // The leader's snapshot may overtake the member's own. etcd 3.7 starts from the last record, not from the highest.
+    if (index < this.#recordedIndex) return this.#wal.sync();
+    this.#recordedIndex = index;
     failpoint("raftBeforeWALSaveSnaphot");
     return this.#wal.saveSnapshot({ index, term, confState });
   }

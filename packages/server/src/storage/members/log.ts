@@ -21,6 +21,8 @@ export interface ClusterLog {
   /** All entries after the snapshot. Clients' requests of the v3 API have undefined data here, and empty entries have 0 bytes. */
   readonly entries: readonly Entry[];
   readonly hardState: HardState;
+  /** Whether etcd would read discarded entries after the snapshot. Recording the snapshot again hides them. */
+  readonly showsDiscarded: boolean;
 }
 
 export const readOnlySnaps = (dir: string): SnapStore =>
@@ -50,13 +52,20 @@ async function readFrom(snapshot: Snapshot | undefined, walDir: string, job: Job
   const totalBytes =
     SEGMENT_BYTES * selectSegments(await listSegments(systemFiles, walDir, silentLogger), start.index).length;
   let doneBytes = 0;
-  const { metadata, entries, hardState } = await skimWal(walDir, start, (entry) => {
+  const { metadata, entries, hardState, end } = await skimWal(walDir, start, (entry) => {
     doneBytes += entry.data?.length ?? 0;
     job?.progress("reading the log", doneBytes, totalBytes);
     return concernsCluster(entry);
   });
   const { nodeId: memberId, clusterId } = Metadata.decode(metadata);
-  return { memberId, clusterId, snapshot, entries, hardState };
+  return {
+    memberId,
+    clusterId,
+    snapshot,
+    entries,
+    hardState,
+    showsDiscarded: end.lastDiscardedAfter(start) !== undefined,
+  };
 }
 
 function concernsCluster(entry: Entry): boolean {

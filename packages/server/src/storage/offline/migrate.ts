@@ -39,6 +39,7 @@ import {
   removeWorkFiles,
 } from "../convert/member-dir.ts";
 import { v2KeysOf, v2KeysText } from "./v2-keys.ts";
+import { hideDiscardedEntries } from "./version/write.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "../convert/store.ts";
 
@@ -78,6 +79,9 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   const [old, fresh] = [databaseFile(paths, otherKind(to)), databaseFile(paths, to)];
   const common = { path: fresh, to, clusterId, memberId };
   refuseIfUnusedIsNewer(paths, from);
+  if (to === "bbolt" && !options.isDryRun) {
+    await hideDiscardedEntries({ paths, file: databaseFile(paths, from), kind: from, job, logger }, log);
+  }
   if (from === to) {
     const beforeBytes = fs.statSync(fresh).size;
     const same = { ...common, from, isChanged: false, beforeBytes, afterBytes: beforeBytes };

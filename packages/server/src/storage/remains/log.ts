@@ -226,8 +226,8 @@ export class LogRemains implements Disposable {
         const { index, term } = Snapshot.decode(data);
         if (index > 0 && term === 1) this.isRestored = true;
         // A snapshot from the leader replaces the entries that were not committed.
-        if (index > 0 && this.termOf(index) !== term)
-          this.#dropAfter(Math.max(this.commit, index > this.lastIndex ? 0 : index));
+        const isReplaced = index > this.lastIndex || this.termOf(index) !== undefined;
+        if (index > 0 && this.termOf(index) !== term) this.#dropAfter(Math.max(this.commit, isReplaced ? 0 : index));
         this.commit = Math.max(this.commit, index);
       }
       return true;

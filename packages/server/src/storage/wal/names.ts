@@ -8,7 +8,10 @@ import { WalError } from "./types.ts";
 export interface SegmentName {
   readonly name: string;
   readonly sequence: number;
-  /** Next log index when the segment was created. Entries that overwrite an earlier leader's may have lower indexes. */
+  /**
+   * Next log index when the segment was created, or the index of the snapshot with which it begins. Entries that
+   * overwrite an earlier leader's may have lower indexes.
+   */
   readonly firstIndex: number;
 }
 

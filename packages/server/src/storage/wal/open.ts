@@ -5,7 +5,8 @@ import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
 import { type FileSystem, hasCode, type OpenFile, syncParent, systemFiles, writeFully } from "../file-system.ts";
-import { listSegments, type SegmentName, segmentName, selectSegments } from "./names.ts";
+import { LogEnd, UNKNOWN_TERM } from "./log-end.ts";
+import { listSegments, parseSegmentName, type SegmentName, segmentName, selectSegments } from "./names.ts";
 import { RecordReader, type SegmentFile } from "./reader.ts";
 import { RecordBuffer, RecordType } from "./record-buffer.ts";
 import { SEGMENT_BYTES, type Wal, type WalContent, WalError, type WalOptions, type WalSnapshot } from "./types.ts";
@@ -23,9 +24,6 @@ export interface WalReadOptions {
 
 /** Position to read from: the index and term of a snapshot, or zeros to read the whole log. */
 export type WalStart = Pick<WalSnapshot, "index" | "term">;
-
-/** A position after every entry. */
-const END: WalStart = { index: Number.MAX_SAFE_INTEGER, term: 0 };
 
 export async function walExists(dir: string, files: FileSystem = systemFiles): Promise<boolean> {
   try {
@@ -64,14 +62,23 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   await files.rename(temporary, path.join(dir, first.name));
   if (!options.unsafeNoFsync) await files.syncDirectory(dir);
   const file = await files.open(path.join(dir, first.name), "write");
-  const empty = { hardState: HardState.create(), lastIndex: 0 };
+  const empty = { hardState: HardState.create(), end: new LogEnd() };
   return new WalWriter({ ...empty, dir, metadata, segments: [first], file, offset: header.length, crc }, options);
 }
 
 interface Scan extends WalContent {
   readonly crc: number;
   readonly offset: number;
-  readonly lastIndex: number;
+  readonly end: LogEnd;
+}
+
+interface ScanOptions {
+  /** Treats a torn write as the end, for read-only access. */
+  readonly toleratesTornEnd?: boolean;
+  /** Whether the log may lack a snapshot record at the start. */
+  readonly isStartOptional?: boolean;
+  /** Returns what to keep of an entry. */
+  readonly keep?: (entry: Entry) => Entry;
 }
 
 const isTornWrite = (error: unknown): error is WalError => error instanceof WalError && error.kind === "unexpectedEof";
@@ -103,19 +110,26 @@ function plainEntryIndex(data: Uint8Array): number | undefined {
   return undefined;
 }
 
-/** Reads all records from `start` on. `tolerateTornEnd`: treat a torn write as the end, for read-only access. */
+/** Reads all records from `start` on. */
 async function scan(
   segments: readonly SegmentFile[],
   start: WalStart,
-  tolerateTornEnd: boolean,
-  keep = (entry: Entry): Entry => entry,
+  { toleratesTornEnd = false, isStartOptional = false, keep = (entry) => entry }: ScanOptions = {},
 ): Promise<Scan> {
   const reader = new RecordReader(segments);
-  const entries: Entry[] = [];
+  const unread = segments.map(({ file }) => parseSegmentName(path.basename(file.path))?.firstIndex ?? 0);
+  const end = new LogEnd();
+  let entries: Entry[] = [];
+  /** What etcd takes for the entries after `start`, while there are none. */
+  let discarded: Entry[] = [];
+  const discardEntries = (): void => {
+    if (entries.length === 0) return;
+    discarded = entries;
+    entries = [];
+  };
   let metadata: Uint8Array | undefined;
   let hardState = HardState.create();
-  let lastIndex = 0;
-  let hasStart = start === END;
+  let hasStart = isStartOptional;
   /** Term of the log's entry at `start.index`, if it has one. */
   let termAtStart: number | undefined;
   for (;;) {
@@ -124,7 +138,7 @@ async function scan(
       const next = reader.next();
       record = next instanceof Promise ? await next : next;
     } catch (error) {
-      if (tolerateTornEnd && isTornWrite(error)) break;
+      if (toleratesTornEnd && isTornWrite(error)) break;
       throw error;
     }
     if (record === undefined) break;
@@ -133,21 +147,22 @@ async function scan(
         // Skip decoding entries before the start: only their index is needed.
         const index = record.data && plainEntryIndex(record.data);
         if (index !== undefined && index < start.index) {
-          lastIndex = index;
+          end.addEntry(index, UNKNOWN_TERM);
           termAtStart = undefined;
-          // Setting the length is slow even if it does not change.
-          if (entries.length > 0) entries.length = 0;
+          discardEntries();
           break;
         }
         const entry = decodeRecord(Entry, record);
-        lastIndex = entry.index;
+        end.addEntry(entry.index, entry.term);
         if (entry.index <= start.index) {
           termAtStart = entry.index === start.index ? entry.term : undefined;
           // Any entries collected so far came from an earlier leader; this entry truncates them.
-          entries.length = 0;
+          discardEntries();
           break;
         }
         const at = entry.index - start.index - 1;
+        // If etcd has continued the discarded entries, they are part of the log again.
+        if (entries.length === 0 && at > 0 && at <= discarded.length) entries = discarded;
         if (at > entries.length) {
           throw new WalError(
             "sliceOutOfRange",
@@ -172,16 +187,17 @@ async function scan(
         break;
       }
       case RecordType.crc:
+        end.addSegment(unread.shift() ?? 0);
         break;
       case RecordType.snapshot: {
         const snapshot = decodeRecord(Snapshot, record);
-        lastIndex = Math.max(lastIndex, snapshot.index);
+        end.addSnapshot(snapshot);
         if (snapshot.index !== start.index) break;
         if (snapshot.term !== start.term) throw new WalError("snapshotMismatch", "wal: snapshot mismatch");
         hasStart = true;
         // If the terms differ, the leader's snapshot replaced a diverged log, so drop that log's entries. This
         // check needs an entry at the start index, which a log written by `etcdutl backup` does not have.
-        if (termAtStart !== undefined && termAtStart !== start.term) entries.length = 0;
+        if (termAtStart !== undefined && termAtStart !== start.term) discardEntries();
         break;
       }
       default:
@@ -190,7 +206,7 @@ async function scan(
   }
   if (!hasStart) throw new WalError("snapshotNotFound", "wal: snapshot not found");
   const { crc, offset } = reader;
-  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, lastIndex };
+  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, end };
 }
 
 export async function withSegments<T>(
@@ -217,14 +233,18 @@ export async function withSegments<T>(
  * write at the end is repaired once: the damaged file is kept as `<name>.broken`, the torn record is removed, and a log
  * line names it. Any other damage raises a WalError.
  */
-export async function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
+export function openWal(dir: string, start: WalStart, options: WalOptions): Promise<OpenedWal> {
+  return open(dir, start, options, {});
+}
+
+async function open(dir: string, start: WalStart, options: WalOptions, scanOptions: ScanOptions): Promise<OpenedWal> {
   const files = options.fileSystem ?? systemFiles;
   const { logger } = options;
   let repaired = false;
   for (;;) {
     const segments = selectSegments(await listSegments(files, dir, logger), start.index);
     try {
-      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false));
+      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, scanOptions));
       return await startWriting(dir, segments, found, options);
     } catch (error) {
       if (repaired || !isTornWrite(error)) throw error;
@@ -235,9 +255,10 @@ export async function openWal(dir: string, start: WalStart, options: WalOptions)
   }
 }
 
-/** Like {@link openWal}, but reads only the last segment. */
-export async function openWalToAppend(dir: string, options: WalOptions): Promise<Wal> {
-  return (await openWal(dir, END, options)).wal;
+/** Like {@link openWal}, for recording a snapshot at `at`. Keeps no entry's data in memory. */
+export async function openWalToAppend(dir: string, at: WalStart, options: WalOptions): Promise<Wal> {
+  const keep = (entry: Entry): Entry => ({ ...entry, data: undefined });
+  return (await open(dir, at, options, { isStartOptional: true, keep })).wal;
 }
 
 async function startWriting(
@@ -263,8 +284,8 @@ async function startWriting(
     await file.close();
     throw error;
   }
-  const { metadata, hardState, entries, offset, crc, lastIndex } = found;
-  const wal = new WalWriter({ dir, metadata, hardState, segments, file, offset, crc, lastIndex }, options);
+  const { metadata, hardState, entries, offset, crc, end } = found;
+  const wal = new WalWriter({ dir, metadata, hardState, segments, file, offset, crc, end }, options);
   return { wal, metadata, hardState, entries };
 }
 
@@ -272,19 +293,23 @@ async function startWriting(
 export async function readWal(dir: string, start: WalStart, options: WalReadOptions = {}): Promise<WalContent> {
   const files = options.fileSystem ?? systemFiles;
   const segments = selectSegments(await listSegments(files, dir, options.logger ?? silentLogger), start.index);
-  const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, true));
+  const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, { toleratesTornEnd: true }));
   return { metadata: found.metadata, hardState: found.hardState, entries: found.entries };
 }
 
 /** Like {@link readWal}, but returns the entries that are not wanted without their data, which may be gigabytes. */
-export async function skimWal(dir: string, start: WalStart, isWanted: (entry: Entry) => boolean): Promise<WalContent> {
+export async function skimWal(
+  dir: string,
+  start: WalStart,
+  isWanted: (entry: Entry) => boolean,
+): Promise<WalContent & { readonly end: LogEnd }> {
   // At its start, etcd also reads the segments before the snapshot.
   const segments = await listSegments(systemFiles, dir, silentLogger);
   const keep = (entry: Entry): Entry => ({
     ...entry,
     data: isWanted(entry) ? copyBytes(entry.data ?? EMPTY_BYTES) : undefined,
   });
-  return withSegments(systemFiles, dir, segments, (opened) => scan(opened, start, true, keep));
+  return withSegments(systemFiles, dir, segments, (opened) => scan(opened, start, { toleratesTornEnd: true, keep }));
 }
 
 /** Returns the recorded snapshots up to the last saved commit index, oldest first. */

@@ -59,7 +59,10 @@ export interface Wal extends AsyncDisposable {
    * failed fsync is unknown. The owner must end the process and must not acknowledge anything from that call.
    */
   save(hardState: HardState | undefined, entries: readonly Entry[], mayBlock?: boolean): Promise<void>;
-  /** Records that a `.snap` file with this index and term exists; durable when it resolves. */
+  /**
+   * Records that a `.snap` file with this index and term exists; durable when it resolves. Begins a new segment if etcd
+   * would otherwise read discarded entries after the snapshot.
+   */
   saveSnapshot(snapshot: WalSnapshot): Promise<void>;
   /** Resolves when everything saved before is durable, including commit indexes. */
   sync(): Promise<void>;

@@ -560,6 +560,35 @@ describe("opening", () => {
   });
 });
 
+describe("saveSnapshot()", () => {
+  const CUT = "0000000000000001-0000000000000003.wal";
+  const oldEntries = [1, 2, 3, 4, 5].map((index) => entry(index));
+
+  it.each([
+    ["at the end of a log whose longer end was overwritten", [entry(3, "new", 2)], 2, [FIRST, CUT], []],
+    ["that replaces a longer log", [], 2, [FIRST, CUT], []],
+    ["that valid entries follow", [], 1, [FIRST], [4, 5]],
+    ["that new entries follow", [entry(3, "new", 2), entry(4, "new", 2)], 2, [FIRST], [4]],
+  ])("begins a segment only to hide discarded entries: a snapshot %s", async (_, later, term, names, indexes) => {
+    const options = { clock: systemClock, logger: silentLogger, segmentBytes: 64_000 };
+    for (const isReopened of [false, true]) {
+      const walDir = path.join(dir, `wal-${isReopened}`);
+      let wal = await createWal(walDir, METADATA, options);
+      await wal.save(state(2), oldEntries);
+      await wal.save(state(3, 2), later);
+      if (isReopened) {
+        await wal.close();
+        ({ wal } = await openWal(walDir, START, options));
+      }
+      await wal.saveSnapshot({ index: 3, term, confState: CONF_STATE });
+      await wal.close();
+      expect(fs.readdirSync(walDir)).toEqual(names);
+      const read = await readWal(walDir, { index: 3, term });
+      expect([read.hardState, read.entries.map(({ index }) => index)]).toEqual([state(3, 2), indexes]);
+    }
+  });
+});
+
 describe("damage", () => {
   /** Creates a log of one segment; returns the offsets at which its records end. */
   async function sample(): Promise<{ bytes: Buffer; ends: { end: number; entries: number }[] }> {

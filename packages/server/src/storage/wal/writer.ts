@@ -31,6 +31,7 @@ import { goDuration } from "../../lib/go-format.ts";
 import type { Entry, HardState } from "../../pb/raftpb.ts";
 import { Snapshot } from "../../pb/walpb.ts";
 import { type FileSystem, hasCode, type OpenFile, systemFiles } from "../file-system.ts";
+import type { LogEnd } from "./log-end.ts";
 import { parseSegmentName, type SegmentName, segmentName } from "./names.ts";
 import { RecordBuffer, RecordType } from "./record-buffer.ts";
 import { SEGMENT_BYTES, type Wal, type WalOptions, type WalSnapshot, WalWriteError } from "./types.ts";
@@ -56,7 +57,7 @@ interface Batch {
   readonly buffer: RecordBuffer;
   /** Set for the first batch of a new segment: its file is a `.tmp` and gets this name once the batch is durable. */
   readonly newSegment: SegmentName | undefined;
-  /** Set when the batch has filled the segment: it is the last one of its file. */
+  /** Set when the batch ends the segment: it is the last one of its file. */
   isLast: boolean;
   /** A caller waits for the batch. */
   mustSync: boolean;
@@ -90,7 +91,7 @@ export interface WalPosition {
   /** End of the records in the last segment; followed by zeros. */
   readonly offset: number;
   readonly crc: number;
-  readonly lastIndex: number;
+  readonly end: LogEnd;
 }
 
 export class WalWriter implements Wal {
@@ -103,8 +104,7 @@ export class WalWriter implements Wal {
   // State of the encoder, which is ahead of the files.
   #crc: number;
   #state: HardState;
-  /** Index of the last saved entry, or of a later snapshot. The next segment is named after the following index. */
-  #lastIndex: number;
+  readonly #end: LogEnd;
   #sequence: number;
   /** Bytes of the current segment that precede the open batch. */
   #takenBytes: number;
@@ -141,7 +141,7 @@ export class WalWriter implements Wal {
     this.#metadata = at.metadata;
     this.#crc = at.crc;
     this.#state = at.hardState;
-    this.#lastIndex = at.lastIndex;
+    this.#end = at.end;
     this.#segments = [...at.segments];
     const last = at.segments.at(-1);
     assert(last, "the WAL has no segment");
@@ -168,7 +168,7 @@ export class WalWriter implements Wal {
     if (mustSync && !mayBlock) this.#open.mayBlock = false;
     for (const entry of entries) {
       this.#crc = buffer.entry(entry, this.#crc);
-      this.#lastIndex = entry.index;
+      this.#end.addEntry(entry.index, entry.term);
     }
     if (hasState) {
       this.#crc = buffer.hardState(hardState, this.#crc);
@@ -180,10 +180,12 @@ export class WalWriter implements Wal {
   saveSnapshot(snapshot: WalSnapshot): Promise<void> {
     if (this.#failure) return Promise.reject(this.#failure);
     assert(!this.#closing, "saveSnapshot() on a closed WAL");
-    this.#open.mayBlock = false;
     assert(snapshot.index === 0 || snapshot.confState !== undefined, "a snapshot record needs its conf state");
+    // With this name, etcd reads no earlier segment. The segment gets its name only once the record is durable.
+    if (this.#end.lastDiscardedAfter(snapshot) !== undefined) this.#cut(this.#open, snapshot.index);
+    this.#open.mayBlock = false;
     this.#crc = this.#open.buffer.data(RecordType.snapshot, Snapshot.encode(snapshot), this.#crc);
-    this.#lastIndex = Math.max(this.#lastIndex, snapshot.index);
+    this.#end.addSnapshot(snapshot);
     return this.#afterEncoding(true);
   }
 
@@ -201,18 +203,19 @@ export class WalWriter implements Wal {
     const batch = this.#open;
     if (mustSync) batch.mustSync = true;
     const { length } = batch.buffer;
-    if (this.#takenBytes + length >= this.#segmentBytes) this.#cut(batch);
+    if (this.#takenBytes + length >= this.#segmentBytes) this.#cut(batch, this.#end.lastIndex + 1);
     else if (!mustSync && length < UNSYNCED_BYTES_MAX) return RESOLVED;
     this.#start();
     return mustSync ? batch.done : RESOLVED;
   }
 
   /** Begins the next segment. */
-  #cut(batch: Batch): void {
+  #cut(batch: Batch, firstIndex: number): void {
     batch.isLast = true;
     this.#sealed.push(batch);
     this.#sequence++;
-    const next = newBatch(this.#takeBuffer(), segmentName(this.#sequence, this.#lastIndex + 1));
+    this.#end.addSegment(firstIndex);
+    const next = newBatch(this.#takeBuffer(), segmentName(this.#sequence, firstIndex));
     next.buffer.crc(this.#crc);
     this.#crc = next.buffer.data(RecordType.metadata, this.#metadata, this.#crc);
     const { term, vote, commit } = this.#state;
@@ -304,7 +307,10 @@ export class WalWriter implements Wal {
     assert(file, "no WAL segment is open");
     if (buffer.length > WRITE_NOW_BYTES_MAX) await this.#writeLarge(file, buffer);
     else this.#writeNow(file, buffer);
-    if ((batch.isLast || batch.mustSync) && this.#syncedTo < this.#offset) {
+    // A closed segment ends with its last record.
+    const endsEarly = batch.isLast && this.#offset < this.#segmentBytes;
+    if (endsEarly) await file.truncate(this.#offset);
+    if (endsEarly || ((batch.isLast || batch.mustSync) && this.#syncedTo < this.#offset)) {
       await this.#timedSync(() => file.datasync());
       this.#syncedTo = this.#offset;
     }

@@ -23,6 +23,7 @@ import {
   type MemberDirs,
   newerUnusedDatabase,
 } from "../../convert/member-dir.ts";
+import { V3_5, versionIn, versionText } from "../version/version.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";
@@ -227,6 +228,13 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       const problem = `member ${hexId(log.memberId)} is not in the member list`;
       report.on(paths.walDir).note(problem, "it was removed from the cluster");
     }
+  }
+  if (backend === "bbolt" && snap && log?.end.lastDiscardedAfter(snap) !== undefined) {
+    const version = versionText(versionIn(table?.storageVersion) ?? V3_5);
+    const problem = `etcd would apply discarded entries after the snapshot at index ${snap.index}`;
+    report
+      .on(paths.walDir)
+      .repairable(problem, `before you start it, run \`etcdutl migrate --target-version ${version}\``);
   }
   const isKnownFromLog = log !== undefined && (snap !== undefined || log.firstIndex === 1);
   const isOnlyVoter = isKnownFromLog

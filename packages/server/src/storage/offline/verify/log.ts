@@ -19,6 +19,7 @@ import { decodeConfChangeContext, decodeV2Store, type V2Content } from "../../sc
 import { decodeSnapFile, snapFileName } from "../../snap/index.ts";
 import { isSnapFile } from "../../snap/snap-store.ts";
 import { WalError } from "../../wal/index.ts";
+import { LogEnd } from "../../wal/log-end.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
@@ -40,6 +41,9 @@ class State {
   appliedIndex = 0;
   /** The last entries up to `appliedIndex`. */
   lastApplied: Entry[] = [];
+  end = new LogEnd();
+  /** Discarded entries that etcd has read after a snapshot, and continued. */
+  revived: { readonly first: number; readonly last: number }[] = [];
 }
 
 /** The whole log. Lists only the snapshots and membership changes that are committed. */
@@ -71,6 +75,7 @@ export async function verifyLog(walDir: string, report: Report, appliedIndex = 0
     if (before && before.sequence + 1 !== segment.sequence) {
       onLog.lost(`segments are missing between ${before.name} and ${segment.name}`, CONSEQUENCE_CORRUPT);
     }
+    state.end.addSegment(segment.firstIndex);
     if (!(await verifySegment(file, state, { isFirst: i === 0, isLast: i === segments.length - 1 }, report.on(file))))
       break;
   }
@@ -78,6 +83,12 @@ export async function verifyLog(walDir: string, report: Report, appliedIndex = 0
     onLog.lost(
       `the log ends with entry ${state.lastIndex}, but its commit index is ${state.hardState.commit}`,
       `entries ${state.lastIndex + 1} to ${state.hardState.commit} are ${LOST}`,
+    );
+  }
+  for (const { first, last } of state.revived) {
+    onLog.note(
+      `etcd has revived the discarded entries ${first} to ${last}`,
+      "their writes had failed, and may have replaced newer values: `etcdutl history` shows the changes of the keys",
     );
   }
   if (!state.metadata) return undefined;
@@ -256,6 +267,11 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
         const snapshot = WalSnapshot.decode(data);
         if (!hasOnlyFields(data, SNAPSHOT_TAGS)) return "invalid snapshot record";
         state.snapshots.push(snapshot);
+        if (!state.end.leadsUpTo(snapshot)) {
+          state.lastApplied = [];
+          state.confEntries = state.confEntries.filter(({ index }) => index <= state.hardState.commit);
+        }
+        state.end.addSnapshot(snapshot);
         if (snapshot.index > state.lastIndex) {
           state.lastIndex = snapshot.index;
           state.lastTerm = snapshot.term;
@@ -272,10 +288,17 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
   }
 }
 
+function continuesDiscarded({ index }: Entry, { end, snapshots, hardState }: State): boolean {
+  const snapshot = snapshots.at(-1);
+  if (!snapshot || index <= end.lastIndex + 1 || snapshot.index > hardState.commit) return false;
+  return index - 1 <= (end.lastDiscardedAfter(snapshot) ?? 0);
+}
+
 function checkEntry(data: Uint8Array, state: State): string | undefined {
   const entry = Entry.decode(data);
   if (!hasOnlyFields(data, ENTRY_TAGS)) return "invalid entry";
-  if (entry.index > state.lastIndex + 1 && state.entries > 0) {
+  if (continuesDiscarded(entry, state)) state.revived.push({ first: state.end.lastIndex + 1, last: entry.index - 1 });
+  else if (entry.index > state.lastIndex + 1 && state.entries > 0) {
     return `entry ${entry.index} follows entry ${state.lastIndex}`;
   }
   if (state.firstIndex === 0) state.firstIndex = entry.index;
@@ -286,6 +309,7 @@ function checkEntry(data: Uint8Array, state: State): string | undefined {
     state.lastApplied = [...state.lastApplied.filter(({ index }) => index < entry.index), entry];
   }
   state.entries++;
+  state.end.addEntry(entry.index, entry.term);
   state.lastIndex = entry.index;
   state.lastTerm = entry.term;
   state.confEntries = state.confEntries.filter(({ index }) => index < entry.index);

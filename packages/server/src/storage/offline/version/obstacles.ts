@@ -43,7 +43,7 @@ export function findObstacles(state: MemberState, goal: Goal): Obstacle[] {
     const remedy = `${restartWith("the version that it last ran")}. If it does not start, check --wal-dir, and its files with etcdutl verify`;
     return [{ kind: "files", problem: mismatch, isRemovable: false, remedy }];
   }
-  const checks = [outdatedMembers, v2Requests, newerVersion, skippedVersion, unappliedEntries];
+  const checks = [outdatedMembers, v2Requests, newerVersion, skippedVersion, unappliedEntries, discardedEntries];
   const found = checks.flatMap((check) => check(state, goal) ?? []);
   // etcd 3.5 can keep its v2 keys, unless a new raft snapshot would hide their writes.
   const losesV2Data = isAbove(goal.target, V3_5) || goal.dropsV2Keys || (found.length > 0 && state.v2.hasWrites);
@@ -160,6 +160,12 @@ function skippedVersion(state: MemberState, goal: Goal): Obstacle | undefined {
   const remedy =
     "Upgrade all members by one minor version at a time. To skip one, stop all members, and migrate each with --cluster-stopped";
   return { kind: "skipped version", problem, isRemovable: false, remedy };
+}
+
+function discardedEntries({ log }: MemberState): Obstacle | undefined {
+  if (!log.showsDiscarded) return undefined;
+  const problem = "the log has discarded entries after its raft snapshot, which etcd would apply";
+  return { kind: "unapplied entries", problem, isRemovable: true, remedy: "begin a new log segment without them" };
 }
 
 function unappliedEntries({ pending }: MemberState, { target }: Goal): Obstacle | undefined {

@@ -10,6 +10,7 @@ import { patchBuckets, type RowChange } from "../../bolt/patch.ts";
 import type { Job } from "../../convert/job.ts";
 import type { BackendKind } from "../../convert/member-dir.ts";
 import type { DataDirPaths } from "../../data-dir/data-dir.ts";
+import type { ClusterLog } from "../../members/log.ts";
 import { compareIds, encodeV2Store, memberToJson } from "../../schema/index.ts";
 import { clusterKeys, metaKeys } from "../../schema/meta.ts";
 import { SnapStore } from "../../snap/index.ts";
@@ -28,6 +29,17 @@ export interface Files {
   readonly logger: Logger;
 }
 
+const writeOptions = ({ file, job, logger }: Files) =>
+  quietOptions(logger, { ...job, files: creatingFor(serviceOwner(file), job.files) });
+
+/** Keeps etcd from reading discarded entries after the raft snapshot, if it would. */
+export async function hideDiscardedEntries(files: Files, { snapshot, showsDiscarded }: ClusterLog): Promise<void> {
+  if (!snapshot || !showsDiscarded) return;
+  await using wal = await openWalToAppend(files.paths.walDir, snapshot.metadata, writeOptions(files));
+  await wal.saveSnapshot(snapshot.metadata);
+  files.logger.info("began a new log segment, so that etcd does not read discarded entries");
+}
+
 /** Gives the member the true member table, and a raft snapshot at `at`. The version that it last ran still starts. */
 export async function writeStartingPoint(
   files: Files,
@@ -35,12 +47,12 @@ export async function writeStartingPoint(
   { index, term }: WalStart,
   goal: Goal,
 ): Promise<void> {
-  const { paths, job, logger } = files;
+  const { paths } = files;
   const { log, table } = state;
-  const options = quietOptions(logger, { ...job, files: creatingFor(serviceOwner(files.file), job.files) });
-  const isRecorded = index === log.snapshot?.metadata.index;
+  const options = writeOptions(files);
+  const isRecorded = index === log.snapshot?.metadata.index && !log.showsDiscarded;
   const snapshot = snapshotOf(state, { index, term }, goal);
-  const wal = await openWalToAppend(paths.walDir, options);
+  const wal = await openWalToAppend(paths.walDir, { index, term }, options);
   try {
     // etcd ignores a snapshot beyond the commit index, and exits on one beyond the database's index.
     if (log.hardState.commit < index) {
