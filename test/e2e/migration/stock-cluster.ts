@@ -5,7 +5,16 @@
 import fs from "node:fs";
 import path from "node:path";
 import { brotliCompressSync, brotliDecompressSync } from "node:zlib";
-import { httpGet, httpRequest, Member, realBin, recordedBin, temporaryFolder, until } from "../harness/processes.ts";
+import {
+  httpGet,
+  httpRequest,
+  Member,
+  ourBin,
+  realBin,
+  recordedBin,
+  temporaryFolder,
+  until,
+} from "../harness/processes.ts";
 
 export const BINS = {
   "3.4": process.env["ETCD_REAL_34_BIN"],
@@ -13,6 +22,7 @@ export const BINS = {
   "3.5": realBin,
   "3.6": process.env["ETCD_REAL_36_BIN"],
   "3.7": process.env["ETCD_REAL_37_BIN"],
+  ours: ourBin,
 };
 export type Release = keyof typeof BINS;
 
