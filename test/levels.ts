@@ -3,7 +3,7 @@ export const QUICK_E2E: readonly string[] = [
   "test/promises/*.test.ts",
   "test/e2e/interop/main-job.test.ts",
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
-  "test/e2e/cli/printed-flags.test.ts",
+  "test/e2e/cli/{durable-save,printed-flags}.test.ts",
 ];
 
 /** These walk the heap, or cause many full garbage collections. That is slow in the large shared process. */

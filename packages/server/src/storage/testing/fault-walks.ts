@@ -1,5 +1,6 @@
 /**
  * Injects faults at every file operation of the offline commands; checks what is left, and that the next run succeeds.
+ * The run without a fault must obey the rule of durability.
  * Each function defines one test for each case. A test runs its command up to some hundred times.
  */
 import fs from "node:fs";
@@ -7,6 +8,7 @@ import path from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
+import { durabilityProblems } from "./durability.ts";
 import { type Fault, FaultyFiles } from "./faulty-files.ts";
 import {
   boltContent,
@@ -72,6 +74,7 @@ async function withFaults(fault: Fault, { prepare, attempt, check }: Trial): Pro
   await prepare();
   const counting = new FaultyFiles();
   await attempt(counting);
+  expect(durabilityProblems(counting.operations)).toEqual([]);
   const total = counting.operations.length;
   for (let at = 1; at <= total; at++) {
     if (fault === "shortWrite" && counting.operations[at - 1]?.startsWith("write") !== true) continue;
