@@ -10,7 +10,9 @@ export interface History {
   readonly flag?: string;
   /** What the target does without a migration: the message with which it exits, or its wrong list of members. */
   readonly failure?: RegExp;
-  /** Leaves the cluster running. Each member has the URL of `peerUrlOf`, and is a voter. */
+  /** The name in the URL of a learner that was added, and has not started. */
+  readonly learner?: string;
+  /** Leaves the cluster running. Each running member has the URL of `peerUrlOf`, and is a voter. */
   stage(cluster: StockCluster): Promise<unknown>;
 }
 
@@ -41,6 +43,15 @@ export const HISTORIES: Readonly<Record<string, History>> = {
         await cluster.call("cluster/member/promote", { ID: member.ID });
         await added.ready();
       }
+    },
+  },
+  "waiting-learner": {
+    target: "3.6",
+    obstacles: [],
+    learner: "b",
+    async stage(cluster) {
+      await passThrough(cluster, "3.5.16");
+      await cluster.call("cluster/member/add", { peerURLs: [peerUrlOf("b")], isLearner: true });
     },
   },
   "restored-by-3.4": {

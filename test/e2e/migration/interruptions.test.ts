@@ -14,6 +14,7 @@ import { systemClock } from "../../../packages/server/src/lib/clock.ts";
 import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts";
 import { Request } from "../../../packages/server/src/pb/etcdserverpb.ts";
 import { Entry } from "../../../packages/server/src/pb/raftpb.ts";
+import { durabilityProblems } from "../../../packages/server/src/storage/testing/durability.ts";
 import { FaultyFiles } from "../../../packages/server/src/storage/testing/faulty-files.ts";
 import { must, realBin } from "../harness/processes.ts";
 import { StockCluster } from "./stock-cluster.ts";
@@ -37,6 +38,9 @@ it("after a kill at any step of migrate, the member is whole, and a second run c
     isKilled = files.operations.length >= step;
     const place = files.operations.at(-1);
     expect(await verifyDataDir(options), place).toMatchObject({ verdict: "clean", revision: 2 });
+    const left = await prepareForVersion({ ...options, isDryRun: true });
+    if (left.from === "3.6") expect(left.obstacles, place).toEqual([]);
+    if (!isKilled) expect(durabilityProblems(files.operations)).toEqual([]);
     hashes.add(snapshotStatus((await migrateVersion(options)).path).hash);
     expect((await prepareForVersion({ ...options, isDryRun: true })).obstacles, place).toEqual([]);
   }

@@ -33,13 +33,15 @@ async function factsOf(dataDir: string) {
   for (const cursor = database.cursor("members"); cursor.next(); ) rows.push(memberFromJson(cursor.value.toString()));
   const store = decodeV2Store(data);
   expect(new Set(store.members.values())).toEqual(new Set(rows));
-  expect(new Set(metadata.confState.voters)).toEqual(new Set(store.members.keys()));
+  const idsOf = (learners: boolean) => new Set(rows.flatMap(({ id, isLearner }) => (isLearner === learners ? id : [])));
+  expect(new Set(metadata.confState.voters)).toEqual(idsOf(false));
+  expect(new Set(metadata.confState.learners)).toEqual(idsOf(true));
   expect(database.get("cluster", Buffer.from("clusterVersion"))?.toString()).toBe(store.version);
   const members = rows.map(({ name, peerUrls, isLearner }) => `${name} ${peerUrls} ${isLearner}`).sort();
   return { members, store, entries: (await readWal(walDir, metadata)).entries };
 }
 
-describe.each(Object.entries(HISTORIES))("%s", (history, { target, obstacles, flag, failure, stage }) => {
+describe.each(Object.entries(HISTORIES))("%s", (history, { target, obstacles, flag, failure, learner, stage }) => {
   const consent = flag ? [flag] : [];
   const migrate = (dir: string, ...flags: string[]) =>
     utl(["migrate", "--data-dir", dir, "--target-version", target, ...flags]);
@@ -68,7 +70,8 @@ describe.each(Object.entries(HISTORIES))("%s", (history, { target, obstacles, fl
     const { memberId, clusterId, revision, lastIndex } = await verifyDataDir(dirs);
     expect(await migrate(dirs.dataDir, ...consent)).toMatchObject({ code: 0 });
     const { members, store, entries } = await factsOf(dirs.dataDir);
-    expect(members).toEqual(cluster.names.map((name) => `${name} ${peerUrlOf(name)} false`));
+    const voters = cluster.names.map((name) => `${name} ${peerUrlOf(name)} false`);
+    expect(members).toEqual(learner ? [` ${peerUrlOf(learner)} true`, ...voters] : voters);
     expect(hasV2UserData(store)).toBe(false);
     expect(Number.parseFloat(store.version ?? "")).toBeLessThanOrEqual(Number(target));
     if (obstacles.length > 0) expect(entries).toEqual([]);
