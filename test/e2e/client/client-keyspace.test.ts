@@ -403,7 +403,8 @@ describe("lock()", () => {
     const waiting = remote.client.lock("lock/d").acquire({ signal: abort.signal });
     await until("it waits", async () => (await client.getAll("lock/d/").count()) === 2);
     remote.cut();
-    const isLate = new Promise((resolve) => setTimeout(resolve, 4_000, "late"));
+    // The wait must end in this turn of the event loop, however slow the machine is.
+    const isLate = new Promise((resolve) => setImmediate(resolve, "late"));
     abort.abort("enough");
     expect(await Promise.race([waiting.catch(String), isLate])).toBe("enough");
   });
