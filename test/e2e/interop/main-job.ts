@@ -1,22 +1,27 @@
 /**
- * The operator's main job on three members with TLS, auth and production-shaped data: save, restore, both
- * defragmentations, migrate and salvage. After each step, the members serve the same keys.
+ * The operator's main job, with the README's commands, on three members with TLS, auth and production-shaped data.
+ * The cluster has been restored once, has had a member replaced, and has lost a leader under writes. It is then saved,
+ * restored in place, defragmented in both ways, migrated and salvaged. After each step, the members serve the same keys.
  */
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
+import { gunzipSync, gzipSync } from "node:zlib";
 import { expect } from "vitest";
 import { followAdvice, runInstalled } from "../harness/advice.ts";
-import { ourBin, realBin } from "../harness/processes.ts";
+import { type Ended, ourBin, realBin, run, runFile, WAIT_LIMIT_MS } from "../harness/processes.ts";
 import { fillProduction, PRODUCTION_BYTES } from "../harness/production-data.ts";
-import { type Programs, secureCluster } from "./secure-cluster.ts";
+import { FAST_CHANGES, loseLeader, replaceMember } from "./cluster-past.ts";
+import { type SecureCluster as Cluster, type Programs, type Running, secureCluster } from "./secure-cluster.ts";
 
-type Cluster = Awaited<ReturnType<typeof secureCluster>>;
 type State = Awaited<ReturnType<typeof stateAt>>;
 
-/** About a third of the data set is history, so a defragmentation after a compaction leaves less than this share. */
+/** About a third of the database is history, so a defragmentation after a compaction leaves less than this share. */
 const SHARE_LEFT_MAX = 0.8;
+const HISTORY_MEGABYTES = 4;
 const LATEST = 0;
+const CALL = { timeoutMs: WAIT_LIMIT_MS };
+const BACKUP = "backup.db.gz";
 
 /** Values are hashed, so that a failure prints a readable difference. */
 async function keysAt({ ctl, urls }: Cluster, revision: number, bin?: string): Promise<unknown[]> {
@@ -36,14 +41,17 @@ async function expectServed(cluster: Cluster, state: State): Promise<void> {
   expect(await put(cluster)).toBeGreaterThan(state.revision);
 }
 
-/** A compaction waits only for the member that it is sent to, so each gets one. */
+/** Writes history, and compacts it. A compaction waits only for the member that it is sent to, so each gets one. */
 async function dropHistory(cluster: Cluster): Promise<State> {
-  for (const url of cluster.urls) await cluster.ctl(`compaction --physical ${await put(cluster)}`, [url]);
-  return stateAt(cluster, await put(cluster));
+  await using client = await cluster.connect();
+  const write = async (value: string) => (await client.put("/history", value, CALL)).modRevision;
+  for (let i = 0; i < HISTORY_MEGABYTES; i++) await write("x".repeat(1e6));
+  for (const url of cluster.urls) await cluster.ctl(`compaction --physical ${await write("none")}`, [url]);
+  return stateAt(cluster, await write("none"));
 }
 
-const databaseSizes = ({ cwd, urls }: Cluster, round: string, name: string): number[] =>
-  urls.map((_, i) => fs.statSync(path.join(cwd, `${round}-${i}/member/snap`, name)).size);
+const databaseSizes = ({ cwd, urls }: Cluster, name: string): number[] =>
+  urls.map((_, i) => fs.statSync(path.join(cwd, `new-${i}/member/snap`, name)).size);
 
 /** A running etcd extends its file ahead of time, so this asks the members. */
 const reportedSizes = async ({ ctl }: Cluster): Promise<number[]> =>
@@ -53,7 +61,24 @@ function expectShrunk(before: readonly number[], after: readonly number[]): void
   for (const [i, bytes] of before.entries()) expect(after[i]).toBeLessThan(SHARE_LEFT_MAX * bytes);
 }
 
-async function saveAndDefragment(cluster: Cluster, { server }: Programs): Promise<State> {
+/** Returns the bytes of a snapshot with one letter of a value changed, which only the SHA-256 reveals. */
+function damaged(snapshot: Buffer): Buffer {
+  const copy = Buffer.from(snapshot);
+  copy.write("F", copy.indexOf("f:containerID"));
+  return copy;
+}
+
+/** Expects that a command fails, and adds, removes or replaces no file. */
+async function expectRefusal({ cwd }: Cluster, reason: RegExp, command: () => Promise<Ended>): Promise<void> {
+  const folders = () =>
+    [".", "new-0", "new-0/member"].map((dir) => path.join(cwd, dir)).filter((dir) => fs.existsSync(dir));
+  const layout = () => folders().map((dir) => [fs.statSync(dir).ino, fs.readdirSync(dir)]);
+  const before = layout();
+  expect(await command()).toMatchObject({ code: 1, stderr: expect.stringMatching(reason) });
+  expect(layout()).toEqual(before);
+}
+
+async function fillAndSave(cluster: Cluster, { server }: Programs): Promise<State> {
   const { ctl, utl, urls } = cluster;
   await using _members = await cluster.start("old", undefined);
   await cluster.enableAuth();
@@ -64,33 +89,87 @@ async function saveAndDefragment(cluster: Cluster, { server }: Programs): Promis
   expect(await keysAt(cluster, saved.revision, server)).toEqual(saved.keys);
   await ctl("snapshot save saved.db", urls.slice(0, 1));
   expect(JSON.parse(await utl("snapshot", "status", "saved.db", "-w", "json")).revision).toBe(saved.revision);
-
-  const compacted = await dropHistory(cluster);
-  const sizes = await reportedSizes(cluster);
-  expect((await ctl("defrag --cluster")).match(/^Finished defragmenting/gm)).toHaveLength(3);
-  expectShrunk(sizes, await reportedSizes(cluster));
-  await expectServed(cluster, compacted);
   return saved;
 }
 
-/** Returns the state of the restored cluster after a compaction, and the sizes of its databases. */
-async function restore(cluster: Cluster, saved: State): Promise<{ state: State; sizes: number[] }> {
+async function restore(cluster: Cluster): Promise<void> {
+  const { cwd, tools, suffix } = cluster;
   await cluster.restore("new", "saved.db");
-  const snapshotBytes = fs.statSync(path.join(cluster.cwd, "saved.db")).size;
-  // etcd's own etcdutl extends the file ahead of time too.
-  if (cluster.tools !== realBin) {
-    for (const bytes of databaseSizes(cluster, "new", "db")) expect(bytes).toBeLessThan(1.02 * snapshotBytes);
-  }
-  await using members = await cluster.start("new", undefined);
-  await expectServed(cluster, saved);
-  expect(await cluster.ctl("auth status")).toContain("Authentication Status: true");
-  const result = { state: await dropHistory(cluster), sizes: await reportedSizes(cluster) };
-  await members.stop();
-  return result;
+  // etcd's own etcdutl extends the file ahead of time too, and leaves a folder behind if it refuses.
+  if (tools === realBin) return;
+  const snapshot = fs.readFileSync(path.join(cwd, "saved.db"));
+  for (const bytes of databaseSizes(cluster, "db")) expect(bytes).toBeLessThan(1.02 * snapshot.length);
+  fs.writeFileSync(path.join(cwd, "damaged.db"), damaged(snapshot));
+  const words = ["snapshot", "restore", "damaged.db", "--data-dir=refused"];
+  await expectRefusal(cluster, /sha256/, () => run(`etcdutl${suffix}`, words, { bin: tools, cwd }));
 }
 
-/** Converts the database of the first member to the other format, and back. */
-async function migrate({ cwd, utl }: Cluster, { server }: Programs): Promise<void> {
+async function defragmentOnline(cluster: Cluster, flags: string, finished: RegExp): Promise<void> {
+  const compacted = await dropHistory(cluster);
+  const sizes = await reportedSizes(cluster);
+  expect((await cluster.ctl(`defrag --cluster${flags}`)).match(finished)).toHaveLength(3);
+  expectShrunk(sizes, await reportedSizes(cluster));
+  await expectServed(cluster, compacted);
+}
+
+/** Returns the revision of the snapshot. A write that has timed out may be applied at any time before it. */
+async function saveCompressed({ ctl, utl, urls }: Cluster): Promise<number> {
+  await ctl(`snapshot save --compress ${BACKUP}`, urls.slice(-1));
+  return JSON.parse(await utl("snapshot", "status", BACKUP, "-w", "json")).revision;
+}
+
+/** Returns a function that runs the printed command of a member, as on its own machine. */
+async function printedRestores({ utl, names, cwd, tools }: Cluster): Promise<(index: number) => Promise<Ended>> {
+  const plan = await utl("snapshot", "restore", BACKUP, "--data-dir=new-0", "--replace", "--dry-run", "-w", "json");
+  const commands: { name: string; command: string }[] = JSON.parse(plan).commands;
+  expect(commands.map(({ name }) => name).sort()).toEqual(names);
+  return (index) => {
+    const line = `${commands.find(({ name }) => name === names[index])?.command}`.replace("new-0", `new-${index}`);
+    return runFile("/bin/sh", ["-c", line], { cwd, env: { PATH: `${tools}:${process.env["PATH"]}` } });
+  };
+}
+
+/** Saves the running cluster, stops it, and restores it in place. Returns the saved keys, and the last revision. */
+async function restoreInPlace(cluster: Cluster, members: Running): Promise<Omit<State, "hash">> {
+  // After this read, the member has every acknowledged write.
+  const acknowledged = JSON.parse(await cluster.ctl("get /written -w json", cluster.urls.slice(-1))).header.revision;
+  const saved = await saveCompressed(cluster);
+  expect(saved).toBeGreaterThanOrEqual(acknowledged);
+  const keys = await keysAt(cluster, saved);
+  const revision = await put(cluster);
+  const restoreMember = await printedRestores(cluster);
+  await expectRefusal(cluster, /Stop etcd first/, () => restoreMember(0));
+  await members.stop();
+
+  const file = path.join(cluster.cwd, BACKUP);
+  const intact = fs.readFileSync(file);
+  fs.writeFileSync(file, gzipSync(damaged(gunzipSync(intact)), { level: 1 }));
+  await expectRefusal(cluster, /sha256/, () => restoreMember(0));
+  fs.writeFileSync(file, intact);
+  for (const i of cluster.names.keys()) expect(await restoreMember(i)).toMatchObject({ code: 0 });
+  return { keys, revision };
+}
+
+async function defragmentOffline(cluster: Cluster, { server }: Programs, reported: readonly number[]): Promise<void> {
+  const name = server === ourBin ? "db.lmdb" : "db";
+  const before = databaseSizes(cluster, name);
+  for (const i of cluster.urls.keys()) await cluster.utl("defrag", `--data-dir=new-${i}`);
+  expectShrunk(before, databaseSizes(cluster, name));
+  // etcd reports the part of its file that has pages. Our server reports a count of its rows instead.
+  if (server !== ourBin) expectShrunk(reported, databaseSizes(cluster, name));
+}
+
+/** Migrates each member to 3.6 and back. Converts the database of the first one to the other format, and back. */
+async function migrate({ cwd, utl, names }: Cluster, { server }: Programs): Promise<void> {
+  for (const [from, to, ...flags] of [
+    ["3.5", "3.6"],
+    ["3.6", "3.5", "--cluster-stopped"],
+  ]) {
+    for (const i of names.keys()) {
+      const result = await utl("migrate", `--data-dir=new-${i}`, `--target-version=${to}`, ...flags, "-w", "json");
+      expect(JSON.parse(result)).toMatchObject({ from, to, isChanged: true });
+    }
+  }
   for (const format of server === ourBin ? ["bbolt", "lmdb"] : ["lmdb", "bbolt"]) {
     await utl("migrate", "--data-dir=new-0", `--to=${format}`);
     expect(fs.existsSync(path.join(cwd, "new-0/member/snap/db.lmdb"))).toBe(format === "lmdb");
@@ -121,17 +200,33 @@ async function salvage(cluster: Cluster, keys: readonly unknown[]): Promise<void
 
 export async function mainJob(programs: Programs): Promise<void> {
   using cluster = await secureCluster(programs);
-  const { state, sizes } = await restore(cluster, await saveAndDefragment(cluster, programs));
-  // etcd's etcdutl cannot open the database of this server.
+  const first = await fillAndSave(cluster, programs);
+  await restore(cluster);
+  await using aged = await cluster.start("new", undefined, FAST_CHANGES);
+  await expectServed(cluster, first);
+  expect(await cluster.ctl("auth status")).toContain("Authentication Status: true");
+  await replaceMember(cluster, aged, "new");
+  await loseLeader(cluster, aged);
+  await defragmentOnline(cluster, "", /^Finished defragmenting/gm);
+  // etcd's tools lack the flags of the next steps, and cannot open the database of this server.
   if (programs.tools === realBin) return;
-  for (const i of cluster.urls.keys()) await cluster.utl("defrag", `--data-dir=new-${i}`);
-  expectShrunk(sizes, databaseSizes(cluster, "new", programs.server === ourBin ? "db.lmdb" : "db"));
+
+  const saved = await restoreInPlace(cluster, aged);
+  await using restored = await cluster.start("new", undefined);
+  expect(await keysAt(cluster, LATEST)).toEqual(saved.keys);
+  expect(await put(cluster)).toBeGreaterThan(saved.revision);
+  await defragmentOnline(cluster, " --when free>20%", /defragmented from/g);
+  const state = await dropHistory(cluster);
+  const sizes = await reportedSizes(cluster);
+  await restored.stop();
+
+  await defragmentOffline(cluster, programs, sizes);
   await migrate(cluster, programs);
-  await using members = await cluster.start("new", undefined);
+  await using migrated = await cluster.start("new", undefined);
   await expectServed(cluster, state);
   // Advice runs with the tools of the checkout.
   if (programs.tools !== ourBin) return;
   const keys = await keysAt(cluster, LATEST);
-  await members.stop();
+  await migrated.stop();
   await salvage(cluster, keys);
 }

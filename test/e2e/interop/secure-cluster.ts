@@ -15,9 +15,15 @@ export interface Programs {
 
 export interface Running extends AsyncDisposable {
   stop(): Promise<void>;
-  /** Stops a member, calls `meanwhile`, and waits until the member serves again. */
-  restart(index: number, meanwhile: () => Promise<unknown>): Promise<void>;
+  /** Stops or kills a member, calls `meanwhile`, and waits until the member serves again, with further `flags`. */
+  restart(
+    index: number,
+    meanwhile: () => Promise<unknown>,
+    options?: { readonly end?: "stop" | "kill"; readonly flags?: readonly string[] },
+  ): Promise<void>;
 }
+
+export type SecureCluster = Awaited<ReturnType<typeof secureCluster>>;
 
 export async function secureCluster({ tools, server, suffix = "" }: Programs) {
   const folder = temporaryFolder("main-job");
@@ -56,14 +62,14 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
 
   /** Starts the members of a round, after restoring them from `source` if that is given. */
   async function start(round: string, source: string | undefined, more: readonly string[] = []): Promise<Running> {
-    const launch = (i: number): Promise<Member> => {
+    const launch = (i: number, own: readonly string[] = []): Promise<Member> => {
       const config = configs[i] as (typeof configs)[number];
       // The plain port is for the harness's health check.
       const listen = `--listen-client-urls=${urls[i]},http://127.0.0.1:${config.clientPort}`;
       const addresses = [listen, `--advertise-client-urls=${urls[i]}`, `--listen-peer-urls=${peers[i]}`];
       return Member.launch({
         ...config,
-        flags: [...identity(i, round), ...addresses, ...tls, "--bcrypt-cost=4", ...more],
+        flags: [...identity(i, round), ...addresses, ...tls, "--bcrypt-cost=4", ...more, ...own],
       });
     };
     if (source) await restore(round, source);
@@ -74,10 +80,10 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
       async stop() {
         for (const member of members) await member.stop();
       },
-      async restart(i, meanwhile) {
-        await members[i]?.stop();
+      async restart(i, meanwhile, { end = "stop", flags } = {}) {
+        await members[i]?.[end]();
         await meanwhile();
-        members[i] = await launch(i);
+        members[i] = await launch(i, flags);
         await members[i].ready();
       },
       [Symbol.asyncDispose]: () => Promise.all(members.map((member) => member.kill())).then(() => {}),
@@ -87,6 +93,7 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
   return {
     cwd,
     urls,
+    peers,
     env,
     words,
     ctl,
@@ -94,6 +101,7 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
     start,
     restore,
     tools,
+    suffix,
     initial,
     names: configs.map(({ name }) => name),
     async enableAuth(): Promise<void> {
