@@ -29,7 +29,7 @@ async function factsOf(dataDir: string) {
   const { data = new Uint8Array(), metadata } = decodeSnapFile(fs.readFileSync(`${snapDir}/${newest}`));
   expect((await validSnapshots(walDir)).at(-1)).toMatchObject(metadata);
   using database = openStore(boltFile, "bbolt");
-  const rows = [];
+  const rows: ReturnType<typeof memberFromJson>[] = [];
   for (const cursor = database.cursor("members"); cursor.next(); ) rows.push(memberFromJson(cursor.value.toString()));
   const store = decodeV2Store(data);
   expect(new Set(store.members.values())).toEqual(new Set(rows));
