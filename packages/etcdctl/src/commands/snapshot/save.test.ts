@@ -92,7 +92,14 @@ test("snapshot save checks for a leader before its first write, which may block"
   const sizes: number[] = [];
   const Status = () => ({ leader: BigInt(sizes.push(fs.statSync(`${file}.part`).size) - 1) });
   const { exit } = await etcdctl(["snapshot", "save", file], { stream, answers: { Status } });
-  expect([exit, sizes]).toEqual([0, [0, 0]]);
+  expect([exit, sizes]).toEqual([0, [0]]);
+});
+
+test("snapshot save warns of a missing leader at once, so that the wait cannot use up its time limit", async () => {
+  const Status = vi.fn(() => ({ leader: 0n }));
+  const words = ["snapshot", "save", "--command-timeout=5s", path.join(folder, "s.db")];
+  const { exit, err } = await etcdctl(words, { stream, answers: { Status } });
+  expect([exit, Status.mock.calls.length, err]).toEqual([0, 1, expect.stringContaining("has no leader")]);
 });
 
 test("snapshot save closes its file before it renames it, and reports a failed close", async () => {

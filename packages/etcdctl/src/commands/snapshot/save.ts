@@ -114,6 +114,7 @@ async function* download(
   let shownMs = 0;
   const unreachable = new AbortController();
   const hasLimit = flags.changed("command-timeout");
+  const limitMs = hasLimit ? timeoutMs : undefined;
   // The download may take any time, and so may a busy member. Only a failed connection ends the wait.
   const probe = async (): Promise<void> => {
     while (check.size === 0 && !unreachable.signal.aborted) {
@@ -134,7 +135,7 @@ async function* download(
       if (isFirst) reportOpened();
       check.update(blob);
       // The member answers by now. The check ends before the first write, which a slow pipe blocks beyond its timeout.
-      if (isFirst) await checkLeader(context, client, { isRequired, signal: unreachable.signal });
+      if (isFirst) await checkLeader(context, client, { isRequired, limitMs, signal: unreachable.signal });
       yield blob;
       if (io.now() - shownMs < PROGRESS_INTERVAL_MS) continue;
       shownMs = io.now();
