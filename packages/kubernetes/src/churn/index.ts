@@ -14,6 +14,7 @@ import { fromBytes } from "@etcd-ts/cli";
 type Role = "churning" | "neverRestored" | "transient" | "scaled" | "recreated" | "precious" | "disk" | "lingering";
 
 const ROLES: ReadonlyMap<string, readonly Role[]> = new Map<string, readonly Role[]>([
+  ["certificaterequests.cert-manager.io", ["scaled"]],
   ["certificatesigningrequests", ["churning", "transient"]],
   ["controllerrevisions", ["churning", "scaled"]],
   ["customresourcedefinitions", ["lingering"]],

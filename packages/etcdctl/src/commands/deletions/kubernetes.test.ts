@@ -41,6 +41,22 @@ test.each([
   expect([exit, created]).toEqual([0, ["configmaps/shop/settings"]]);
 });
 
+test("the request that cert-manager deletes at a renewal is no loss", async () => {
+  const request = (name: string) => ({
+    [`cert-manager.io/certificaterequests/shop/${name}`]: object(
+      "CertificateRequest",
+      name,
+      ownedBy("Certificate", "tls"),
+    ),
+  });
+  const cluster = new Kubernetes({
+    "cert-manager.io/certificates/shop/tls": object("Certificate", "tls"),
+    ...request("tls-1"),
+  });
+  cluster.write(request("tls-2")).remove(/tls-1/);
+  expect(await summaries(cluster)).toEqual([]);
+});
+
 test("last night's snapshot shows each namespace that is missing or terminating, and restores it whole", async () => {
   const cluster = new Kubernetes(OTHER);
   cluster.snapshot = cluster.store.snapshot();
