@@ -6,7 +6,17 @@ import type { CommandContext } from "../context.ts";
 import { openPrinter, type Printer } from "../print/printer.ts";
 
 /** What is shown before a question should fit on a screen. */
-const SHORT = { lines: 20, linesPerChange: 10 };
+const SHORT = { lines: 20, linesPerChange: 10, lineLength: 240 };
+const ESCAPE = "\x1b";
+
+/** A cut must leave neither a colour on nor half of the sequence that sets one. */
+function shortLine(line: string): string {
+  if (line.length <= SHORT.lineLength) return line;
+  const start = line.slice(0, SHORT.lineLength);
+  const last = start.lastIndexOf(ESCAPE);
+  if (last < 0) return `${start}...`;
+  return `${start.includes("m", last) ? start : start.slice(0, last)}${ESCAPE}[0m...`;
+}
 
 interface Step {
   readonly change: Change;
@@ -49,7 +59,7 @@ export async function printShortPreview({ flags, io }: CommandContext, plan: Pla
   for (const step of existingFirst(plan)) {
     await printPreview(printer, [step], wanted);
     const own = Buffer.concat(pieces.splice(0)).toString().trimEnd().split("\n");
-    lines.push(...own.splice(0, SHORT.linesPerChange));
+    lines.push(...own.splice(0, SHORT.linesPerChange).map(shortLine));
     if (own.length > 0) lines.push(`  ${more(own.length, "line")}`);
     left--;
     if (lines.length >= SHORT.lines) break;

@@ -86,6 +86,15 @@ test("revert changes nothing without confirmation", async () => {
   expect(store.revision).toBe(3);
 });
 
+test("the preview before the question cuts a long line", async () => {
+  const store = new Store();
+  for (const letter of "ab") store.write({ large: letter.repeat(100_000) });
+  const options = { isTerminal: true, env: { TERM: "dumb" }, stdin: "n\n", answers: store.answers };
+  const { err } = await etcdctl(["revert", "--prefix", "", "--rev=2"], options);
+  expect(err).toContain("aaa...");
+  expect(err.length).toBeLessThan(2000);
+});
+
 test("the question follows the start of the preview, which shows overwritten values first", async () => {
   const store = new Store();
   const keys = [...Array.from({ length: 50 }, (_, i) => `/app/${i}`), "/app/policy"];
