@@ -78,7 +78,10 @@ export class Repository {
     const repository = new Repository(place.location, await storeAt(place));
     if (await repository.#readDescription()) return repository;
     if (await repository.#recoverDescription(await repository.store.list())) return repository;
-    throw new RepositoryError(`${place.location} is not a backup repository: it has no ${REPOSITORY_FILE}`);
+    const advice = /^s3:.*\.(?:db|gz|tgz|zip|tar)$/i.test(place.location)
+      ? ". If it is a snapshot, download it first"
+      : "";
+    throw new RepositoryError(`${place.location} is not a backup repository: it has no ${REPOSITORY_FILE}${advice}`);
   }
 
   /** Opens a repository, or creates it in an empty place. */

@@ -83,7 +83,13 @@ export {
   terminalOptions,
   wrap,
 } from "./terminal-help.ts";
-export { openTemporaryFile, type TemporaryFile, cannotWriteTemporary, temporaryFileError } from "./temporary-file.ts";
+export {
+  openTemporaryFile,
+  type TemporaryFile,
+  type TemporaryFileOptions,
+  cannotWriteTemporary,
+  temporaryFileError,
+} from "./temporary-file.ts";
 export { terminalJson, terminalText } from "./terminal-text.ts";
 export { flagLines, sortedByName, usageText } from "./usage.ts";
 export { printVersion, versionFlag } from "./version.ts";

@@ -22,3 +22,13 @@ test("an unusable or full TMPDIR gives an error that names it", () => {
   const other = new Error("no disk error");
   expect(temporaryFileError(other)).toBe(other);
 });
+
+test("a temporary file does not grow beyond the space that every user has", () => {
+  const stats = { type: 0xef53, bsize: 4096, blocks: 1e6, bavail: 1, bfree: 1e5 };
+  using _statfs = vi.spyOn(fs, "statfsSync").mockImplementation(() => stats as never);
+  using file = openTemporaryFile();
+  file.append(Buffer.alloc(4096));
+  stats.bavail = 0;
+  file.write(0, Buffer.from("overwritten"));
+  expect(() => file.append(Buffer.alloc(1))).toThrow(/no space left on device; set TMPDIR/);
+});

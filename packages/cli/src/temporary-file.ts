@@ -5,10 +5,13 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
+import { sharedBytesOf } from "@etcd-ts/formats/disk-space";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 
 const OWN_DESCRIPTORS = "/proc/self/fd";
 const NO_ROOM = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);
+/** The free space is read again after this much growth. */
+const ROOM_STEP_BYTES = 2 ** 20;
 
 export interface TemporaryFile extends Disposable {
   readonly descriptor: number;
@@ -18,6 +21,8 @@ export interface TemporaryFile extends Disposable {
   append(bytes: Uint8Array): number;
   write(position: number, bytes: Uint8Array): void;
   read(position: number, length: number): Buffer;
+  /** Throws unless the file may grow to this size. `append` and `write` check that themselves. */
+  requireRoom(sizeBytes: number): void;
 }
 
 export interface TemporaryFileOptions {
@@ -25,7 +30,11 @@ export interface TemporaryFileOptions {
   readonly folder?: string;
   /** Other code opens the file by its path. On a system without /proc, the file then has a name until it is closed. */
   readonly needsPath?: boolean;
+  /** Returns the space that the file may take. Default: what is free without root's reserve. */
+  readonly freeBytes?: ((folder: string) => number) | undefined;
 }
+
+const noSpace = (): Error => Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
 
 export function cannotWriteTemporary(error: unknown, folder: string): ExitError {
   const advice = folder === os.tmpdir() ? "; set TMPDIR to a writable folder with enough free space" : "";
@@ -39,7 +48,8 @@ export const temporaryFileError = (error: unknown, folder: string = os.tmpdir())
   NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWriteTemporary(error, folder) : error;
 
 /** @throws ExitError that names the folder, and TMPDIR if that selects it */
-export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: TemporaryFileOptions = {}): TemporaryFile {
+export function openTemporaryFile(options: TemporaryFileOptions = {}): TemporaryFile {
+  const { folder = os.tmpdir(), needsPath, freeBytes = sharedBytesOf } = options;
   const name = path.join(folder, `.etcd-${randomUUID()}`);
   const keepsName = needsPath === true && !fs.existsSync(OWN_DESCRIPTORS);
   let descriptor: number;
@@ -50,7 +60,15 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
     throw cannotWriteTemporary(error, folder);
   }
   let size = 0;
+  let allowedBytes = 0;
+  const requireRoom = (sizeBytes: number): void => {
+    if (sizeBytes <= allowedBytes) return;
+    const bytesMax = fs.fstatSync(descriptor).size + freeBytes(folder);
+    if (sizeBytes > bytesMax) throw cannotWriteTemporary(noSpace(), folder);
+    allowedBytes = Math.min(bytesMax, sizeBytes + ROOM_STEP_BYTES);
+  };
   const write = (position: number, bytes: Uint8Array): void => {
+    requireRoom(position + bytes.length);
     try {
       for (let done = 0; done < bytes.length; ) {
         done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
@@ -68,6 +86,7 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
       return size - bytes.length;
     },
     write,
+    requireRoom,
     read(position, length) {
       const bytes = Buffer.allocUnsafe(length);
       for (let done = 0; done < length; ) {

@@ -2,7 +2,7 @@
 // read: meanwhile it cannot reuse freed pages, and a defragmentation blocks all requests while it waits.
 import os from "node:os";
 import { openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
-import { freeBytesOf } from "@etcd-ts/formats/disk-space";
+import { sharedBytesOf } from "@etcd-ts/formats/disk-space";
 
 /** A consumer that is less than this behind needs no file. */
 const MEMORY_BYTES_MAX = 16 * 2 ** 20;
@@ -50,7 +50,7 @@ class Backlog implements Disposable {
     try {
       if (!this.#file) {
         this.#file = openTemporaryFile();
-        this.#roomBytes = freeBytesOf(os.tmpdir()) * FREE_SPACE_SHARE_MAX;
+        this.#roomBytes = sharedBytesOf(os.tmpdir()) * FREE_SPACE_SHARE_MAX;
       }
       this.#roomBytes -= piece.length;
       if (this.#roomBytes >= 0) return this.#file.append(piece);

@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import { afterEach, expect, test, vi } from "vitest";
-import { diskSpaceOf, freeBytesOf } from "./index.ts";
+import { diskSpaceOf, freeBytesOf, sharedBytesOf } from "./index.ts";
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -33,6 +33,7 @@ test.each([
 ])("freeBytesOf() counts the blocks that are open to %s", (_who, situation, blocks) => {
   stage(situation);
   expect(freeBytesOf(".")).toBe(blocks * 4096);
+  expect(sharedBytesOf(".")).toBe(Math.min(blocks, 10) * 4096);
 });
 
 test.runIf(process.platform === "linux")("freeBytesOf() finds the block size that Node does not report", () => {

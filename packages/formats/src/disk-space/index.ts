@@ -4,6 +4,8 @@ import fs from "node:fs";
 
 export interface DiskSpace {
   readonly freeBytes: number;
+  /** The part of `freeBytes` that is open to every user. */
+  readonly sharedBytes: number;
   readonly totalBytes: number;
 }
 
@@ -38,7 +40,8 @@ export function diskSpaceOf(path: string): DiskSpace | undefined {
     traitsByDevice.set(dev, traits);
     const metadata = Math.min(METADATA_BLOCKS_MAX, Math.floor(blocks * METADATA_SHARE));
     const free = traits.mayUseReserve ? Math.max(bavail, bfree - metadata) : bavail;
-    return { freeBytes: free * traits.blockBytes, totalBytes: blocks * traits.blockBytes };
+    const { blockBytes } = traits;
+    return { freeBytes: free * blockBytes, sharedBytes: bavail * blockBytes, totalBytes: blocks * blockBytes };
   } catch {
     // The write itself will fail with a better message.
     return undefined;
@@ -47,6 +50,9 @@ export function diskSpaceOf(path: string): DiskSpace | undefined {
 
 /** Returns infinity if the space is unknown, so that only a known shortage stops a job. */
 export const freeBytesOf = (path: string): number => diskSpaceOf(path)?.freeBytes ?? Number.POSITIVE_INFINITY;
+
+/** Leaves out root's reserve. Root reaches that only after the last block that an etcd of another user could write. */
+export const sharedBytesOf = (path: string): number => diskSpaceOf(path)?.sharedBytes ?? Number.POSITIVE_INFINITY;
 
 /**
  * Linux counts blocks of `frsize`, which older versions of Node do not report. `bsize` is the best size of a transfer,
