@@ -24,10 +24,14 @@ export const quotaFlag = () =>
 export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
   ...inGroup(
     "What to write",
-    flag.string("data-dir", `data directory to create${isOfEtcdutl ? "" : " (default: NAME.etcd)"}`, {
-      isPath: true,
-      isRequired: isOfEtcdutl,
-    }),
+    flag.string(
+      "data-dir",
+      `data directory to create, or with --replace that of the member${isOfEtcdutl ? "" : " (default: NAME.etcd)"}`,
+      {
+        isPath: true,
+        isRequired: isOfEtcdutl,
+      },
+    ),
     flag.string("wal-dir", "separate WAL directory", { isPath: true }),
     backendFlag(),
     flag.bool("dry-run", "only print what would be done", { isExtra: true }),
@@ -40,20 +44,39 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
   ),
   ...inGroup(
     "The new cluster",
-    flag.string("initial-cluster", "members of the new cluster: NAME=URL, comma separated", {
-      default: `default=${DEFAULT_PEER_URL}`,
+    flag.string(
+      "initial-cluster",
+      "members of the new cluster: NAME=URL, comma separated; --replace and --all read them from the data",
+      {
+        default: `default=${DEFAULT_PEER_URL}`,
+      },
+    ),
+    flag.string(
+      "initial-cluster-token",
+      "token that distinguishes the new cluster from others; --replace and --all generate one",
+      {
+        default: "etcd-cluster",
+      },
+    ),
+    flag.string("name", "name of this member; --replace reads it from the old data", { default: "default" }),
+    flag.string("initial-advertise-peer-urls", "peer URLs of this member; --replace reads them from the old data", {
+      default: DEFAULT_PEER_URL,
     }),
-    flag.string("initial-cluster-token", "token that distinguishes the new cluster from others", {
-      default: "etcd-cluster",
-    }),
-    flag.string("name", "name of this member", { default: "default" }),
-    flag.string("initial-advertise-peer-urls", "peer URLs of this member", { default: DEFAULT_PEER_URL }),
     flag.bool("all", "restore every member, each into a subdirectory of --data-dir", {
       isExtra: true,
     }),
-    flag.bool("print-commands", "with --all, restore nothing and print the command to run on each machine", {
-      isExtra: true,
-    }),
+    flag.bool(
+      "print-commands",
+      "with --replace or --all, restore nothing and print the command to run on each machine",
+      {
+        isExtra: true,
+      },
+    ),
+    flag.bool(
+      "drop-alarms",
+      "leave out the snapshot's alarms, such as NOSPACE; use it for all members or for none. --replace adds it by itself",
+      { isExtra: true },
+    ),
   ),
   ...inGroup(
     "Revision and size",

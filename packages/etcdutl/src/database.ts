@@ -12,6 +12,7 @@ import {
   mainOfRevisionKey,
   openStore,
   readKeyValue,
+  revisionKey,
   type Store,
   type StoredLease,
   storedLeases,
@@ -78,7 +79,12 @@ function readFact(file: string, read: (store: Store) => number): number | undefi
 }
 
 export const revisionOf = (file: string): number | undefined => readFact(file, currentRevision);
-export const currentKeysOf = (file: string): number | undefined => readFact(file, countCurrentKeys);
+export const currentKeysOf = (file: string, onProgress?: JobOptions["onProgress"]): number | undefined =>
+  readFact(file, (store) => countCurrentKeys(store, onProgress));
+
+/** A restore marks its new revision with a row without a key, which stays until the next restore. */
+export const wasBumpedTo = (file: string, revision: number): boolean =>
+  readFact(file, (store) => store.get("key", revisionKey(revision, 0))?.length ?? -1) === 0;
 
 /** @throws ExitError unless the database can show the revision */
 export function requireRevision(

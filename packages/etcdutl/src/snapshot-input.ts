@@ -2,14 +2,12 @@
 // Commands need random access, so a packed or piped database is written to a temporary file.
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
-import os from "node:os";
 import { badArgs, ExitError, isRepository, momentFlags, temporaryFileError } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   hasRightHash,
   identifyDatabase,
   lockMemberDatabase,
-  nearestExisting,
   OfflineError,
   offlineErrorText,
   openStore,
@@ -22,9 +20,10 @@ import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
 import { type Content, damageText, isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";
+import { besideResult, inTmpdir, type PlaceChooser } from "./temporary-place.ts";
 
 export interface InputOptions {
-  /** Directory that the command creates. If it is writable, the temporary file goes on its disk instead of in TMPDIR. */
+  /** Directory that the command creates. The temporary file goes on its disk, if that has room. */
   readonly dataDir?: string;
   /** Accept a data directory, whose member must be stopped. */
   readonly takesDataDir?: boolean;
@@ -51,7 +50,7 @@ export async function withDatabase<T>(
   const selection = typeof source === "string" ? restorePointOf(context, source) : source;
   if (!isRepository(selection.location)) return withFile(context, selection.location, options, use);
   const { withMoment } = await import("./repository/moment.ts");
-  return withMoment(context, selection, temporaryFolder(options.dataDir), use);
+  return withMoment(context, selection, placeFor(options.dataDir)(0), use);
 }
 
 /** Like {@link withDatabase}, for any source but a repository. */
@@ -185,11 +184,11 @@ async function withUnpacked<T>(
   use: (content: Content) => T | Promise<T>,
 ): Promise<T> {
   await using input = await openPacked(context, source);
-  const folder = temporaryFolder(dataDir);
-  using unpacker = new Unpacker({ ...input, takesRemains }, folder, context.logger);
+  const place = placeFor(dataDir);
+  using unpacker = new Unpacker({ ...input, takesRemains }, place, context.logger);
   const content = await runJob(context, (job) =>
     unpacker.unpack(job).catch((error: unknown) => {
-      throw unpackingError(error, input.name, folder);
+      throw unpackingError(error, input.name, place(0).folder);
     }),
   );
   try {
@@ -202,16 +201,8 @@ async function withUnpacked<T>(
   }
 }
 
-function temporaryFolder(dataDir: string | undefined): string {
-  if (dataDir === undefined) return os.tmpdir();
-  const nearest = nearestExisting(dataDir);
-  try {
-    fs.accessSync(`${nearest}/.`, fs.constants.W_OK);
-    return nearest;
-  } catch {
-    return os.tmpdir();
-  }
-}
+const placeFor = (dataDir: string | undefined): PlaceChooser =>
+  dataDir === undefined ? inTmpdir : besideResult(dataDir);
 
 function unpackingError(error: unknown, name: string, folder: string): unknown {
   const known = temporaryFileError(error, folder);

@@ -51,7 +51,7 @@ it.skipIf(!hasSmallDisks)(
     restore() { "$0" snapshot restore s.db --data-dir parent/data "$@" 2>&1; }
     restore > /dev/null
     cat /dev/zero > parent/data/filler 2> /dev/null || restore --replace || ls parent/data
-    rm parent/data/filler
+    rm parent/data/filler && mount -o remount,size=130m parent/data
     restore --replace
     "$0" verify --data-dir parent/data`;
     const [command = "", ...args] = commandInNamespace("mount") ?? [];

@@ -10,6 +10,11 @@ const namespace = process.platform === "linux" ? commandInNamespace("mount") : u
 
 export const hasSmallDisks = namespace !== undefined;
 
+/** Only root can mount ext4, which keeps a reserve for root. */
+export const hasExt4Disks = hasSmallDisks && process.getuid?.() === 0 && fs.existsSync("/dev/loop-control");
+/** On an ext4 disk, etcd runs as this user and group. */
+export const SERVICE_ID = 65534;
+
 /** What docs/operating/space.md asks for, without the log. */
 export const QUOTAS_PER_DISK = 6;
 
@@ -24,11 +29,20 @@ export interface SmallDisk extends Disposable {
 }
 
 /** Mounts the disk at `mountPoint`, which it creates. */
-export async function smallDisk(mountPoint: string, bytes: number, bin: string): Promise<SmallDisk> {
+export async function smallDisk(
+  mountPoint: string,
+  bytes: number,
+  bin: string,
+  { isExt4 = false } = {},
+): Promise<SmallDisk> {
   const folder = temporaryFolder("small-disk");
   fs.mkdirSync(mountPoint, { recursive: true });
   const [command = "", ...args] = namespace ?? [];
-  const script = `mount -t tmpfs -o size=${bytes},mode=700 tmpfs "$0" && echo mounted && exec cat`;
+  const image = path.join(folder.path, "image");
+  const mount = isExt4
+    ? `truncate -s ${bytes} ${image} && mkfs.ext4 -q -b 4096 -m 25 ${image} && mount -o loop ${image} "$0"`
+    : `mount -t tmpfs -o size=${bytes},mode=700 tmpfs "$0"`;
+  const script = `${mount} && echo mounted && exec cat`;
   const holder = spawn(command, [...args, "sh", "-c", script, mountPoint], { stdio: ["pipe", "pipe", "inherit"] });
   await once(holder.stdout, "data");
   const enter = [
@@ -37,7 +51,8 @@ export async function smallDisk(mountPoint: string, bytes: number, bin: string):
     ...(args.includes("--user") ? ["--user", "--preserve-credentials"] : []),
   ];
   for (const name of ["etcd", "etcdutl"]) {
-    const wrapper = `#!/bin/sh\nexec nsenter ${enter.join(" ")} "${path.join(bin, name)}" "$@"\n`;
+    const user = isExt4 && name === "etcd" ? [`--setuid=${SERVICE_ID}`, `--setgid=${SERVICE_ID}`] : [];
+    const wrapper = `#!/bin/sh\nexec nsenter ${[...enter, ...user].join(" ")} "${path.join(bin, name)}" "$@"\n`;
     fs.writeFileSync(path.join(folder.path, name), wrapper, { mode: 0o755 });
   }
   return {

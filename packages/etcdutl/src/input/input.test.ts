@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { tarHeader, tarOf, zipOf } from "../testing/archives.ts";
 import { run, temporaryFolder, writeChanges, writeSnapshot } from "../testing/harness.ts";
 import * as limits from "./limits.ts";
@@ -203,4 +203,26 @@ it("docs/reference/limits.md lists the limits of packed input", () => {
     const shown = name.includes("BYTES") && unit ? `${value / unit[1]} ${unit[0]}` : value.toLocaleString("en-US");
     expect(page).toContain(`| ${shown} | ${name} |`);
   }
+});
+
+it("salvage unpacks a gzip file only as far as it may be a database", async () => {
+  const { put, bytes } = setUp();
+  const salvaged = (...parts: Buffer[]) => run(["salvage", put(Buffer.concat(parts)), "--dry-run"]);
+  const text = gzipSync(Buffer.alloc(limits.HEADLESS_BYTES_MAX, "INSERT INTO orders VALUES (1);\n"));
+  const tooMuch = Array(1 + limits.TRAILING_BYTES_MAX / limits.HEADLESS_BYTES_MAX).fill(text);
+  using opened = vi.spyOn(fs, "openSync");
+  expect((await salvaged(...tooMuch)).code).toBe(1);
+  expect(opened.mock.calls.filter(([, mode]) => mode === "wx+")).toEqual([]);
+  const headless = gzipSync(bytes.fill("x", 0, 8192));
+  expect((await salvaged(headless)).out).toContain("300 keys");
+  expect((await salvaged(headless, ...tooMuch)).err).toContain("beyond its declared end");
+});
+
+it("a terminal gets the number of keys that exist, whatever their history", async () => {
+  const { at } = setUp();
+  const keys = Array.from({ length: 3000 }, (_, i) => `/key/${i}`);
+  const puts = (count: number) => keys.slice(0, count).map((key) => [key, "v"] as const);
+  writeChanges(at("s.db"), [...puts(3000), ...keys.slice(0, 1000).map((key) => [key] as const), ...puts(10)]);
+  const { err } = await run(["snapshot", "status", at("s.db")], {}, [], true);
+  expect(err).toContain("Current keys in the snapshot: 2010.");
 });

@@ -12,3 +12,5 @@ export const LAYERS_MAX = 4;
 export const ARCHIVE_ENTRIES_MAX = 10_000;
 /** A long name or the extended attributes of one file in a tar archive. */
 export const TAR_HEADER_BYTES_MAX = 64 * 1024;
+/** For `salvage`: the start of a stream without meta pages, which must have some other page. */
+export const HEADLESS_BYTES_MAX = 8 * 2 ** 20;

@@ -14,6 +14,7 @@ import {
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
+import type { PlaceChooser, TemporaryPlace } from "../temporary-place.ts";
 import { ByteStream, EndingHash, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 import {
   filesOfMember,
@@ -27,11 +28,13 @@ import {
 import { type ArchiveEntry, ArchiveError, inflateOptions, through } from "./archive.ts";
 import {
   ARCHIVE_ENTRIES_MAX,
+  HEADLESS_BYTES_MAX,
   LAYERS_MAX,
   SKIPPED_BYTES_MAX,
   TRAILING_BYTES_MAX,
   UNPACKED_BYTES_MAX,
 } from "./limits.ts";
+import { lastPageIn, mayBeDatabase } from "./page-signs.ts";
 import { isTar, tarEntries } from "./tar.ts";
 import { cutZipEntries, isZip, zipEntries } from "./zip.ts";
 
@@ -96,7 +99,7 @@ export interface Content {
 /** Unpacks one input. Disposing of it removes its temporary files. */
 export class Unpacker implements Disposable {
   readonly #input: Packed;
-  readonly #folder: string;
+  readonly #place: PlaceChooser;
   readonly #logger: CommandContext["logger"];
   #signal: AbortSignal | undefined;
   readonly #files: TemporaryFile[] = [];
@@ -109,11 +112,11 @@ export class Unpacker implements Disposable {
   #entries = 0;
   #skippedBytes = 0;
 
-  /** @param folder where the temporary files go */
-  constructor(input: Packed, folder: string, logger: CommandContext["logger"]) {
+  /** @param place where the temporary files go */
+  constructor(input: Packed, place: PlaceChooser, logger: CommandContext["logger"]) {
     this.#logger = logger;
     this.#input = input;
-    this.#folder = folder;
+    this.#place = place;
   }
 
   async unpack({ signal, onProgress }: JobOptions): Promise<Content> {
@@ -139,7 +142,7 @@ export class Unpacker implements Disposable {
     const file = database.file.path;
     const isVerified = this.#hashes.get(database.file)?.result() === "matches";
     const own = (this.#input.takesRemains ? remainsOfMember : filesOfMember)(database, this.#segments);
-    const memberDir = linkMemberFiles(own, this.#folder);
+    const memberDir = linkMemberFiles(own, this.#place(0).folder);
     this.#memberDir = memberDir;
     if (this.#input.takesRemains || memberDir === undefined) return { file, isVerified, memberDir, problem };
     const log = { path: path.join(memberDir, "wal"), name: path.posix.join(database.entry, "../../wal") };
@@ -170,7 +173,10 @@ export class Unpacker implements Disposable {
     const head = await stream.peek(DATABASE_HEAD_BYTES);
     if (!isPacked(head)) {
       const database = databaseHead(head);
-      const mayLackHead = this.#input.takesRemains && (entry === "" || MEMBER_DATABASE.test(entry));
+      const mayLackHead =
+        !database &&
+        this.#input.takesRemains &&
+        (entry === "" ? mayBeDatabase(await stream.peek(HEADLESS_BYTES_MAX)) : MEMBER_DATABASE.test(entry));
       if (database || mayLackHead) await this.#keep(stream, entry, database?.declaredBytes);
       else if (entry === "") throw notADatabase(this.#input.name, head);
       return database || mayLackHead ? "read" : "skipped";
@@ -195,7 +201,8 @@ export class Unpacker implements Disposable {
       );
     if (isZip(head)) {
       const outermost = layers === 0 ? this.#input.descriptor : undefined;
-      const file = outermost ?? (await this.#write(stream, UNPACKED_BYTES_MAX)).descriptor;
+      const file =
+        outermost ?? (await this.#write(this.#bounded(stream, UNPACKED_BYTES_MAX), this.#place(0))).descriptor;
       try {
         for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
       } catch (error) {
@@ -225,7 +232,9 @@ export class Unpacker implements Disposable {
     const isOfMember = LOG_SEGMENT.test(name) || (this.#input.takesRemains && OTHER_EVIDENCE.test(name));
     if (isOfMember && sizeBytes <= SKIPPED_BYTES_MAX) {
       await using stream = new ByteStream(content);
-      await this.#write(stream, sizeBytes, (file) => this.#segments.push({ entry: name, file }));
+      await this.#write(this.#bounded(stream, sizeBytes), this.#place(sizeBytes), (file) =>
+        this.#segments.push({ entry: name, file }),
+      );
       return "skipped";
     }
     return SIDE_DATABASE.test(name) ? "skipped" : this.#visit(content, name || "?", layers + 1);
@@ -239,30 +248,42 @@ export class Unpacker implements Disposable {
     if (declaredBytes > UNPACKED_BYTES_MAX) {
       throw beyondLimit(`has a database above the limit of ${binarySize(UNPACKED_BYTES_MAX)}: unpack it first`);
     }
-    requireSpace(this.#folder, declaredBytes, {});
-    const bytesMax = this.#input.takesRemains ? UNPACKED_BYTES_MAX : declaredBytes + TRAILING_BYTES_MAX;
-    await this.#write(stream, bytesMax, (file) => {
+    const place = this.#place(declaredBytes);
+    requireSpace(place.folder, declaredBytes, place);
+    // The meta page of a damaged database may be an old one. The name of a member's file vouches for all of it.
+    const { takesRemains = false } = this.#input;
+    const bytesMax =
+      takesRemains && MEMBER_DATABASE.test(entry) ? UNPACKED_BYTES_MAX : declaredBytes + TRAILING_BYTES_MAX;
+    await this.#write(this.#bounded(stream, bytesMax, { followsPages: takesRemains }), place, (file) => {
       this.#found.push({ entry, file });
       this.#hashes.set(file, new EndingHash());
     });
   }
 
   /** @param onOpen gets the file before the stream can fail */
-  async #write(stream: ByteStream, bytesMax: number, onOpen?: (file: TemporaryFile) => void): Promise<TemporaryFile> {
-    const file = openTemporaryFile({ folder: this.#folder, needsPath: true });
+  async #write(
+    pieces: AsyncIterable<Buffer>,
+    place: TemporaryPlace,
+    onOpen?: (file: TemporaryFile) => void,
+  ): Promise<TemporaryFile> {
+    const file = openTemporaryFile({ ...place, needsPath: true });
     this.#files.push(file);
     onOpen?.(file);
-    for await (const piece of this.#bounded(stream, bytesMax)) {
-      fs.writeFileSync(file.descriptor, piece);
+    for await (const piece of pieces) {
+      file.append(piece);
       this.#hashes.get(file)?.update(piece);
     }
     return file;
   }
 
-  async *#bounded(stream: ByteStream, bytesMax: number): AsyncGenerator<Buffer> {
+  /** @param followsPages each page of a database moves the limit */
+  async *#bounded(stream: ByteStream, firstLimit: number, { followsPages = false } = {}): AsyncGenerator<Buffer> {
     let size = 0;
+    let bytesMax = firstLimit;
     for await (const piece of stream) {
       this.#signal?.throwIfAborted();
+      const page = followsPages ? lastPageIn(piece, size) : undefined;
+      if (page !== undefined) bytesMax = Math.max(bytesMax, Math.min(page + TRAILING_BYTES_MAX, UNPACKED_BYTES_MAX));
       size += piece.length;
       if (size > bytesMax) {
         throw beyondLimit(

@@ -15,6 +15,7 @@ import {
 import type { JobOptions } from "@etcd-ts/server/storage";
 import type { Selection } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
+import type { TemporaryPlace } from "../temporary-place.ts";
 import { runJob } from "../run-job.ts";
 import { type Opened, withRepository } from "./open.ts";
 import { remarksOn } from "./remarks.ts";
@@ -40,12 +41,12 @@ export function wantedOf({ time, revision, chain }: Selection): Wanted {
 
 /**
  * Calls `use` with a snapshot of the selected restore point, and says on standard error which one that is.
- * @param folder takes the snapshot
+ * @param place takes the snapshot
  */
 export function withMoment<T>(
   context: Tool,
   selection: Selection,
-  folder: string,
+  place: TemporaryPlace,
   use: (file: string, chosen: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const wanted = wantedOf(selection);
@@ -53,7 +54,7 @@ export function withMoment<T>(
     const { repository, catalog } = opened;
     const moment = chooseMoment(repository, catalog, wanted);
     const reached = await fromNewestBase(context, opened, moment, (base, job) =>
-      replay({ ...moment, repository, base, folder, job }),
+      replay({ ...moment, ...place, repository, base, job }),
     );
     using file = reached.file;
     announceMoment(context, opened, { wanted, moment, reached });

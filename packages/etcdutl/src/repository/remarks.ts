@@ -10,7 +10,7 @@ export function remarksOn(catalog: Catalog, moment: Moment, replayed: Reached, i
     isLatest && fewerKeys(catalog, replayed),
     unsureUsers(catalog, moment, replayed),
     alarms &&
-      `the cluster had the alarm ${alarms} at that restore point; a restored cluster has the alarm too, until you run \`etcdctl alarm disarm\``,
+      `the cluster had the alarm ${alarms} at that restore point; a restored cluster has the alarm too, until you run \`etcdctl alarm disarm\`, unless --replace or --drop-alarms leaves it out`,
   ].filter((line): line is string => Boolean(line));
 }
 

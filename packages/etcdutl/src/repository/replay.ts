@@ -1,4 +1,5 @@
 // Rebuilds the database of a restore point: the rows of a base, followed by the changes after it.
+import fs from "node:fs";
 import {
   type Alarm,
   type Base,
@@ -10,7 +11,7 @@ import {
   readRecorded,
   UnusableObjectError,
 } from "@etcd-ts/backup";
-import { openTemporaryFile, type TemporaryFile, temporaryFileError } from "@etcd-ts/cli";
+import { openTemporaryFile, type TemporaryFile, type TemporaryFileOptions, temporaryFileError } from "@etcd-ts/cli";
 import { type JobOptions, readKeyValue, rewriteSnapshot, type Store, type StoredLease } from "@etcd-ts/server/storage";
 import { isInSpan, type KeySpan } from "@etcd-ts/sources";
 import { openDatabase, readRows } from "../database.ts";
@@ -26,6 +27,7 @@ export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revisio
   readonly base: Base;
   /** Where the base and the result go. */
   readonly folder: string;
+  readonly freeBytes?: TemporaryFileOptions["freeBytes"];
   readonly job: JobOptions;
   /** Replaces the compaction that the frames up to the restore point have recorded. */
   readonly compactRevision?: number;
@@ -66,23 +68,42 @@ export interface Replayed extends Reached {
   readonly file: TemporaryFile;
 }
 
+const ROOM_CHECK_BYTES = 2 ** 20;
+
 /** The base cannot be used, but an earlier one may be. */
 export class UnusableBaseError extends UnusableObjectError {}
 
 /** Writes the snapshot of a restore point, compacted as the cluster was: a day of changes could exceed the quota. */
 export async function replay(options: ReplayOptions): Promise<Replayed> {
-  const { folder, job } = options;
+  const { folder, freeBytes, job } = options;
   using rebuilt = await rebuild({ ...options, keeps: "uncompacted" });
   const { index, base, leases, compactRevision, revision, timeMs, earliestMs, keys, bumps } = rebuilt;
-  const file = openTemporaryFile({ folder, needsPath: true });
+  const file = openTemporaryFile({ folder, freeBytes, needsPath: true });
   try {
     const alarms = rebuilt.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
-    const keyRows = { [Symbol.iterator]: () => index.storedRows() };
+    const keyRows = { [Symbol.iterator]: () => whileFitting(index.storedRows(), file) };
     await rewriteSnapshot({ ...job, keyRows, leases, alarms, compactRevision, base, path: file.path });
     return { file, revision, timeMs, earliestMs, alarms: rebuilt.alarms, keys, bumps };
   } catch (error) {
     file[Symbol.dispose]();
     throw temporaryFileError(error, folder);
+  }
+}
+
+/** The rows are written through the path of the file, which therefore cannot check its own growth. */
+function* whileFitting<T extends readonly [Uint8Array, Uint8Array]>(
+  rows: Iterable<T>,
+  file: TemporaryFile,
+): Generator<T> {
+  let bytes = 0;
+  for (const row of rows) {
+    bytes += row[1].length;
+    if (bytes >= ROOM_CHECK_BYTES) {
+      // The padding of pages can double the size of the rows.
+      file.requireRoom(fs.fstatSync(file.descriptor).size + 2 * bytes);
+      bytes = 0;
+    }
+    yield row;
   }
 }
 
@@ -98,7 +119,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
   };
   try {
     const { scope, keeps, omitsValues, job } = options;
-    const baseFile = own(openTemporaryFile({ folder: options.folder, needsPath: true }));
+    const baseFile = own(openTemporaryFile({ folder: options.folder, freeBytes: options.freeBytes, needsPath: true }));
     await unpackBase(options, baseFile);
     const database = own(openDatabase(baseFile.path));
     const { store, facts } = database;

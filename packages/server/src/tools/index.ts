@@ -10,6 +10,10 @@ export {
   RestoreRefusal,
   replaceMember,
   requireStopped,
+  logShortage,
+  serviceOwner,
+  shortageText,
+  spareBytesReader,
   TruncatedFileError,
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";

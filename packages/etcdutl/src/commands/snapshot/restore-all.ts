@@ -18,6 +18,7 @@ import {
 } from "./restore-commands.ts";
 import { chooseMembers } from "./restore-members.ts";
 import { chosenBump, type RestoreSource } from "./restore-revision.ts";
+import { warnOfLogRoom } from "./restore-size.ts";
 import { reportContent, reportKeys } from "./restore-warning.ts";
 
 /** Flags that describe a single member. */
@@ -45,8 +46,9 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       const plan = planFor(context, source);
       const restored = await runJob(context, (job) => restoreCluster({ ...job, ...optionsOf(context, plan, file) }));
       plan.reportMembers();
-      if (isDryRun || io.err.isTerminal) reportKeys(context, file);
+      if (isDryRun || io.err.isTerminal) await reportKeys(context, file);
       await reportContent(context, source, restored, { bump: plan.bump.amount, isPlan: isDryRun });
+      warnOfLogRoom(context, source, { ...restored, dataDir: flags.string("data-dir") });
       return { ...plan, ...restored };
     },
   );
@@ -80,6 +82,7 @@ function planFor(context: CommandContext, source: RestoreSource): ClusterPlan & 
   return {
     ...{ snapshotName: source.name, chosen: source.chosen, initialCluster },
     ...{ initialClusterToken: chosenToken(context), bump: chosenBump(context, source) },
+    dropsAlarms: context.flags.bool("drop-alarms"),
     reportMembers() {
       if (origin !== "the flags") context.io.err.write(`The members come from ${origin}.\n`);
       warn();

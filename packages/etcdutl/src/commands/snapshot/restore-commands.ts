@@ -1,4 +1,5 @@
 // The restore command for each machine of a cluster. They share one token and one revision.
+import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { badArgs, terminalText } from "@etcd-ts/cli";
@@ -16,6 +17,7 @@ export interface ClusterPlan {
   readonly initialCluster: string;
   readonly initialClusterToken: string;
   readonly bump: Bump;
+  readonly dropsAlarms: boolean;
   /** Set if the commands replace members in place. */
   readonly snapshotRevision?: number;
 }
@@ -26,6 +28,21 @@ export const chosenToken = ({ flags }: CommandContext): string =>
   flags.changed("initial-cluster-token")
     ? flags.string("initial-cluster-token")
     : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
+
+const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
+
+/** Returns whether the token is one that no cluster had before its commands were printed. */
+export const isGenerated = (token: string): boolean => GENERATED_TOKEN.test(token);
+
+/** Returns whether the command line alone decides the IDs and the revision, so that it gives equal results on all machines. */
+export const isAgreed = ({ flags }: CommandContext): boolean =>
+  flags.changed("initial-cluster-token") && flags.changed("bump-revision");
+
+/** Members with one token form one cluster, even if their revisions differ. So each revision needs its own token. */
+function printedToken(context: CommandContext, { initialCluster, initialClusterToken, bump }: ClusterPlan): string {
+  const keepsIds = isAgreed(context) || parseInitialCluster(initialCluster).size === 1;
+  return keepsIds ? initialClusterToken : `${initialClusterToken}-${bump.amount}`;
+}
 
 /** Returns the options for a restore that prints its own result, which the log lines would bury. */
 export function optionsOf(context: CommandContext, plan: ClusterPlan, snapshotPath: string) {
@@ -40,6 +57,7 @@ export function optionsOf(context: CommandContext, plan: ClusterPlan, snapshotPa
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
     compacts: flags.bool("compact"),
+    dropsAlarms: plan.dropsAlarms,
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
   } satisfies Partial<RestoreOptions>;
@@ -61,8 +79,12 @@ export const checkForOtherMachines = (options: Omit<RestoreOptions, "walDir">): 
   });
 
 export function requireSnapshotFile(snapshotName: string): void {
-  if (snapshotName === "-")
-    throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
+  const isStream =
+    /^\/dev\/(?:fd\/|stdin$)/.test(snapshotName) || fs.statSync(snapshotName, { throwIfNoEntry: false })?.isFIFO();
+  if (snapshotName !== "-" && !isStream) return;
+  throw badArgs(
+    "the command for each machine requires a snapshot file, because each machine needs a copy: write the input to a file first",
+  );
 }
 
 /**
@@ -70,10 +92,12 @@ export function requireSnapshotFile(snapshotName: string): void {
  * etcdutl 3.5 and 3.6.
  */
 export function commandsFor(
-  { flags }: CommandContext,
+  context: CommandContext,
   plan: ClusterPlan,
 ): { readonly text: string; readonly json: object } {
-  const { bump, initialCluster, initialClusterToken, snapshotRevision } = plan;
+  const { flags } = context;
+  const { bump, initialCluster, snapshotRevision } = plan;
+  const initialClusterToken = printedToken(context, plan);
   const replaces = snapshotRevision !== undefined;
   const passed = [...PASSED, ...(replaces ? ["timeout"] : [])].filter((flag) => flags.changed(flag));
   const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({
@@ -88,6 +112,8 @@ export function commandsFor(
       "bump-revision": bump.amount > 0n || replaces ? [String(bump.amount)] : undefined,
       "mark-compacted": bump.amount > 0n || undefined,
       ...(replaces && { "snapshot-revision": [String(snapshotRevision)], yes: flags.bool("yes") || undefined }),
+      "drop-alarms":
+        plan.dropsAlarms || (replaces && flags.changed("drop-alarms") ? flags.text("drop-alarms") : undefined),
       ...plan.chosen?.selection,
       ...Object.fromEntries(passed.map((flag) => [flag, flags.text(flag)])),
     }),

@@ -136,3 +136,38 @@ it("--all takes the members from the snapshot, and shows how a typed list differ
     `in the snapshot: ${THREE}`,
   );
 });
+
+it.each([["--replace"], ["--all"]])(
+  "%s prints a typed token with the increase, unless both are typed",
+  async (mode) => {
+    const { file, all } = await staged();
+    const printed = async (...more: string[]) => {
+      const words = [`--data-dir=${all}/a`, mode, "--print-commands", "--initial-cluster-token=fixed", "-w", "json"];
+      const { initialClusterToken, bumpRevision, commands } = JSON.parse((await restore(file, ...words, ...more)).out);
+      expect(commands[0].command).toContain(` --initial-cluster-token ${initialClusterToken} `);
+      return initialClusterToken.replace(bumpRevision, "INCREASE");
+    };
+    expect(await printed()).toBe("fixed-INCREASE");
+    expect(await printed("--bump-revision=1000")).toBe("fixed");
+    expect(await printed("--initial-cluster=a=http://127.0.0.1:1")).toBe("fixed");
+  },
+);
+
+it("--replace twice names the folder with the data that etcd has used", async () => {
+  const { bare, dir, replace } = await staged();
+  // The database of a member that has run is beyond the entries of its restore.
+  fs.copyFileSync(bare, `${dir}/member/snap/db`);
+  fs.truncateSync(`${dir}/member/snap/db`, 100);
+  const { keptDir } = JSON.parse((await replace("-w", "json")).out);
+  expect((await replace()).out).toMatch(
+    new RegExp(`The old data is in ${keptDir}\\.\\n\\S+ has only an earlier restore`),
+  );
+});
+
+it("--replace of several members asks for a file in place of standard input", async () => {
+  const { file, all } = await staged();
+  const words = ["snapshot", "restore", "-", `--data-dir=${all}/a`, "--replace", "--dry-run"];
+  expect((await run(words, {}, [fs.readFileSync(file)])).err).toMatch(
+    /^Error: the command for each machine requires a snapshot file/,
+  );
+});

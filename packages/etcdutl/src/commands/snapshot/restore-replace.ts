@@ -1,15 +1,7 @@
 // `snapshot restore --replace`: restores a stopped member where it stands.
-import path from "node:path";
 import { alignColumns, answersYes, badArgs, ERROR, ExitError, shouldConfirm, terminalText } from "@etcd-ts/cli";
 import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import {
-  findOldMember,
-  membersOfFiles,
-  type Replaced,
-  RestoreRefusal,
-  replaceMember,
-  requireStopped,
-} from "@etcd-ts/server/tools";
+import { type Replaced, RestoreRefusal, replaceMember, requireStopped } from "@etcd-ts/server/tools";
 import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
 import { currentKeysOf, revisionOf } from "../../database.ts";
@@ -23,31 +15,22 @@ import {
   chosenToken,
   commandsFor,
   firstMemberOf,
+  isAgreed,
   optionsOf,
   requireSnapshotFile,
 } from "./restore-commands.ts";
 import { chooseLocalMember, chooseMembers, type LocalMember, type Origin } from "./restore-members.ts";
+import { checkAgainstOldData, dirsOf, type OldData, type ReplacePlan, readOldData } from "./restore-old-data.ts";
 import { chosenBump, type RestoreSource } from "./restore-revision.ts";
 import { reportContent } from "./restore-warning.ts";
-
-/** The data that is replaced. Any part of it may be unreadable. */
-interface OldData {
-  readonly memberDir: string;
-  readonly database: string | undefined;
-  readonly revision: number | undefined;
-  readonly members: readonly Member[];
-  readonly own: Member | undefined;
-}
 
 interface Replacement {
   readonly context: CommandContext;
   readonly source: RestoreSource & { readonly file: string };
   readonly old: OldData | undefined;
-  readonly plan: ClusterPlan & { readonly snapshotRevision: number };
+  readonly plan: ReplacePlan;
   readonly warnOfMembers: () => void;
 }
-
-const dirsOf = ({ flags }: CommandContext) => ({ dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir") });
 
 export async function restoreInPlace(context: CommandContext, snapshotName: string): Promise<void> {
   const { flags } = context;
@@ -65,18 +48,24 @@ export async function restoreInPlace(context: CommandContext, snapshotName: stri
     const members = chooseMembers(context, file, old?.members);
     const local = chooseLocalMember(context, members, old?.own);
     const { initialCluster } = local ?? members;
-    const [bump, revision] = [chosenBump(context, source), revisionOf(file)];
-    // The restore explains a snapshot that cannot be read.
-    if (revision !== undefined) checkRevisions(context, { name: snapshotName, revision, bump: bump.amount }, old);
-    const plan = {
-      ...{ snapshotName, chosen, initialCluster, bump },
-      ...{ initialClusterToken: chosenToken(context), snapshotRevision: revision ?? 0 },
-    };
-    const replacement = { context, source, old, plan, warnOfMembers: members.warn };
-    const isAgreed = flags.changed("initial-cluster-token") && flags.changed("bump-revision");
+    const revision = revisionOf(file);
     const isAlone = parseInitialCluster(initialCluster).size === 1;
+    const restoresHere = local !== undefined && !prints && (isAlone || isAgreed(context));
+    const plan = {
+      snapshotName,
+      chosen,
+      initialCluster,
+      initialClusterToken: chosenToken(context),
+      bump: chosenBump(context, source),
+      snapshotRevision: revision ?? 0,
+      // Only a flag makes sure that no other member keeps the alarms, whatever the release of its tools.
+      dropsAlarms: flags.changed("drop-alarms") ? flags.bool("drop-alarms") : isAlone || !restoresHere,
+    };
+    // The restore explains a snapshot that cannot be read.
+    if (revision !== undefined) checkAgainstOldData(context, plan, old);
+    const replacement = { context, source, old, plan, warnOfMembers: members.warn };
     try {
-      if (local && !prints && (isAlone || isAgreed)) await replaceHere(replacement, local);
+      if (restoresHere) await replaceHere(replacement, local);
       else await printForEachMachine(replacement, local, members.origin);
     } catch (error) {
       if (!(error instanceof RestoreRefusal) || error.kind === "notEmpty" || members.origin === "the flags")
@@ -87,39 +76,6 @@ export async function restoreInPlace(context: CommandContext, snapshotName: stri
       throw new ExitError(ERROR, text, { cause: error });
     }
   });
-}
-
-async function readOldData(context: CommandContext): Promise<OldData | undefined> {
-  const found = findOldMember(dirsOf(context), Date.now());
-  if (!found) return undefined;
-  const { memberDir, walDir, database } = found;
-  const files = { walDir, snapDir: path.join(memberDir, "snap"), database: database ?? "" };
-  const { members, memberId } = await membersOfFiles(files).catch(() => ({ members: [], memberId: undefined }));
-  const revision = database === undefined ? undefined : revisionOf(database);
-  return { memberDir, database, revision, members, own: members.find(({ id }) => id === memberId) };
-}
-
-/** Refuses a printed command that meets another snapshot, or a cluster that has been restored since. */
-function checkRevisions(
-  { flags }: CommandContext,
-  { name, revision, bump }: { readonly name: string; readonly revision: number; readonly bump: bigint },
-  old: OldData | undefined,
-): void {
-  if (flags.changed("snapshot-revision") && flags.number("snapshot-revision") !== revision) {
-    throw new ExitError(
-      ERROR,
-      `${sourceName(name)} has revision ${revision}, but this command is for a snapshot with revision ` +
-        `${flags.text("snapshot-revision")}: copy the same snapshot to every machine`,
-    );
-  }
-  const start = BigInt(revision) + bump;
-  // They are equal if the command is repeated before etcd has started.
-  if (bump === 0n || start >= (old?.revision ?? 0)) return;
-  throw new ExitError(
-    ERROR,
-    `--bump-revision ${bump} leads to revision ${start}, below the revision ${old?.revision} of the old data, ` +
-      "so clients would miss changes: run the command without --bump-revision and --initial-cluster-token",
-  );
 }
 
 /** Reads both databases whole, so it is only for the question and the dry run. */
@@ -144,12 +100,15 @@ async function printForEachMachine(
   const { flags, io } = context;
   requireSnapshotFile(source.name);
   const options = { ...optionsOf(context, plan, source.file), ...(local ?? firstMemberOf(plan)), ...dirsOf(context) };
-  const checked = await (old
+  const checked: Omit<Replaced, "keptDir"> = await (old
     ? replaceMember({ ...options, isDryRun: true }, Date.now())
     : checkForOtherMachines(options));
   replacement.warnOfMembers();
   await reportContent(context, source, checked, { bump: plan.bump.amount, isPlan: true });
-  const [compared, commands] = [comparison(replacement), commandsFor(context, plan)];
+  warnOfShortage(context, checked);
+  const compared = comparison(replacement);
+  // Without alarms, the commands need no flag that earlier releases lack.
+  const commands = commandsFor(context, { ...plan, dropsAlarms: checked.droppedAlarms !== undefined });
   if (isJson(context)) printJson(context, { ...compared.json, origins: { members: origin }, ...commands.json });
   else {
     const steps =
@@ -176,6 +135,7 @@ async function replaceHere(replacement: Replacement, local: LocalMember): Promis
   replacement.warnOfMembers();
   warnOfOtherMachine(context, local, old?.own);
   await reportContent(context, source, result, { bump: plan.bump.amount, isPlan: previews });
+  warnOfShortage(context, result);
   if (previews) {
     const compared = comparison(replacement);
     const text = compared.text + summary(plan, local, result);
@@ -189,16 +149,26 @@ async function replaceHere(replacement: Replacement, local: LocalMember): Promis
     result = await run(false);
   }
   if (isJson(context)) return printJson(context, jsonOf(plan, local, result));
-  const { keptDir, pendingChown, members, memberId, clusterId } = result;
+  const { pendingChown, members, memberId, clusterId } = result;
   io.out.write(
     (previews ? "" : summary(plan, local, result)) +
       `Restored ${terminalText(options.dataDir)} as member ${hex(memberId)} of the new cluster ${hex(clusterId)}.\n` +
-      (keptDir
-        ? `The old data is in ${terminalText(keptDir)}.\n`
-        : "It had no member: check that etcd uses this directory.\n") +
+      keptText(result) +
       (pendingChown ? chownText(pendingChown) : "") +
       `Start etcd with its usual settings.${members.length > 1 ? " It answers when a majority of the restored members runs." : ""}\n`,
   );
+}
+
+function keptText({ keptDir, earlierKeptDir }: Replaced): string {
+  if (keptDir === undefined) return "It had no member: check that etcd uses this directory.\n";
+  const text = `The old data is in ${terminalText(earlierKeptDir ?? keptDir)}.\n`;
+  return earlierKeptDir
+    ? `${text}${terminalText(keptDir)} has only an earlier restore, which etcd has never used.\n`
+    : text;
+}
+
+function warnOfShortage({ io }: CommandContext, { shortage }: Pick<Replaced, "shortage">): void {
+  if (shortage !== undefined) io.err.write(`Warning: ${terminalText(shortage)}.\n`);
 }
 
 /** Only a warning, because a new machine may have a copy of another one's disk. */

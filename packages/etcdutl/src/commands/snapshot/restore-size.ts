@@ -1,5 +1,6 @@
-// Compares the size of a restored database with the quota.
+// Compares the size of a restored database with the quota, and with its disk.
 import { humanBytes, percent } from "@etcd-ts/cli";
+import { logShortage, serviceOwner, shortageText } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
 
@@ -36,4 +37,29 @@ export function reportSize(context: CommandContext, dbSize: number, chosen: Chos
     const share = quota.bytes > 0 ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
     io.err.write(`${size.replace(/^t/, "T")}${share}.\n`);
   }
+}
+
+interface NewDirectory {
+  readonly dataDir: string;
+  readonly walDir?: string;
+  readonly backend: string;
+  readonly dbSize: number;
+}
+
+/** Only a warning, because a new directory may be copied elsewhere. */
+export function warnOfLogRoom(
+  { flags, io }: CommandContext,
+  source: { readonly name: string; readonly file: string },
+  { dataDir, walDir = dataDir, backend, dbSize }: NewDirectory,
+): void {
+  if (backend === "lmdb") return;
+  const lackingBytes = logShortage({
+    dataDir,
+    walDir,
+    owner: serviceOwner(dataDir),
+    writtenBytes: flags.bool("dry-run") ? dbSize : 0,
+    leaving: source.file === source.name ? [] : [source.file],
+  });
+  if (lackingBytes > 0)
+    io.err.write(`Warning: ${shortageText(walDir, lackingBytes)}. Free that space before you start etcd here.\n`);
 }

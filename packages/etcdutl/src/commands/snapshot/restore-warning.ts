@@ -4,6 +4,7 @@ import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/stora
 import { membersOfSnapshot } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { currentKeysOf } from "../../database.ts";
+import { withProgress } from "../../progress.ts";
 import { restoreCommand } from "./restore-advice.ts";
 import { nameIn, votersText } from "./restore-members.ts";
 import { reportSize } from "./restore-size.ts";
@@ -16,11 +17,22 @@ const ROWS_EXAMINED = 10_000;
 export async function reportContent(
   context: CommandContext,
   source: RestoreSource & { readonly file: string },
-  restored: { readonly alarms: readonly string[]; readonly dbSize: number; readonly revision: number },
+  restored: {
+    readonly alarms: readonly string[];
+    readonly droppedAlarms?: readonly string[] | undefined;
+    readonly dbSize: number;
+    readonly revision: number;
+  },
   { bump, isPlan }: { readonly bump: bigint; readonly isPlan: boolean },
 ): Promise<void> {
   if (bump === 0n) await warnOfStaleCaches(context, source);
   if (!source.chosen) warnOfAlarms(context, restored.alarms);
+  if (restored.droppedAlarms?.includes("CORRUPT")) {
+    context.io.err.write(
+      "Warning: the snapshot has the alarm CORRUPT, which the restore leaves out. The members of its cluster had different data, " +
+        "and the snapshot may be from one whose data was wrong.\n",
+    );
+  }
   reportSize(context, restored.dbSize, source.chosen, isPlan);
   if (isPlan && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
     context.io.err.write(
@@ -29,8 +41,9 @@ export async function reportContent(
   }
 }
 
-export function reportKeys({ io }: CommandContext, file: string): void {
-  io.err.write(`Current keys in the snapshot: ${currentKeysOf(file) ?? "unknown"}.\n`);
+export async function reportKeys({ io }: CommandContext, file: string): Promise<void> {
+  const count = await withProgress(io, (onProgress) => currentKeysOf(file, onProgress));
+  io.err.write(`Current keys in the snapshot: ${count ?? "unknown"}.\n`);
 }
 
 /** An API server that sees the revision go back keeps its cache, and goes on listing objects that no longer exist. */
@@ -44,12 +57,12 @@ async function warnOfStaleCaches({ io }: CommandContext, source: RestoreSource &
   );
 }
 
-/** A restore keeps the alarms, as etcd's does. */
+/** Without --drop-alarms, a restore keeps the alarms, as etcd's does. */
 function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
   if (alarms.length === 0) return;
   io.err.write(
     `Warning: the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
-      "`etcdctl alarm disarm`.\n",
+      "`etcdctl alarm disarm`. To leave it out, restore all members with --drop-alarms.\n",
   );
 }
 

@@ -9,30 +9,24 @@ import { skipsHashCheck, withDatabase } from "../../snapshot-input.ts";
 import { nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { restoreAll } from "./restore-all.ts";
 import { restoreInPlace } from "./restore-replace.ts";
+import { warnOfLogRoom } from "./restore-size.ts";
 import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
-    .summary("Restore a snapshot into a new data directory, or in place")
+    .summary("Restore a snapshot in place, or into a new data directory")
     .flags(...restoreFlags({ isOfEtcdutl: true }))
     .description(
-      "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
-        "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
-        "with --mark-compacted so that clients never see the revision decrease.\n" +
-        "The source may also be a repository of `etcdctl backup run`; --to-time or --rev selects the restore point.\n" +
-        "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
-        "--all restores a whole cluster. By default it generates a new cluster token, and takes the revision from the\n" +
-        "clock, at least a billion above the snapshot. Override these with --initial-cluster-token and --bump-revision.\n" +
-        "Without --initial-cluster, it restores the voters that the snapshot lists.\n" +
-        "--replace restores a stopped member where it stands, with a token and a revision as for --all. The old data stays\n" +
-        "in the data directory as member.replaced-DATE. The name, the peer URLs and the members come from the flags, else\n" +
-        "from the old data, else from the snapshot. For several members, it prints one command for each machine.\n" +
-        "A restore that increases the revision leaves out the history, which could no longer be read.",
+      "With --replace, restores a stopped member in place, and keeps its old data. For several members, it prints a command for each.\n" +
+        "With --all, creates a new data directory for each member of the cluster.\n" +
+        "With neither, creates one data directory, as etcd's tool does. That directory must be missing or empty.\n" +
+        "\n" +
+        "The source is a snapshot, plain or packed, standard input (-), or a repository of `etcdctl backup run`.",
     )
     .examples(
-      "etcdutl snapshot restore backup.db --data-dir restored.etcd",
       "etcdutl snapshot restore backup.db --data-dir /var/lib/etcd --replace --dry-run",
       "etcdutl snapshot restore backup.db.gz --all --data-dir restored",
+      "etcdutl snapshot restore backup.db --data-dir restored.etcd",
     )
     .completes("file")
     .run(async (context, args) => {
@@ -49,7 +43,7 @@ export const snapshotRestore = () =>
 async function restoreOne(context: CommandContext, snapshotName: string): Promise<void> {
   const { flags, io, logger } = context;
   if (flags.bool("print-commands"))
-    throw badArgs("--print-commands requires --all", restoreCommand(context, { all: true }));
+    throw badArgs("--print-commands requires --all or --replace", restoreCommand(context, { all: true }));
   const bumpRevision = flags.bigint("bump-revision");
   const markCompacted = flags.bool("mark-compacted");
   if (bumpRevision > 0n !== markCompacted) {
@@ -70,6 +64,7 @@ async function restoreOne(context: CommandContext, snapshotName: string): Promis
     bumpRevision,
     markCompacted,
     compacts: flags.bool("compact"),
+    dropsAlarms: flags.bool("drop-alarms"),
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
     logger,
@@ -89,6 +84,7 @@ async function restoreOne(context: CommandContext, snapshotName: string): Promis
       warnOfLostMembers(context, snapshotPath);
       const source = { name: snapshotName, file: snapshotPath, chosen };
       await reportContent(context, source, restored, { bump: bumpRevision, isPlan: isDryRun });
+      warnOfLogRoom(context, source, restored);
       return restored;
     },
   );

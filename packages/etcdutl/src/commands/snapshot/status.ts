@@ -72,7 +72,7 @@ async function statusOf(context: CommandContext, source: string) {
         );
       }
       // The total counts rows, so a snapshot without any key has one too.
-      if (isPerson(io)) reportKeys(context, file);
+      if (isPerson(io)) await reportKeys(context, file);
       return status;
     });
   } catch (error) {

@@ -81,14 +81,6 @@ function sumOfRows(source: RowStore, { revision, compactRevision, keep, bumps }:
 export const newestOfEachKey = (source: RowStore, revision: number): ReadonlySet<number> =>
   new Set(newestByKey(source, revision).values());
 
-/** Leaves out the row without a key that a restore with a bump writes. */
-export function countCurrentKeys(source: RowStore): number {
-  let count = 0;
-  for (const key of newestByKey(source, Number.POSITIVE_INFINITY).keys())
-    if (typeof key === "string" && key !== "") count++;
-  return count;
-}
-
 function newestByKey(source: RowStore, revision: number): ReadonlyMap<string | number, number> {
   const newest = new Map<string | number, number>();
   for (let rows = source.cursor("key"), position = 0; rows.next(); position++) {

@@ -102,6 +102,25 @@ export class MemberSwap {
     return stats.reduce((sum, { dev, size }) => sum + (dev === disk ? 0 : size), 0);
   }
 
+  /** Returns the files that etcd fills with zeros ahead of time, and leaves behind if it is killed. */
+  spareSegments(): string[] {
+    const { walDir } = this.paths;
+    return namesIn(walDir).flatMap((name) => (/^[01]\.tmp$/.test(name) ? path.join(walDir, name) : []));
+  }
+
+  /** Returns the files of the old log that the exchange deletes, and of which no link stays. */
+  removedLogFiles(): string[] {
+    if (this.#isWhole) return [];
+    const copied = this.logCopyBytes() > 0 ? this.#segments() : [];
+    return [...this.spareSegments(), ...copied.map((name) => path.join(this.paths.walDir, name))];
+  }
+
+  /** Returns the folders that earlier runs have kept, the oldest first. */
+  earlierKept(): string[] {
+    const folders = namesIn(this.#home).flatMap((name) => (name.startsWith(KEPT) ? path.join(this.#home, name) : []));
+    return folders.filter((folder) => folder !== this.interrupted).sort();
+  }
+
   /** Removes the work of all runs. Unless the exchange is done, an empty `snap` stays as the sign of an interrupted one. */
   async removeStaged(files: FileSystem, { isDone = false } = {}): Promise<void> {
     for (const run of this.#runs()) {

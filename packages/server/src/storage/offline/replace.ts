@@ -1,14 +1,16 @@
 /** `snapshot restore --replace`: restores a snapshot in the place of a stopped member. */
 import fs from "node:fs";
 import path from "node:path";
+import { humanBytes } from "../../lib/go-format.ts";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
 import { jobOf } from "../convert/job.ts";
 import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
-import { lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
+import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { memberTableOfFile } from "../members/read.ts";
 import { namesIn } from "./fresh-member.ts";
+import { bytesOnDisk, isFullFor, logShortage, shortageText } from "./log-room.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
 import { type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
@@ -17,6 +19,10 @@ import { nearestExisting } from "./space.ts";
 export interface Replaced extends Restored {
   /** The folder with the old member; undefined if there was none. */
   readonly keptDir: string | undefined;
+  /** Set if that member was a restore that etcd has never used: the folder with the data from before it. */
+  readonly earlierKeptDir?: string;
+  /** Set if the disk is full, so that only root's reserve holds the result: what to do before etcd can start. */
+  readonly shortage?: string;
 }
 
 /** The files of the member that a restore replaces. */
@@ -27,17 +33,18 @@ export interface OldMember {
   readonly database: string | undefined;
 }
 
+const databaseIn = (memberDir: string): string | undefined =>
+  ["db.lmdb", "db"].map((name) => path.join(memberDir, "snap", name)).find(fs.existsSync);
+
 function oldMemberOf({ interrupted, paths }: MemberSwap): OldMember | undefined {
   const memberDir = interrupted ?? paths.memberDir;
   const walDir = interrupted === undefined ? paths.walDir : path.join(interrupted, "wal");
-  const database = ["db.lmdb", "db"].map((name) => path.join(memberDir, "snap", name)).find(fs.existsSync);
-  return fs.existsSync(memberDir) ? { memberDir, walDir, database } : undefined;
+  return fs.existsSync(memberDir) ? { memberDir, walDir, database: databaseIn(memberDir) } : undefined;
 }
 
 /** A restore leaves one entry for each member, and the first start adds more. */
-function isUnusedRestore(dataDir: string): boolean {
-  const { backendFile, boltFile } = dataDirPaths(dataDir);
-  const table = memberTableOfFile(fs.existsSync(backendFile) ? backendFile : boltFile);
+function isUnusedRestore(memberDir: string): boolean {
+  const table = memberTableOfFile(databaseIn(memberDir) ?? "");
   return table !== undefined && table.index === table.members.size;
 }
 
@@ -51,7 +58,9 @@ export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | unde
   swap.requirePossible();
   const old = oldMemberOf(swap);
   if (!old) {
-    const near = names.includes("snap") ? [".."] : names.filter((name) => !isUnusedRestore(path.join(dataDir, name)));
+    const near = names.includes("snap")
+      ? [".."]
+      : names.filter((name) => !isUnusedRestore(path.join(dataDir, name, "member")));
     const meant = near.map((name) => path.join(dataDir, name)).find((dir) => fs.existsSync(dataDirPaths(dir).snapDir));
     if (meant !== undefined) {
       throw new OfflineError(
@@ -79,13 +88,17 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   const swap = new MemberSwap(options, nowMs);
   const { paths } = swap;
   const old = oldMemberOf(swap);
+  const earlierKeptDir =
+    old && isUnusedRestore(old.memberDir) ? swap.earlierKept().findLast((dir) => !isUnusedRestore(dir)) : undefined;
   const restore = (dirs: MemberDirs): Promise<Restored> =>
     restoreMember(
       { ...options, ...dirs },
-      { count: 1, besides: { dir: path.dirname(swap.staging), bytes: swap.logCopyBytes() } },
+      { count: 1, isForStoppedMember: true, besides: { dir: path.dirname(swap.staging), bytes: swap.logCopyBytes() } },
     );
-  const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean): Replaced => ({
+  const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean, shortage?: string): Replaced => ({
     ...restored,
+    ...(earlierKeptDir !== undefined && { earlierKeptDir }),
+    ...(shortage !== undefined && { shortage }),
     dataDir: options.dataDir,
     walDir: paths.walDir,
     database: databaseFile(paths, options.backend),
@@ -96,12 +109,23 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
         pendingChown: { ...pendingChown, dirs: [options.dataDir, options.walDir].filter(Boolean) },
       }),
   });
-  if (options.isDryRun)
-    return resultOf(await restore({ dataDir: `${swap.staged.dataDir}.dry`, walDir: "" }), old !== undefined);
+  const owner = serviceOwner(old?.memberDir ?? paths.memberDir, nearestExisting(options.dataDir));
+  if (options.isDryRun) {
+    const planned = await restore({ dataDir: `${swap.staged.dataDir}.dry`, walDir: "" });
+    const isRunning = await requireStopped(options).then(
+      () => false,
+      (error: unknown) => error instanceof DataDirLockedError,
+    );
+    const writtenBytes = planned.dbSize + swap.logCopyBytes();
+    return resultOf(
+      planned,
+      old !== undefined,
+      checkLogRoom({ options, swap, old, owner }, { writtenBytes, isRunning, wasFull: isFullFor(owner, paths.walDir) }),
+    );
+  }
 
   await requireStopped(options);
   const { files, signal } = jobOf(options);
-  const owner = serviceOwner(old?.memberDir ?? paths.memberDir, nearestExisting(options.dataDir));
   const made: string[] = [];
   for (let dir = path.resolve(swap.staging); !fs.existsSync(dir); dir = path.dirname(dir)) made.push(dir);
   await files.makeDirectory(swap.staging, 0o700);
@@ -111,7 +135,9 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   let isDone = false;
   try {
     await swap.removeStaged(files);
+    const wasFull = isFullFor(owner, paths.walDir);
     const restored = await restore(swap.staged);
+    const shortage = checkLogRoom({ options, swap, old, owner }, { writtenBytes: swap.logCopyBytes(), wasFull });
     const fresh = dataDirPaths(swap.staged.dataDir, swap.staged.walDir);
     if (options.backend === "lmdb") await writeMigrationNote({ ...fresh, walDir: options.walDir }, options.logger);
     if (old) for (const dir of [fresh.memberDir, fresh.walDir]) copyAccess(old, owner, dir);
@@ -125,13 +151,60 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
       throw new OfflineError(text, { cause: error });
     });
     isDone = true;
-    return resultOf(restored, fs.existsSync(swap.kept));
+    return resultOf(restored, fs.existsSync(swap.kept), shortage);
   } finally {
     // The result stands, and the next run removes what is left.
     await swap.removeStaged(files, { isDone }).catch(() => {});
     await lock.release();
     for (const dir of [swap.staging, ...made]) await fs.promises.rmdir(dir).catch(() => {});
   }
+}
+
+interface Replacing {
+  readonly options: RestoreOptions;
+  readonly swap: MemberSwap;
+  readonly old: OldMember | undefined;
+  readonly owner: Owner | undefined;
+}
+
+/**
+ * Throws if etcd could not start on the result. On a disk that was full before, the old member cannot run either, so the
+ * restore goes on, and this returns what is left to do.
+ */
+function checkLogRoom(
+  { options, swap, old, owner }: Replacing,
+  state: { readonly writtenBytes: number; readonly wasFull: boolean; readonly isRunning?: boolean },
+): string | undefined {
+  // etcd-ts reserves nothing.
+  if (options.backend === "lmdb" || old?.database?.endsWith(".lmdb")) return undefined;
+  const { walDir } = swap.paths;
+  const spares = swap.spareSegments();
+  const isInputTemporary = (options.snapshotName ?? options.snapshotPath) !== options.snapshotPath;
+  const leaving = new Set([
+    ...swap.removedLogFiles(),
+    // etcd deletes its spare segment when it stops.
+    ...(state.isRunning ? spares : []),
+    ...(isInputTemporary ? [options.snapshotPath] : []),
+  ]);
+  const lackingBytes = logShortage({ ...options, ...state, walDir, owner, leaving: [...leaving] });
+  if (lackingBytes === 0) return undefined;
+  const text = shortageText(walDir, lackingBytes);
+  if (state.wasFull)
+    return `${text}. Free that space before you start etcd, for example by moving the old data to another disk`;
+  const sized = (files: readonly string[], what: string): string[] =>
+    files.flatMap((file) => {
+      const bytes = leaving.has(file) ? 0 : bytesOnDisk(file, walDir);
+      return bytes > 0 ? [`\n  ${file} (${humanBytes(bytes)}, ${what})`] : [];
+    });
+  const ways = [
+    ...sized(spares, "an empty spare file of etcd"),
+    ...sized(swap.earlierKept(), "the data from before an earlier restore"),
+  ];
+  const advice =
+    ways.length > 0
+      ? `Free that space, or delete what you do not need of these:${ways.join("")}`
+      : `Free that space${old ? `, or move ${old.memberDir} to another disk while etcd is stopped` : ""}`;
+  throw new OfflineError(`not enough space: ${text}. Nothing was changed. ${advice}`);
 }
 
 /** Gives a tree the owner of the old member, and the modes of its directory and its database. */

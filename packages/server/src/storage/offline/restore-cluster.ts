@@ -35,11 +35,20 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   if (!first) throw new OfflineError("the initial cluster has no members");
   const restore = (member: typeof first, parent: string, restored?: Restored): Promise<Restored> =>
     restoreMember(optionsOf(member, parent), { count: cluster.length, first: restored });
-  const resultOf = ({ clusterId, revision, members, dbSize, alarms, pendingChown }: Restored) => {
+  const resultOf = ({ clusterId, revision, members, dbSize, alarms, droppedAlarms, pendingChown }: Restored) => {
     const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
     const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
     const pending = pendingChown && { ...pendingChown, dirs: [options.dataDir] };
-    return { clusterId, revision, backend, dbSize, alarms, members: withDirs, pendingChown: pending };
+    return {
+      clusterId,
+      revision,
+      backend,
+      dbSize,
+      alarms,
+      members: withDirs,
+      pendingChown: pending,
+      ...(droppedAlarms && { droppedAlarms }),
+    };
   };
   if (isDryRun) return resultOf(await restore(first, dataDir));
   // Fails before anything is created if the description of the cluster is wrong.

@@ -27,6 +27,7 @@ import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
 import { type BackendKind, databaseFile, type MemberDirs } from "../convert/member-dir.ts";
 import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
+import { spareBytesReader } from "./reserve.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, currentRevision, damageAsError, kindOfFile, openStore, type Store } from "../convert/store.ts";
 
@@ -40,6 +41,8 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly markCompacted: boolean;
   /** Leaves out the history, as a compaction at the latest revision and a defragmentation would. A bump does so too. */
   readonly compacts?: boolean | undefined;
+  /** Leaves out the alarms. All members of a cluster need the same value, or they apply different writes. */
+  readonly dropsAlarms?: boolean | undefined;
   /** Only logged: the size of the memory map has no effect here. */
   readonly initialMemoryMapSize: bigint;
   readonly backend: BackendKind;
@@ -66,6 +69,8 @@ export interface Restored {
   readonly dbSize: number;
   /** Names of the alarms that the member starts with. */
   readonly alarms: readonly string[];
+  /** Names of the snapshot's alarms that `dropsAlarms` has left out; absent if there are none. */
+  readonly droppedAlarms?: readonly string[];
   readonly pendingChown?: PendingChown;
 }
 
@@ -82,6 +87,7 @@ interface Database {
   readonly latest: number;
   readonly sizeBytes: number;
   readonly dbSize: number;
+  /** Those of the snapshot. */
   readonly alarms: readonly string[];
 }
 
@@ -95,6 +101,8 @@ export interface Sharing {
   readonly count: number;
   /** A member that is restored already. All members have the same database, so this one gets a copy. */
   readonly first?: Restored | undefined;
+  /** The result takes the place of a member, which will be stopped for that. So it may use root's reserve. */
+  readonly isForStoppedMember?: boolean;
   /** Space that the caller needs too, and the directory that names the disk in an error. */
   readonly besides?: { readonly dir: string; readonly bytes: number };
 }
@@ -103,7 +111,7 @@ export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> => r
 
 export async function restoreMember(options: RestoreOptions, sharing: Sharing): Promise<Restored> {
   const { dataDir, logger, isDryRun = false } = options;
-  const { count, first, besides = { dir: dataDir, bytes: 0 } } = sharing;
+  const { count, first, isForStoppedMember = false, besides = { dir: dataDir, bytes: 0 } } = sharing;
   const job = jobOf(options);
   const cluster = await resolveInitialCluster(options);
   requireEmpty(options);
@@ -134,7 +142,7 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
       revision: latest + Number(options.bumpRevision),
       sizeBytes,
       dbSize,
-      alarms,
+      ...(options.dropsAlarms && alarms.length > 0 ? { alarms: [], droppedAlarms: alarms } : { alarms }),
     });
     const plan = (): number => {
       using store = openStore(options.snapshotPath, kind);
@@ -145,7 +153,7 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
       requireSpace(
         besides.dir,
         count * estimate + besides.bytes,
-        options,
+        { freeBytes: options.freeBytes ?? (isForStoppedMember ? undefined : spareBytesReader()) },
         options.backend === "bbolt" ? plan : undefined,
       );
     }
@@ -230,7 +238,7 @@ async function copyDatabase({ options, fresh, job }: Restore, first: Restored): 
   const file = fresh.databaseFile(options.backend);
   await fs.promises.copyFile(first.database, file, fs.constants.COPYFILE_FICLONE);
   await writeAndSync(await job.files.open(file, "write"), async () => {});
-  const { revision, sizeBytes, dbSize, alarms } = first;
+  const { revision, sizeBytes, dbSize, droppedAlarms: alarms = first.alarms } = first;
   return { latest: revision - Number(options.bumpRevision), sizeBytes, dbSize, alarms };
 }
 
@@ -290,14 +298,12 @@ function changesFor({ options, cluster }: Pick<Restore, "options" | "cluster">, 
   const set = new Map([["meta", [...meta, ...loweredVersion(store, "meta", metaKeys.storageVersion)]]]);
   const clusterRows = loweredVersion(store, "cluster", utf8Bytes("clusterVersion"));
   if (clusterRows.length > 0) set.set("cluster", clusterRows);
-  return {
-    replaced: new Map([
-      ["members", cluster.members.map(memberRow)],
-      ["members_removed", []],
-    ]),
-    set,
-    appended,
-  };
+  const replaced = new Map<string, Row[]>([
+    ["members", cluster.members.map(memberRow)],
+    ["members_removed", []],
+  ]);
+  if (options.dropsAlarms) replaced.set("alarm", []);
+  return { replaced, set, appended };
 }
 
 /** Returns a row that replaces the version 3.7, which has the schema of 3.6 but which etcd 3.6 refuses. 3.7 raises it again. */

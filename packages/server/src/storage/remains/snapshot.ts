@@ -10,6 +10,7 @@ import type { Job } from "../convert/job.ts";
 import type { Store } from "../convert/store.ts";
 import { hasCode, pathWithin } from "../file-system.ts";
 import { IteratorCursor } from "../offline/rewrite.ts";
+import { spareBytesReader } from "../offline/reserve.ts";
 import { appendHash } from "../offline/save.ts";
 import { requireSpace } from "../offline/space.ts";
 import { type Row, sortedCursor } from "../pages/rows.ts";
@@ -41,7 +42,7 @@ export async function writeSnapshot(
   job: Job,
 ): Promise<number> {
   const folder = path.dirname(path.resolve(file));
-  for (const each of [folder, scratch]) requireSpace(each, keyBytes, {});
+  for (const each of [folder, scratch]) requireSpace(each, keyBytes, { freeBytes: spareBytesReader() });
   const temporary = path.join(scratch, "snapshot");
   let bytesRead = 0;
   function* counted(): Generator<Row> {
