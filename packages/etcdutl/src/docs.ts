@@ -12,7 +12,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 | exit code | when |
 | --- | --- |
 | 0 | success; \`verify\`: clean; \`salvage\`: the snapshot has all that the files held |
-| 1 | an error, or an unknown or missing flag; nothing was changed |
+| 1 | an error, or an unknown or missing flag; nothing was changed, unless the message says otherwise |
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |
 | 10 | \`verify\`: damaged, but can be repaired without loss |

@@ -6,7 +6,8 @@ const groups = ["Snapshots and backups", "Files of a stopped member"];
 
 export const ending = {
   examples: [
-    "etcdutl snapshot restore backup.db --data-dir=restored.etcd",
+    "etcdutl snapshot restore backup.db --data-dir=/var/lib/etcd --replace --dry-run",
+    "etcdutl migrate --data-dir=/var/lib/etcd --target-version=3.6 --dry-run",
     "etcdutl defrag --data-dir=/var/lib/etcd",
     "etcdutl salvage /var/lib/etcd --output=salvaged.db",
     "etcdutl verify backup.db",

@@ -12,7 +12,8 @@ const checkV2Store = () =>
     )
     .description(
       "Looks for data of the v2 API, which prevents etcd 3.6 from starting.\n" +
-        '"etcdutl migrate --target-version 3.6" removes it, and with --dry-run finds the other obstacles too.',
+        'It finds no other obstacle. "etcdutl migrate --target-version 3.6 --dry-run" finds all of them.\n' +
+        "That command removes v2 keys only with --drop-v2-keys.",
     )
     .run(async ({ flags, io, logger }) => {
       const options = { dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), logger };
@@ -28,5 +29,5 @@ const checkV2Store = () =>
 export const check = () =>
   command("check")
     .group("Files of a stopped member", 7)
-    .summary("Check a stopped member before an upgrade")
+    .summary("Look only for data of the v2 API in a stopped member")
     .subcommands(checkV2Store());

@@ -7,7 +7,7 @@ import { snapshotSave } from "./save.ts";
 export const snapshot = () =>
   command("snapshot", "<subcommand>")
     .group("Backup and recovery", 2)
-    .summary("Manage snapshots of the database")
+    .summary("Save a snapshot; etcdutl restores it")
     .examples("etcdctl snapshot save backup.db")
     .subcommands(snapshotSave(), snapshotRestore(), snapshotStatus());
 
