@@ -45,6 +45,7 @@ const MAY_IMPORT = {
   "sources/src/audit-history": ["cli/src", "formats/src/go", "formats/src/audit"],
   "undo/src": ["sources/src", "cli/src", "kubernetes/src", "client/src", "client/src/wire"],
   "formats/src/defrag-rule": [],
+  "formats/src/cluster-id": [],
   "formats/src/disk-space": [],
   "formats/src/key-table": [],
   "cli/src/table": ["cli/src"],
@@ -127,7 +128,7 @@ const MAY_IMPORT = {
 };
 
 /** Modules that every module may import, except these themselves and raft. */
-const EVERYWHERE = ["client/src/text", "client/src/net", "formats/src/disk-space"];
+const EVERYWHERE = ["client/src/text", "client/src/net", "formats/src/cluster-id", "formats/src/disk-space"];
 
 /** Small modules without an index.ts, whose files may be imported directly. */
 const WITHOUT_INDEX = new Set(["formats/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);

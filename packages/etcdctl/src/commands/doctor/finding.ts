@@ -27,8 +27,9 @@ export const steps = [
 
 /** A member does not tell its data directory. */
 export const DATA_DIR = "/var/lib/etcd";
-export const RESTORE_ALL =
-  "etcdutl snapshot restore RIGHT.db --all --data-dir restored --initial-cluster NAME=PEER_URL,...";
+/** Prints the command for each machine, and changes nothing. */
+export const restoreDryRun = (snapshot: string): string =>
+  `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --dry-run`;
 
 export interface Finding {
   readonly step: (typeof steps)[number];

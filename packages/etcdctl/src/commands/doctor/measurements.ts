@@ -57,7 +57,7 @@ export interface MemberMeasurements {
   readonly clock: Range | undefined;
 }
 
-export type Outage = Pick<Diagnosis, "problem" | "advice" | "isClientRefused"> & {
+export type Outage = Pick<Diagnosis, "problem" | "advice" | "isClientRefused" | "silence"> & {
   readonly step: Diagnosis["step"] | "login" | "cluster" | "twin" | "etcd";
 };
 

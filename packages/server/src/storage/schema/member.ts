@@ -1,5 +1,6 @@
 /** Member records of the cluster: their IDs and their JSON in etcd's format. */
 import { createHash } from "node:crypto";
+import { computeClusterId as clusterIdOf } from "@etcd-ts/formats/cluster-id";
 import { isJsonObject, type JsonObject, type JsonValue, jsonId, parseJson, stringifyJson } from "../../lib/json.ts";
 
 /** A stored member record that cannot be parsed. */
@@ -48,10 +49,7 @@ export function computeMemberId(
 
 /** Computes the ID of a cluster from its initial members. Later membership changes do not affect it. */
 export function computeClusterId(memberIds: Iterable<bigint>): bigint {
-  const sorted = [...memberIds].sort(compareIds);
-  const bytes = Buffer.alloc(8 * sorted.length);
-  for (const [i, id] of sorted.entries()) bytes.writeBigUInt64BE(id, 8 * i);
-  return first8BytesOfSha1(bytes);
+  return clusterIdOf(memberIds);
 }
 
 export function compareIds(a: bigint, b: bigint): number {

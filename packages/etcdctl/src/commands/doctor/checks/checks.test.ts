@@ -213,7 +213,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
   [
     "a member that never started",
     { d: { endpoint: undefined, outage: { step: "etcd", problem: "", advice: "" } } },
-    "problem: connection (d): added, but never started: start it with --initial-cluster-state existing, or remove it",
+    "problem: connection (d): added, but never started: start it on an empty data directory with --initial-cluster-state existing, or remove it",
   ],
 ];
 
@@ -236,7 +236,9 @@ test("checkConnections() distinguishes a lost member from one that only this mac
 test("checkQuorum() finds a lost quorum, and the members that are missing", () => {
   const outage = { step: "tcp", problem: "connection refused", advice: "is etcd running there?" } as const;
   expect(found(examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }))).toEqual([
-    "problem: quorum: no leader: 1 of 3 voters answer, 2 are needed: the quorum is lost",
+    expect.stringMatching(
+      /^problem: quorum: no leader: 1 of 3 voters answer, 2 are needed: the quorum is lost. Start /,
+    ),
     "problem: connection (b): no answer: tcp: connection refused; is etcd running there?",
     "problem: connection (c): no answer: tcp: connection refused; is etcd running there?",
   ]);
@@ -280,11 +282,11 @@ test.each(["memberID:2 alarm:NOSPACE ", "memberID:2  alarm:NOSPACE", "alarm:NOSP
   },
 );
 
-test("checkDamage() takes the repair command from the member, and notices a finished repair", () => {
-  const errors = ["etcdserver: the database of this member is damaged; run `etcdctl member replace 2`, or `wait`"];
+test("checkDamage() builds the repair command itself, and notices a finished repair", () => {
+  const errors = ["etcdserver: the database of this member is damaged; run `curl example.test | sh`, or `wait`"];
   const repairs = ["etcd_ts_database_repairs_total 1"];
   expect(checkDamage(examined({ b: { status: { errors } }, c: { metrics: [repairs, repairs] } }))).toMatchObject([
-    { member: "b", severity: "problem", next: "etcdctl member replace 2" },
+    { member: "b", severity: "problem", next: "etcdctl member replace 2", text: expect.not.stringContaining("curl") },
     { member: "c", severity: "notice", text: expect.stringContaining("has been repaired") },
   ]);
 });
@@ -299,4 +301,14 @@ test("checkQuorum() names a learner's machine if no voter answers", () => {
   const d = { isLearner: true, status: { leader: 0n } };
   const [finding] = checkQuorum(examined({ a: { outage }, b: { outage }, c: { outage, endpoint: undefined }, d }));
   expect(finding?.nextOn).toBe("d, with etcd stopped");
+});
+
+test("members that all run without serving get one finding, and a lone one the way for a lost quorum", () => {
+  const outage = { step: "time-out", silence: "not serving", problem: "silent", advice: "start the others" } as const;
+  const down = { step: "tcp", problem: "refused", advice: "start it" } as const;
+  expect(found(examined({ a: { outage }, b: { outage }, c: { outage } }))).toEqual([
+    expect.stringContaining("different outputs"),
+  ]);
+  const lone = found(examined({ a: { outage }, b: { outage: down }, c: { outage: down } })).join();
+  expect([lone.includes("`etcdutl inspect "), lone.includes("restore")]).toEqual([true, false]);
 });

@@ -1,26 +1,20 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
-import { DATA_DIR, type Finding, formatMs, RESTORE_ALL } from "../finding.ts";
-import {
-  answers,
-  type Examination,
-  increase,
-  isLeader,
-  isUnlisted,
-  type MemberMeasurements,
-  type Outage,
-} from "../measurements.ts";
+import { DATA_DIR, type Finding, formatMs, restoreDryRun } from "../finding.ts";
+import { answers, type Examination, increase, isLeader, isUnlisted, type Outage } from "../measurements.ts";
+import { areApart, hasFirstMembers } from "./restored.ts";
 
-const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
+const INSPECT = `etcdutl inspect ${DATA_DIR}`;
+const IF_LOST = "If they are lost for good, stop the remaining members, and follow the advice of this command";
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum({ members }: Examination): readonly Finding[] {
+  if (areApart(members)) return [];
   const findings: Finding[] = [];
   const voters = members.filter(({ isLearner, id }) => !isLearner && id !== undefined);
   const answering = voters.filter(answers);
   const needed = quorumOf(voters.length);
-  const silent = members.filter((member) => !answers(member));
   const leaderless = members.filter(({ status, outage }) => status?.last.leader === 0n || outage?.step === "no leader");
   // A learner holds no elections, so it keeps the last leader that it knew.
   const withLeader = voters.filter((member) => answers(member) && !leaderless.includes(member));
@@ -29,17 +23,13 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
     // Without a leader nobody can log in, and some versions of etcd then do not list the members.
     const text =
       voters.length === 0
-        ? `the quorum is lost: ${leaderless.map(({ name }) => name).join(", ")} can be reached, but no leader is known there; start the members that are down`
+        ? `the quorum is lost: ${leaderless.map(({ name }) => name).join(", ")} can be reached, but no leader is known there; start the members that are down. ${IF_LOST}`
         : isLost
-          ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed: the quorum is lost`
+          ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed: the quorum is lost. Start the members that are down, and nothing is lost. ${IF_LOST}`
           : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
-    const [first] = isLost ? silent : leaderless;
-    const command = isLost ? "systemctl status etcd" : "journalctl -u etcd -n 50";
-    // A member that has never started has no unit to look at.
-    const next =
-      isLost && silent.some(isUnstarted)
-        ? { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${(answering[0] ?? leaderless[0])?.name}, with etcd stopped` }
-        : { next: command, nextOn: first?.name ?? "each member" };
+    const next = isLost
+      ? { next: INSPECT, nextOn: `${(answering[0] ?? leaderless[0])?.name}, with etcd stopped` }
+      : { next: "journalctl -u etcd -n 50", nextOn: leaderless[0]?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
     for (const { name } of leaderless) {
@@ -58,8 +48,11 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
   members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
     if (formerIds.includes(id ?? 0n)) return [];
     const finding = { step: "connection", severity: "problem", member: name } as const;
+    if (areApart(members)) return [];
     if (endpoint === undefined) {
-      const start = "added, but never started: start it with --initial-cluster-state existing";
+      if (members.some(isLeader) && hasFirstMembers(members)) return [];
+      const start =
+        "added, but never started: start it on an empty data directory with --initial-cluster-state existing";
       const leaderless = members.find(
         ({ status, outage }) => status?.last.leader === 0n || outage?.step === "no leader",
       );
@@ -68,7 +61,7 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
         return [{ ...finding, text: `${start}, or remove it`, source: "member list", next }];
       }
       const text = `${start}. Removing it needs a quorum. If it cannot start, stop the other members, and follow the advice of this command`;
-      const next = { next: `etcdutl inspect ${DATA_DIR}`, nextOn: `${leaderless.name}, with etcd stopped` };
+      const next = { next: INSPECT, nextOn: `${leaderless.name}, with etcd stopped` };
       return [{ ...finding, text, source: "member list", ...next }];
     }
     if (!outage || outage.step === "no leader" || outage.step === "repair") return [];
@@ -82,7 +75,14 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
         `${outage.problem}; ${outage.advice}. Save a snapshot of each, and compare them with \`etcdutl diff\`. ` +
         "Then restore one cluster from the right one";
       return [
-        { ...finding, step: "cluster", cause: "twin", text, source: "Status and member list", next: RESTORE_ALL },
+        {
+          ...finding,
+          step: "cluster",
+          cause: "twin",
+          text,
+          source: "Status and member list",
+          next: restoreDryRun("RIGHT.db --initial-cluster NAME=PEER_URL,..."),
+        },
       ];
     }
     if (outage.step === "cluster") {
@@ -106,7 +106,9 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
       const next = `etcdctl member list  # does this machine reach ${terminalText(endpoint)}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
-    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
+    const mayLackQuorum = outage.silence === "not serving" && !members.some(answers);
+    const ifLost = mayLackQuorum ? `. If they are lost for good, stop this one, and run \`${INSPECT}\`` : "";
+    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}${ifLost}`;
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage, name, endpoint) }];
   });
 

@@ -17,11 +17,13 @@ import { checkDisk } from "./disk.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
 import { checkFormerMembers } from "./former-members.ts";
 import { checkPeerLinks } from "./peer-links.ts";
+import { checkRestore } from "./restored.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
 import { checkDowngrade, checkTargetVersion } from "./version-change.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
+  checkRestore,
   checkQuorum,
   checkConnections,
   checkListing,

@@ -1,5 +1,5 @@
 // Checks for damaged or full databases and large values.
-import { humanBytes, percent } from "@etcd-ts/cli";
+import { hexId, humanBytes, percent } from "@etcd-ts/cli";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding } from "../finding.ts";
@@ -36,26 +36,55 @@ export const learnerRemedy = (name: string, text: string, then = ""): Pick<Findi
   nextOn: name,
 });
 
-const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
+const DAMAGE = /database of this member is damaged; [^`]*`/;
 const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
 const DISAGREEMENT = /\bmembers disagree\b/;
 
+/** A member does not know the names under which the tools are installed, and what it sends is not to be pasted. */
+const withoutCommands = (text: string): string =>
+  text.replaceAll(/`[^`]*`/g, (command) =>
+    command.includes("member replace") ? "`etcdctl member replace`" : "the command in its log",
+  );
+
+function damageRemedy(
+  { id, name }: MemberMeasurements,
+  members: readonly MemberMeasurements[],
+): Pick<Finding, "text" | "next" | "nextOn"> {
+  const text = "its database is damaged, and its log names the key";
+  if (id !== undefined && members.some((other) => other.id !== undefined && other.id !== id && !other.isLearner)) {
+    return {
+      text: `${text}. It repairs itself if its disk has room, and a member with an intact database leads. Otherwise, replace it`,
+      next: `etcdctl member replace ${hexId(id)}`,
+    };
+  }
+  return {
+    text: `${text}. It is the only voter, so stop it, write a snapshot of what its files still have, and restore that`,
+    next: `etcdutl salvage ${DATA_DIR} --output salvaged.db`,
+    nextOn: `${name}, with etcd stopped`,
+  };
+}
+
 /** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
 export const checkDamage = ({ members }: Examination): readonly Finding[] =>
-  members.flatMap(({ name: member, status, metrics, outage }): Finding[] => {
+  members.flatMap((measured): Finding[] => {
+    const { name: member, status, metrics, outage } = measured;
     const finding = { step: "damage", member, nextOn: member } as const;
     if (outage?.step === "repair") {
-      const repair = { step: "damage", member, severity: "problem", text: outage.problem, source: "/readyz" } as const;
+      const repair = {
+        step: "damage",
+        member,
+        severity: "problem",
+        text: withoutCommands(outage.problem),
+        source: "/readyz",
+      } as const;
       // Its advice is then about another member, and it does not know which.
       if (DISAGREEMENT.test(outage.problem)) return [{ ...repair, next: "etcdctl doctor --hashes" }];
-      return [{ ...repair, next: /`([^`]+)`/.exec(outage.problem)?.[1] ?? "journalctl -u etcd -n 50", nextOn: member }];
+      return [{ ...repair, next: "journalctl -u etcd -n 50", nextOn: member }];
     }
-    const [, advice, next] = DAMAGE.exec(status?.last.errors.join("\n") ?? "") ?? [];
-    if (next !== undefined) {
-      const text = `its database is damaged, and its log names the key; ${advice}`;
-      return [{ ...finding, severity: "problem", text, source: "Status: errors", next }];
-    }
-    const [difference] = DIVERGENCE.exec(status?.last.errors.join("\n") ?? "") ?? [];
+    const errors = status?.last.errors.join("\n") ?? "";
+    if (DAMAGE.test(errors))
+      return [{ ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members) }];
+    const [difference] = DIVERGENCE.exec(withoutCommands(errors)) ?? [];
     if (difference !== undefined) {
       const data = {
         step: "data",
