@@ -149,8 +149,10 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await add();
     const lost = await finding(slot.endpoint, /Removing it needs a quorum/);
     await slot.member?.stop();
-    expect(await follow(lost, { "/var/lib/etcd": slot.dataDir })).toContain("--force-new-cluster");
-    await restartWith(cluster, slot, "--force-new-cluster");
+    const cwd = cluster.folder.path;
+    const inspected = await follow(lost, { "/var/lib/etcd": slot.dataDir });
+    await followAdvice(await followAdvice(inspected, { cwd }), { cwd, only: /--initial-cluster/ });
+    await cluster.restart(slot);
     await write(slot.endpoint);
   });
 
@@ -176,8 +178,12 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     expect(await ctl(a.endpoint, "member", "list")).toContain(a.peerUrl);
 
     const members = `${a.name}=${a.peerUrl},${b.name}=${b.peerUrl}`;
-    await follow(twin, { "RIGHT.db": snapshot, "NAME=PEER_URL,...": members }, cluster.folder.path);
-    await startRestored(cluster);
+    const values = { "RIGHT.db": snapshot, "NAME=PEER_URL,...": members, "/var/lib/etcd": a.dataDir };
+    const commands = (await follow(twin, values)).match(/^etcdutl-ts .*/gm) ?? [];
+    for (const slot of cluster.slots) await cluster.kill(slot);
+    for (const { name, dataDir } of cluster.slots)
+      await followAdvice(commands, { only: new RegExp(`--name ${name} `), values: { [a.dataDir]: dataDir } });
+    await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
     await write(a.endpoint);
     expect(await ctl(b.endpoint, "get", "k")).toBe("k\nv\n");
   });

@@ -99,6 +99,12 @@ export const CORRECTIONS: readonly Correction[] = [
     reason: "the printed steps left an empty cluster beside the files of k3s, and the report hid the size of the loss",
     allows: ["output"],
   },
+  {
+    release: "0.5.0",
+    lines: /^etcdutl snapshot restore s\.db --data-dir=a --replace --initial-cluster-token=new/,
+    reason: "commands from two outputs had one token and different revisions, and formed a cluster whose data diverged",
+    allows: ["output"],
+  },
   ...["0.1.0", "0.4.0"].map(
     (release): Correction => ({
       release,

@@ -2,6 +2,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { ERROR, ExitError, flag, shellCommand } from "@etcd-ts/cli";
 import { DataDirLockedError, defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
+import { refuseKeptFolder } from "@etcd-ts/server/tools";
 import { command } from "../context.ts";
 import { NO_DATABASE } from "../exit.ts";
 import { printDoneOrPlan } from "../print.ts";
@@ -34,6 +35,7 @@ export const defrag = () =>
     )
     .description("Writes all rows to a new file, which then replaces the old one and keeps its mode and owner.")
     .run(async (context) => {
+      refuseKeptFolder(context.flags.string("data-dir"));
       const { flags, logger } = context;
       const dataDir = flags.string("data-dir");
       const isDryRun = flags.bool("dry-run");

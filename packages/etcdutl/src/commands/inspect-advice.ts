@@ -1,7 +1,8 @@
 // Says how a cluster can continue from the directories that `inspect` has compared.
 import { shellCommand } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { asOperand, hex } from "../print.ts";
+import { isKeptFolder } from "@etcd-ts/server/tools";
+import { hex } from "../print.ts";
 import { restoreCommandLine } from "../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
 
@@ -26,10 +27,24 @@ function entriesAhead(copy: Copy, other: Copy): number {
   );
 }
 
+const salvageOf = ({ dataDir, walDir }: Copy): string[] => [
+  salvageCommand({ source: dataDir, walDir, output: SALVAGED_FILE }),
+];
+
+/** By raft's rule for elections, this log has each committed entry that any of the others has. */
+const longestLogOf = (first: Copy, others: readonly Copy[]): Copy =>
+  others.reduce(
+    (best, each) =>
+      (each.verified.lastTerm - best.verified.lastTerm || each.verified.lastIndex - best.verified.lastIndex) > 0 &&
+      each.verified.lastIndex >= best.committedIndex
+        ? each
+        : best,
+    first,
+  );
+
 /** Returns how to continue from a directory that etcd cannot start a new cluster on. */
 function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
-  const { dataDir, walDir, problem } = copy;
-  const isDamaged = problem === "damaged";
+  const isDamaged = copy.problem === "damaged";
   const intact = copies.find(
     (each) => each.committedIndex > 0 && each.problem !== "damaged" && each.problem !== "other cluster",
   );
@@ -45,18 +60,26 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
   lines.push(
     "Write a snapshot of the newest data. The report says what is lost, and prints the command that restores it:",
   );
-  return { text: lines.join("\n"), commands: [salvageCommand({ source: dataDir, walDir, output: SALVAGED_FILE })] };
+  return { text: lines.join("\n"), commands: salvageOf(copy) };
 }
 
-export function nextStep({ copies, clusterId, voters, quorum }: Inspected): NextStep {
+export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected): NextStep {
   const [newest] = copies;
+  const longest = isUsable(newest) ? longestLogOf(newest, copies.filter(isUsable)) : undefined;
+  // No member can be started on a folder that a restore has kept.
+  const isKept = (inspected.quorum ?? [longest ?? newest]).some((copy) => copy && isKeptFolder(copy.dataDir));
+  const quorum = isKept ? undefined : inspected.quorum;
   const [ahead] = copies
     .filter(({ problem }) => problem !== undefined && problem !== "other cluster")
-    .filter((copy) => (isUsable(newest) ? entriesAhead(copy, newest) : copy.committedIndex) > 0)
+    .filter(
+      (copy) =>
+        (newest && longest ? Math.min(entriesAhead(copy, newest), entriesAhead(copy, longest)) : copy.committedIndex) >
+        0,
+    )
     .sort((a, b) => entriesAhead(b, a) || Number(a.problem === "damaged") - Number(b.problem === "damaged"));
   // A quorum has every committed entry in one of its logs.
   if (ahead && !quorum) return salvageStep(ahead, copies);
-  if (!isUsable(newest)) {
+  if (!longest) {
     const unreadable = copies.find(({ problem }) => problem === "damaged");
     if (unreadable) return salvageStep(unreadable, copies);
     return {
@@ -71,27 +94,19 @@ export function nextStep({ copies, clusterId, voters, quorum }: Inspected): Next
       commands: quorum.map(startCommand),
     };
   }
-  const { dataDir, walDir, committedIndex, verified } = newest;
-  const dirs = walDir === "" ? [dataDir] : [dataDir, walDir];
-  const uncertain = verified.lastIndex - committedIndex;
+  const situation = isKept
+    ? `A restore has set this data of cluster ${idText(clusterId)} aside. Another machine's folder may be newer, so name all of them.`
+    : `The usable directories are not a quorum ${ofCluster}.\nIf enough other members can be started, start them instead: nothing is lost then.`;
+  const choice =
+    longest === newest
+      ? "directory 1, the newest"
+      : `directory ${copies.indexOf(longest) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
     text:
-      `The usable directories are not a quorum ${ofCluster}.\nRecover the cluster from directory 1, the newest.\n` +
-      (uncertain > 0
-        ? `The end of its log (${entries(uncertain)}) is not known to be committed: etcd-ts keeps it, and etcd drops it.\n`
-        : "") +
-      "Make a backup, then start the member once with its usual flags and --force-new-cluster:",
-    commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],
+      `${situation}\n${isKept ? "To go back, continue" : "Otherwise, recover the cluster"} from ${choice}.\n` +
+      "Write a snapshot of it. The report prints the command that restores it:",
+    commands: salvageOf(longest),
   };
-}
-
-/**
- * Returns a `cp` command that is safe to repeat: the time in the target's name protects an earlier copy. `/.` copies the
- * content, also through a link, and never into a subdirectory of the target.
- */
-function backupCommand(dir: string): string {
-  const name = asOperand(dir).replace(/\/+$/, "");
-  return `${shellCommand(["cp", "-a", `${name}/.`, `${name}.kept.`])}$(date +%s)`;
 }
 
 const startCommand = (copy: Copy): string =>

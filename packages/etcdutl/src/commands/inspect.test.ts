@@ -1,4 +1,3 @@
-import { execSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
@@ -35,9 +34,9 @@ it("inspect prints a table of at most 80 columns and the next command", async ()
   for (const line of lines.slice(0, 2)) expect(line.length).toBeLessThanOrEqual(80);
   expect(alone.out).toContain(`1: ${a} (a)\n`);
   expect(alone.out).toMatch(
-    / not a quorum of the 3 voting members of cluster [0-9a-f]+\.\nRecover the cluster from directory 1, the newest\.\n/,
+    / not a quorum of the 3 voting members of cluster [0-9a-f]+\.\nIf enough other members can be started.*\n.* from directory 1, the newest\.\n/,
   );
-  expect(alone.out).toContain(`\n  etcd --name a --data-dir '${a}' --force-new-cluster\n`);
+  expect(alone.out).toContain(`\n  etcdutl salvage '${a}' --output salvaged.db\n`);
   const both = await run(["inspect", a, b, "-w", "json"]);
   const { copies, hasQuorum, next } = JSON.parse(both.out);
   expect(hasQuorum).toBe(true);
@@ -55,30 +54,47 @@ it("inspect includes a separate WAL directory in the commands that it prints", a
   const words = ["inspect", dataDir, "--wal-dir", `${walDir}/`];
   const dirFlags = `--data-dir '${dataDir}' --wal-dir '${walDir}/'`;
   expect(JSON.parse((await run([...words, "-w", "json"])).out).next.commands).toEqual([
-    `cp -a '${dataDir}/.' '${dataDir}.kept.'$(date +%s)`,
-    `cp -a '${walDir}/.' '${walDir}.kept.'$(date +%s)`,
-    `etcd --name a ${dirFlags} --force-new-cluster`,
+    `etcdutl salvage '${dataDir}' --wal-dir '${walDir}/' --output salvaged.db`,
   ]);
   fs.truncateSync(path.join(dataDir, "member", "snap", "db"), 4_096);
   expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
 }, 120_000);
 
-it.each(["a", "link"])(
-  "the cp that inspect prints for %s neither nests nor changes an earlier copy",
-  async (name) => {
-    const folder = await cluster();
-    fs.symlinkSync("a", path.join(folder, "link"));
-    const [copy] = JSON.parse((await run(["inspect", path.join(folder, name), "-w", "json"])).out).next.commands;
-    const paste = (seconds: number) => execSync(`date() { echo ${seconds}; }; ${copy}`);
-    paste(1);
-    paste(1);
-    fs.writeFileSync(path.join(folder, "a", "later"), "");
-    paste(2);
-    const copies = fs.readdirSync(folder).filter((each) => each.includes(".kept"));
-    expect(copies.map((each) => fs.readdirSync(path.join(folder, each)))).toEqual([["member"], ["later", "member"]]);
-  },
-  120_000,
-);
+it("every command that only reads takes a folder that a restore has kept, and no other one does", async () => {
+  const folder = await cluster();
+  const [a, b, snapshot] = [path.join(folder, "a"), path.join(folder, "b"), path.join(folder, "../s.db")];
+  const [kept, other] = [a, b].map((dir) => path.join(dir, "member.replaced-1")) as [string, string];
+  fs.renameSync(path.join(a, "member"), kept);
+  fs.renameSync(path.join(b, "member"), other);
+  const state = () =>
+    ["", ...fs.readdirSync(kept, { recursive: true })].map((name) => fs.statSync(`${kept}/${name}`).mtimeMs);
+  const before = state();
+  for (const words of [
+    ["verify", kept],
+    ["get", kept, "key5"],
+    ["ls", kept],
+    ["diff", kept, other],
+    ["export", kept],
+    ["space", kept],
+    ["check", "v2store", "--data-dir", kept],
+    ["snapshot", "save", path.join(folder, "saved.db"), "--data-dir", kept],
+  ])
+    expect((await run(words)).code, words[0]).toBe(0);
+  expect(JSON.parse((await run(["inspect", kept, other, "-w", "json"])).out).next.commands).toEqual([
+    `etcdutl salvage '${kept}' --output salvaged.db`,
+  ]);
+  const { next } = JSON.parse((await run(["salvage", kept, "--output", `${folder}/back.db`, "-w", "json"])).out);
+  expect(next.flatMap(({ commands }: { commands: string[] }) => commands)).toEqual([
+    expect.stringContaining("inspect"),
+    expect.stringMatching(/ --replace --print-commands$/),
+  ]);
+  for (const words of [["defrag"], ["migrate", "--to=lmdb"], ["snapshot", "restore", snapshot, "--replace"]])
+    expect(await run([...words, "--data-dir", kept])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining("is only read"),
+    });
+  expect(state()).toEqual(before);
+}, 120_000);
 
 it("inspect advises salvage for a directory that has lost only its log", async () => {
   const dataDir = path.join(await cluster(), "a");

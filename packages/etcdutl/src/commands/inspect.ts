@@ -19,7 +19,8 @@ export const inspect = () =>
       "Use this command after a cluster has lost its quorum. It checks the data directory of each stopped member like\n" +
         "`verify`, compares the directories, and prints the commands to run next. It changes nothing.\n" +
         "COMMITTED is the last log index that the member knows to be committed. APPLIED is the last index applied to its\n" +
-        "database, and REVISION is the revision of that database. Exits with 20 if no directory is usable.",
+        "database, and REVISION is the revision of that database. Exits with 20 if no directory is usable.\n" +
+        "It also compares the folders member.replaced-DATE that a restore has kept.",
     )
     .examples("etcdutl inspect /mnt/a/etcd /mnt/b/etcd")
     .flags(

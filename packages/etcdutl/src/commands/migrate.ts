@@ -1,6 +1,6 @@
 import { badArgs, ERROR, ExitError, flag } from "@etcd-ts/cli";
 import { migrateEngine, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
-import { type Preparation, prepareForVersion } from "@etcd-ts/server/tools";
+import { type Preparation, prepareForVersion, refuseKeptFolder } from "@etcd-ts/server/tools";
 import { parseBackend } from "../backend-flag.ts";
 import { type CommandContext, command } from "../context.ts";
 import { hex, isJson, printDoneOrPlan } from "../print.ts";
@@ -9,7 +9,7 @@ import { runJob } from "../run-job.ts";
 export const migrate = () =>
   command("migrate")
     .group("Files of a stopped member", 6)
-    .summary("Migrate a stopped member to another etcd version or database format")
+    .summary("Prepare a stopped member to upgrade or roll back its etcd version, or convert its database")
     .examples(
       "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6 --dry-run",
       "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.5 --cluster-stopped",
@@ -36,6 +36,7 @@ export const migrate = () =>
     )
     .extra()
     .run(async (context) => {
+      refuseKeptFolder(context.flags.string("data-dir"));
       const { flags } = context;
       const hasVersion = flags.changed("target-version");
       const hasEngine = flags.changed("to");

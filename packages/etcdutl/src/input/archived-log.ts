@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import type { TemporaryFile } from "@etcd-ts/cli";
+import { KEPT_PREFIX } from "@etcd-ts/server/tools";
 import { ArchiveError } from "./archive.ts";
 
 export interface Unpacked {
@@ -14,6 +15,15 @@ export const LOG_SEGMENT = /(?:^|\/)wal\/[0-9a-f]{16}-[0-9a-f]{16}\.wal$/;
 /** What `salvage` reads in any folder: segments, the copies of those that etcd has cut, and raft snapshots. */
 export const OTHER_EVIDENCE = /(?:^|\/)[0-9a-f-]{33}\.(?:wal|wal\.broken|snap)$/;
 export const MEMBER_DATABASE = /(?:^|\/)snap\/db(?:\.lmdb)?$/;
+
+export const OF_MEMBER = /(?:^|\/)member\/(?:snap|wal)\/./;
+
+/** Returns the folder around an entry in which a restore in place has kept a member, or builds one. */
+export function asideFolderOf(entry: string): string | undefined {
+  const parts = entry.split("/");
+  const at = parts.findIndex((part) => part.startsWith(KEPT_PREFIX) || part === "member.restoring");
+  return at < 0 ? undefined : parts.slice(0, at + 1).join("/");
+}
 
 const isSegment = ({ entry }: Unpacked): boolean => entry.endsWith(".wal");
 const folderOf = ({ entry }: Unpacked): string => path.posix.dirname(entry);

@@ -226,3 +226,21 @@ it("a terminal gets the number of keys that exist, whatever their history", asyn
   const { err } = await run(["snapshot", "status", at("s.db")], {}, [], true);
   expect(err).toContain("Current keys in the snapshot: 2010.");
 });
+
+it("an archive of a data directory stands for its member, wherever the kept folders come", async () => {
+  const { at, put, bytes } = setUp(3);
+  writeSnapshot(at("old.db"), 5);
+  const [first, second] = ["1", "2"].map(
+    (date) => [`etcd/member.replaced-${date}/snap/db`, fs.readFileSync(at("old.db"))] as const,
+  ) as [Entry, Entry];
+  type Entry = readonly [string, Buffer];
+  const member: Entry = ["etcd/member/snap/db", bytes];
+  const status = (...entries: Entry[]) => run(["snapshot", "status", put(tarOf(entries)), "-w", "json"]);
+  for (const entries of [
+    [first, second, member],
+    [first, member, second],
+  ])
+    expect((await status(...entries)).out).toContain('"revision":4');
+  expect((await status(first)).out).toContain('"revision":6');
+  expect((await status(first, second)).err).toContain("several databases");
+});

@@ -17,10 +17,12 @@ import { asOperand } from "../print.ts";
 import type { PlaceChooser, TemporaryPlace } from "../temporary-place.ts";
 import { ByteStream, EndingHash, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 import {
+  asideFolderOf,
   filesOfMember,
   LOG_SEGMENT,
   linkMemberFiles,
   MEMBER_DATABASE,
+  OF_MEMBER,
   OTHER_EVIDENCE,
   remainsOfMember,
   type Unpacked,
@@ -109,6 +111,9 @@ export class Unpacker implements Disposable {
   #unreadable: string | undefined;
   #memberDir: string | undefined;
   readonly #hashes = new Map<TemporaryFile, EndingHash>();
+  /** The folders that restores have kept. The first one is read in case the archive has nothing else. */
+  readonly #asides = new Set<string>();
+  #hasMember = false;
   #entries = 0;
   #skippedBytes = 0;
 
@@ -157,6 +162,10 @@ export class Unpacker implements Disposable {
 
   #newest(): Unpacked {
     const [first, second] = this.#found.toSorted((a, b) => b.entry.length - a.entry.length);
+    if (!this.#hasMember && this.#asides.size > 1)
+      throw beyondLimit(
+        `has several databases, in ${[...this.#asides].map((name) => quote(name)).join(", ")}: unpack the one you need`,
+      );
     if (!first && this.#unreadable !== undefined) {
       throw beyondLimit(`has a second archive inside, ${quote(this.#unreadable)}: unpack it first`);
     }
@@ -229,6 +238,7 @@ export class Unpacker implements Disposable {
     if (++this.#entries > ARCHIVE_ENTRIES_MAX) {
       throw beyondLimit(`has more than ${ARCHIVE_ENTRIES_MAX} files, which is the limit: unpack the snapshot first`);
     }
+    if (this.#isSetAside(name)) return "skipped";
     const isOfMember = LOG_SEGMENT.test(name) || (this.#input.takesRemains && OTHER_EVIDENCE.test(name));
     if (isOfMember && sizeBytes <= SKIPPED_BYTES_MAX) {
       await using stream = new ByteStream(content);
@@ -238,6 +248,23 @@ export class Unpacker implements Disposable {
       return "skipped";
     }
     return SIDE_DATABASE.test(name) ? "skipped" : this.#visit(content, name || "?", layers + 1);
+  }
+
+  /** A data directory stands for its `member`, which may come after the folders that restores have kept. */
+  #isSetAside(entry: string): boolean {
+    const aside = asideFolderOf(entry);
+    if (aside !== undefined) return this.#hasMember || [...this.#asides.add(aside)][0] !== aside;
+    if (this.#hasMember || !OF_MEMBER.test(entry)) return false;
+    this.#hasMember = true;
+    for (const list of [this.#found, this.#segments]) {
+      const unwanted = list.filter((each) => asideFolderOf(each.entry) !== undefined);
+      for (const each of unwanted) {
+        list.splice(list.indexOf(each), 1);
+        this.#files.splice(this.#files.indexOf(each.file), 1);
+        each.file[Symbol.dispose]();
+      }
+    }
+    return false;
   }
 
   async #keep(stream: ByteStream, entry: string, declaredBytes = 0): Promise<void> {

@@ -57,6 +57,8 @@ export interface Salvaged {
   /** Whether the other evidence contradicts the newest tree. */
   readonly isTreeStale: boolean;
   readonly doubts: readonly string[];
+  /** Whether the only doubt is that the last entries may not have been committed. */
+  readonly isOnlyUncommitted: boolean;
   /** Whether `doubtfulKeys` and `v2Keys` account for all signs of a loss. */
   readonly isLossKnown: boolean;
   /** Size of the database before it was damaged; 0 if there is none. */
@@ -143,6 +145,7 @@ async function salvageRemains(
     throw new OfflineError(`no key of ${source} can be read`);
   }
   const isLossKnown = doubts.areAllNamed;
+  const isWhole = doubts.isEmpty;
   if (hasOtherVoters && lastIndex > knownIndex && requests.revisionsMax(knownIndex, lastIndex) > 0) {
     doubts.reasons.add(`the entries after index ${knownIndex} were applied, although they may not have been committed`);
   }
@@ -156,6 +159,7 @@ async function salvageRemains(
   const countOf = (table: string): number => content.tables.get(table)?.length ?? 0;
   return {
     isComplete: doubts.isEmpty,
+    isOnlyUncommitted: isWhole && !doubts.isEmpty && v2Keys.length === 0,
     files: remains.files,
     database: database && !isLogAlone ? { path: database.path, root: tree?.origin ?? "none" } : undefined,
     replayed: firstReplayed <= lastIndex ? { from: firstReplayed, to: lastIndex } : undefined,

@@ -1,7 +1,7 @@
 import path from "node:path";
 import { badArgs, cannotWriteTemporary, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
-import { findV2Keys, v2KeysText } from "@etcd-ts/server/tools";
+import { findV2Keys, isKeptFolder, membersOfFiles, v2KeysText } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
 import { LOST } from "../../exit.ts";
 import { isJson, printJson, requireFormat } from "../../print.ts";
@@ -31,6 +31,7 @@ async function salvageSource(context: CommandContext, request: Request): Promise
     return {
       ...found,
       isComplete: found.isComplete && problem === undefined,
+      isOnlyUncommitted: found.isOnlyUncommitted && problem === undefined,
       isLossKnown: found.isLossKnown && problem === undefined,
       damage: found.damage.map(renamed),
       doubts: [...(problem === undefined ? [] : [`${name} ${problem}`]), ...found.doubts.map(renamed)],
@@ -39,10 +40,20 @@ async function salvageSource(context: CommandContext, request: Request): Promise
   });
 }
 
+/** Reads damaged files as a restore in place will. */
+async function votersOfOldData({ files, damage }: Salvaged): Promise<string | undefined> {
+  if (!files || damage.length === 0 || isKeptFolder(files.memberDir)) return undefined;
+  const { votersText } = await import("../snapshot/restore-members.ts");
+  return membersOfFiles(files).then(
+    ({ members }) => votersText(members),
+    () => undefined,
+  );
+}
+
 export const salvage = () =>
   command("salvage", "<data dir or filename>")
     .group("Files of a stopped member", 3)
-    .summary("Writes a snapshot from the damaged files of a member that will not start")
+    .summary("Write a snapshot from a member that will not start, or that has lost its quorum")
     .description(
       "Reads what is left of the database and the log of a stopped member, or of a damaged snapshot, and writes a snapshot\n" +
         "that any etcd can restore. It never changes its source. It prints what is damaged, and the commands to run next.\n" +
@@ -80,6 +91,7 @@ export const salvage = () =>
           ...request,
           output: named,
           isDryRun,
+          votersOfOldData: isDryRun ? undefined : await votersOfOldData(found),
           hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]),
         }),
       };

@@ -23,6 +23,8 @@ export function lossSentence(found: Salvaged): string {
       ...(doubtfulKeys.length > 0 ? [`${counted(doubtfulKeys.length, "key")} may be wrong`] : []),
       ...(v2Keys > 0 ? [`${counted(v2Keys, "key")} of the v2 API cannot be kept`] : []),
     ];
+    if (found.isOnlyUncommitted && found.damage.length === 0)
+      return `No loss was found, and nothing is damaged: ${saved}. You can go on.`;
     if (losses.length === 0) return `No loss was found: ${saved}, but ${found.doubts[0]}.`;
     return `${losses.join(", ")}, and no other loss was found: ${saved}.`;
   }

@@ -3,10 +3,11 @@ import fs from "node:fs";
 import path from "node:path";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
+import { isKeptFolder } from "@etcd-ts/server/tools";
 import { asOperand, hex } from "../../print.ts";
 import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../../salvage-command.ts";
-import { clusterText, nameIn } from "../snapshot/restore-members.ts";
+import { clusterText, nameIn, votersText } from "../snapshot/restore-members.ts";
 
 export interface Step {
   readonly text: string;
@@ -26,6 +27,8 @@ interface Run {
   readonly isDryRun: boolean;
   /** Whether ETCDCTL_ENDPOINTS is set, beside which etcdctl refuses the flag. */
   readonly hasEndpoints: boolean;
+  /** The voters that a restore in place would read from the damaged files; undefined if it was not asked. */
+  readonly votersOfOldData?: string | undefined;
 }
 
 const isSame = (a: string, b: string): boolean => path.resolve(a) === path.resolve(b);
@@ -33,6 +36,9 @@ const isSame = (a: string, b: string): boolean => path.resolve(a) === path.resol
 /** Returns whether the source is the member that etcd would start on. */
 const isInPlace = ({ files }: Salvaged): boolean =>
   files?.dataDir !== undefined && isSame(files.memberDir, path.join(files.dataDir, "member"));
+
+/** A restore has ended the cluster of a folder that it has set aside. */
+export const isKept = ({ files }: Salvaged): boolean => files !== undefined && isKeptFolder(files.memberDir);
 
 /** It has the member's ID, because after a replacement the name belongs to the new member. */
 function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step {
@@ -51,8 +57,11 @@ function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step
 
 function betterWays(found: Salvaged, run: Run): Step[] {
   const { hasOtherVoters, files, isRemoved } = found;
-  // A restore has ended the cluster of a folder that it has set aside.
-  if (!hasOtherVoters || !files || path.basename(files.memberDir).startsWith("member.replaced-")) return [];
+  if (!hasOtherVoters || !files) return [];
+  if (isKept(found)) {
+    const text = "Members stop one after another, so compare the folders that the restore has kept on all machines:";
+    return [{ text, commands: [shellCommand(["etcdutl", "inspect", asOperand(files.memberDir), "OTHER_DIR"])] }];
+  }
   const own = isInPlace(found) ? [asOperand(files.dataDir as string)] : [];
   const logs = run.walDir === undefined ? [] : [...own.map(() => run.walDir as string), "OTHER_WAL_DIR"];
   const inspect = ["etcdutl", "inspect", ...own, "OTHER_DIR", ...logs.flatMap((dir) => ["--wal-dir", dir])];
@@ -77,17 +86,51 @@ function walDirOf(found: Salvaged, { walDir }: Run): string | undefined {
   return isInPlace(found) ? usual : "WAL_DIR";
 }
 
-/** Returns the cluster of only this member; undefined if the restore finds the right members by itself. */
-function clusterOf({ member, members, isRemoved, files }: Salvaged): string | undefined {
+/** Returns the cluster of only this member; undefined if no file tells which one that is. */
+function aloneOf({ member, members, isRemoved, files }: Salvaged): string | undefined {
   if (!member) return files && (isRemoved || members.length === 0) ? "NAME=PEER_URL" : undefined;
-  return members.length > 1 || isRemoved ? clusterText(nameIn([], member), member.peerUrls) : undefined;
+  return clusterText(nameIn([], member), member.peerUrls);
 }
 
-function restoreStep(found: Salvaged, run: Run): Step {
-  const { files, hasOtherVoters } = found;
+interface Choice {
+  readonly sentences: readonly string[];
+  /** Undefined if the restore finds the right members by itself. */
+  readonly cluster: string | undefined;
+  readonly isForAll: boolean;
+}
+
+function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
+  const { hasOtherVoters, members, member, isRemoved } = found;
+  const voters = votersText(members);
+  // The restore reads less of damaged files, and may take earlier members for the present ones.
+  const isMisread =
+    votersOfOldData !== undefined && votersOfOldData !== "" && voters !== "" && votersOfOldData !== voters;
+  const alone = isKept(found) ? undefined : aloneOf(found);
+  if (!hasOtherVoters) {
+    const cluster = members.length > 1 || isRemoved || isMisread || !member ? alone : undefined;
+    return [
+      { sentences: ["Keep etcd stopped, and restore the snapshot", "The old data is kept"], cluster, isForAll: false },
+    ];
+  }
+  const cluster = isMisread ? voters : undefined;
+  const prints = "This prints the command for each machine";
+  if (alone === undefined)
+    return [{ sentences: ["Stop all members, and restore the snapshot", prints], cluster, isForAll: true }];
+  const rest = "Keep the others stopped, and later add them again, each with an empty data directory";
+  return [
+    {
+      sentences: ["Stop all members. If their machines are back, even with empty disks, restore all of them", prints],
+      cluster,
+      isForAll: true,
+    },
+    { sentences: ["Or else restore this member alone", rest, "The old data is kept"], cluster: alone, isForAll: false },
+  ];
+}
+
+function restoreStep(found: Salvaged, run: Run, { cluster, isForAll, ...choice }: Choice): Step {
+  const { files } = found;
   const dataDir = files?.dataDir === undefined ? "DATA_DIR" : path.resolve(files.dataDir);
-  const [walDir, cluster] = [walDirOf(found, run), clusterOf(found)];
-  const isForAll = hasOtherVoters && cluster === undefined;
+  const walDir = walDirOf(found, run);
   const flags: RestoreFlags = {
     "data-dir": [dataDir],
     "wal-dir": walDir && [walDir],
@@ -96,10 +139,7 @@ function restoreStep(found: Salvaged, run: Run): Step {
     "print-commands": isForAll || undefined,
   };
   const unknown = ["DATA_DIR", "WAL_DIR", "NAME=PEER_URL"].filter((word) => [dataDir, walDir, cluster].includes(word));
-  const sentences = [
-    `${hasOtherVoters ? "Stop all members" : "Keep etcd stopped"}, and restore the snapshot`,
-    isForAll ? "This prints the command for each machine" : "The old data is kept",
-  ];
+  const sentences = [...choice.sentences];
   if (unknown.length > 0) sentences.push(`Put in the member's own ${unknown.join(" and ")}`);
   else sentences.push("If the source is a copy, put in the --data-dir of etcd");
   if (isInPlace(found) && walDir && !run.walDir)
@@ -112,18 +152,9 @@ export function nextSteps(found: Salvaged, run: Run): Steps {
     const write = salvageCommand({ ...run, output: run.output ?? SALVAGED_FILE });
     return { betterWays: betterWays(found, run), steps: [{ text: "Write the snapshot:", commands: [write] }] };
   }
-  const { members, alarms } = found;
-  const steps: Step[] = [restoreStep(found, run), { text: "Start etcd as usual.", commands: [] }];
-  if (alarms.length > 0) {
-    const commands = alarms.includes("NOSPACE") ? ["etcdctl space recover"] : [];
-    if (alarms.some((alarm) => alarm !== "NOSPACE")) commands.push("etcdctl alarm disarm");
-    steps.push({ text: `It refuses writes until you clear the alarm ${alarms.join(" and ")}:`, commands });
-  }
-  if (members.length > 1 && clusterOf(found) !== undefined) {
-    steps.push({
-      text: "It is then the only member. Add the others again, each with an empty data directory.",
-      commands: [],
-    });
-  }
+  const steps = choicesOf(found, run).map((choice) => restoreStep(found, run, choice));
+  steps.push({ text: "Start etcd as usual.", commands: [] });
+  if (!found.hasOtherVoters && found.members.length > 1)
+    steps.push({ text: "Add the learners again, each with an empty data directory.", commands: [] });
   return { betterWays: betterWays(found, run), steps };
 }

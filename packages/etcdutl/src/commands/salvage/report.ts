@@ -4,7 +4,7 @@ import { DEFAULT_PREFIX, placeOf, prefixesOf } from "@etcd-ts/kubernetes";
 import type { KeyDoubt, Salvaged } from "@etcd-ts/server/salvage";
 import { hex } from "../../print.ts";
 import { counted, lossSentence } from "./loss.ts";
-import type { Step, Steps } from "./next-steps.ts";
+import { isKept, type Step, type Steps } from "./next-steps.ts";
 
 export interface Report {
   readonly found: Salvaged;
@@ -59,6 +59,11 @@ function objectCounts({ doubtfulKeys }: Salvaged): ObjectCounts[] {
 export function doubtsText(found: Salvaged): string {
   const { doubts, lostRevisions, lostEntries, doubtfulKeys } = found;
   let text = `In doubt:\n${indented(listed(doubts).map((line) => terminalText(line)))}`;
+  if (found.isOnlyUncommitted) {
+    text +=
+      "That is usual after a kill. Each of those writes was acknowledged or timed out, so the snapshot keeps them.\n" +
+      "Nothing of these files is lost, and you can go on.\n";
+  }
   if (lostRevisions.length > 0) {
     text += `Revisions without a copy in the database: ${spansText(lostRevisions)}\n`;
     text +=
@@ -96,7 +101,8 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   if (steps.betterWays.length > 0) {
     const ways = steps.betterWays.map((way) => stepsText([way])).join("");
     const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
-    parts.push(`${title}, so there is a better way than a restore.\n${ways}`);
+    const consequence = isKept(found) ? "whose data may be newer" : "so there is a better way than a restore";
+    parts.push(`${title}, ${consequence}.\n${ways}`);
   }
   if (damage.length > 0) parts.push(`Damage:\n${indented(listed(damage).map((line) => terminalText(line)))}`);
   const used = [
@@ -127,8 +133,19 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
 }
 
 export function reportJson({ found, output, steps }: Report): object {
-  const { isComplete, isTreeStale, files, database, replayed, doubtfulKeys, members, member, sizeBytes, ...rest } =
-    found;
+  const {
+    isComplete,
+    isTreeStale,
+    isOnlyUncommitted,
+    files,
+    database,
+    replayed,
+    doubtfulKeys,
+    members,
+    member,
+    sizeBytes,
+    ...rest
+  } = found;
   return {
     verdict: isComplete ? "complete" : "doubtful",
     loss: lossSentence(found),

@@ -61,7 +61,9 @@ export function checkAgainstOldData({ flags, io }: CommandContext, plan: Replace
   }
   if (!old) return;
   const start = BigInt(snapshotRevision) + bump.amount;
-  const goesBack = bump.amount > 0n && start < (old.revision ?? 0);
+  // No client has seen the revision of a member that ran the command of another output, and so found no quorum.
+  const isUnused = isPrinted && old.members.length > 1 && old.lastIndex === old.members.length;
+  const goesBack = bump.amount > 0n && start < (old.revision ?? 0) && !isUnused;
   if (hasRunOnResult(plan, old)) {
     const text = `this command has restored ${old.memberDir} already, and etcd has run on the result`;
     if (isPrinted || goesBack) {

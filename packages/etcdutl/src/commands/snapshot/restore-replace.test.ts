@@ -1,5 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
+import { openStore, rewriteSnapshot } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
 
@@ -152,6 +153,29 @@ it.each([["--replace"], ["--all"]])(
     expect(await printed("--initial-cluster=a=http://127.0.0.1:1")).toBe("fixed");
   },
 );
+
+it("the alarms stay unless the command has --drop-alarms, or replaces the only member", async () => {
+  const { folder, bare, all, dir } = await staged();
+  const file = `${folder}/alarm.db`;
+  {
+    using base = openStore(bare, "bbolt");
+    const alarms = [{ memberId: 7n, alarm: "CORRUPT" } as const];
+    await rewriteSnapshot({ base, keyRows: [], leases: [], alarms, compactRevision: -1, path: file });
+  }
+  const alarmsIn = async (dataDir: string, ...words: string[]) => {
+    const { err } = await restore(file, `--data-dir=${dataDir}`, ...words);
+    using store = openStore(`${dataDir}/member/snap/db`, "bbolt");
+    return [store.cursor("alarm").next(), err.includes("CORRUPT")];
+  };
+  const typed = ["--replace", "--initial-cluster-token=t", "--bump-revision=9"];
+  expect(await alarmsIn(`${folder}/plain`)).toEqual([true, true]);
+  expect(await alarmsIn(dir, "--replace")).toEqual([false, true]);
+  expect(await alarmsIn(`${all}/a`, ...typed)).toEqual([true, true]);
+  expect(await alarmsIn(`${all}/b`, ...typed, "--drop-alarms")).toEqual([false, true]);
+  const printed = async (source: string) =>
+    (await restore(source, `--data-dir=${all}/c`, "--replace", "--dry-run")).out;
+  expect([await printed(file), await printed(bare)].map((out) => out.includes("--drop-alarms"))).toEqual([true, false]);
+});
 
 it("--replace twice names the folder with the data that etcd has used", async () => {
   const { bare, dir, replace } = await staged();

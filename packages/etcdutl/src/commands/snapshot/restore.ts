@@ -1,5 +1,6 @@
 import { badArgs, onlyArgument, restoreFlags } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
+import { refuseKeptFolder } from "@etcd-ts/server/tools";
 import { chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
 import { type CommandContext, command } from "../../context.ts";
@@ -34,6 +35,7 @@ export const snapshotRestore = () =>
       const { flags } = context;
       if (flags.changed("snapshot-revision") && !flags.bool("replace"))
         throw badArgs("--snapshot-revision requires --replace");
+      refuseKeptFolder(flags.string("data-dir"));
       const restore = flags.bool("replace") ? restoreInPlace : flags.bool("all") ? restoreAll : restoreOne;
       await restore(context, snapshotName).catch((error: unknown) => {
         throw withAdvice(context, error);

@@ -1,7 +1,7 @@
 /** Determines which database of a data directory is in use. */
 import fs from "node:fs";
 import path from "node:path";
-import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
+import { type DataDirPaths, pathsToRead } from "../data-dir/data-dir.ts";
 import { type FileSystem, hasCode, realPath } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { metaKeys } from "../schema/meta.ts";
@@ -87,7 +87,7 @@ export function refuseIfUnusedIsNewer(paths: DataDirPaths, active: BackendKind):
 
 /** Locks a stopped member for reading, and returns the path of its current database. */
 export async function lockMemberDatabase(dataDir: string): Promise<{ readonly file: string } & AsyncDisposable> {
-  const paths = dataDirPaths(dataDir);
+  const paths = pathsToRead(dataDir);
   const kind = backendKind(paths);
   refuseIfUnusedIsNewer(paths, kind);
   const lock = await lockForReading(paths);

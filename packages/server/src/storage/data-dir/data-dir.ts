@@ -1,8 +1,9 @@
 /** Layout of the data directory, and checks for its permissions and content. */
+import { existsSync } from "node:fs";
 import fs from "node:fs/promises";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
-import { hasCode, LOST_AND_FOUND, systemFiles } from "../file-system.ts";
+import { hasCode, LOST_AND_FOUND, realPath, systemFiles } from "../file-system.ts";
 
 export interface DataDirPaths {
   readonly dataDir: string;
@@ -23,7 +24,30 @@ export const DEFRAG_STAMP = "last-auto-defrag";
 
 /** `walDir`: the value of `--wal-dir`, which only moves the log. */
 export function dataDirPaths(dataDir: string, walDir?: string | undefined): DataDirPaths {
-  const memberDir = path.join(dataDir, "member");
+  return pathsOf(dataDir, path.join(dataDir, "member"), walDir);
+}
+
+/** Like {@link dataDirPaths}, for commands that only read. `dir` may also be a member's own folder, under any name. */
+export function pathsToRead(dir: string, walDir?: string | undefined): DataDirPaths {
+  const has = (name: string): boolean => existsSync(path.join(dir, name));
+  return !has("member") && has("snap") ? pathsOf(dir, dir, walDir) : dataDirPaths(dir, walDir);
+}
+
+/** Begins the name under which a restore in place keeps the old member. A date follows. */
+export const KEPT_PREFIX = "member.replaced-";
+
+export const isKeptFolder = (dir: string): boolean =>
+  path.basename(realPath(dir)).startsWith(KEPT_PREFIX) && existsSync(path.join(dir, "snap"));
+
+/** Throws {@link DataDirError} if a command would write to the data that a restore has kept. */
+export function refuseKeptFolder(dataDir: string): void {
+  if (!isKeptFolder(dataDir)) return;
+  throw new DataDirError(
+    `${dataDir} has the data from before a restore, and is only read: to use that data again, run \`etcdutl salvage\` on it`,
+  );
+}
+
+function pathsOf(dataDir: string, memberDir: string, walDir: string | undefined): DataDirPaths {
   const snapDir = path.join(memberDir, "snap");
   return {
     dataDir,
@@ -81,6 +105,7 @@ export async function touchDirectory(dir: string, logger: Logger, noSync = false
 
 /** Creates and checks the directories of a member. Rejects with {@link DataDirError}. */
 export async function prepareDataDir(paths: DataDirPaths, logger: Logger, noSync = false): Promise<void> {
+  refuseKeptFolder(paths.dataDir);
   await inspectDataDir(paths.dataDir, logger);
   const steps: readonly (readonly [dir: string, problem: string])[] = [
     [paths.dataDir, "cannot access data directory"],

@@ -25,6 +25,7 @@ import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { findLockedFile } from "./file-locks.ts";
 import { hasCode } from "../file-system.ts";
+import { isKeptFolder } from "./data-dir.ts";
 
 /** Limit for a socket's path: 104 (macOS) or 108 (Linux) bytes, including the terminating zero. */
 const SOCKET_PATH_BYTES_MAX = 103;
@@ -74,19 +75,24 @@ export async function lockDataDir(target: LockTarget): Promise<DataDirLock> {
 }
 
 /**
- * Locks the directory for tools that only read the member's files. If the directory is read-only or not writable for
- * the user, checks once that no other process uses it.
+ * Locks the directory for tools that only read the member's files. If the directory is read-only, not writable for
+ * the user, or kept by a restore, checks once that no other process uses it.
  */
 export async function lockOrCheck(target: LockTarget): Promise<DataDirLock> {
+  if (!isKeptFolder(target.memberDir) && (await isWritable(target.memberDir))) return lockDataDir(target);
+  await refuseIfInUse(target);
+  const release = async (): Promise<void> => {};
+  return { release, setDirectory: () => {}, [Symbol.asyncDispose]: release };
+}
+
+async function isWritable(dir: string): Promise<boolean> {
   try {
-    await fs.access(target.memberDir, fs.constants.W_OK);
+    await fs.access(dir, fs.constants.W_OK);
+    return true;
   } catch (error) {
     if (!hasCode(error, "EROFS") && !hasCode(error, "EACCES") && !hasCode(error, "EPERM")) throw error;
-    await refuseIfInUse(target);
-    const release = async (): Promise<void> => {};
-    return { release, setDirectory: () => {}, [Symbol.asyncDispose]: release };
+    return false;
   }
-  return lockDataDir(target);
 }
 
 /** Rejects if a member or a real etcd uses the directory. For tools that must not write anything there. */

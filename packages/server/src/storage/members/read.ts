@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
-import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { pathsToRead } from "../data-dir/data-dir.ts";
 import { compareIds, type Member } from "../schema/index.ts";
 import { readClusterLog, readOnlySnaps } from "./log.ts";
 import { type KnownLog, type MemberEvidence, newestMembers } from "./newest-members.ts";
@@ -39,7 +39,7 @@ export const membersOfSnapshot = (file: string): Member[] =>
 
 /** Returns the members after the last entry that is known to be committed. */
 export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<MembersOfDataDir> {
-  const paths = dataDirPaths(dataDir, walDir);
+  const paths = pathsToRead(dataDir, walDir);
   return membersOfFiles({ ...paths, database: fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile });
 }
 

@@ -10,7 +10,7 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
-import { type DataDirPaths, DEFRAG_STAMP, dataDirPaths } from "../data-dir/data-dir.ts";
+import { type DataDirPaths, DEFRAG_STAMP, dataDirPaths, pathsToRead } from "../data-dir/data-dir.ts";
 import { LOST_AND_FOUND } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
@@ -78,7 +78,7 @@ async function step<T>(message: string, run: () => Promise<T>): Promise<T> {
 export async function backupDataDir(options: BackupOptions): Promise<void> {
   const job = jobOf(options);
   const { files } = job;
-  const source = dataDirPaths(options.dataDir, options.walDir);
+  const source = pathsToRead(options.dataDir, options.walDir);
   const target = dataDirPaths(options.backupDir, options.backupWalDir);
   const fresh = new FreshMember(
     { dataDir: options.backupDir, walDir: options.backupWalDir, ownedLike: source.memberDir },

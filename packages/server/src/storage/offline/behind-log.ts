@@ -4,6 +4,7 @@ import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../../pb/raftpb.ts";
 import { BoltError, openBolt } from "../bolt/index.ts";
+import { isKeptFolder } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
 import { membersOfFiles } from "../members/read.ts";
 import { metaKeys } from "../schema/meta.ts";
@@ -44,9 +45,9 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
     refuseIfDamaged(database);
     const bySalvage = "`etcdutl salvage` on the data directory writes a snapshot with all writes";
     const advice =
-      index < log.snapshotIndex
+      index < log.snapshotIndex || isKeptFolder(path.dirname(walDir.path))
         ? `the member may not start on this database, but ${bySalvage}`
-        : `start and stop the member to get its last writes, with --force-new-cluster if its cluster is lost. Or ${bySalvage}`;
+        : `start and stop the member to get its last writes. Or ${bySalvage}`;
     throw new OfflineError(
       `${database.name} is at index ${index}, but the log in ${walDir.name} is newer, at index ${log.last}: ${advice}`,
     );

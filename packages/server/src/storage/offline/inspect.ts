@@ -6,7 +6,7 @@ import { quorumOf } from "../../lib/quorum.ts";
 import type { Member } from "../schema/index.ts";
 import { type JobOptions, jobOf } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
-import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { pathsToRead } from "../data-dir/data-dir.ts";
 import { LogRemains, segmentsIn } from "../remains/log.ts";
 import { membersOfDataDir } from "../members/read.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
@@ -47,7 +47,7 @@ interface Found extends MemberDirs {
 
 /** `verify` reads a log only up to its first damage. */
 async function commitPastDamage({ dataDir, walDir }: MemberDirs): Promise<number> {
-  using log = await LogRemains.read(segmentsIn(dataDirPaths(dataDir, walDir).walDir), jobOf({}));
+  using log = await LogRemains.read(segmentsIn(pathsToRead(dataDir, walDir).walDir), jobOf({}));
   return log.commit;
 }
 

@@ -13,7 +13,7 @@ import path from "node:path";
 import { isoTime } from "../../lib/clock.ts";
 import { OfflineError } from "../convert/errors.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
-import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
+import { type DataDirPaths, dataDirPaths, KEPT_PREFIX as KEPT } from "../data-dir/data-dir.ts";
 import { isLockFile } from "../data-dir/lock.ts";
 import { type FileSystem, isLink, LOST_AND_FOUND, pathWithin, realPath } from "../file-system.ts";
 import { writeAndSync } from "../pages/page-output.ts";
@@ -23,7 +23,6 @@ import { giveTreeTo, type Owner } from "./ownership.ts";
 
 const STAGING = "member.restoring";
 const LOG_STAGING = "wal.restoring";
-const KEPT = "member.replaced-";
 
 /** Returns whether a directory must keep its name: it is a link or a mount point. */
 function isAnchored(dir: string): boolean {

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
-import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { pathsToRead } from "../data-dir/data-dir.ts";
 import { pathWithin, writeFully } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
@@ -35,7 +35,7 @@ export async function saveSnapshot(options: SaveOptions) {
     requireWritable(snapshotPath);
     return write(databasePath, kindOfFile(databasePath), options);
   }
-  const paths = dataDirPaths(options.dataDir);
+  const paths = pathsToRead(options.dataDir);
   const kind = backendKind(paths);
   const source = databaseFile(paths, kind);
   requireWritable(snapshotPath);

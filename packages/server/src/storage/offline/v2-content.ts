@@ -1,6 +1,6 @@
 /** `check v2store`: finds data of the v2 API in a stopped member. Such data prevents etcd 3.6 from starting. */
 import type { Logger } from "../../lib/log.ts";
-import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { pathsToRead } from "../data-dir/data-dir.ts";
 import { decodeV2Store, hasV2UserData } from "../schema/index.ts";
 import { readClusterLog } from "../members/log.ts";
 import { isClientV2Request } from "../schema/requests.ts";
@@ -10,7 +10,7 @@ import type { MemberDirs } from "../convert/member-dir.ts";
 
 /** Checks the newest snapshot and the log entries after it. */
 export async function findV2Content(options: MemberDirs & { readonly logger: Logger }) {
-  const { snapDir, walDir } = dataDirPaths(options.dataDir, options.walDir);
+  const { snapDir, walDir } = pathsToRead(options.dataDir, options.walDir);
   try {
     const { snapshot, entries } = await readClusterLog({ snapDir, walDir });
     return {

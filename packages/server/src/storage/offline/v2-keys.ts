@@ -3,7 +3,7 @@ import { isJsonObject, type JsonValue } from "../../lib/json.ts";
 import type { Request } from "../../pb/etcdserverpb.ts";
 import type { Entry } from "../../pb/raftpb.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
-import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { pathsToRead } from "../data-dir/data-dir.ts";
 import { type ClusterLog, readClusterLog, readOnlySnaps } from "../members/log.ts";
 import { decodeV2Store } from "../schema/index.ts";
 import { isV2Write, requestOf } from "../schema/requests.ts";
@@ -73,7 +73,7 @@ function applyWrite(found: Expiries, request: Request, index: number): void {
 
 /** Reads only the newest raft snapshot if the log is missing or damaged, which the caller finds out by itself. */
 export async function findV2Keys({ dataDir, walDir }: MemberDirs): Promise<V2Keys> {
-  const paths = dataDirPaths(dataDir, walDir);
+  const paths = pathsToRead(dataDir, walDir);
   const newest = () =>
     readOnlySnaps(paths.snapDir)
       .newest()

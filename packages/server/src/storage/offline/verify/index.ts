@@ -5,7 +5,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
-import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
+import { type DataDirPaths, pathsToRead, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
 import { refuseIfInUse } from "../../data-dir/lock.ts";
 import { memberTableOfFile } from "../../members/read.ts";
 import { trueMembers } from "../../members/true-members.ts";
@@ -149,7 +149,7 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
 
 /** Throws if there is no member, or if it is running. */
 export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<Verified> {
-  const paths = dataDirPaths(options.dataDir, options.walDir);
+  const paths = pathsToRead(options.dataDir, options.walDir);
   const job = jobOf(options);
   const { progress } = job;
   const backend = backendOf(paths);
