@@ -16,8 +16,6 @@ const NEEDED: Record<string, string[]> = {
     "kill -9 $MEMBERS && wait $MEMBERS || true",
     "rm -r data/b data/c",
   ],
-  // It stops the etcd that the same block has started.
-  "salvage.md": ["kill $! && wait $! || true"],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm /etc/systemd/system/etcd.service.d/program.conf", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };

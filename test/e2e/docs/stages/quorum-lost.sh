@@ -12,28 +12,24 @@ crash a
 rm -r a
 mkdir b/mnt && cp -aH c/var/lib/etcd b/mnt/etcd-of-c
 
-## 2. See whether the quorum is really lost
-[ ! -L b/var/lib/etcd.* ]
+## 1. Find the newest data directory
+@block
 
-## 3. Continue with the most recent data directory
+## 2. Write a snapshot
 # The disk of c is lost as well.
 rm -r c b/mnt
 etcdutl inspect b/var/lib/etcd
-@block
-etcdctl get /config/color
+{
+  @block
+} | tee report.txt || [ $? = 20 ]
 
-## 4. Add members again
-# A learner with a wrong peer URL is not promoted, and can be removed.
-WRONG=$(etcdctl member add c --learner --peer-urls=http://127.0.0.1:42380 | awk '/^Member/ {print $2}')
-etcdctl member promote $WRONG && exit 1
-etcdctl member remove $WRONG
-@block
-# The cluster has its quorum before the new member starts.
-etcdctl put /config/color red
-mkdir -p c/etc/default && grep ^ETCD_ new-member.txt > c/etc/default/etcd
-start c
+## 3. Restore the snapshot
+grep -e "--print-commands" report.txt | sh > plan.txt
+for name in a b c; do grep -e "--name $name " plan.txt | sed "s|$HOME/b/|$HOME/$name/|" | sh; done
+for name in a b c; do start $name; done
+for name in a b c; do ETCDCTL_ENDPOINTS=${CLIENT[$name]} healthy; done
+ETCDCTL_ENDPOINTS=${CLIENT[a]} etcdctl get /config/color --print-value-only | sed 's/^/a serves /'
 
 #> "These are 2 of the 3 voting members"
 #> "from directory 1, the newest"
-#> "/config/color\ngreen\n"
-#> " promoted in cluster "
+#> "a serves green"

@@ -10,4 +10,4 @@ etcdctl backup run repository --once
 #> "/config/color\ngreen\n"
 #> "1 key put, 0 keys deleted\n"
 #> "Using revision 3 of repository"
-#> "restored 3 members of the new cluster"
+#> "Nothing was changed."
