@@ -7,6 +7,7 @@
 //   keepAlive  renews one lease on each of many streams in a closed loop
 //   watch      watchers, and writers that produce events for them
 //   stall      measures the latency of one reader during a maintenance call, such as defragment
+//   compaction compacts the whole history, optionally while clients make calls
 //   firstRead  repeats a linearizable read until it succeeds, and returns the time
 //   snapshot   reads the Snapshot stream and writes it to a file
 //   failover   kills the leader, and measures the time until a write succeeds
@@ -17,6 +18,7 @@ import { Connection, framed } from "./connection.mjs";
 import { failover, leaderAmong } from "./leader.mjs";
 import { Latencies, startCostWindow, window } from "./measure.mjs";
 import {
+  compact,
   fields,
   leaseGrant,
   leaseKeepAlive,
@@ -230,7 +232,10 @@ function repeatCalls(failureText, isDone, send) {
 }
 
 async function fill(job) {
-  const { prefix = "k/", keys, valueBytes = 300, perTxn = 1 } = job;
+  const { prefix = "k/", keys, valueBytes = 300, perTxn = 1, revisionsPerKey = 1 } = job;
+  const distinct = Math.round(keys / revisionsPerKey);
+  // A prime factor scatters the keys that are written again.
+  const nextKey = () => (next < distinct ? next++ : (next++ * 7919) % distinct);
   const links = await connections(job);
   const value = filler(valueBytes);
   const single = new Template((key) => put({ key, value }), prefix);
@@ -239,9 +244,9 @@ async function fill(job) {
   const isFull = () => next >= keys;
   const lane = (link) =>
     repeatCalls("the server cannot be filled", isFull, (call) => {
-      if (perTxn === 1) return link.unary(paths.put, single.with(next++), call);
+      if (perTxn === 1) return link.unary(paths.put, single.with(nextKey()), call);
       const puts = [];
-      while (puts.length < perTxn && next < keys) puts.push({ key: keyName(prefix, next++), value });
+      while (puts.length < perTxn && next < keys) puts.push({ key: keyName(prefix, nextKey()), value });
       link.unary(paths.txn, framed(txnOfPuts(puts)), call);
     });
   await Promise.all(links.flatMap((link) => Array.from({ length: job.streams }, () => lane(link))));
@@ -424,6 +429,26 @@ async function stall(job) {
   return { ...loop.results(spent.tookMs), ...spent, actionMs };
 }
 
+/** Counts the calls and the cost from the request until the old rows are removed. */
+async function compaction(job) {
+  const [actor, ...links] = await connections({ ...job, connections: 1 + (job.connections ?? 0) });
+  const status = await actor.call(paths.status, Buffer.alloc(0));
+  let revision = 0;
+  fields(status, 0, status.length, (number, _type, from, to) => {
+    if (number === 1) revision = varintField(status, from, to, 3);
+  });
+  const loop = new ClosedLoop(links, job, job.operations && mixed(job.operations));
+  await sleep(WARM_UP_SECONDS * 1000);
+  loop.isCounting = true;
+  const endCostWindow = startCostWindow(job.pids);
+  await actor.call(paths.compact, compact({ revision, physical: true }));
+  loop.isCounting = false;
+  const spent = endCostWindow();
+  await loop.stop();
+  for (const link of [actor, ...links]) link.close();
+  return { ...(links.length > 0 ? loop.results(spent.tookMs) : { count: 1 }), ...spent };
+}
+
 /** Returns the time of the first successful read, in ns on the machine's monotonic clock, which all processes share. */
 async function firstRead(job) {
   const deadline = performance.now() + (job.limitMs ?? 120_000);
@@ -471,4 +496,4 @@ async function snapshot(job) {
   return { bytes, perSecond: (bytes / spent.tookMs) * 1000, ...spent };
 }
 
-export const jobs = { unary, paced, fill, keepAlive, watch, stall, firstRead, snapshot, failover };
+export const jobs = { unary, paced, fill, keepAlive, watch, stall, compaction, firstRead, snapshot, failover };

@@ -64,7 +64,7 @@ export const watchCreate = ({ key, rangeEnd, startRevision = undefined, prevKv =
 /** Asks for the progress of all watchers of a stream. */
 export const watchProgress = () => message([3, Buffer.alloc(0)]);
 
-export const compact = ({ revision }) => message([1, revision]);
+export const compact = ({ revision, physical = undefined }) => message([1, revision], [2, physical]);
 
 export const leaseGrant = ({ ttl, id }) => message([1, ttl], [2, id]);
 export const leaseKeepAlive = ({ id }) => message([1, id]);

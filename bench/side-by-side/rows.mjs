@@ -2,6 +2,7 @@
 //
 // Each run of a row returns a value. `better` says whether higher or lower is better. `goal` is the target ratio to the
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
+import { compactionRows } from "./compaction.mjs";
 import { everydayRows } from "./everyday.mjs";
 import { networkRows } from "./network.mjs";
 import { threeRows } from "./three.mjs";
@@ -326,6 +327,7 @@ export const rows = {
     hasTls: true,
     goal: 4,
   }),
+  ...compactionRows,
   ...threeRows,
   ...networkRows,
   ...everydayRows,
@@ -340,5 +342,7 @@ export const fixtures = {
   "100k": { keys: 100_000, valueBytes: VALUE_BYTES, perTxn: 1 },
   "1m": { keys: 1_000_000, valueBytes: VALUE_BYTES, perTxn: 1 },
   "500k-1kb": { keys: 500_000, valueBytes: 1000, perTxn: 50 },
+  history: { keys: 200_000, revisionsPerKey: 100, valueBytes: 900, perTxn: 50 },
+  "1m-history": { keys: 1_020_000, revisionsPerKey: 1.02, valueBytes: VALUE_BYTES, perTxn: 50 },
   "1gb": { keys: 900_000, valueBytes: 1000, perTxn: 50 },
 };
