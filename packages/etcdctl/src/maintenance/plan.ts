@@ -14,6 +14,9 @@ import { type Answering, rootNeeded, type Survey, survey, titleOf } from "./surv
 /** How long a member may take to find a leader, and to catch up with it. */
 const ELECTION_TIMEOUT_MS = 15_000;
 const CATCH_UP_TIMEOUT_MS = 60_000;
+/** A step counts as slow after this time, and again at each interval. */
+const SLOW_STEP_MS = 10_000;
+const REMINDER_INTERVAL_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
 export const NOTHING_CHANGED = "nothing was changed";
 
@@ -124,15 +127,21 @@ export class MaintainedCluster implements AsyncDisposable {
   }
 
   /** @throws ExitError at the first failure; the remaining steps are not taken */
-  async carryOut(steps: readonly Step[], requirement: Requirement): Promise<void> {
+  async carryOut(steps: readonly Step[], requirement: Requirement, onSlow?: (step: Step) => void): Promise<void> {
     for (const step of steps) {
       if (step.pauseMs) await delay(step.pauseMs);
       const progress = await startProgress(this.#context.io, step.title);
+      const remind = (): void => {
+        onSlow?.(step);
+        reminder = setTimeout(remind, REMINDER_INTERVAL_MS);
+      };
+      let reminder = setTimeout(remind, SLOW_STEP_MS);
       try {
         await step.run(await this.healthy(requirement));
       } catch (error) {
         throw withConsequence(error, step.ifStopped());
       } finally {
+        clearTimeout(reminder);
         progress.stop();
       }
     }

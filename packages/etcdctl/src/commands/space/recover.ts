@@ -1,6 +1,6 @@
 import { badArgs, ERROR, ExitError, flag, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
-import { disksNeedRecovery } from "./short-disks.ts";
+import { disksNeedRecovery, shortDiskNotes } from "./short-disks.ts";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { errorText, isRefused, kindOf, withConsequence } from "../../errors.ts";
@@ -189,8 +189,15 @@ async function recover(context: CommandContext): Promise<void> {
       }
     },
   };
-  await cluster.carryOut([compaction, ...steps, disarming], canRecover);
-  if (late) await cluster.carryOut([...late.steps, disarming], canRecover);
+  const sayWhatItWaitsFor = (step: Step): void => {
+    const what = step === compaction ? `removing the history up to revision ${revision}` : step.title;
+    // On a terminal, the line replaces the spinner's.
+    const say = (text: string): void => io.err.write(`${io.err.isTerminal ? "\r\x1b[K" : ""}${terminalText(text)}\n`);
+    say(`Waiting: still ${what}.`);
+    void shortDiskNotes(connected, found.voters).then((notes) => notes.forEach(say));
+  };
+  await cluster.carryOut([compaction, ...steps, disarming], canRecover, sayWhatItWaitsFor);
+  if (late) await cluster.carryOut([...late.steps, disarming], canRecover, sayWhatItWaitsFor);
   const defragmented = [...done.values(), ...(late?.done.values() ?? [])];
   const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
   const outlook =

@@ -1,8 +1,8 @@
 // A member of etcd-ts whose disk is short gives its clients the error of NOSPACE, but raises no alarm.
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
-import { disksOf, isShort, shortageOf } from "../../cluster/disk.ts";
+import { disksOf, diskText, isShort, shortageOf } from "../../cluster/disk.ts";
 import { readMetrics } from "../../cluster/metrics.ts";
-import type { CommandContext } from "../../context.ts";
+import type { CommandContext, Connected } from "../../context.ts";
 
 const REFUSED_METRIC = "etcd_ts_disk_write_refused";
 
@@ -29,4 +29,18 @@ export async function disksNeedRecovery(context: CommandContext): Promise<boolea
   }
   for (const { text } of shortages) context.io.err.write(`Warning: ${text}. That keeps the history.\n`);
   return isOutage && canHelp;
+}
+
+/** Names the members whose commits may be waiting for disk space. */
+export async function shortDiskNotes(
+  connected: Connected,
+  members: readonly { readonly endpoint: string }[],
+): Promise<string[]> {
+  const notes = members.map(async ({ endpoint }) => {
+    const disk = disksOf(await readMetrics(connected, endpoint).catch(() => undefined)).find(isShort);
+    if (!disk) return [];
+    const advice = "If this step does not end, free some space there, and it goes on by itself";
+    return [`${endpoint} is short of space: ${diskText(disk)}. ${advice}.`];
+  });
+  return (await Promise.all(notes)).flat();
 }
