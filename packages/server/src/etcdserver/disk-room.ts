@@ -35,7 +35,7 @@ export interface Disks {
   readonly wal: Disk;
 }
 
-const isShort = ({ freeBytes, reserveBytes }: Disk): boolean => freeBytes < reserveBytes;
+export const isShort = ({ freeBytes, reserveBytes }: Disk): boolean => freeBytes < reserveBytes;
 
 export class DiskRoom {
   readonly #backend: Pick<Backend, "path" | "usage">;

@@ -30,3 +30,4 @@ export { electionKeys, type Keys, txnItems } from "./audit/fields.ts";
 export { AutoDefrag } from "./defrag/auto-defrag.ts";
 export { PROBE } from "./defrag/probe.ts";
 export { parseTurn, turnText } from "./defrag/turn.ts";
+export { isShort } from "./disk-room.ts";

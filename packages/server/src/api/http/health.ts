@@ -1,6 +1,6 @@
 /** `/health`, `/livez` and `/readyz`, with etcd's texts. */
 import { AlarmType } from "@etcd-ts/client/wire";
-import type { EtcdServer } from "../../etcdserver/index.ts";
+import { type EtcdServer, isShort } from "../../etcdserver/index.ts";
 import type { Logger } from "../../lib/log.ts";
 import { missingProgramText } from "../../lib/worker-file.ts";
 
@@ -32,6 +32,11 @@ export async function checkHealth(
     if (excluded.has(name)) continue;
     logger.warn("serving /health false due to an alarm", { alarm: `memberID:${memberId} alarm:${name} ` });
     return { health: "false", reason: `ALARM ${name}` };
+  }
+  // To its clients, such a member is like one with that alarm.
+  if (!excluded.has("NOSPACE") && Object.values(server.disks).some(isShort)) {
+    logger.warn("serving /health false; the disk is too full for writes");
+    return { health: "false", reason: "NOSPACE: the disk is too full for writes" };
   }
   if (!isSerializable && server.raftView().leaderId === 0n) {
     logger.warn("serving /health false; no leader");
