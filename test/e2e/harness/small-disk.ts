@@ -16,7 +16,7 @@ export const hasExt4Disks = hasSmallDisks && process.getuid?.() === 0 && fs.exis
 export const SERVICE_ID = 65534;
 
 /** What docs/operating/space.md asks for, without the log. */
-export const QUOTAS_PER_DISK = 6;
+export const QUOTAS_PER_DISK = 4;
 
 export interface SmallDisk extends Disposable {
   /** A folder whose `etcd` and `etcdutl` run those of `bin` in the namespace. */

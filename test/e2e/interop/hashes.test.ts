@@ -139,7 +139,7 @@ class Pair implements AsyncDisposable {
   }
 }
 
-test.skipIf(!realBin).for(SEEDS)("our hashes equal etcd's after restores and compactions, seed %i", async (seed) => {
+test.skipIf(!realBin).concurrent.for(SEEDS)("our hashes equal etcd's after each step, seed %i", async (seed) => {
   await using pair = new Pair(seed);
   await pair.start();
   for (let restores = 0; ; restores++) {

@@ -30,6 +30,8 @@ export interface RecordingOptions {
   readonly flags?: readonly string[] | undefined;
   /** The folder of their program, if it is not ours. */
   readonly bin?: string | undefined;
+  /** The same for all members but the first. */
+  readonly peerBin?: string | undefined;
 }
 
 /** Causes frequent snapshots, new files and database commits. */
@@ -84,7 +86,7 @@ export class Session implements AsyncDisposable {
         clientPort,
         peerUrl: `http://127.0.0.1:${peerPort}`,
         dataDir,
-        bin: options.bin ?? ourBin,
+        bin: (i > 0 ? options.peerBin : undefined) ?? options.bin ?? ourBin,
       });
     }
     return new Session(folder, mount, configs, options);
@@ -179,10 +181,17 @@ async function oneMember(options: RecordingOptions): Promise<Recording> {
   return await session.finish();
 }
 
+/** The original etcd leaves it to the kernel to write the names of its directories and of a defragmented database. */
+async function syncDirectories(dataDir: string): Promise<void> {
+  for (const dir of ["..", ".", "member", "member/snap", "member/wal"])
+    await systemFiles.syncDirectory(path.join(dataDir, dir));
+}
+
 /** Most rows are short and outdated, so each compaction moves the others together. The cuts fall among the compactions. */
 async function packing(options: RecordingOptions): Promise<Recording> {
-  await using session = await Session.open(1, options);
-  await session.start(0);
+  await using session = await Session.open(options.peerBin ? 3 : 1, options);
+  await session.start(...session.configs.keys());
+  for (const { dataDir } of session.configs.slice(1)) await syncDirectories(dataDir);
   const client = await session.client();
   const random = new Random(options.seed);
   // One writer's keys last, between those that the others overwrite.
@@ -196,7 +205,11 @@ async function packing(options: RecordingOptions): Promise<Recording> {
   const revision = Math.max(...session.writes.map((write) => write.revision ?? 1));
   const fromNs = nowNs();
   for (const share of [0.25, 0.5, 0.75, 1]) {
-    const compaction = client.kv.compact(Math.floor(share * revision), { physical: true, timeoutMs: 30_000 });
+    const compaction = client.kv.compact(Math.floor(share * revision), {
+      physical: true,
+      endpoint: session.endpoint(0),
+      timeoutMs: 30_000,
+    });
     await Promise.all([compaction, session.write(1, [200])]);
   }
   return await session.finish({ fromNs });
@@ -256,10 +269,7 @@ function tool(...commands: readonly (readonly string[])[]) {
     await session.write(30);
     await session.members[0]?.stop();
     const { dataDir } = session.configs[0] as MemberConfig;
-    // The original etcd leaves it to the kernel to write the names of its directories and of a defragmented database.
-    if (options.bin)
-      for (const dir of ["..", ".", "member", "member/snap", "member/wal"])
-        await systemFiles.syncDirectory(path.join(dataDir, dir));
+    if (options.bin) await syncDirectories(dataDir);
     const fromNs = nowNs();
     for (const command of commands) await must("etcdutl", [...command, "--data-dir", dataDir]);
     return await session.finish({ fromNs });
@@ -329,6 +339,10 @@ export interface RecordingScenario {
 export const recordings: Readonly<Record<string, RecordingScenario>> = {
   member: { about: "one member under load, with snapshots, compactions and defragmentations", record: oneMember },
   packing: { about: "one member whose compactions move the remaining rows together", record: packing },
+  "packing-beside-etcd": {
+    about: "the same in a cluster with two members of the etcd in ETCD_REAL_BIN, if that is set",
+    record: (options) => packing({ ...options, peerBin: realBin }),
+  },
   cluster: { about: "three members under load; each receives a snapshot after its downtime", record: cluster },
   "first-start": { about: "one member starts for the first time", record: firstStart },
   "first-start-of-three": { about: "three members start for the first time", record: firstStartOfCluster },

@@ -5,8 +5,8 @@ import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
-import { hasSmallDisks, QUOTAS_PER_DISK, smallDisk } from "../harness/small-disk.ts";
+import { httpRequest, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { hasSmallDisks, smallDisk } from "../harness/small-disk.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
 
 const MIB = 2 ** 20;
@@ -53,6 +53,8 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await using first = await Member.start({ bin: disk.bin, dataDir });
     await untilRefused(() => putPods(first, 0));
     expect(first.log).toContain("the disk is too full for further writes");
+    expect(await httpRequest(`${first.clientUrl}/health`, { timeout: 60_000 })).toMatchObject({ status: 503 });
+    await first.ready();
     expect(await ctl(first, "get", "pod/7", "--keys-only")).toContain("pod/7");
     const { stdout } = await run("etcdctl", [
       `--endpoints=${first.endpoint}`,
@@ -100,6 +102,9 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await until("the commit waits", () => member.log.includes("waiting for free space"));
     await expect(putPods(member, 50)).rejects.toThrow("database space exceeded");
     expect(await ctl(member, "get", "pod/7", "--keys-only")).toContain("pod/7");
+    const words = [`--endpoints=${member.endpoint}`, "--command-timeout=60s", "space", "recover", "--without-alarm"];
+    const { stderr } = await run("etcdctl", words, { interruptAt: /is short of space/ });
+    expect(stderr).toMatch(/Waiting: still removing the history up to revision \d+\.\n.* is short of space: /);
     fs.rmSync(`${disk.root}/other`);
     await compaction;
     await putPods(member, 50);
@@ -111,7 +116,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     expect(await ctl(restarted, "get", "pod/", "--prefix", "--count-only", "-w", "fields")).toContain('"Count" : 100');
   }, 240_000);
 
-  test("is not sent the leader's database again and again; one of the recommended size takes it", async () => {
+  test("is not sent the leader's database again and again; one with room for two copies takes it", async () => {
     const quotaBytes = 8 * MIB;
     const flags = [
       `--quota-backend-bytes=${quotaBytes}`,
@@ -126,7 +131,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await follower.member?.stop();
     const walDir = `${follower.dataDir}.wal`;
     fs.renameSync(`${follower.dataDir}/member/wal`, walDir);
-    using disk = await smallDisk(follower.dataDir, 3.5 * quotaBytes, ourBin);
+    using disk = await smallDisk(follower.dataDir, 2.5 * quotaBytes, ourBin);
     fs.cpSync(`${follower.dataDir}/member`, `${disk.root}/member`, { recursive: true });
     for (let i = 0; i < 20; i++) await (await cluster.client).put("small", "x", { endpoint: leader.endpoint });
     [follower.bin, follower.flags] = [disk.bin, [...follower.flags, `--wal-dir=${walDir}`]];
@@ -134,7 +139,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await until("the database does not fit", () => member.log.includes("no space left on device"));
     for (let i = 0; i < 20; i++) await putPods(leader, 0).catch(() => {});
     expect(member.log.split("no space left on device").length).toBeLessThan(5);
-    disk.resize(QUOTAS_PER_DISK * quotaBytes);
+    disk.resize(3.5 * quotaBytes);
     await member.ready();
     await cluster.settledHash();
   }, 240_000);

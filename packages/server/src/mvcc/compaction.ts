@@ -2,67 +2,243 @@
  * Removes revisions that can no longer be read.
  *
  * Compacting at R removes every put superseded at or before R, and every tombstone before R. A tombstone exactly at R
- * is kept, so that a watch from R still receives it. The table `past` lists all tombstones and superseded puts, so a
- * compaction never scans living keys. Later writes cannot change which rows a requested compaction removes, so they
- * can run concurrently.
+ * is kept, so that a watch from R still receives it. Later writes cannot change which rows a requested compaction
+ * removes, so they can run concurrently.
  *
  *   requested     meta: scheduledCompactRev = R, in the requesting transaction. Reads below R fail from here on.
- *   hash          of all rows up to R, for comparing members (same cost as in etcd: every row up to R)
- *   batches       1,000 rows by default, with other work in between; after a crash, the next run removes the rest
+ *   marks         from the table `past`, which lists all tombstones and superseded puts
+ *   walk          all rows up to R in slices, with other work in between. It hashes them, for comparing members, and
+ *                 removes each old row together with its row in `past`. After a crash, the next walk removes the rest.
  *   finished      meta: finishedCompactRev = R
+ *
+ * The walk goes in the order of revisions, because LMDB copies each page that a commit changes.
  */
-import { assert } from "../lib/assert.ts";
-import { failpoint } from "../lib/failpoint.ts";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import {
+  type Backend,
   type BackendTxn,
   decodePastRow,
+  isTombstoneKey,
+  keyOfKeyValue,
+  LONG_KEY_REVISIONS,
   longKeyRow,
   mainOfPastKey,
+  mainOfRevisionKey,
+  pastKey,
   revisionKey,
   STORED_ROW_KEY_BYTES_MAX,
   subOfPastKey,
-  tombstoneKey,
+  subOfRevisionKey,
 } from "../storage/index.ts";
+import { type Hashes, hasKeysAtRevision, RowSums } from "./hash.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
-import { weightOfRow } from "./limits.ts";
+import {
+  COMPACTION_COMMIT_ROWS,
+  PAST_ROWS_PER_SLICE,
+  SCAN_SLICE_BYTES,
+  SCAN_SLICE_ROWS,
+  weightOfRow,
+} from "./limits.ts";
 
-/** A batch scans at most this many times `batchRows` rows, because the scan also visits rows that are kept. */
-const WALKED_PER_REMOVED = 4;
+/** The usual size of a page; only for estimates. */
+const PAGE_BYTES = 4096;
+/** A commit may copy this share of the file in pages of `key`. The quota counts the copies of two commits. */
+const COPIED_SHARE = 1 / 128;
+/** A commit may use this share of the free pages, or of the room on the disk: the next one cannot reuse its pages. */
+const ROOM_SHARE = 1 / 4;
+/** Even the smallest commit may copy this much. */
+const COMMIT_BYTES_MIN = 64 * 1024;
 
-/** Removes about `batchRows` rows, scanning `past` from `start`. `next` is where the next batch starts, if any. */
-export function removeBatch(
-  tx: BackendTxn,
-  reader: IndexReader,
-  start: Uint8Array,
-  compactRevision: number,
-  batchRows: number,
-): { readonly removed: number; readonly next: Uint8Array | undefined } {
-  failpoint("compactAfterAcquiredBatchTxLock");
-  const garbage: { readonly pastRow: Uint8Array; readonly historyRow: Uint8Array }[] = [];
-  let next: Uint8Array | undefined;
-  let walked = 0;
-  let weight = 0;
-  reader.scan("past", { start }, (rowKey, value) => {
-    const main = mainOfPastKey(rowKey);
-    const supersededBy = decodePastRow(value);
-    const isGarbage = supersededBy === undefined ? main < compactRevision : supersededBy <= compactRevision;
-    if (isGarbage) {
-      assert(main <= compactRevision, () => `revision ${main} superseded before it was written`);
-      const sub = subOfPastKey(rowKey);
-      const historyRow = supersededBy === undefined ? tombstoneKey(main, sub) : revisionKey(main, sub);
-      garbage.push({ pastRow: rowKey, historyRow });
-      weight += weightOfRow(rowKey);
-    }
-    if (weight < batchRows && ++walked < batchRows * WALKED_PER_REMOVED) return true;
-    next = keyAfter(rowKey);
-    return false;
-  });
-  for (const { pastRow, historyRow } of garbage) {
-    tx.delete("key", historyRow);
-    const isLongKeyRow = pastRow.length > STORED_ROW_KEY_BYTES_MAX;
-    if (isLongKeyRow) reader.longKeys.delete("past", pastRow);
-    tx.delete("past", isLongKeyRow ? longKeyRow(historyRow) : pastRow);
+/** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */
+class CommitBudget {
+  #rowsLeft: number;
+  #bytesLeft: number;
+  #keptBytes = 0;
+
+  constructor(backend: Backend) {
+    const { fileBytes } = backend.fileSizes();
+    const freePageBytes = Math.max(0, fileBytes - backend.usage.neededBytes);
+    const roomBytes = Math.max(COMMIT_BYTES_MIN, (freePageBytes + freeBytesOf(backend.path)) * ROOM_SHARE);
+    // Each removal may copy a leaf of `past`, which is sorted by key. The quota does not count those.
+    this.#rowsLeft = Math.min(COMPACTION_COMMIT_ROWS, roomBytes / PAGE_BYTES);
+    this.#bytesLeft = Math.min(
+      roomBytes,
+      Math.max(COMMIT_BYTES_MIN, fileBytes * COPIED_SHARE, freePageBytes * ROOM_SHARE),
+    );
   }
-  return { removed: garbage.length, next };
+
+  get isSpent(): boolean {
+    return this.#rowsLeft <= 0 || this.#bytesLeft <= 0;
+  }
+
+  keep(bytes: number): void {
+    this.#keptBytes += bytes;
+  }
+
+  /** A removal copies the rows that stay in its leaf. An emptied leaf costs nothing. */
+  remove(): void {
+    this.#rowsLeft--;
+    this.#bytesLeft -= Math.min(this.#keptBytes, PAGE_BYTES);
+    this.#keptBytes = 0;
+  }
+}
+
+const MARK_BITS = 2 ** 23;
+
+/** The revisions that may be old. Looking up each living row in `past` would double the time of a compaction. */
+class Marks {
+  readonly #bits = new Uint8Array(MARK_BITS / 8);
+
+  static *of(reader: IndexReader, revision: number): Slices<Marks> {
+    const marks = new Marks();
+    for (let start: Uint8Array | undefined = LONG_KEY_REVISIONS.end; start; yield) {
+      const range = { start };
+      let weight = 0;
+      start = undefined;
+      reader.scan("past", range, (rowKey, value) => {
+        const main = mainOfPastKey(rowKey);
+        if ((decodePastRow(value) ?? main) <= revision) marks.#add(bitOf(main, subOfPastKey(rowKey)));
+        weight += weightOfRow(rowKey);
+        if (weight >= PAST_ROWS_PER_SLICE) start = keyAfter(rowKey);
+        return !start;
+      });
+    }
+    return marks;
+  }
+
+  #add(bit: number): void {
+    this.#bits[bit >> 3] = (this.#bits[bit >> 3] as number) | (1 << (bit & 7));
+  }
+
+  has(main: number, sub: number): boolean {
+    const bit = bitOf(main, sub);
+    return ((this.#bits[bit >> 3] as number) & (1 << (bit & 7))) !== 0;
+  }
+}
+
+/** The odd factor leaves room for the changes of one revision, and keeps neighbouring rows in one cache line. */
+const bitOf = (main: number, sub: number): number => (Math.imul(main, 61) + sub) & (MARK_BITS - 1);
+
+interface OldRow {
+  readonly historyRow: Uint8Array;
+  readonly pastRow: Uint8Array;
+}
+
+export interface CompactionRequest {
+  readonly revision: number;
+  readonly previousRevision: number;
+}
+
+export class CompactionWalk {
+  readonly #backend: Backend;
+  readonly #reader: IndexReader;
+  readonly #request: CompactionRequest;
+  readonly #hasKeys: boolean;
+  readonly #marks: Marks;
+  readonly #sums = new RowSums();
+  #budget: CommitBudget;
+  #start: Uint8Array | undefined;
+  removed = 0;
+  isDone = false;
+
+  static *begin(backend: Backend, reader: IndexReader, request: CompactionRequest): Slices<CompactionWalk> {
+    const { revision, previousRevision } = request;
+    // For the hash of a compaction, a tombstone at its revision counts as a key.
+    const hasKeys =
+      previousRevision >= 0 && ((yield* hasKeysAtRevision(reader, revision)) || hasTombstoneAt(backend, revision));
+    return new CompactionWalk(backend, reader, request, { hasKeys, marks: yield* Marks.of(reader, revision) });
+  }
+
+  private constructor(
+    backend: Backend,
+    reader: IndexReader,
+    request: CompactionRequest,
+    found: { readonly hasKeys: boolean; readonly marks: Marks },
+  ) {
+    this.#backend = backend;
+    this.#reader = reader;
+    this.#request = request;
+    this.#hasKeys = found.hasKeys;
+    this.#marks = found.marks;
+    this.#budget = new CommitBudget(backend);
+  }
+
+  /** What hashKv() gave for the revision before the compaction. Valid once the walk is done. */
+  get hashes(): Hashes {
+    return this.#sums.result(this.#hasKeys);
+  }
+
+  get needsCommit(): boolean {
+    return this.#budget.isSpent;
+  }
+
+  committed(): void {
+    this.#budget = new CommitBudget(this.#backend);
+  }
+
+  /** Walks one slice, and removes at most `removedMax` rows. */
+  step(removedMax: number): void {
+    const old: OldRow[] = [];
+    let rows = 0;
+    let bytes = 0;
+    this.isDone = true;
+    const range = { start: this.#start, end: revisionKey(this.#request.revision + 1, 0) };
+    this.#backend.scan("key", range, (key, value) => {
+      const pastRow = this.#visit(key, value);
+      if (pastRow) {
+        old.push({ historyRow: key, pastRow });
+        this.#budget.remove();
+      } else this.#budget.keep(key.length + value.length);
+      bytes += value.length;
+      if (++rows < SCAN_SLICE_ROWS && bytes < SCAN_SLICE_BYTES && old.length < removedMax && !this.needsCommit)
+        return true;
+      this.#start = keyAfter(key);
+      this.isDone = false;
+      return false;
+    });
+    if (old.length > 0) this.#backend.write((tx) => this.#remove(tx, old));
+    this.removed += old.length;
+  }
+
+  /** Hashes a row. Returns its row in `past` if both are to be removed. */
+  #visit(key: Uint8Array, value: Uint8Array): Uint8Array | undefined {
+    const { revision, previousRevision } = this.#request;
+    const main = mainOfRevisionKey(key);
+    const isCompacted = main <= previousRevision;
+    const sub = subOfRevisionKey(key);
+    if (!this.#marks.has(main, sub) || value.length === 0) {
+      this.#sums.add(key, value, isCompacted);
+      return undefined;
+    }
+    const pastRow = pastKey(keyOfKeyValue(value), main, sub);
+    if (isTombstoneKey(key)) {
+      if (!isCompacted) this.#sums.add(key, value, false);
+      return main < revision ? pastRow : undefined;
+    }
+    const past = this.#reader.peek("past", pastRow);
+    const supersededBy = (past && decodePastRow(past)) ?? Number.POSITIVE_INFINITY;
+    const aliveAt = this.#hasKeys ? revision : previousRevision;
+    if (!isCompacted || supersededBy > aliveAt) this.#sums.add(key, value, isCompacted);
+    return supersededBy <= revision ? pastRow : undefined;
+  }
+
+  #remove(tx: BackendTxn, old: readonly OldRow[]): void {
+    for (const { historyRow, pastRow } of old) {
+      tx.delete("key", historyRow);
+      const isLongKeyRow = pastRow.length > STORED_ROW_KEY_BYTES_MAX;
+      if (isLongKeyRow) this.#reader.longKeys.delete("past", pastRow);
+      tx.delete("past", isLongKeyRow ? longKeyRow(historyRow) : pastRow);
+    }
+  }
+}
+
+function hasTombstoneAt(backend: Backend, revision: number): boolean {
+  let hasTombstone = false;
+  backend.scan("key", { start: revisionKey(revision, 0), end: revisionKey(revision + 1, 0), keysOnly: true }, (key) => {
+    hasTombstone = isTombstoneKey(key);
+    return !hasTombstone;
+  });
+  return hasTombstone;
 }

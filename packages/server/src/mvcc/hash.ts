@@ -9,7 +9,7 @@
  * If no key exists at the requested revision, etcd includes all remaining rows instead, and so does this module.
  *
  * A restore with a bump writes a row without a key. For etcd that is a put of the empty key, which the next such row
- * supersedes. Here those rows are not indexed, and no compaction removes them.
+ * supersedes. Here those rows are not indexed. No compaction removes them, because the former hash needs them.
  */
 import { utf8Bytes } from "../lib/bytes.ts";
 import { crc32c, joinCrc32c } from "../lib/crc32c.ts";
@@ -78,8 +78,6 @@ export interface KeyTableHashRequest {
   readonly revision: number;
   /** -1 for a store that was never compacted; at most `revision`. */
   readonly compactRevision: number;
-  /** Set for the hash of a compaction at `revision`: a tombstone at this revision then counts as an existing key. */
-  readonly isCompactionHash?: boolean;
 }
 
 export type Hashes = Pick<KeyValueHash, "hash" | "formerHash">;
@@ -93,12 +91,12 @@ interface Run {
 }
 
 /** Sums up rows in runs, because only the end shows which row without a key is the newest. */
-class RowSums {
+export class RowSums {
   readonly #runs: Run[] = [];
   readonly #before: number;
 
   /** `before` is the checksum that the rows continue. */
-  constructor(before: number) {
+  constructor(before = crc32c(utf8Bytes("key"))) {
     this.#before = before;
   }
 
@@ -126,9 +124,9 @@ class RowSums {
 
 export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest): Slices<Hashes> {
   const { revision, compactRevision } = request;
-  const hasKeys = compactRevision >= 0 && (yield* hasKeysAtRevision(reader, request));
+  const hasKeys = compactRevision >= 0 && (yield* hasKeysAtRevision(reader, revision));
   const aliveAt = hasKeys ? revision : compactRevision;
-  const sums = new RowSums(crc32c(utf8Bytes("key")));
+  const sums = new RowSums();
   yield* scanInSlices(reader.backend, "key", revisionKey(Math.max(revision + 1, 0), 0), (key, value) => {
     const isCompacted = mainOfRevisionKey(key) <= compactRevision;
     if (!isCompacted || isAliveAt(reader, key, value, aliveAt)) sums.add(key, value, isCompacted);
@@ -136,7 +134,7 @@ export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest)
   return sums.result(hasKeys);
 }
 
-function* hasKeysAtRevision(reader: IndexReader, { revision, isCompactionHash }: KeyTableHashRequest): Slices<boolean> {
+export function* hasKeysAtRevision(reader: IndexReader, revision: number): Slices<boolean> {
   const at = { revision, subEnd: Number.POSITIVE_INFINITY };
   for (let start: Uint8Array | undefined = Uint8Array.of(0); start; ) {
     const { found, next } = readAt(reader, { start, end: undefined, isSingle: false }, at, READ_SLICE_KEYS);
@@ -144,13 +142,7 @@ function* hasKeysAtRevision(reader: IndexReader, { revision, isCompactionHash }:
     start = next;
     yield;
   }
-  let hasTombstone = false;
-  if (!isCompactionHash) return hasTombstone;
-  reader.scan("key", { start: revisionKey(revision, 0), end: revisionKey(revision + 1, 0), keysOnly: true }, (key) => {
-    hasTombstone = isTombstoneKey(key);
-    return !hasTombstone;
-  });
-  return hasTombstone;
+  return false;
 }
 
 /** Returns whether a row of the `key` table was current at `revision`, which must not be before the row. */

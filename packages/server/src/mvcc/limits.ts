@@ -2,7 +2,7 @@
 import { weightOfBytes } from "../lib/sort.ts";
 import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
-/** Rows read per slice of a hash or an index rebuild. Ours. */
+/** Rows read per slice of a hash, a compaction or an index rebuild. Ours. */
 export const SCAN_SLICE_ROWS = 500;
 
 /** Bytes after which such a slice ends; its last row may exceed the limit. Ours. */
@@ -20,7 +20,7 @@ export const READ_SLICE_BYTES = 1024 * 1024;
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 2048;
 
-/** Returns the cost of scanning or removing an index row; a row with a short key costs 1. Ours. */
+/** Returns the cost of scanning an index row; a row with a short key costs 1. Ours. */
 export const weightOfRow = (rowKey: Uint8Array): number => Math.floor(weightOfBytes(rowKey));
 
 /** Keys that a write reads or changes per slice (about 4 ms). WRITE_BYTES_PER_KEY bytes count as one key. Ours. */

@@ -376,6 +376,21 @@ describe("compact()", () => {
     expect(readCompactRevisions(harness.backend)).toEqual({ scheduled: 9, finished: 9 });
   });
 
+  it.each([
+    ["a long history of few keys", 200],
+    ["a few old rows between living ones", 5000],
+  ])("hardly enlarges the file for %s", async (_what, keys) => {
+    await using harness = await Harness.open();
+    for (let i = 0; i < 6000; i++) {
+      put(harness, `key-${i < keys ? i : (i * 7919) % keys}`, "x".repeat(900));
+      if (i % 100 === 99) await harness.backend.flush();
+    }
+    const { fileBytes } = harness.backend.fileSizes();
+    await harness.write((tx) => harness.store.compact(tx, 6001)).done;
+    expect(harness.store.stats.compactedRows).toBe(6000 - keys);
+    expect(harness.backend.fileSizes().fileBytes / fileBytes).toBeLessThan(1.1);
+  });
+
   it("records one duration sample for a compaction of one batch", async () => {
     await using harness = await Harness.open();
     for (const value of ["1", "2"]) put(harness, "a", value);

@@ -30,7 +30,6 @@ import {
   type Backend,
   type BackendReader,
   type BackendTxn,
-  LONG_KEY_REVISIONS,
   mainOfRevisionKey,
   readCompactRevisions,
   writeFinishedCompactRevision,
@@ -38,14 +37,13 @@ import {
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/scheduling/slices.ts";
 import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
-import { removeBatch } from "./compaction.ts";
+import { type CompactionRequest, CompactionWalk } from "./compaction.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
 import { firstLeaseKey, readLeaseKeys } from "./lease-keys.ts";
 import {
   COMPACTION_HASHES_MAX,
-  COMPACTION_COMMIT_ROWS,
   COMPACTION_WAIT_MS,
   DEFAULT_LIMITS,
   SNAPSHOT_READS_MAX,
@@ -62,9 +60,7 @@ import type { HashAt, KeyValueHash, LeaseAttacher, MvccOptions, Written } from "
 import { WatchHub } from "./watch/hub.ts";
 import { WriteTxn } from "./write-txn.ts";
 
-interface ScheduledCompaction {
-  readonly revision: number;
-  readonly previousRevision: number;
+interface ScheduledCompaction extends CompactionRequest {
   /** All earlier compactions had finished when this one was requested; only then do members agree on its hash. */
   readonly isHashStored: boolean;
 }
@@ -157,17 +153,18 @@ export class MvccStore {
 
   /**
    * Switches to another backend, or to new content of the same one, after {@link pause}. Watchers catch up from their
-   * positions. Reads wait until the index is loaded.
+   * positions. Reads wait while `replace` changes the content, and until the index is loaded.
    */
-  async reload(backend: Backend): Promise<void> {
+  async reload(backend: Backend, replace?: () => Promise<void>): Promise<void> {
     const notifiedRevision = this.#state.currentRevision;
     if (!this.#jobs.signal.aborted) await this.pause();
-    this.#jobs = new AbortController();
-    this.#state.attach(backend);
-    this.#compactionHashes = [];
     const loaded = deferred();
     this.#state.longWrite = loaded.promise;
     this.#state.isLoading = true;
+    if (replace) await replace();
+    this.#jobs = new AbortController();
+    this.#state.attach(backend);
+    this.#compactionHashes = [];
     await this.#load(false);
     this.#state.longWrite = undefined;
     this.#state.isLoading = false;
@@ -392,41 +389,39 @@ export class MvccStore {
     return this.#compactions;
   }
 
-  /** Removes all rows affected by a compaction and marks it as finished. Resolves with the number of removed rows. */
-  async #removeCompacted(revision: number, signal: AbortSignal): Promise<number> {
-    const { backend, reader, limits } = this.#state;
-    let [removed, committed] = [0, 0];
-    for (let start: Uint8Array = LONG_KEY_REVISIONS.end; ; ) {
+  /** Removes all rows affected by a compaction and marks it as finished. */
+  async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
+    const { backend, limits } = this.#state;
+    for (let batchEnd = limits.compactionBatchRows; ; ) {
+      if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
-      const batch = backend.write((tx) => removeBatch(tx, reader, start, revision, limits.compactionBatchRows));
+      failpoint("compactAfterAcquiredBatchTxLock");
+      walk.step(batchEnd - walk.removed);
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
-      removed += batch.removed;
-      if (!batch.next) break;
-      start = batch.next;
+      if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");
-      if (removed - committed >= COMPACTION_COMMIT_ROWS) {
-        committed = removed;
+      if (walk.needsCommit) {
         await orAborted(backend.flush(), signal);
+        walk.committed();
       }
-      await this.#pauseCompaction(signal);
+      const isBatchFull = walk.removed >= batchEnd;
+      if (isBatchFull) batchEnd = walk.removed + limits.compactionBatchRows;
+      await this.#pauseCompaction(isBatchFull ? limits.compactionPauseMs : 0, signal);
       failpoint("compactAfterCommitBatch");
     }
     signal.throwIfAborted();
     failpoint("compactBeforeSetFinishedCompact");
     backend.write((tx) => writeFinishedCompactRevision(tx, revision));
     failpoint("compactAfterSetFinishedCompact");
-    return removed;
   }
 
-  /** Pauses between two batches: for the configured time, or else for one turn of the event loop. */
-  async #pauseCompaction(signal: AbortSignal): Promise<void> {
-    const { compactionPauseMs } = this.#state.limits;
-    if (compactionPauseMs > 0 && !this.#leisure.signal.aborted)
-      await this.#atLeisure(signal, (end) => this.#clock.sleep(compactionPauseMs, end));
+  /** Pauses between two slices: for `pauseMs`, or else for one turn of the event loop. */
+  async #pauseCompaction(pauseMs: number, signal: AbortSignal): Promise<void> {
+    if (pauseMs > 0 && !this.#leisure.signal.aborted)
+      await this.#atLeisure(signal, (end) => this.#clock.sleep(pauseMs, end));
     else await yieldToEventLoop();
     await this.#state.backend.pressure();
-    if (this.longWrite) await orAborted(this.longWrite, signal);
   }
 
   /** Waits, for a limited time, for reads that need rows which the compaction will remove. */
@@ -448,13 +443,14 @@ export class MvccStore {
     failpoint("compactBeforeCommitScheduledCompact");
     await backend.flush();
     failpoint("compactAfterCommitScheduledCompact");
-    // Only the removal below changes rows up to the compact revision, so the hash needs no snapshot.
-    const hashed = { revision, compactRevision: previousRevision, isCompactionHash: true };
-    const hashes = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);
+    const beginning = CompactionWalk.begin(backend, this.#state.reader, compaction);
+    const walk = await runSlices(beginning, yieldToEventLoop, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
-    this.#stats.compactedRows += await this.#removeCompacted(revision, signal);
+    await this.#removeCompacted(walk, revision, signal);
+    this.#stats.compactedRows += walk.removed;
+    const { hashes } = walk;
     await backend.flush();
     const sizeBytes = backend.sizeBytes();
     const sizeInUseBytes = backend.sizeInUseBytes();

@@ -174,7 +174,7 @@ async function repair(
   const { index } = state.snapshot.metadata;
   const commit = Math.max(hardState.commit, index);
   await disk.saveSnapshot(state.snapshot, { ...stateAt(state.snapshot, hardState), commit }, []);
-  const converted = await received.take(index);
+  const converted = await received.convert(index);
   await setAside(deps);
   await systemFiles.rename(converted, paths.backendFile);
   await systemFiles.syncDirectory(paths.snapDir);

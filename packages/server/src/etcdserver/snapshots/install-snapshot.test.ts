@@ -13,14 +13,15 @@ it("reads all state from the new database before the snapshot's index counts as 
   const allRecorded = (...names: string[]) => Object.fromEntries(names.map((name) => [name, recorded(name)]));
   const deps = allRecorded("applied", "apply", "received", "releases", "snapshotter", "transport");
   const cluster = recorded("cluster", { localId: 1n, members: () => [{ id: 1n }, { id: 2n }] });
+  const store = {
+    reload: (_backend: unknown, replace: () => Promise<void>) => replace().then(() => calls.push("store.reload")),
+  };
   const auth = { store: recorded("auth") };
-  const state = { ...allRecorded("alarms", "backend", "lessor", "store"), auth, cluster };
+  const state = { ...allRecorded("alarms", "backend", "lessor"), auth, cluster, store };
   const snapshot = Snapshot.create({ metadata: { index: 7, term: 2 } });
   await installSnapshot(snapshot, { ...deps, state, env: { logger: silentLogger } } as unknown as InstallDeps);
   expect(calls.filter((call) => call !== "backend.peek")).toEqual([
-    "received.take",
-    "store.pause",
-    "backend.replaceWith",
+    "received.install",
     "store.reload",
     "lessor.reload",
     "cluster.recover",

@@ -1,6 +1,6 @@
 /**
  * Replaces the state of a follower with a snapshot from the leader. The snapshot's `.snap` file and WAL record are
- * already durable, and its database has been received and converted.
+ * already durable, and its database has been received and checked.
  */
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Cluster } from "../../membership/index.ts";
@@ -17,7 +17,7 @@ import type { StateMachine } from "../apply/state-machine.ts";
 
 export interface InstallDeps {
   readonly env: Environment;
-  readonly received: Pick<ReceivedDatabases, "take" | "release">;
+  readonly received: Pick<ReceivedDatabases, "install" | "release">;
   readonly applied: IndexWaiters;
   readonly transport: Transport;
   readonly state: StateMachine;
@@ -41,13 +41,12 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   logger.info("applied incoming Raft snapshot", { "snapshot-index": index });
   observer?.installing?.(true);
   failpoint("applyBeforeOpenSnapshot");
-  const incoming = await deps.received.take(index);
-  await store.pause();
-  logger.info("closing old backend file");
-  await backend.replaceWith(incoming);
-  logger.info("closed old backend file");
-  logger.info("restoring mvcc store");
-  await store.reload(backend);
+  await store.reload(backend, async () => {
+    logger.info("closing old backend file");
+    await deps.received.install(index, backend);
+    logger.info("closed old backend file");
+    logger.info("restoring mvcc store");
+  });
   const { index: consistentIndex } = readConsistentIndex(backend);
   logger.info("restored mvcc store", { "consistent-index": consistentIndex });
   const restore = (what: string, read: () => void): void => {

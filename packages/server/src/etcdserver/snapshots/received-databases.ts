@@ -1,15 +1,18 @@
 /**
  * Databases received with the leader's snapshots, converted to this member's backend format.
  *
- * A database is converted when it arrives, before raft handles the snapshot, so that a damaged one is rejected while
- * this member still has its own state. Once the snapshot is in the log, the old state is lost, and a member that cannot
- * read the database never starts again.
+ * A database is checked when it arrives, before raft handles the snapshot, so that a damaged or too large one is
+ * rejected while this member still has its own state. Once the snapshot is in the log, the old state is lost, and a
+ * member that cannot read the database never starts again. The check is a conversion whose result is not stored. The
+ * real one follows after the old file is deleted, so the disk never holds three databases.
  */
+import fs from "node:fs";
 import path from "node:path";
 import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import type { Clock } from "../../lib/clock.ts";
 import { humanBytes } from "../../lib/go-format.ts";
-import { importBolt, importBoltInWorker, type SnapStore, systemFiles } from "../../storage/index.ts";
+import { type Backend, importBolt, importBoltInWorker, type SnapStore, systemFiles } from "../../storage/index.ts";
+import { tryImport, tryImportInWorker } from "../../storage/internal.ts";
 
 /** Left free for the log. */
 export const RESERVE_BYTES = 1024 * 1024;
@@ -17,26 +20,31 @@ export const RESERVE_BYTES = 1024 * 1024;
 const SHORTAGE_PAUSE_MS = 60_000;
 const SHORTAGE_POLL_MS = 500;
 
+const noSpace = (size: string): Error =>
+  new Error(`no space left on device for a database of ${size} and its conversion`);
+
 export class ReceivedDatabases {
   readonly #snaps: SnapStore;
   readonly #clock: Clock;
   readonly #isInline: boolean;
-  /** Newest converted database; kept until it is taken, replaced, or removed at the next start. */
-  #converted: { readonly index: number; readonly file: string } | undefined;
+  readonly #replacedFile: string | undefined;
+  /** Index of the newest database that has passed the check. */
+  #checkedIndex: number | undefined;
   #count = 0;
   /** The free space into which the last database did not fit. */
   #shortage = { freeBytes: 0, untilMs: Number.NEGATIVE_INFINITY };
-  /** Queue for one conversion at a time, because any client that reaches the peer port can request them. */
+  /** Queue for one check at a time, because any client that reaches the peer port can request them. */
   #last: Promise<unknown> = Promise.resolve();
 
-  /** `isInline`: convert in this thread, for tests. */
-  constructor(snaps: SnapStore, clock: Clock, isInline: boolean) {
+  /** `isInline`: convert in this thread, for tests. `replacedFile` is deleted before a conversion. */
+  constructor(snaps: SnapStore, clock: Clock, isInline: boolean, replacedFile?: string) {
+    this.#replacedFile = replacedFile;
     this.#clock = clock;
     this.#snaps = snaps;
     this.#isInline = isInline;
   }
 
-  /** Resolves with the size when the database is durable and converted. If it is damaged, rejects and keeps nothing. */
+  /** Resolves with the size when the database is durable and checked. If it is damaged, rejects and keeps nothing. */
   async save(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
     // A leader sends its database again at once.
     const isPaused = (): boolean =>
@@ -45,7 +53,7 @@ export class ReceivedDatabases {
     while (isPaused()) await new Promise<void>((wake) => this.#clock.after(SHORTAGE_POLL_MS, wake, { unref: true }));
     const freeBytes = this.#freeBytes();
     try {
-      return await this.#saveAndConvert(this.#whileSpaceLasts(source), index);
+      return await this.#snaps.saveDatabase(this.#whileSpaceLasts(source), index, (file) => this.#check(file, index));
     } catch (error) {
       if (/no space left/.test(String(error)))
         this.#shortage = { freeBytes, untilMs: this.#clock.monotonicMs() + SHORTAGE_PAUSE_MS };
@@ -57,36 +65,46 @@ export class ReceivedDatabases {
     return freeBytesOf(this.#snaps.dir);
   }
 
+  /** Returns the disk space that a conversion may take. */
+  #roomBytes(): number {
+    const replaced = this.#replacedFile && fs.statSync(this.#replacedFile, { throwIfNoEntry: false });
+    return this.#freeBytes() + (replaced ? Math.min(replaced.size, replaced.blocks * 512) : 0) - RESERVE_BYTES;
+  }
+
   /** Throws as soon as the conversion would no longer fit. A full disk would end the member at its next log entry. */
   async *#whileSpaceLasts(source: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
     let bytes = 0;
     for await (const piece of source) {
       bytes += piece.length;
-      if (this.#freeBytes() < piece.length + bytes + RESERVE_BYTES)
-        throw new Error(`no space left on device for a database of more than ${humanBytes(bytes)} and its conversion`);
+      if (this.#freeBytes() < piece.length + RESERVE_BYTES || this.#roomBytes() < piece.length + bytes)
+        throw noSpace(`more than ${humanBytes(bytes)}`);
       yield piece;
     }
   }
 
-  #saveAndConvert(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
-    return this.#snaps.saveDatabase(source, index, (boltPath) => {
-      const converting = this.#last.then(async () => {
-        const file = await this.#convert(boltPath);
-        const replaced = this.#converted;
-        this.#converted = { index, file };
-        if (replaced) await systemFiles.removeTree(replaced.file);
-      });
-      this.#last = converting.catch(() => {});
-      return converting;
+  #check(boltPath: string, index: number): Promise<void> {
+    const checking = this.#last.then(async () => {
+      const paths = { boltPath, backendPath: this.#nextPath() };
+      const neededBytes = await (this.#isInline ? tryImport : tryImportInWorker)(paths);
+      if (this.#roomBytes() < neededBytes) throw noSpace(humanBytes(fs.statSync(boltPath).size));
+      this.#checkedIndex = index;
     });
+    this.#last = checking.catch(() => {});
+    return checking;
+  }
+
+  /** Replaces the backend's content with the database of the snapshot at `index`. After a crash, call it again. */
+  async install(index: number, backend: Pick<Backend, "replaceWithNext">): Promise<void> {
+    if (this.#checkedIndex !== index) await this.#check(await this.#snaps.findDatabase(index), index);
+    await backend.replaceWithNext(() => this.convert(index));
   }
 
   /** Returns the converted database of the snapshot at `index`; the caller owns the file. */
-  async take(index: number): Promise<string> {
-    const converted = this.#converted;
-    if (converted?.index !== index) return this.#convert(await this.#snaps.findDatabase(index));
-    this.#converted = undefined;
-    return converted.file;
+  async convert(index: number): Promise<string> {
+    const paths = { boltPath: await this.#snaps.findDatabase(index), backendPath: this.#nextPath() };
+    await systemFiles.removeTree(paths.backendPath);
+    await (this.#isInline ? importBolt : importBoltInWorker)(paths);
+    return paths.backendPath;
   }
 
   /** Deletes the received databases of snapshots before `index`. */
@@ -94,10 +112,7 @@ export class ReceivedDatabases {
     return this.#snaps.releaseDatabases(index);
   }
 
-  async #convert(boltPath: string): Promise<string> {
-    const backendPath = path.join(this.#snaps.dir, `tmp-incoming-${++this.#count}.lmdb`);
-    await systemFiles.removeTree(backendPath);
-    await (this.#isInline ? importBolt : importBoltInWorker)({ boltPath, backendPath });
-    return backendPath;
+  #nextPath(): string {
+    return path.join(this.#snaps.dir, `tmp-incoming-${++this.#count}.lmdb`);
   }
 }

@@ -260,6 +260,27 @@ describe("backend", () => {
     );
   });
 
+  it("replaceWithNext() frees the old file first, keeps the users readable, and lets snapshots wait", async () => {
+    const folder = temporaryFolder();
+    const next = await receivedFile(folder);
+    await using backend = await openBackend(options(folder));
+    backend.write((tx) => {
+      tx.put("key", utf8Bytes("o"), Buffer.alloc(1_000_000));
+      tx.put("authUsers", utf8Bytes("u"), utf8Bytes("user"));
+    });
+    await backend.flush();
+    let opening: ReturnType<typeof backend.openSnapshot> | undefined;
+    await backend.replaceWithNext(async () => {
+      expect(fs.statSync(backend.path).size).toBeLessThan(500_000);
+      expect(text(backend.get("authUsers", utf8Bytes("u")))).toBe("user");
+      opening = backend.openSnapshot();
+      return next;
+    });
+    await using snapshot = await opening;
+    expect(text(snapshot?.get("key", utf8Bytes("n")))).toBe("new");
+    expect(backend.has("authUsers", utf8Bytes("u"))).toBe(false);
+  });
+
   it("write() adds to a batch that becomes durable as a whole, and flush() waits for it", async () => {
     const folder = temporaryFolder();
     const clock = new VirtualClock();

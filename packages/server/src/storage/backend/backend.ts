@@ -21,7 +21,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { assert } from "../../lib/assert.ts";
-import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { copyBytes, copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
@@ -81,6 +81,7 @@ const OPEN_SNAPSHOTS_MAX = 512;
 const LIVE = indexOf("live");
 const KEY = indexOf("key");
 const LEASE = indexOf("lease");
+const AUTH_TABLES: readonly Table[] = ["auth", "authRoles", "authUsers"];
 
 interface FlushWaiter {
   /** Number of the layer that must be durable. */
@@ -143,6 +144,8 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #replacing: Promise<void> = Promise.resolve();
   /** Resolves when the old files have been closed. */
   #closingOldFiles: Promise<void> = Promise.resolve();
+  /** Set during {@link replaceWithNext}, and settles like it. */
+  #withoutKeys: Promise<void> | undefined;
   /** During a defragmentation: also receives each frozen layer. */
   #replay: Replay | undefined;
 
@@ -439,6 +442,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     assert(!this.#closing, "backend.openSnapshot after close");
     const start = this.#options.clock.monotonicMs();
     await this.flush();
+    while (this.#withoutKeys) await this.#withoutKeys;
     if (this.#isClosed) throw new Error("backend closed");
     if (this.#openSnapshots >= OPEN_SNAPSHOTS_MAX) throw new Error("too many open backend snapshots");
     this.#openSnapshots++;
@@ -538,17 +542,59 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     return this.#replace(() => this.#replaceWith(file));
   }
 
+  replaceWithNext(create: () => Promise<string>): Promise<void> {
+    assert(!this.#closing, "backend.replaceWithNext after close");
+    return this.#replace(() => {
+      this.#withoutKeys = this.#replaceWithNext(create);
+      return this.#withoutKeys;
+    });
+  }
+
+  async #replaceWithNext(create: () => Promise<string>): Promise<void> {
+    const empty = `${this.path}.tmp.empty`;
+    try {
+      createDatabaseAtomically(empty);
+      await this.#switchTo(empty, AUTH_TABLES);
+      await this.#closingOldFiles;
+      await this.#switchTo(await create());
+    } catch (error) {
+      this.refuseCommits(error);
+      throw error;
+    }
+    this.#withoutKeys = undefined;
+    this.#resumeAfterSwitch();
+  }
+
   async #replaceWith(name: string): Promise<void> {
+    try {
+      await this.#switchTo(name);
+    } catch (error) {
+      this.resume();
+      throw error;
+    }
+    this.#resumeAfterSwitch();
+  }
+
+  /** Leaves commits paused. The rows of the `kept` tables move to the open layer. */
+  async #switchTo(name: string, kept: readonly Table[] = []): Promise<void> {
     if (this.#failure) throw this.#failure;
     let fresh: DatabaseFile | undefined;
+    const rows: [Table, Uint8Array, Uint8Array][] = [];
     try {
       if (!fs.existsSync(name)) throw new Error(`open ${name}: no such file or directory`);
       prepareEnvironmentFiles(name);
       fresh = await openDatabaseFile(name, this.#options);
       await this.pause();
+      for (const table of kept) {
+        try {
+          this.scan(table, {}, (key, value) => void rows.push([table, copyBytes(key), copyBytes(value)]));
+        } catch (error) {
+          // The new file ends the damage.
+          if (!(error instanceof DamageError)) throw error;
+        }
+      }
       await this.rename(name);
     } catch (error) {
-      this.resume();
       await fresh?.close();
       throw error;
     }
@@ -562,6 +608,13 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#isDue = false;
+    if (rows.length === 0) return;
+    this.write((tx) => {
+      for (const row of rows) tx.put(...row);
+    });
+  }
+
+  #resumeAfterSwitch(): void {
     // The layers that these callers wait for have been discarded.
     this.#durable = ++this.#frozen;
     for (const waiter of this.#waiters.splice(0)) waiter.resolve();

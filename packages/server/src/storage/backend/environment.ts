@@ -271,7 +271,7 @@ export class Environment {
    */
   commit(chunks: readonly Uint8Array[], used: readonly number[]): void {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
-    const { fileBytes, inUseBytes, bucketLeafBytes } = this.fileSizes();
+    const { fileBytes, inUseBytes } = this.fileSizes();
     let deletions = 0;
     failpoint("beforeStartDBTxn");
     this.transact((tally) => {
@@ -279,22 +279,21 @@ export class Environment {
       for (const batch of splitIntoParts(chunks, used)) {
         for (const [table, store] of this.stores.entries()) writeTable(store, batch, table, tally);
         const deleted = batch.inOrder(KEY).filter((row) => batch.valueBytes[row] === NO_VALUE);
-        this.#packAroundDeletions(batch, deleted, bucketLeafBytes);
+        this.#packAroundDeletions(batch, deleted);
         deletions += deleted.length;
       }
       failpoint("beforeCommit");
     });
     failpoint("afterCommit");
-    // A compaction deletes all over the table, so each deletion may have replaced a leaf.
+    // A compaction deletes all over the index, so each deletion may have replaced a leaf.
     const releasedBytes = inUseBytes - this.fileSizes().inUseBytes + deletions * this.pageBytes;
     // LMDB reuses a page only after the next commit, which would otherwise enlarge the file by its whole batch.
     if (releasedBytes > fileBytes * LARGE_RELEASE_SHARE) this.transact(() => {});
   }
 
   /** The file still shows the last commit, because a transaction never overwrites the pages of the one before. */
-  #packAroundDeletions({ bytes, keyAt, keyBytes }: BatchRows, rows: Int32Array, leafBytes: number): void {
-    // Packing also copies leaves without deletions. That must not keep a compaction from relieving a full disk.
-    if (rows.length === 0 || freeBytesOf(path.dirname(this.#path)) < leafBytes) return;
+  #packAroundDeletions({ bytes, keyAt, keyBytes }: BatchRows, rows: Int32Array): void {
+    if (rows.length === 0) return;
     const { descriptor, pageBytes } = this;
     const thin = new ThinLeaves({ path: this.#path, descriptor, pageBytes }, { rows, bytes, keyAt, keyBytes });
     for (const keys of thin.survivors("key")) packRows(this.stores[KEY] as Store, keys, pageBytes);

@@ -161,6 +161,12 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * Rejects, without any change, if the file cannot be opened or renamed.
    */
   replaceWith(file: string): Promise<void>;
+  /**
+   * Like {@link replaceWith}, but frees the disk space of this file before it calls `create` for the next one. In
+   * between, an empty database is durable under `path`, reads find only users and roles, and snapshots wait. After a
+   * rejection, the backend commits nothing more.
+   */
+  replaceWithNext(create: () => Promise<string>): Promise<void>;
   /** Returns `dbSize` (counted-size.ts), including buffered writes. */
   sizeBytes(): number;
   /** Returns `sizeBytes()` without what a defragmentation frees; reported as `dbSizeInUse`. */

@@ -3,7 +3,7 @@ import path from "node:path";
 import { assert } from "../../lib/assert.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
-import { type FileSystem, hasCode, systemFiles } from "../file-system.ts";
+import { type FileSystem, hasCode, type OpenFile, systemFiles } from "../file-system.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import type { Store } from "./store.ts";
@@ -70,4 +70,53 @@ export function importBoltInWorker({ signal, ...paths }: ImportPaths): Promise<I
   // A signal cannot be passed to a thread.
   if (signal) return importBolt({ ...paths, signal });
   return new TaskThread<Imported>({ kind: "import", ...paths }).result;
+}
+
+type TrialPaths = Pick<ImportPaths, "boltPath" | "backendPath">;
+
+/**
+ * Does the work of {@link importBolt}, but discards the result. Resolves with the disk space that the import takes, and
+ * rejects if the source is damaged. Only the sorting of a large index writes to the disk, beside `backendPath`.
+ */
+export async function tryImport({ boltPath, backendPath }: TrialPaths): Promise<number> {
+  using source = openBolt(boltPath);
+  let sortedBytes = 0;
+  const files: FileSystem = Object.assign(Object.create(systemFiles), {
+    async open(...args: Parameters<FileSystem["open"]>): Promise<OpenFile> {
+      if (args[0] === backendPath) return discardingFile(backendPath);
+      const file = await systemFiles.open(...args);
+      const close = file.close.bind(file);
+      return Object.assign(file, {
+        async close() {
+          sortedBytes += await file.size();
+          await close();
+        },
+      });
+    },
+  });
+  const job = { ...jobOf({ files }), hasThreads: false };
+  const { sizeBytes } = await convert(source, { to: "lmdb", path: backendPath, job, what: "checking" });
+  return sizeBytes + sortedBytes;
+}
+
+export const tryImportInWorker = (paths: TrialPaths): Promise<number> =>
+  new TaskThread<number>({ kind: "tryImport", ...paths }).result;
+
+function discardingFile(name: string): OpenFile {
+  const lengthOf = (pieces: readonly Uint8Array[]): number => pieces.reduce((sum, { length }) => sum + length, 0);
+  const nothing = async (): Promise<void> => {};
+  return {
+    path: name,
+    write: async (_buffer, _offset, length) => length,
+    writePieces: async (pieces) => lengthOf(pieces),
+    writeNow: lengthOf,
+    writeDurably: async (pieces) => lengthOf(pieces),
+    read: async () => 0,
+    size: async () => 0,
+    truncate: nothing,
+    datasync: nothing,
+    datasyncNow: () => {},
+    sync: nothing,
+    close: nothing,
+  };
 }

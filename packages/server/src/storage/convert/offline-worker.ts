@@ -2,7 +2,7 @@
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
 import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
-import { importBolt } from "./import.ts";
+import { importBolt, tryImport } from "./import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
@@ -11,6 +11,8 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
       return sha256OfFile(request.path, request.bytes);
     case "import":
       return importBolt(request);
+    case "tryImport":
+      return tryImport(request);
     case "sort":
       return sortRecords(request.path, port);
     case "findDamage":

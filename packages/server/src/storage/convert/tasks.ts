@@ -19,7 +19,7 @@ const READ_BYTES = 1024 * 1024;
 
 export type TaskRequest =
   | { readonly kind: "sha256"; readonly path: string; readonly bytes: number }
-  | { readonly kind: "import"; readonly boltPath: string; readonly backendPath: string }
+  | { readonly kind: "import" | "tryImport"; readonly boltPath: string; readonly backendPath: string }
   | { readonly kind: "sort" | "findDamage"; readonly path: string };
 
 /** Memory that is transferred between the threads of a sorting task; the worker returns each batch that it receives. */

@@ -1,4 +1,5 @@
 /** Keeps tools from reading a member's database that lacks writes of its log, as it does after a crash. */
+import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -31,7 +32,7 @@ export async function refuseIfBehindLog(file: string, logger: Logger): Promise<v
 /** Throws if the log has requests that the member would apply at its next start. Warns if it may have some. */
 export async function compareWithLog(database: NamedPath, walDir: NamedPath, logger: Logger): Promise<void> {
   const index = indexOfDatabase(database.path);
-  if (index === undefined) return;
+  if (index === undefined) return refuseIfInstalling(database, walDir);
   // If the log is elsewhere or damaged, the database is all there is.
   const log = await lastRequests(walDir.path).catch((error: unknown) => {
     if (!(error instanceof WalError) || (error.kind !== "crcMismatch" && error.kind !== "badRecord")) return undefined;
@@ -58,6 +59,29 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
     "wal-dir": walDir.name,
     "wal-index": log.last,
   });
+}
+
+/** A member has an empty database while it converts the one that came with a snapshot from the leader. */
+async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
+  if (!isEmptyLmdb(file)) return;
+  const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
+  const snapshots = await validSnapshots(walDir.path).catch(() => []);
+  if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
+  throw new OfflineError(
+    `${name} is empty, as it is while a member installs a snapshot from the leader: start and stop the member. ` +
+      "Or `etcdutl salvage` on the data directory writes a snapshot with all writes",
+  );
+}
+
+function isEmptyLmdb(file: string): boolean {
+  try {
+    if (kindOfFile(file) !== "lmdb") return false;
+    using store = openStore(file, "lmdb");
+    return !store.cursor("key").next() && !store.cursor("meta").next();
+  } catch {
+    // Whoever reads the file reports its damage.
+    return false;
+  }
 }
 
 /** etcd would not start on damaged pages, so that is the first thing to say. */

@@ -4,7 +4,8 @@ import { checkDisk } from "./disk.ts";
 
 test.each([
   ["a small database on a disk below its quota", 5e8, 3e7, 5e8, []],
-  ["a disk without room for two copies", 1.5e8, 3e7, 5e8, [/^notice: .* the leader's database may not fit/]],
+  ["a disk with room for one copy", 1.5e8, 3e7, 5e8, []],
+  ["a disk without room for a whole copy", 9.5e7, 3e7, 5e8, [/^notice: .* the leader's database may not fit/]],
   ["a disk without room for one", 4e7, 0, 5e8, [/^problem: .* 40 MB free beside a file of 100 MB/]],
   ["a disk near its reserve", 8e7, 3e7, 5e8, [/^problem: .*database has 80 MB free: below 30 MB, it will refuse/]],
   ["a log's disk near its reserve", 5e8, 3e7, 7e7, [/^problem: .*log has 70 MB free: below 67 MB, it will refuse/]],

@@ -6,8 +6,6 @@ import type { Examination } from "../measurements.ts";
 
 /** The warning begins at this multiple of the reserve, as does EtcdDiskNearlyFull in deploy/prometheus-alerts.yml. */
 const WARNING_RESERVES = 3;
-/** The leader's database is stored as it arrives, and then converted. */
-const RECEIVED_COPIES = 2;
 const HISTORY_ADVICE =
   "If the database fills the disk, run `etcdctl space recover --without-alarm`, which deletes the history";
 
@@ -32,7 +30,8 @@ export const checkDisk = ({ members }: Examination): readonly Finding[] =>
       );
     }
     const disk = disks.find(({ holds }) => holds === "database");
-    if (!disk || disk.freeBytes >= RECEIVED_COPIES * disk.fileBytes) return [];
+    // The leader's database is stored beside the file, and converted once that is deleted.
+    if (!disk || disk.freeBytes >= disk.fileBytes) return [];
     const text = `${diskText(disk)} beside a file of ${humanBytes(disk.fileBytes)}`;
     return disk.freeBytes < disk.fileBytes / 2
       ? found("problem", disk, `${text}: a defragmentation may not fit`)
