@@ -115,7 +115,7 @@ export interface Page {
 }
 
 export async function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 30_000): Promise<Page> {
-  const [, endpoint = url, path = "/"] = /^(.*?)(\/debug\/vars|\/[^/]*)$/.exec(url) ?? [];
+  const [, endpoint = url, path = "/"] = /^(.*?)(\/debug\/vars|\/v2\/members|\/[^/]*)$/.exec(url) ?? [];
   const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, { tls, timeoutMs });
   const chunks = await response.setEncoding("utf8").toArray();
   return { status: response.statusCode ?? 0, text: chunks.join(""), date: response.headers.date };

@@ -18,7 +18,7 @@ import { examine } from "./examine.ts";
 import { bySeverity, type Finding } from "./finding.ts";
 import { answers, type Examination } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
-import { withTargetVersion } from "./target-version/command-lines.ts";
+import { withCommandLinesForCures, withTargetVersion } from "./target-version/command-lines.ts";
 import { TARGET_VERSIONS } from "./target-version/flags.ts";
 
 export const doctor = () =>
@@ -65,7 +65,11 @@ export const doctor = () =>
       const examination = await examine(context, observer, intervalMs, {
         comparesHashes: flags.bool("hashes"),
       })
-        .then((found) => (target ? withTargetVersion(found, target, observer.connected) : found))
+        .then((found) =>
+          target
+            ? withTargetVersion(found, target, observer.connected)
+            : withCommandLinesForCures(found, observer.connected),
+        )
         .finally(() => progress.stop());
       const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);

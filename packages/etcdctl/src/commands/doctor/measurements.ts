@@ -42,8 +42,10 @@ export interface MemberMeasurements {
   /** Endpoint to which the requests were sent; undefined if the member has never started, and so has no client URL. */
   readonly endpoint: string | undefined;
   readonly peerUrls: readonly string[];
-  /** Read only for a target version. It may contain secrets. */
+  /** Read only for a change of version. It may contain secrets. */
   readonly commandLine?: readonly string[];
+  /** Read only for a target version. Undefined if unknown. */
+  readonly servesV2?: boolean | undefined;
   /** Its status at the start and at the end; undefined if it does not answer. */
   readonly status: Samples<StatusResponse> | undefined;
   /** Why the member does not answer: the step at which a call fails. */

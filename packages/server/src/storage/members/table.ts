@@ -14,8 +14,6 @@ export interface MemberTable {
   readonly removed: ReadonlySet<bigint>;
   /** The voters of `meta/confState`. etcd 3.4 writes none, and etcd's restore keeps those of the old cluster. */
   readonly voters: readonly bigint[];
-  /** Such as `3.6.0`. etcd 3.5 stores none. */
-  readonly storageVersion?: string | undefined;
 }
 
 /** Throws if a member's record is malformed. */
@@ -24,9 +22,7 @@ export function memberTableOf(rowsOf: (bucket: "members" | "members_removed" | "
   const peek = (_: string, wanted: Uint8Array) => meta.find(([key]) => equalBytes(key, wanted))?.[1];
   const members = rowsOf("members").map(([, value]) => memberFromJson(utf8Text(value)));
   const removed = rowsOf("members_removed").map(([key]) => utf8Text(key));
-  const storageVersion = peek("meta", metaKeys.storageVersion);
   return {
-    storageVersion: storageVersion && utf8Text(storageVersion),
     index: readConsistentIndex({ peek }).index,
     members: new Map(members.map((member) => [member.id, member])),
     removed: new Set(removed.filter((id) => /^[0-9a-f]{1,16}$/.test(id)).map((id) => BigInt(`0x${id}`))),

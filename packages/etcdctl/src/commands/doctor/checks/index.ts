@@ -20,7 +20,7 @@ import { checkPeerLinks } from "./peer-links.ts";
 import { checkRestore } from "./restored.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
-import { checkDowngrade, checkTargetVersion } from "./version-change.ts";
+import { checkDowngrade, checkStorageVersions, checkTargetVersion } from "./version-change.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
   checkRestore,
@@ -45,5 +45,6 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkClocks,
   checkVersions,
   checkDowngrade,
+  checkStorageVersions,
   checkTargetVersion,
 ];

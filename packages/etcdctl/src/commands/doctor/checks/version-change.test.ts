@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { examined, type MemberChanges } from "../../../testing/examination.ts";
 import { flagChanges } from "../target-version/flags.ts";
-import { checkDowngrade, checkTargetVersion } from "./version-change.ts";
+import { checkDowngrade, checkStorageVersions, checkTargetVersion } from "./version-change.ts";
 
 function found(member: MemberChanges, targetVersion?: string) {
   const examination = examined({ a: member, b: member, c: member }, targetVersion ? { targetVersion } : {});
@@ -47,4 +47,22 @@ test("the dry run of a rollback has the member's directories", () => {
   expect(found({ status: { version: "3.6.14" }, commandLine }, "3.5")).toMatchObject([
     { next: "etcdutl migrate --data-dir '/my data' --wal-dir /wal --target-version 3.5 --cluster-stopped --dry-run" },
   ]);
+});
+
+test("the v2 API is one problem, wherever it was turned on", () => {
+  for (const commandLine of [["etcd"], ["etcd", "--enable-v2"]]) {
+    const problems = found({ servesV2: true, commandLine }, "3.6").filter(({ severity }) => severity === "problem");
+    expect(problems).toMatchObject([{ text: expect.stringContaining("one health probe") }]);
+  }
+});
+
+test.each([
+  ["3.6.0", "3.6", ["etcdutl migrate --data-dir /data --target-version 3.5 --cluster-stopped"]],
+  ["3.6.0", "3.5", []],
+  ["3.5.0", "3.5", []],
+])("beside 3.5, storage version %s at cluster version %s needs the cures %j", (storageVersion, version, cures) => {
+  const page = [`etcd_cluster_version{cluster_version="${version}"} 1`];
+  const status = { version: "3.6.14", storageVersion };
+  const examination = examined({ c: { status, metrics: [page, page], commandLine: ["etcd", "--data-dir=/data"] } });
+  expect(checkStorageVersions(examination).map(({ next }) => next)).toEqual(cures);
 });

@@ -37,16 +37,79 @@ export function checkTargetVersion({ members, targetVersion: target }: Examinati
   // The files of 3.4 need no migration.
   const migrated = members.filter(({ status }) => !status || minorOf(status.last.version) >= 5);
   return [
-    ...members.flatMap((member) => flagFindings(member, target)),
+    ...members.flatMap((member) => [...v2Findings(member, target), ...flagFindings(member, target)]),
     ...migrated.map((member) => dryRun(member, target, isRollback && members.length > 1)),
   ];
+}
+
+const oldestMinorOf = (members: readonly MemberMeasurements[]): number =>
+  Math.min(...members.flatMap(({ status }) => (status ? minorOf(status.last.version) : [])));
+
+/** Returns whether a member was left out of an offline rollback. Its raft snapshot would stop the older members. */
+export function isAheadOfPeers(
+  { status, metrics }: MemberMeasurements,
+  members: readonly MemberMeasurements[],
+): boolean {
+  const oldest = oldestMinorOf(members);
+  // In a healthy change of version, the storage version follows the cluster version within seconds.
+  const versions = [...(metrics?.last.valuesBy("cluster_version", "etcd_cluster_version") ?? [])];
+  const isFollowing = versions.some(([version, value]) => value === 1 && minorOf(version) <= oldest);
+  return minorOf(status?.last.storageVersion ?? "") > oldest && oldest >= 5 && !isFollowing;
+}
+
+export function checkStorageVersions({ members }: Examination): readonly Finding[] {
+  const oldest = oldestMinorOf(members);
+  const olderNames = members
+    .filter(({ status }) => status && minorOf(status.last.version) === oldest)
+    .map(({ name }) => name);
+  return members
+    .filter((member) => isAheadOfPeers(member, members))
+    .map(({ name, status, commandLine }): Finding => {
+      const stored = minorOf(status?.last.storageVersion ?? "");
+      const { dirFlags, remarks } = directoriesOf(commandLine);
+      const text = [
+        `it has storage version 3.${stored}, but etcd 3.${oldest} runs on ${olderNames.join(", ")}, and exits on a raft snapshot from this member`,
+        "stop only this member, migrate it, and start it again",
+        ...remarks,
+      ].join("; ");
+      const next = shellCommand([
+        "etcdutl",
+        "migrate",
+        ...dirFlags,
+        "--target-version",
+        `3.${oldest}`,
+        "--cluster-stopped",
+      ]);
+      return {
+        step: "version",
+        severity: "problem",
+        member: name,
+        text,
+        source: "Status: storageVersion",
+        next,
+        nextOn: name,
+      };
+    });
+}
+
+const hasV2Flag = (commandLine: readonly string[]): boolean =>
+  /^[1t]/i.test(new Map(flagsOf(commandLine)).get("enable-v2") ?? "");
+
+function v2Findings({ name, commandLine = [], servesV2 }: MemberMeasurements, target: string): Finding[] {
+  // The finding on the flags has the same advice.
+  if (!servesV2 || hasV2Flag(commandLine)) return [];
+  const text =
+    "it serves the v2 API: remove ETCD_ENABLE_V2 from its environment, or enable-v2 from its flags or its configuration file. " +
+    `Restart this member before you upgrade any other: one health probe here stops all members of ${target}`;
+  const next = `etcdctl doctor --target-version ${target}`;
+  return [{ step: "flags", severity: "problem", member: name, text, source: "GET /v2/members", next }];
 }
 
 function flagFindings({ name, commandLine = [], metrics }: MemberMeasurements, target: string): Finding[] {
   const changes = flagChanges(commandLine, target);
   if (changes.length === 0) return [];
   const isOurs = metrics?.last.value(REPAIRS_METRIC) !== undefined;
-  const servesV2 = target !== "3.5" && /^[1t]/i.test(new Map(flagsOf(commandLine)).get("enable-v2") ?? "");
+  const servesV2 = target !== "3.5" && hasV2Flag(commandLine);
   const remark = isOurs
     ? ". etcd-ts accepts them in every version"
     : servesV2
@@ -64,20 +127,29 @@ function flagFindings({ name, commandLine = [], metrics }: MemberMeasurements, t
   ];
 }
 
-function dryRun({ name, commandLine = [] }: MemberMeasurements, target: string, needsStop: boolean): Finding {
+/** Returns the flags that name the member's directories to `etcdutl`, and what the operator must know about them. */
+function directoriesOf(commandLine: readonly string[] = []): Record<"dirFlags" | "remarks", string[]> {
   const given = new Map(flagsOf(commandLine));
   // With a configuration file, etcd ignores its other flags.
   const [dataDir, walDir] = given.get("config-file") ? [] : [given.get("data-dir"), given.get("wal-dir")];
   const remarks = [
-    "check its files, also while it runs",
     ...(dataDir ? [] : ["its data directory is unknown, so correct the path"]),
     ...([dataDir, walDir].some((dir) => dir && !dir.startsWith("/"))
       ? ["run the command in its working directory"]
       : []),
+  ];
+  return { dirFlags: ["--data-dir", dataDir || DATA_DIR, ...(walDir ? ["--wal-dir", walDir] : [])], remarks };
+}
+
+function dryRun({ name, commandLine }: MemberMeasurements, target: string, needsStop: boolean): Finding {
+  const { dirFlags, remarks: onDirectories } = directoriesOf(commandLine);
+  const remarks = [
+    "check its files, also while it runs",
+    ...onDirectories,
     ...(needsStop ? ["the rollback itself needs all members stopped"] : []),
   ];
   const next = shellCommand([
-    ...["etcdutl", "migrate", "--data-dir", dataDir || DATA_DIR, ...(walDir ? ["--wal-dir", walDir] : [])],
+    ...["etcdutl", "migrate", ...dirFlags],
     ...["--target-version", target, ...(needsStop ? ["--cluster-stopped"] : []), "--dry-run"],
   ]);
   return {

@@ -1,7 +1,33 @@
-// Reads the command lines of the members, for `doctor --target-version`.
+// Reads the settings of the members, for a change of version.
+import { fetchPage, metricsUrl } from "../../../cluster/metrics.ts";
+import { isAheadOfPeers } from "../checks/version-change.ts";
 import { type Connection, readDebugVars } from "../debug-vars.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
 import { flagsOf } from "./flags.ts";
+
+/** Asks a member of 3.5 or earlier whether the v2 API is on. Unlike `/health` and `/v2/keys`, this path logs no entry. */
+async function askForV2(
+  { endpoint, status }: MemberMeasurements,
+  { tls, timeoutMs }: Connection,
+): Promise<boolean | undefined> {
+  if (endpoint === undefined || !status) return undefined;
+  if (!/^3\.[0-5]\./.test(status.last.version)) return false;
+  const url = metricsUrl(endpoint, tls).replace(/metrics$/, "v2/members");
+  const page = await fetchPage(url, tls, timeoutMs).catch(() => undefined);
+  if (page?.status === 404) return false;
+  return page?.status === 200 && page.text.startsWith('{"members":') ? true : undefined;
+}
+
+/** Adds the command lines of the members whose cure names their data directory. */
+export async function withCommandLinesForCures(examination: Examination, connection: Connection): Promise<Examination> {
+  const members: MemberMeasurements[] = [];
+  for (const member of examination.members) {
+    const isNeeded = isAheadOfPeers(member, examination.members);
+    const vars = isNeeded ? await readDebugVars(member, connection).catch(() => undefined) : undefined;
+    members.push(vars ? { ...member, commandLine: vars.commandLine } : member);
+  }
+  return { ...examination, members };
+}
 
 export async function withTargetVersion(
   examination: Examination,
@@ -10,7 +36,11 @@ export async function withTargetVersion(
 ): Promise<Examination> {
   const unchecked = [...examination.unchecked];
   const members: MemberMeasurements[] = [];
-  for (const member of examination.members) {
+  const lacksV2 = targetVersion !== "3.5";
+  for (const measured of examination.members) {
+    const member = { ...measured, servesV2: lacksV2 ? await askForV2(measured, connection) : undefined };
+    if (lacksV2 && member.status && member.servesV2 === undefined)
+      unchecked.push(`whether ${member.name} serves the v2 API: /v2/members does not tell`);
     try {
       const { commandLine } = await readDebugVars(member, connection);
       members.push({ ...member, commandLine });

@@ -76,6 +76,7 @@ export const VERSIONED_FLAGS: readonly VersionedFlag[] = [
   ...lacked(["3.7"], ["experimental-warning-unary-request-duration"], "warning-unary-request-duration"),
   ...lacked(["3.5"], ["experimental-warning-unary-request-duration", "warning-unary-request-duration"]),
   ...lacked(["3.5"], ["feature-gates", "log-format", "max-learners", ...DISCOVERY.map((name) => `discovery-${name}`)]),
+  ...lacked(["3.5"], ["v2-deprecation=write-only-skip-check"]),
   ...lacked(["3.6"], ["feature-gates=FastLeaseKeepAlive", "feature-gates=PriorityRequest"]),
 ];
 
