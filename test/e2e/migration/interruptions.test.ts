@@ -83,6 +83,16 @@ it("migrate skips a minor version only if the cluster is stopped", async () => {
   });
 });
 
+it("migrate refuses to skip a version after a raft snapshot too, but not for a member that is already migrated", async () => {
+  await using cluster = StockCluster.recorded("promoted-learners");
+  for (const version of ["3.6", "3.5"]) await migrateVersion(optionsOf(cluster, version));
+  await expect(migrateVersion(optionsOf(cluster, "3.7"))).rejects.toThrow("one minor version at a time");
+  await migrateVersion({ ...optionsOf(cluster, "3.7"), isClusterStopped: true });
+  expect(await migrateVersion(optionsOf(cluster, "3.7"))).toMatchObject({ isChanged: false });
+  await using alone = StockCluster.recorded("healthy");
+  expect(await migrateVersion(optionsOf(alone, "3.7"))).toMatchObject({ isChanged: true });
+});
+
 it("migrate needs a separate log only for a change, and gives its files to the member's owner", async () => {
   await using cluster = StockCluster.recorded("healthy");
   const walDir = cluster.at("wal");

@@ -1,4 +1,4 @@
-import { badArgs, ERROR, ExitError, flag } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, shellCommand } from "@etcd-ts/cli";
 import { migrateEngine, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
 import { type Preparation, prepareForVersion, refuseKeptFolder } from "@etcd-ts/server/tools";
 import { parseBackend } from "../backend-flag.ts";
@@ -82,10 +82,26 @@ async function migrateToVersion(context: CommandContext): Promise<void> {
       ...obstacleLines(result),
     ]);
   }
+  if (result.firstRound && !isJson(context)) context.io.err.write(firstRoundText(result.firstRound, options));
   if (refusal !== undefined) throw new ExitError(ERROR, refusal);
   if (options.isDryRun && result.obstacles?.length === 0 && !isJson(context)) {
     context.io.err.write(`The data directory has no obstacle to etcd ${result.to}.\n`);
   }
+}
+
+function firstRoundText(
+  { version, dropsV2Keys }: NonNullable<Preparation["firstRound"]>,
+  { dataDir, walDir }: Readonly<Record<"dataDir" | "walDir", string>>,
+): string {
+  const line = shellCommand([
+    ...["etcdutl", "migrate", "--data-dir", dataDir, ...(walDir ? ["--wal-dir", walDir] : [])],
+    ...["--target-version", version, ...(dropsV2Keys ? ["--drop-v2-keys"] : [])],
+  ]);
+  return (
+    `A leader of ${version} can send such an obstacle back. Remove it from all members before you upgrade the first.\n` +
+    (dropsV2Keys ? "This deletes the keys of the v2 API, so first copy those that you need.\n" : "") +
+    `Stop one member at a time, run this command with its directory, and start it with ${version} again:\n  ${line}\n`
+  );
 }
 
 /** The error that follows has the remedies that are the operator's. */

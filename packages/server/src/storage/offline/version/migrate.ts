@@ -14,7 +14,7 @@ import { lockForWriting } from "../../data-dir/database-lock.ts";
 import { DataDirLockedError, refuseIfFilesAreLocked, refuseIfInUse } from "../../data-dir/lock.ts";
 import { readClusterLog } from "../../members/log.ts";
 import { walExists } from "../../wal/index.ts";
-import { findObstacles, type Goal, type Obstacle, skipProblem } from "./obstacles.ts";
+import { type FirstRound, findObstacles, firstRoundOf, type Goal, type Obstacle } from "./obstacles.ts";
 import { type MemberState, memberStateOf, readDatabaseState } from "./state.ts";
 import { isAbove, schemaProblem, storedText, V3_5, versionText } from "./version.ts";
 import { type Files, writeStartingPoint, writeVersions } from "./write.ts";
@@ -37,6 +37,7 @@ export interface Preparation {
   /** Undefined if they are unknown, because the log was not found or has no members. */
   readonly obstacles?: readonly Obstacle[];
   readonly v2Keys?: readonly string[];
+  readonly firstRound?: FirstRound | undefined;
   /** The obstacles that the operator must remove, as an error message. Nothing has been changed. */
   readonly refusal?: string;
 }
@@ -78,7 +79,7 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
     return { ...unchanged, isChanged: from !== to };
   }
   const obstacles = findObstacles(state, options);
-  const found = { ...unchanged, obstacles, v2Keys: state.v2.keys };
+  const found = { ...unchanged, obstacles, v2Keys: state.v2.keys, firstRound: firstRoundOf(state, options, obstacles) };
   const refusal = unsupported ?? refusalOf(obstacles, to);
   if (refusal !== undefined && !options.force) return { ...found, refusal };
   if (refusal !== undefined) logger.info("normal migrate failed, trying with force", { error: refusal });
@@ -86,8 +87,6 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
     logUpToDate();
     return found;
   }
-  const skip = skipProblem(state, options);
-  if (skip !== undefined) logger.warn(`${skip}: stop and migrate all of them before you start it`);
   if (lock) {
     files.job.signal?.throwIfAborted();
     // Without flock(1), nothing has kept an original etcd from starting meanwhile.

@@ -2,7 +2,8 @@
 import { hexId } from "../../../lib/bytes.ts";
 import { releaseNamed } from "../../../lib/releases.ts";
 import type { Entry } from "../../../pb/raftpb.ts";
-import { hasV2UserData, type Member } from "../../schema/index.ts";
+import { hasV2Store } from "../../members/without-v2-store.ts";
+import { hasV2UserData, isStarted, type Member } from "../../schema/index.ts";
 import { clusterChangeOf, isClientV2Request, requestOf } from "../../schema/requests.ts";
 import { v2KeysText } from "../v2-keys.ts";
 import type { MemberState } from "./state.ts";
@@ -50,6 +51,22 @@ export function findObstacles(state: MemberState, goal: Goal): Obstacle[] {
   return found.concat((losesV2Data && v2Data(state, goal)) || []);
 }
 
+/** A migration of all members to their present version, which must come before the first upgrade. */
+export interface FirstRound {
+  readonly version: string;
+  readonly dropsV2Keys: boolean;
+}
+
+/** Returns the round that is needed if a leader's raft snapshot can bring an obstacle back. */
+export function firstRoundOf(state: MemberState, goal: Goal, obstacles: readonly Obstacle[]): FirstRound | undefined {
+  const agreed = agreedVersion(state);
+  const present = agreed && isAbove(agreed, V3_5) ? agreed : V3_5;
+  if (!state.hasPeers || goal.isClusterStopped || !isAbove(goal.target, present)) return undefined;
+  const has = (wanted: Obstacle["kind"]): boolean => obstacles.some(({ kind }) => kind === wanted);
+  const dropsV2Keys = has("v2 keys") || (has("v2 requests") && state.v2.hasWrites);
+  return dropsV2Keys || has("members") ? { version: versionText(present), dropsV2Keys } : undefined;
+}
+
 function mismatchOf({ at, table, membership, store, log: { snapshot, entries } }: MemberState): string | undefined {
   const first = snapshot?.metadata.index ?? 0;
   if (!at)
@@ -57,13 +74,15 @@ function mismatchOf({ at, table, membership, store, log: { snapshot, entries } }
   if (table.members.size > 0 && ![...table.members.keys()].some((id) => membership.members.has(id))) {
     return "the database and the log have no member in common";
   }
-  const unknown = snapshot?.metadata.confState.voters.find((id) => !store.members.has(id));
+  if (!hasV2Store(snapshot)) return undefined;
+  const unknown = snapshot.metadata.confState.voters.find((id) => !store.members.has(id));
   return unknown === undefined ? undefined : `the raft snapshot has no record of the voter ${hexId(unknown)}`;
 }
 
-/** etcd 3.6 takes its members from the database, and 3.5 from the raft snapshot and the log. */
-function outdatedMembers({ table, membership }: MemberState, { target }: Goal): Obstacle | undefined {
-  if (!isAbove(target, V3_5)) return undefined;
+/** etcd 3.6 takes its members from the database. 3.5 does not, but as the leader it sends its database to the others. */
+function outdatedMembers({ table, membership, v2 }: MemberState, { target, dropsV2Keys }: Goal): Obstacle | undefined {
+  // The correction comes with a raft snapshot, which would hide the writes of these keys.
+  if (!isAbove(target, V3_5) && v2.hasWrites && v2.keys.length > 0 && !dropsV2Keys) return undefined;
   const errors = [...new Map([...table.members, ...membership.members]).values()].flatMap(({ id, name }) =>
     errorsOfRow(table.members.get(id), membership.members.get(id)).map(
       (error) => `${name ? `${name} (${hexId(id)})` : hexId(id)} ${error}`,
@@ -115,8 +134,10 @@ function v2Data(state: MemberState, { target, isClusterStopped, dropsV2Keys = fa
       : "Copy those that you need to the v3 API with etcd 3.5. Then add --drop-v2-keys, which deletes them";
     return { kind: "v2 keys", problem: `the member has ${v2KeysText(keys)}`, isRemovable: dropsV2Keys, remedy };
   }
-  if (!hasV2UserData(state.store)) return undefined;
-  const problem = "the raft snapshot has empty directories or deleted keys of the v2 API";
+  // For a later version, such writes are `v2 requests`.
+  const isInLog = state.v2.hasWrites && dropsV2Keys && !isAbove(target, V3_5);
+  if (!hasV2UserData(state.store) && !isInLog) return undefined;
+  const problem = `the ${isInLog ? "log" : "raft snapshot"} has empty directories or deleted keys of the v2 API`;
   return { kind: "v2 keys", problem, isRemovable: true, remedy: "write a raft snapshot without them" };
 }
 
@@ -140,12 +161,12 @@ function newerVersion(state: MemberState, { target, isClusterStopped }: Goal): O
   const isRemovable = isClusterStopped || !state.hasPeers || !isAbove(agreedVersion(state), target);
   const remedy = isRemovable
     ? `lower the cluster version to ${name}`
-    : `The other members have that version too, and etcd ${name} exits when one of them sends it a raft snapshot. ${STOP_ALL}`;
+    : `The other members have that version too, and etcd ${name} exits when one of them sends it a raft snapshot. ${STOP_ALL}. If the others already run ${name}, migrate only this member with that flag`;
   return { kind: "cluster version", problem, isRemovable, remedy };
 }
 
 /** Returns why the target cannot run beside the member's peers, if they may be two versions behind. */
-export function skipProblem(state: MemberState, { target, isClusterStopped }: Goal): string | undefined {
+function skipProblem(state: MemberState, { target, isClusterStopped }: Goal): string | undefined {
   const version = agreedVersion(state);
   if (isClusterStopped || !state.hasPeers || !version || target.minor <= version.minor + 1) return undefined;
   // A new cluster has version 3.0 until all of its members have started.
@@ -153,10 +174,14 @@ export function skipProblem(state: MemberState, { target, isClusterStopped }: Go
   return `the cluster has version ${versionText(version)}, and etcd ${versionText(target)} cannot run beside its members`;
 }
 
-/** Hiding the requests is no use while the peers write further ones. */
+/** The target exits on the entries with which its peers announce themselves at their next start. */
 function skippedVersion(state: MemberState, goal: Goal): Obstacle | undefined {
   const problem = skipProblem(state, goal);
-  if (problem === undefined || !v2Requests(state, goal)) return undefined;
+  const { membership, log, storageVersion } = state;
+  const hasStartedPeer = [...membership.members.values()].some((each) => each.id !== log.memberId && isStarted(each));
+  // A member that has the target's storage version was migrated with --cluster-stopped.
+  const isSkipping = hasStartedPeer && isAbove(goal.target, storageVersion);
+  if (problem === undefined || !(isSkipping || v2Requests(state, goal))) return undefined;
   const remedy =
     "Upgrade all members by one minor version at a time. To skip one, stop all members, and migrate each with --cluster-stopped";
   return { kind: "skipped version", problem, isRemovable: false, remedy };
