@@ -205,6 +205,17 @@ describe("a member killed after it has recorded a received snapshot", () => {
     expect(await restart(receive)).toEqual(all);
   });
 
+  it("takes the members of a snapshot without data from its database", async () => {
+    const leave = async (killed: Killed) => {
+      await receive(killed);
+      const snaps = new SnapStore({ dir: killed.paths.snapDir, ...storageOptions });
+      const disk = new MemberDisk(killed.wal, snaps, { maxSnapshotFiles: 5, maxWalFiles: 5 });
+      await disk.saveSnapshot({ ...killed.snapshot, data: undefined }, undefined, []);
+      expect(Buffer.from((await snaps.newest())?.data ?? [])).toEqual(Buffer.from(killed.snapshot.data ?? []));
+    };
+    expect(await restart(leave)).toEqual(all);
+  });
+
   it("continues from the snapshot if it was installed already", async () => {
     expect(await restart(install)).toEqual(all);
   });

@@ -22,6 +22,7 @@ export const BINS = {
   "3.5": realBin,
   "3.6": process.env["ETCD_REAL_36_BIN"],
   "3.7": process.env["ETCD_REAL_37_BIN"],
+  main: process.env["ETCD_REAL_MAIN_BIN"],
   ours: ourBin,
 };
 export type Release = keyof typeof BINS;

@@ -22,7 +22,7 @@ export { type Branch, seenRevisionOf, type Write, writesOf } from "./schema/writ
 export { LogRemains } from "./remains/log.ts";
 export { requireSnapshotPath, writeSnapshot } from "./remains/snapshot.ts";
 export type { DatabaseRemains, RowSink, Tree } from "./remains/types.ts";
-export { downgradeFromJson, metaKeys } from "./schema/meta.ts";
+export { downgradeFromJson, metaKeys, readStorageVersion } from "./schema/meta.ts";
 export { nameOfRow } from "./schema/names.ts";
 export { isAboutDamage } from "./convert/store.ts";
 export { membersOfDataDir, membersOfFiles, membersOfSnapshot } from "./members/read.ts";
@@ -32,6 +32,7 @@ export { newestMembers } from "./members/newest-members.ts";
 export { refusalOfConfChange } from "./members/refusal.ts";
 export { memberTableOf } from "./members/table.ts";
 export { trueMembers } from "./members/true-members.ts";
+export { hasV2Store, startingSnapshot, storageVersionIn, v2StoreOfFile } from "./members/without-v2-store.ts";
 export {
   asV2Request,
   attributesPath,

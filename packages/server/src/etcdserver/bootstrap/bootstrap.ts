@@ -30,7 +30,9 @@ import {
   type WalOptions,
   walExists,
 } from "../../storage/index.ts";
+import { hasV2Store, readStorageVersion } from "../../storage/internal.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
+import { startFromDatabase } from "./from-database.ts";
 import { type JoinDeps, joinRunningCluster, verifyInitialCluster, verifyLearnerCount } from "./join.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
 import type { Config } from "../../config/index.ts";
@@ -98,7 +100,9 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     else remotes = await joinCluster(deps);
   }
 
-  const startingPoint = deps.start ?? (await openStartingPoint(deps, snaps, applied.index));
+  const startingPoint =
+    deps.start ??
+    (await openStartingPoint(deps, snaps, { index: applied.index, storageVersion: readStorageVersion(backend) }));
   let { opened, snapshot } = startingPoint;
   if (deps.earlierEntries && snapshot) {
     const commit = Math.max(opened.hardState.commit, snapshot.metadata.index);
@@ -139,12 +143,13 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     }
     let { hardState, entries } = opened;
     const { nodeId, clusterId } = Metadata.decode(opened.metadata);
+    const disk = new MemberDisk(opened.wal, snaps, config);
+    if (snapshot && !hasV2Store(snapshot)) {
+      ({ snapshot, hardState, entries } = await startFromDatabase(backend, disk, { snapshot, hardState, entries }));
+      snapshotIndex = snapshot.metadata.index;
+    }
     if (standsAlone && applied.index > (entries.at(-1)?.index ?? snapshotIndex)) {
-      ({ snapshot, hardState } = await replaceLog(deps, {
-        disk: new MemberDisk(opened.wal, snaps, config),
-        hardState,
-        nodeId,
-      }));
+      ({ snapshot, hardState } = await replaceLog(deps, { disk, hardState, nodeId }));
       snapshotIndex = snapshot.metadata.index;
       entries = [];
     }

@@ -1,13 +1,26 @@
 /** `--force-new-cluster`: continues with one member and its data after the other members were lost. */
 import { hexId } from "../../lib/bytes.ts";
-import { encodeConfChangeContext, storedMembers, storedV2Store } from "../../membership/index.ts";
-import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, type Snapshot } from "../../pb/raftpb.ts";
+import { encodeConfChangeContext, type Member, storedMembers, storedV2Store } from "../../membership/index.ts";
+import {
+  ConfChange,
+  ConfChangeType,
+  type ConfState,
+  Entry,
+  EntryType,
+  type HardState,
+  type Snapshot,
+} from "../../pb/raftpb.ts";
 import { emptyConfState } from "../../raft/index.ts";
 import { compareIds, decodeV2Store, encodeV2Store, readConsistentIndex, type Wal } from "../../storage/index.ts";
 import type { BootstrapDeps } from "./bootstrap.ts";
 import type { RaftDisk } from "../consensus/raft-loop.ts";
 
 export type StandAloneDeps = Pick<BootstrapDeps, "backend" | "config" | "logger">;
+
+export function confStateOf(members: readonly Member[]): ConfState {
+  const idsOf = (isLearner: boolean) => members.filter((member) => member.isLearner === isLearner).map(({ id }) => id);
+  return { ...emptyConfState(), voters: idsOf(false), learners: idsOf(true) };
+}
 
 /**
  * Replaces a log that ends before the backend's applied index with a snapshot at that index. This is safe only for the
@@ -38,9 +51,7 @@ export async function replaceLog(
     members = [self];
     data = encodeV2Store({ ...content, members: new Map([[nodeId, self]]), removed });
   }
-  const idsOf = (isLearner: boolean) => members.filter((member) => member.isLearner === isLearner).map(({ id }) => id);
-  const confState = { ...emptyConfState(), voters: idsOf(false), learners: idsOf(true) };
-  const snapshot = { data, metadata: { index, term, confState } };
+  const snapshot = { data, metadata: { index, term, confState: confStateOf(members) } };
   const state = { term: Math.max(term, hardState.term), vote: 0n, commit: index };
   await disk.saveSnapshot(snapshot, state, []);
   logger.warn("replaced a write-ahead log that ends before the backend's index", {

@@ -9,11 +9,12 @@ import {
   WalError,
   type WalSnapshot,
 } from "../../storage/index.ts";
+import { startingSnapshot } from "../../storage/internal.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
 import type { BootstrapDeps } from "./bootstrap.ts";
 
 export interface StartingPoint {
-  /** Undefined if the log is read from its beginning. */
+  /** Undefined if the log is read from its beginning. Without data if only the database has the members. */
   readonly snapshot: Snapshot | undefined;
   readonly opened: OpenedWal;
   /**
@@ -36,11 +37,15 @@ type WalLocation = Pick<BootstrapDeps, "walDir" | "walOptions">;
 export async function openStartingPoint(
   log: WalLocation,
   snaps: SnapStore,
-  appliedIndex: number,
+  database: { readonly index: number; readonly storageVersion: string | undefined },
 ): Promise<StartingPoint> {
   const isUsable = async (index: number, commit: number): Promise<boolean> =>
-    index <= Math.max(commit, appliedIndex) || (await snaps.hasDatabase(index));
-  return (await openAtNewest(log, snaps, isUsable)) ?? (await openAtRecorded(log, snaps, isUsable));
+    index <= Math.max(commit, database.index) || (await snaps.hasDatabase(index));
+  const { storageVersion } = database;
+  return (
+    (await openAtNewest(log, snaps, isUsable, storageVersion)) ??
+    (await openAtRecorded(log, snaps, isUsable, storageVersion))
+  );
 }
 
 /** Handles the common case, reading only what follows the newest `.snap` file. Undefined if that file is unusable. */
@@ -48,13 +53,15 @@ async function openAtNewest(
   { walDir, walOptions }: WalLocation,
   snaps: SnapStore,
   isUsable: (index: number, commit: number) => Promise<boolean>,
+  storageVersion: string | undefined,
 ): Promise<StartingPoint | undefined> {
   const snapshot = await snaps.newest();
   if (!snapshot) return undefined;
   const { index, term } = snapshot.metadata;
   try {
     const opened = await openWal(walDir, { index, term }, walOptions);
-    if (await isUsable(index, opened.hardState.commit)) return { snapshot, opened, baseIndex: index };
+    const isNewest = startingSnapshot(snapshot, opened.lastSnapshot, storageVersion) === snapshot;
+    if (isNewest && (await isUsable(index, opened.hardState.commit))) return { snapshot, opened, baseIndex: index };
     await opened.wal.close();
   } catch (error) {
     if (!(error instanceof WalError)) throw error;
@@ -67,11 +74,12 @@ async function openAtRecorded(
   { walDir, walOptions }: WalLocation,
   snaps: SnapStore,
   isUsable: (index: number, commit: number) => Promise<boolean>,
+  storageVersion: string | undefined,
 ): Promise<StartingPoint> {
   const { commit, snapshots } = await orBootstrapError(recordedSnapshots(walDir, walOptions));
   const usable: WalSnapshot[] = [];
   for (const snapshot of snapshots) if (await isUsable(snapshot.index, commit)) usable.push(snapshot);
-  const snapshot = await snaps.loadNewestAvailable(usable);
+  const snapshot = startingSnapshot(await snaps.loadNewestAvailable(usable), usable.at(-1), storageVersion);
   const { index, term } = snapshot?.metadata ?? { index: 0, term: 0 };
   const opened = await orBootstrapError(openWal(walDir, { index, term }, walOptions));
   for (const later of usable) {

@@ -2,6 +2,7 @@
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Entry, HardState, Snapshot } from "../../pb/raftpb.ts";
 import type { SnapStore, Wal } from "../../storage/index.ts";
+import { hasV2Store, v2StoreOfFile } from "../../storage/internal.ts";
 import type { Config } from "../../config/index.ts";
 
 export class MemberDisk {
@@ -32,7 +33,11 @@ export class MemberDisk {
    */
   async saveSnapshot(snapshot: Snapshot, hardState: HardState | undefined, entries: readonly Entry[]): Promise<void> {
     failpoint("raftBeforeSaveSnap");
-    await this.saveSnapshotFile(snapshot);
+    // A repair needs the members from this file, and so does etcd 3.6.
+    const data = hasV2Store(snapshot)
+      ? snapshot.data
+      : v2StoreOfFile(this.#snaps.databasePath(snapshot.metadata.index));
+    await this.saveSnapshotFile({ ...snapshot, data });
     // One write and one sync for all three. A hard state that only advances the commit index is durable only with
     // sync().
     await Promise.all([this.saveSnapshotRecord(snapshot), this.#wal.save(hardState, entries), this.#wal.sync()]);

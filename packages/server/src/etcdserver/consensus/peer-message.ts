@@ -143,7 +143,7 @@ function checkSnapshot({ term: leaderTerm, snapshot }: Message): void {
   if (isJoint || voters.length === 0 || new Set(ids).size < ids.length || !ids.every(isMemberId)) {
     throw new PeerMessageError("snapshot has an invalid configuration");
   }
-  const version = data && decodeOrRefuse("snapshot", () => decodeV2Store(data)).version;
+  const version = data?.length ? decodeOrRefuse("snapshot", () => decodeV2Store(data)).version : undefined;
   if (version !== undefined) checkVersionText(version);
 }
 

@@ -92,7 +92,7 @@ class StateFetch {
     this.#others = deps.others;
     this.#shortage = deps.shortage();
     cluster.setId(memberId, clusterId);
-    cluster.recover(snapshot?.data, undefined);
+    cluster.recover(snapshot?.data?.length ? snapshot.data : undefined, undefined);
     if (snapshot) storage.applySnapshot(snapshot);
     const commit = Math.max(opened.hardState.commit, snapshotIndex);
     storage.setHardState({ ...stateAt(snapshot, opened.hardState), commit });

@@ -25,7 +25,7 @@ import {
   type WalOptions,
   walExists,
 } from "../../storage/index.ts";
-import { type Markers, startFindingDamage, usedBytesOfLmdb } from "../../storage/internal.ts";
+import { type Markers, startFindingDamage, usedBytesOfLmdb, storageVersionIn } from "../../storage/internal.ts";
 import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
 import { membersOfLog } from "../bootstrap/members-of-log.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
@@ -78,7 +78,8 @@ async function isBehindLog(paths: DataDirPaths, snaps: SnapStore, baseIndex: num
 async function openLog({ paths, walOptions }: RepairDeps, snaps: SnapStore): Promise<StartingPoint | undefined> {
   const { backendFile, walDir } = paths;
   if (!(await walExists(walDir))) return undefined;
-  return openStartingPoint({ walDir, walOptions }, snaps, indexOfDatabase(backendFile) ?? 0);
+  const database = { index: indexOfDatabase(backendFile) ?? 0, storageVersion: storageVersionIn(paths.snapDir) };
+  return openStartingPoint({ walDir, walOptions }, snaps, database);
 }
 
 export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> {

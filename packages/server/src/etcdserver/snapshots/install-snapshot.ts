@@ -3,7 +3,7 @@
  * already durable, and its database has been received and checked.
  */
 import { failpoint } from "../../lib/failpoint.ts";
-import type { Cluster } from "../../membership/index.ts";
+import { type Cluster, storedV2Store } from "../../membership/index.ts";
 import type { Snapshot } from "../../pb/raftpb.ts";
 import { readConsistentIndex } from "../../storage/index.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
@@ -55,7 +55,7 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
     logger.info(`restored ${what}`);
   };
   restore("lease store", () => lessor.reload(backend));
-  restore("cluster configuration", () => cluster.recover(data, backend));
+  restore("cluster configuration", () => cluster.recover(data?.length ? data : storedV2Store(backend), backend));
   await deps.received.release(index + 1);
   failpoint("applyAfterOpenSnapshot");
   restore("alarm store", () => alarms.reload(backend));

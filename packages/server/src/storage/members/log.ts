@@ -10,13 +10,14 @@ import type { DataDirPaths } from "../data-dir/data-dir.ts";
 import { requestOf } from "../schema/requests.ts";
 import { isSnapFile, SnapStore } from "../snap/snap-store.ts";
 import { listSegments, selectSegments } from "../wal/names.ts";
-import { SEGMENT_BYTES } from "../wal/types.ts";
+import { SEGMENT_BYTES, type WalSnapshot } from "../wal/types.ts";
 import { skimWal, validSnapshots } from "../wal/open.ts";
+import { startingSnapshot, storageVersionIn } from "./without-v2-store.ts";
 
 export interface ClusterLog {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** The raft snapshot from which the member would start. */
+  /** The raft snapshot from which the member would start. Without data if only the database has the members. */
   readonly snapshot: Snapshot | undefined;
   /** All entries after the snapshot. Clients' requests of the v3 API have undefined data here, and empty entries have 0 bytes. */
   readonly entries: readonly Entry[];
@@ -39,20 +40,28 @@ export async function readClusterLog(
     .newest()
     .then((newest) => readFrom(newest, walDir, job))
     .catch(() => undefined);
+  const storageVersion = storageVersionIn(snapDir);
   if (
     log &&
+    startingSnapshot(log.snapshot, log.lastSnapshot, storageVersion) === log.snapshot &&
     (log.snapshot ? log.snapshot.metadata.index <= log.hardState.commit : !fs.readdirSync(snapDir).some(isSnapFile))
   )
     return log;
-  return readFrom(await snaps.loadNewestAvailable(await validSnapshots(walDir)), walDir, job);
+  const recorded = await validSnapshots(walDir);
+  const newestFile = await snaps.loadNewestAvailable(recorded);
+  return readFrom(startingSnapshot(newestFile, recorded.at(-1), storageVersion), walDir, job);
 }
 
-async function readFrom(snapshot: Snapshot | undefined, walDir: string, job: Job | undefined): Promise<ClusterLog> {
+async function readFrom(
+  snapshot: Snapshot | undefined,
+  walDir: string,
+  job: Job | undefined,
+): Promise<ClusterLog & { readonly lastSnapshot: WalSnapshot | undefined }> {
   const start = snapshot?.metadata ?? { index: 0, term: 0 };
   const totalBytes =
     SEGMENT_BYTES * selectSegments(await listSegments(systemFiles, walDir, silentLogger), start.index).length;
   let doneBytes = 0;
-  const { metadata, entries, hardState, end } = await skimWal(walDir, start, (entry) => {
+  const { metadata, entries, hardState, end, lastSnapshot } = await skimWal(walDir, start, (entry) => {
     doneBytes += entry.data?.length ?? 0;
     job?.progress("reading the log", doneBytes, totalBytes);
     return concernsCluster(entry);
@@ -64,6 +73,7 @@ async function readFrom(snapshot: Snapshot | undefined, walDir: string, job: Job
     snapshot,
     entries,
     hardState,
+    lastSnapshot,
     showsDiscarded: end.lastDiscardedAfter(start) !== undefined,
   };
 }

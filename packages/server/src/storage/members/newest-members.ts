@@ -33,7 +33,7 @@ export function newestMembers({ log = NO_LOG, snapshot, table }: MemberEvidence)
   const reaches = (start: Start, index: number): boolean => index <= start.index || log.isUnbroken(start.index, index);
   const starts: Start[] = [];
   if (log.isUnbroken(0, 1)) starts.push({ from: "first entry", index: 0 });
-  if (snapshot) starts.push({ from: snapshot, index: snapshot.metadata.index });
+  if (snapshot?.data?.length) starts.push({ from: snapshot, index: snapshot.metadata.index });
   const start = starts.find((each) => starts.every(({ index }) => reaches(each, index)));
   if (!start) return trueMembers({ from: "table", entries, table });
   if (!table || !listsMember(table, memberId) || reaches(start, table.index))

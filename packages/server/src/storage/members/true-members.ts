@@ -25,7 +25,10 @@ export interface Membership {
 /** Returns the members after the entries, without the changes that the cluster has refused. */
 export function trueMembers({ from, entries, table }: MemberSources): Membership {
   const { index, ...state } =
-    typeof from === "object" ? ofSnapshot(from) : ofTable(from === "table" ? table : undefined);
+    // Only the table has the members of a snapshot without data.
+    typeof from === "object" && from.data?.length
+      ? ofSnapshot(from)
+      : ofTable(from === "first entry" ? undefined : table);
   const { members } = state;
   for (const entry of entries) {
     if (entry.index <= index) continue;

@@ -15,8 +15,9 @@ import { LOST_AND_FOUND } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
+import { hasV2Store, startingSnapshot, storageVersionIn, v2StoreOfFile } from "../members/without-v2-store.ts";
 import { SnapStore } from "../snap/index.ts";
-import { createWal, readWal, validSnapshots, type WalContent, type WalStart } from "../wal/index.ts";
+import { createWal, readWal, validSnapshots, type WalContent, type WalSnapshot, type WalStart } from "../wal/index.ts";
 import { ListCursor, type Row } from "../pages/rows.ts";
 import { convert, warnSkippedBuckets } from "../convert/convert.ts";
 import { OfflineFatal } from "../convert/errors.ts";
@@ -149,16 +150,16 @@ function requireBackupSpace(options: BackupOptions, source: DataDirPaths): void 
   requireSpace(options.backupDir, needed, options);
 }
 
-async function copySnapFile(backup: Backup, recorded: readonly WalStart[]): Promise<WalStart> {
+async function copySnapFile(backup: Backup, recorded: readonly WalSnapshot[]): Promise<WalStart> {
   const { options, source, fresh, job, member } = backup;
   const quiet = quietOptions(options.logger, job);
-  const snapshot = await new SnapStore({ ...quiet, dir: source.snapDir, isReadOnly: true }).loadNewestAvailable(
-    recorded,
-  );
+  const snaps = new SnapStore({ ...quiet, dir: source.snapDir, isReadOnly: true });
+  const newestFile = await snaps.loadNewestAvailable(recorded);
+  const snapshot = startingSnapshot(newestFile, recorded.at(-1), storageVersionIn(source.snapDir));
   if (!snapshot) return { index: 0, term: 0 };
   const { index, term } = snapshot.metadata;
   const data = encodeV2Store({
-    ...decodeV2Store(snapshot.data ?? new Uint8Array(0)),
+    ...decodeV2Store(hasV2Store(snapshot) ? snapshot.data : v2StoreOfFile(databaseFile(source, backendKind(source)))),
     members: new Map([[member.id, member]]),
     removed: new Set(),
   });

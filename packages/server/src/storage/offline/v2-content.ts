@@ -3,6 +3,7 @@ import type { Logger } from "../../lib/log.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { decodeV2Store, hasV2UserData } from "../schema/index.ts";
 import { readClusterLog } from "../members/log.ts";
+import { hasV2Store } from "../members/without-v2-store.ts";
 import { isClientV2Request } from "../schema/requests.ts";
 import { WalError } from "../wal/index.ts";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
@@ -14,7 +15,7 @@ export async function findV2Content(options: MemberDirs & { readonly logger: Log
   try {
     const { snapshot, entries } = await readClusterLog({ snapDir, walDir });
     return {
-      isInStore: snapshot?.data !== undefined && hasV2UserData(decodeV2Store(snapshot.data)),
+      isInStore: hasV2Store(snapshot) && hasV2UserData(decodeV2Store(snapshot.data)),
       isInLog: entries.some(isClientV2Request),
     };
   } catch (error) {

@@ -33,7 +33,7 @@ export function v2KeysOf({
   entries,
 }: Pick<ClusterLog, "snapshot"> & { readonly entries: Iterable<Entry> }): V2Keys {
   const found: Expiries = new Map();
-  if (snapshot?.data) addNode(found, "", { Children: decodeV2Store(snapshot.data).foreign });
+  if (snapshot?.data?.length) addNode(found, "", { Children: decodeV2Store(snapshot.data).foreign });
   let hasWrites = false;
   let syncedMs = 0;
   for (const entry of entries) {

@@ -34,7 +34,7 @@ export interface Remains extends Disposable {
   readonly log: LogRemains;
   /** Copies of segments with committed entries that etcd has cut off the log, taking damage for a torn end. */
   readonly cutSegments: readonly string[];
-  /** The newest intact `.snap` file. */
+  /** The newest intact `.snap` file that has the members. */
   readonly snap: Snapshot | undefined;
   /** The highest index in the name of a `.snap` file. */
   readonly snapIndex: number;
@@ -130,8 +130,9 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Pro
   let snap: Snapshot | undefined;
   for (const file of snapNames.map(inSnapDir)) {
     snap = readSnap(file);
-    if (snap) break;
-    problems.push(`${file}: it is damaged`);
+    if (snap?.data?.length) break;
+    if (!snap) problems.push(`${file}: it is damaged`);
+    snap = undefined;
   }
   const indexes = snapNames.map((name) => Number.parseInt(/-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? "0", 16));
   const snapIndex = Math.max(0, ...indexes.filter(Number.isSafeInteger));
@@ -155,7 +156,7 @@ function readSnap(file: string): Snapshot | undefined {
   try {
     if (fs.statSync(file).size > SNAP_BYTES_MAX) return undefined;
     const snapshot = decodeSnapFile(fs.readFileSync(file));
-    decodeV2Store(snapshot.data ?? new Uint8Array(0));
+    if (snapshot.data?.length) decodeV2Store(snapshot.data);
     return snapshot;
   } catch {
     return undefined;

@@ -14,6 +14,8 @@ import { WalWriter } from "./writer.ts";
 
 export interface OpenedWal extends WalContent {
   readonly wal: Wal;
+  /** The last snapshot record, committed or not. @internal */
+  readonly lastSnapshot?: WalSnapshot | undefined;
 }
 
 /** Options for reading only. */
@@ -70,6 +72,7 @@ interface Scan extends WalContent {
   readonly crc: number;
   readonly offset: number;
   readonly end: LogEnd;
+  readonly lastSnapshot: WalSnapshot | undefined;
 }
 
 interface ScanOptions {
@@ -129,6 +132,7 @@ async function scan(
   };
   let metadata: Uint8Array | undefined;
   let hardState = HardState.create();
+  let lastSnapshot: WalSnapshot | undefined;
   let hasStart = isStartOptional;
   /** Term of the log's entry at `start.index`, if it has one. */
   let termAtStart: number | undefined;
@@ -192,6 +196,7 @@ async function scan(
       case RecordType.snapshot: {
         const snapshot = decodeRecord(Snapshot, record);
         end.addSnapshot(snapshot);
+        lastSnapshot = snapshot;
         if (snapshot.index !== start.index) break;
         if (snapshot.term !== start.term) throw new WalError("snapshotMismatch", "wal: snapshot mismatch");
         hasStart = true;
@@ -206,7 +211,7 @@ async function scan(
   }
   if (!hasStart) throw new WalError("snapshotNotFound", "wal: snapshot not found");
   const { crc, offset } = reader;
-  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, end };
+  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, end, lastSnapshot };
 }
 
 export async function withSegments<T>(
@@ -286,7 +291,7 @@ async function startWriting(
   }
   const { metadata, hardState, entries, offset, crc, end } = found;
   const wal = new WalWriter({ dir, metadata, hardState, segments, file, offset, crc, end }, options);
-  return { wal, metadata, hardState, entries };
+  return { wal, metadata, hardState, entries, lastSnapshot: found.lastSnapshot };
 }
 
 /** Reads what follows `start` without writing anything; treats a torn write as the end. For tools. */
@@ -302,7 +307,7 @@ export async function skimWal(
   dir: string,
   start: WalStart,
   isWanted: (entry: Entry) => boolean,
-): Promise<WalContent & { readonly end: LogEnd }> {
+): Promise<WalContent & Pick<Scan, "end" | "lastSnapshot">> {
   // At its start, etcd also reads the segments before the snapshot.
   const segments = await listSegments(systemFiles, dir, silentLogger);
   const keep = (entry: Entry): Entry => ({

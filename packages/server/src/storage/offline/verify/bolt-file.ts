@@ -42,7 +42,8 @@ export function verifyBoltFile(
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
         const problem = checkRow(bucket, rows.key, rows.value, facts);
         if (problem === undefined) continue;
-        report.lost(`${describeRow(bucket, rows.key, rows.value)}: ${problem}`, `this row is ${LOST}`);
+        const text = `${describeRow(bucket, rows.key, rows.value)}: ${problem}`;
+        if (!report.doubts(text)) report.lost(text, `this row is ${LOST}`);
       }
     }
     verifyFacts(facts, report);

@@ -9,6 +9,7 @@ import { type DataDirPaths, pathsToRead, IMPORTED_DATABASE } from "../../data-di
 import { refuseIfInUse } from "../../data-dir/lock.ts";
 import { memberTableOfFile } from "../../members/read.ts";
 import { trueMembers } from "../../members/true-members.ts";
+import { storageVersionOfFile } from "../../members/without-v2-store.ts";
 import { findCutSegments } from "../../remains/log.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { hasRightHash } from "../database-file.ts";
@@ -23,7 +24,7 @@ import {
   type MemberDirs,
   newerUnusedDatabase,
 } from "../../convert/member-dir.ts";
-import { V3_5, versionIn, versionText } from "../version/version.ts";
+import { unknownVersionIn, V3_5, versionIn, versionText } from "../version/version.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";
@@ -138,7 +139,7 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
   const { kind, hasHash } = identifyDatabase(file);
   const { size } = fs.statSync(file);
   const { progress } = jobOf(options);
-  const report = new Report();
+  const report = new Report(unknownVersionIn(storageVersionOfFile(file)));
   const onFile = withAdvice(report.on(file), "lost: use another snapshot");
   if (!hasHash) onFile.note("the file has no sha256", "`snapshot restore` needs --skip-hash-check");
   else if (!hasRightHash(file)) onFile.lost("the sha256 does not match the content", `the changed data is ${LOST}`);
@@ -156,10 +157,11 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const database = databaseFile(paths, backend ?? "lmdb");
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
   await refuseIfInUse(paths);
-  const report = new Report();
+  const storageVersion = storageVersionOfFile(database);
+  const report = new Report(unknownVersionIn(storageVersion));
   const table = memberTableOfFile(database);
   const log = await verifyLog(paths.walDir, report, table?.index);
-  const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
+  const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, storageVersion, report) : undefined;
   const sources = { from: snap?.snapshot ?? "first entry", table } as const;
   const { members } = trueMembers({ ...sources, entries: log?.confEntries ?? [] });
   const hasOtherVoters = [...members.values()].some(({ id, isLearner }) => !isLearner && id !== log?.memberId);
@@ -177,7 +179,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
         : verifyBoltFile(database, onDatabase, onProgress);
   const index = content?.facts.consistentIndex ?? 0;
   const newer = backend && newerUnusedDatabase(paths, backend);
-  if (content && log && log.entries > 0 && index > log.lastIndex) {
+  if (content && log && !log.isInDoubt && log.entries > 0 && index > log.lastIndex) {
     report
       .on(database)
       .lost(
@@ -214,6 +216,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     const expected = trueMembers({ ...sources, entries }).members;
     const { memberIds } = content.facts;
     const add = (problem: string) =>
+      onDatabase.doubts(problem) ||
       onDatabase.repairable(
         problem,
         backend === "lmdb"
@@ -230,7 +233,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     }
   }
   if (backend === "bbolt" && snap && log?.end.lastDiscardedAfter(snap) !== undefined) {
-    const version = versionText(versionIn(table?.storageVersion) ?? V3_5);
+    const version = versionText(versionIn(storageVersion) ?? V3_5);
     const problem = `etcd would apply discarded entries after the snapshot at index ${snap.index}`;
     report
       .on(paths.walDir)

@@ -72,7 +72,12 @@ export function findLmdbDamage(file: string): LmdbDamage | undefined {
   try {
     using lmdb = new LmdbFile(file);
     requireKnownFormat(file, lmdb);
-    const check = new LmdbCheck(file, lmdb, { note: () => {}, repairable: stop, lost: stop }, () => {});
+    const check = new LmdbCheck(
+      file,
+      lmdb,
+      { note: () => {}, doubts: () => false, repairable: stop, lost: stop },
+      () => {},
+    );
     check.metas();
     check.sums((table, cursor) => {
       const extent = isBucket(table) ? "rows" : "index";
@@ -272,8 +277,9 @@ class LmdbCheck {
     if (this.hash !== undefined) this.hash = crc32c(value, crc32c(key, this.hash));
     const name = table === "authUsers" || table === "authRoles" ? nameOfRow(table, key, value) : key;
     const problem = checkRow(table, asBuffer(name), value, this.facts);
-    if (problem !== undefined)
-      this.#report.lost(`${describeRow(table, key, value)}: ${problem}`, `this row is ${LOST}`);
+    if (problem === undefined) return;
+    const text = `${describeRow(table, key, value)}: ${problem}`;
+    if (!this.#report.doubts(text)) this.#report.lost(text, `this row is ${LOST}`);
   }
 
   /** Rebuilds the index tables from `key` and compares them with the stored ones. */

@@ -15,6 +15,7 @@ import {
 } from "../../../pb/raftpb.ts";
 import { type Record, Snapshot as WalSnapshot } from "../../../pb/walpb.ts";
 import { type OpenFile, systemFiles } from "../../file-system.ts";
+import { hasV2Store, startingSnapshot } from "../../members/without-v2-store.ts";
 import { decodeConfChangeContext, decodeV2Store, type V2Content } from "../../schema/index.ts";
 import { decodeSnapFile, snapFileName } from "../../snap/index.ts";
 import { isSnapFile } from "../../snap/snap-store.ts";
@@ -35,13 +36,15 @@ class State {
   hardState = HardState.create();
   entries = 0;
   crc = 0;
-  snapshots: { readonly index: number; readonly term: number }[] = [];
+  snapshots: WalSnapshot[] = [];
   /** Membership changes, in order. */
   confEntries: Entry[] = [];
   appliedIndex = 0;
   /** The last entries up to `appliedIndex`. */
   lastApplied: Entry[] = [];
   end = new LogEnd();
+  /** Whether the reading has stopped at a record that may be right in a later version. */
+  isInDoubt = false;
   /** Discarded entries that etcd has read after a snapshot, and continued. */
   revived: { readonly first: number; readonly last: number }[] = [];
 }
@@ -138,7 +141,9 @@ async function verifySegment(
       if (record === undefined) break;
       const problem = checkRecord(record, count, state, position.isFirst);
       if (problem !== undefined) {
-        report.lost(`the record at byte ${at}: ${problem}`, CONSEQUENCE_CORRUPT);
+        const text = `the record at byte ${at}: ${problem}`;
+        state.isInDoubt = report.doubts(text);
+        if (!state.isInDoubt) report.lost(text, CONSEQUENCE_CORRUPT);
         return false;
       }
       if (reader.offset % 8 !== 0) {
@@ -328,12 +333,24 @@ export interface SnapContent {
   readonly term: number;
   readonly voters: readonly bigint[];
   readonly learners: readonly bigint[];
-  readonly store: V2Content;
+  /** Undefined if only the database has the members. */
+  readonly store: V2Content | undefined;
   readonly snapshot: Snapshot;
 }
 
-/** Returns the newest snapshot that the log confirms. */
-export function verifySnaps(snapDir: string, log: LogContent | undefined, report: Report): SnapContent | undefined {
+function contentOf(snapshot: Snapshot): SnapContent {
+  const { index, term, confState } = snapshot.metadata;
+  const store = hasV2Store(snapshot) ? decodeV2Store(snapshot.data) : undefined;
+  return { index, term, voters: confState.voters, learners: confState.learners, store, snapshot };
+}
+
+/** Returns the snapshot from which the member starts. */
+export function verifySnaps(
+  snapDir: string,
+  log: LogContent | undefined,
+  storageVersion: string | undefined,
+  report: Report,
+): SnapContent | undefined {
   const known = new Set((log?.snapshots ?? []).map(snapFileName));
   let newest: SnapContent | undefined;
   const damaged: { readonly file: string; readonly problem: string }[] = [];
@@ -342,36 +359,43 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
     const file = path.join(snapDir, name);
     try {
       const snapshot = decodeSnapFile(fs.readFileSync(file));
-      const { index, term, confState } = snapshot.metadata;
+      const { index, term } = snapshot.metadata;
       if (snapFileName({ index, term }) !== name)
         throw new Error(`the file name does not match term ${term}, index ${index}`);
-      const store = decodeV2Store(snapshot.data ?? new Uint8Array(0));
+      const content = contentOf(snapshot);
       if (log && !known.has(name)) {
         report.on(file).note("the log does not record this snapshot", "the server ignores it");
         continue;
       }
-      newest = { index, term, voters: confState.voters, learners: confState.learners, store, snapshot };
+      newest = content;
     } catch (error) {
       damaged.push({ file, problem: (error as Error).message });
     }
   }
+  const start = startingSnapshot(newest?.snapshot, log?.snapshots.at(-1), storageVersion);
+  if (start && start !== newest?.snapshot) newest = contentOf(start);
   const isReplaceable = newest !== undefined || log?.firstIndex === 1;
   for (const { file, problem } of damaged) {
     const onFile = report.on(file);
+    if (onFile.doubts(problem)) continue;
     if (isReplaceable)
       onFile.repairable(problem, "the next start skips it, and uses another snapshot or the complete log");
     else onFile.lost(problem, `there is no other snapshot, and ${NO_MEMBERSHIP}`);
   }
   if (newest) verifyMembershipOf(newest, report.on(path.join(snapDir, snapFileName(newest))));
   else if (log && damaged.length === 0 && log.firstIndex > 1) {
-    report.on(snapDir).lost("there is no snapshot", NO_MEMBERSHIP);
+    const onDir = report.on(snapDir);
+    const problem = "there is no snapshot";
+    if (!onDir.doubts(problem)) onDir.lost(problem, NO_MEMBERSHIP);
   }
   return newest;
 }
 
 function verifyMembershipOf(snap: SnapContent, report: FileReport): void {
+  if (!snap.store) return;
   const members = new Set(snap.store.members.keys());
-  const add = (problem: string) => report.repairable(problem, "the next snapshot corrects this");
+  const add = (problem: string) =>
+    report.doubts(problem) || report.repairable(problem, "the next snapshot corrects this");
   for (const id of [...snap.voters, ...snap.learners]) {
     if (!members.delete(id)) add(`member ${hexId(id)} is in the Raft configuration but not in the member list`);
   }

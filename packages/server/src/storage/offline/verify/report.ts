@@ -41,7 +41,11 @@ export const LOST_UNTIL_SALVAGE = "lost in this file: `etcdutl salvage` rebuilds
 const FINDINGS_PER_FILE_MAX = 50;
 
 /** Adds findings about one file or directory. */
-export type FileReport = Readonly<Record<Severity, (problem: string, consequence: string, kind?: FindingKind) => void>>;
+export interface FileReport
+  extends Readonly<Record<Severity, (problem: string, consequence: string, kind?: FindingKind) => void>> {
+  /** Adds a doubt and returns true if the files have an unknown version, in which this content may be right. */
+  readonly doubts: (problem: string) => boolean;
+}
 
 /** Returns a report that gives other advice in place of {@link LOST}. */
 export const withAdvice = (report: FileReport, advice: string, kind?: FindingKind): FileReport => ({
@@ -54,11 +58,23 @@ export class Report {
   /** Number of findings per file that are not in `findings`. */
   readonly omitted = new Map<string, number>();
   verdict: Verdict = "clean";
+  readonly #unknownVersion: string | undefined;
+
+  /** @param unknownVersion the storage version, if it is newer than this release knows */
+  constructor(unknownVersion?: string) {
+    this.#unknownVersion = unknownVersion;
+  }
 
   on(path: string): FileReport {
     const adder = (severity: Severity) => (problem: string, consequence: string, kind?: FindingKind) =>
       this.#add({ severity, path, problem, consequence, ...(kind && { kind }) });
-    return { note: adder("note"), repairable: adder("repairable"), lost: adder("lost") };
+    const doubts = (problem: string): boolean => {
+      if (this.#unknownVersion === undefined) return false;
+      const reason = `the storage version ${this.#unknownVersion} is newer than this release knows`;
+      adder("note")(problem, `${reason}, so it is unknown whether this is right: check with a later release`);
+      return true;
+    };
+    return { note: adder("note"), repairable: adder("repairable"), lost: adder("lost"), doubts };
   }
 
   #add(added: Finding): void {

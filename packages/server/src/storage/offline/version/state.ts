@@ -7,6 +7,7 @@ import { damageAsError, openStore, type Store } from "../../convert/store.ts";
 import type { ClusterLog } from "../../members/log.ts";
 import { type MemberTable, readMemberTable } from "../../members/table.ts";
 import { type Membership, trueMembers } from "../../members/true-members.ts";
+import { hasV2Store } from "../../members/without-v2-store.ts";
 import { decodeV2Store, emptyV2Content, type V2Content } from "../../schema/index.ts";
 import { clusterKeys, downgradeFromJson, metaKeys } from "../../schema/meta.ts";
 import { clusterChangeOf, requestOf } from "../../schema/requests.ts";
@@ -58,7 +59,7 @@ function storageVersionOf(store: Store): Version {
 
 export interface MemberState extends DatabaseState {
   readonly log: ClusterLog;
-  /** The content of the raft snapshot. */
+  /** The content of the raft snapshot; empty if it has no data. */
   readonly store: V2Content;
   /** The last entry that a new raft snapshot would cover. Undefined if the log lacks the database's entry. */
   readonly at: Pick<Entry, "index" | "term"> | undefined;
@@ -74,7 +75,7 @@ export interface MemberState extends DatabaseState {
 export function memberStateOf(database: DatabaseState, log: ClusterLog, isRunning: boolean): MemberState {
   const { table } = database;
   const { snapshot, entries } = log;
-  const store = snapshot?.data ? decodeV2Store(snapshot.data) : emptyV2Content();
+  const store = hasV2Store(snapshot) ? decodeV2Store(snapshot.data) : emptyV2Content();
   const sources = { from: snapshot ?? "first entry", table } as const;
   const applied = trueMembers({ ...sources, entries: entries.filter(({ index }) => index <= table.index) });
   const latest = trueMembers({ ...sources, entries });
@@ -87,6 +88,8 @@ export function memberStateOf(database: DatabaseState, log: ClusterLog, isRunnin
   for (const entry of entries) {
     if (at?.index === entry.index - 1 && entry.index <= committedIndex && needsNoServer(entry)) at = entry;
   }
+  // The snapshot of a restore has term 1.
+  const hasHadLeader = !hasV2Store(snapshot) && (snapshot?.metadata.term ?? 0) > 1;
   const lastIndex = at?.index ?? table.index;
   return {
     ...database,
@@ -95,7 +98,7 @@ export function memberStateOf(database: DatabaseState, log: ClusterLog, isRunnin
     at,
     membership: trueMembers({ ...sources, entries: entries.filter(({ index }) => index <= lastIndex) }),
     pending: isRunning ? [] : entries.filter(({ index }) => index > lastIndex),
-    hasPeers: others.length > 0 && (entries.length > 0 || store.version !== undefined),
+    hasPeers: others.length > 0 && (entries.length > 0 || store.version !== undefined || hasHadLeader),
     v2: v2KeysOf(log),
   };
 }

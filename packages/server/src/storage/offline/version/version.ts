@@ -1,5 +1,5 @@
 /** Minor versions of etcd, and the changes of the storage version that etcd's own tool allows. */
-import { releaseNamed } from "../../../lib/releases.ts";
+import { NEWEST_RELEASE, releaseNamed } from "../../../lib/releases.ts";
 import type { Entry } from "../../../pb/raftpb.ts";
 import { OfflineError } from "../../convert/errors.ts";
 import { requestOf } from "../../schema/requests.ts";
@@ -22,6 +22,13 @@ export const isAbove = (a: Version | undefined, b: Version): boolean => a !== un
 export function versionIn(text: string | undefined): Version | undefined {
   const match = /^(\d+)\.(\d+)/.exec(text ?? "");
   return match ? { major: Number(match[1]), minor: Number(match[2]) } : undefined;
+}
+
+/** Returns the storage version as `3.8` if it is newer than this release knows. */
+export function unknownVersionIn(text: string | undefined): string | undefined {
+  const version = versionIn(text);
+  const newest = versionIn(NEWEST_RELEASE.name);
+  return version && newest && isAbove(version, newest) ? versionText(version) : undefined;
 }
 
 /** Parses the flag's value, with etcd's error texts. */

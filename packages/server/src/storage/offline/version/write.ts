@@ -11,6 +11,7 @@ import type { Job } from "../../convert/job.ts";
 import type { BackendKind } from "../../convert/member-dir.ts";
 import type { DataDirPaths } from "../../data-dir/data-dir.ts";
 import type { ClusterLog } from "../../members/log.ts";
+import { hasV2Store } from "../../members/without-v2-store.ts";
 import { compareIds, encodeV2Store, memberToJson } from "../../schema/index.ts";
 import { clusterKeys, metaKeys } from "../../schema/meta.ts";
 import { SnapStore } from "../../snap/index.ts";
@@ -78,7 +79,8 @@ function snapshotOf(
   const learners = ids.filter((id) => membership.members.get(id)?.isLearner);
   const confState = ConfState.create({ voters: ids.filter((id) => !learners.includes(id)), learners });
   // The raft snapshot of a restored member has no version, so that the new cluster decides its own.
-  const version = at.index === log.snapshot?.metadata.index ? versionIn(store.version) : clusterVersion;
+  const isSame = hasV2Store(log.snapshot) && at.index === log.snapshot.metadata.index;
+  const version = isSame ? versionIn(store.version) : clusterVersion;
   const keepsV2Keys = !isAbove(target, V3_5) && !dropsV2Keys && !v2.hasWrites;
   const data = encodeV2Store({
     ...membership,
