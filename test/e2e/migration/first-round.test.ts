@@ -16,8 +16,13 @@ async function expectNoObstacleAfterCatchUp(cluster: StockCluster): Promise<void
     await followAdvice((await runInstalled("etcdutl", check)).stderr, { only: /migrate/ });
   }
   for (const name of ["a", "b"]) await cluster.launch(name, "3.5", ...SHORT_LOG);
-  for (let i = 0; i < 20; i++) await cluster.call("kv/put", { key: btoa("k"), value: btoa("v") });
-  await cluster.first.untilSnapshot();
+  for (let i = 0; i < 30; i++) await cluster.call("kv/put", { key: btoa("k"), value: btoa("v") });
+  // After a restart, a member has no entries before its raft snapshot.
+  for (const name of ["a", "b"]) {
+    await cluster.members.get(name)?.untilSnapshot();
+    await cluster.members.get(name)?.stop();
+    await cluster.launch(name, "3.5");
+  }
   expect(await migrate(cluster, "c")).toMatchObject({ code: 0, err: expect.not.stringContaining("obstacle") });
   const late = await cluster.launch("c", BINS["3.6"] ? "3.6" : "3.5");
   await until("the snapshot arrives", () => !late.isRunning || late.log.includes("applied snapshot"));

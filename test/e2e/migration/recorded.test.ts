@@ -90,7 +90,8 @@ describe.each(Object.entries(HISTORIES))("%s", (history, { target, obstacles, fl
       await using cluster = StockCluster.recorded(history);
       for (const name of cluster.names) expect(await migrate(cluster.at(name), ...consent)).toMatchObject({ code: 0 });
       await cluster.start(target);
-      await cluster.untilVersion(target);
+      // The cluster keeps its version until all members have started.
+      if (!learner) await cluster.untilVersion(target);
       expect((await cluster.call("kv/range", { key: btoa("last") })).kvs).toMatchObject([{ value: btoa("write") }]);
       const { members }: { members: { peerURLs: string[]; isLearner?: boolean }[] } =
         await cluster.call("cluster/member/list");
