@@ -28,8 +28,8 @@ export const steps = [
 /** A member does not tell its data directory. */
 export const DATA_DIR = "/var/lib/etcd";
 /** Prints the command for each machine, and changes nothing. */
-export const restoreDryRun = (snapshot: string): string =>
-  `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --dry-run`;
+export const restoreCommands = (snapshot: string): string =>
+  `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --print-commands`;
 
 export interface Finding {
   readonly step: (typeof steps)[number];

@@ -1,7 +1,7 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
-import { DATA_DIR, type Finding, formatMs, restoreDryRun } from "../finding.ts";
+import { DATA_DIR, type Finding, formatMs, restoreCommands } from "../finding.ts";
 import { answers, type Examination, increase, isLeader, isUnlisted, type Outage } from "../measurements.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
 
@@ -81,7 +81,7 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
           cause: "twin",
           text,
           source: "Status and member list",
-          next: restoreDryRun("RIGHT.db --initial-cluster NAME=PEER_URL,..."),
+          next: restoreCommands("RIGHT.db --initial-cluster NAME=PEER_URL,..."),
         },
       ];
     }

@@ -1,7 +1,7 @@
 // Finds the mistakes of a restore: a machine that was forgotten, and commands that come from different outputs.
 import { hexId } from "@etcd-ts/cli";
 import { computeClusterId } from "@etcd-ts/formats/cluster-id";
-import { type Finding, restoreDryRun } from "../finding.ts";
+import { type Finding, restoreCommands } from "../finding.ts";
 import { type Examination, isLeader, type MemberMeasurements } from "../measurements.ts";
 
 const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
@@ -30,7 +30,7 @@ export function checkRestore({ members }: Examination): readonly Finding[] {
       `${names} run, but have no quorum. If other members are down, start them. ` +
       "If you have just restored these, compare the cluster IDs that the restores have printed: commands from different outputs " +
       "make different clusters. Then stop all members, and take all commands from one new output";
-    const next = { next: restoreDryRun("SNAPSHOT"), nextOn: "one machine, if the IDs differ" };
+    const next = { next: restoreCommands("SNAPSHOT"), nextOn: "one machine, if the IDs differ" };
     return [{ step: "quorum", severity: "problem", text, source: "a request to each endpoint", ...next }];
   }
   if (!members.some(isLeader) || !hasFirstMembers(members)) return [];
