@@ -46,6 +46,7 @@ function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], read
     versions: { report: () => ({ etcdserver: "3.5.36", etcdcluster: "3.5.0" }) },
     authRevision: () => 1,
     damage: { text: damage },
+    disks: { database: { freeBytes: 1, reserveBytes: 0 }, wal: { freeBytes: 1, reserveBytes: 0 } },
     alarms: () => alarms.map((alarm) => ({ memberId: 1n, alarm })),
     reads: {
       linearizable: async () => {
