@@ -27,6 +27,8 @@ import {
   validSnapshots,
   type Wal,
 } from "./storage/index.ts";
+import { restoreSnapshot } from "./storage/offline/index.ts";
+import { openInline, plain, restoreOptions, writeSnapshotFile } from "./storage/testing/small-members.ts";
 
 const storageOptions = { clock: systemClock, logger: silentLogger };
 
@@ -247,6 +249,29 @@ it("a member whose log ends before the backend's index starts only with --force-
   const again = await start(dataDir);
   expect(await keysOf(again.server)).toEqual(["early", "late0", "late1", "new"]);
   expect((await again.server.members.list({ linearizable: true }, {})).members).toHaveLength(1);
+});
+
+it("a member killed after creating its database, and before its log, starts as a new one", async () => {
+  const dataDir = temporaryDir();
+  const { snapDir, backendFile } = dataDirPaths(dataDir);
+  fs.mkdirSync(snapDir, { recursive: true, mode: 0o700 });
+  await (await openInline(backendFile)).close();
+  const { server } = await start(dataDir);
+  await put(server, "k");
+  expect(await keysOf(server)).toEqual(["k"]);
+});
+
+it("a member killed while converting etcd's database converts it again", async () => {
+  const folder = temporaryDir();
+  const member = { name: "default", initialCluster: "default=http://127.0.0.1:1" };
+  const options = restoreOptions(folder, { ...member, backend: "bbolt" });
+  await writeSnapshotFile(options.snapshotPath);
+  await restoreSnapshot({ ...options, files: plain() });
+  const unfinished = `${dataDirPaths(options.dataDir).backendFile}.tmp.load`;
+  fs.writeFileSync(unfinished, Buffer.alloc(100_000, 1));
+  const { server } = await start(options.dataDir);
+  expect(await keysOf(server)).toEqual(["k0", "k1", "k2", "k3", "k4", "k5", "k6"]);
+  expect(fs.existsSync(unfinished)).toBe(false);
 });
 
 it("a member killed while saving its first entries starts as a new one", async () => {

@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterEach, expect, it } from "vitest";
+import { importBolt } from "../convert/import.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { durabilityProblems } from "../testing/durability.ts";
 import type { FaultyFiles } from "../testing/faulty-files.ts";
@@ -40,6 +41,8 @@ const COMMANDS: Record<string, (member: RestoreOptions & { files: FaultyFiles })
   "migrate --target-version": (member) =>
     migrateVersion({ ...member, force: false, target: parseTargetVersion("3.6") }),
   save: (member) => saveSnapshot({ ...member, snapshotPath: `${member.dataDir}.db` }),
+  "the import of etcd's database at a start": ({ snapshotPath, dataDir, files }) =>
+    importBolt({ boltPath: snapshotPath, backendPath: `${dataDir}.lmdb` }, files),
   backup: (member) => backupDataDir({ ...member, backupDir: `${member.dataDir}-copy`, backupWalDir: "", withV3: true }),
 };
 
