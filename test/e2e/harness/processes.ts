@@ -266,7 +266,9 @@ export class Member implements AsyncDisposable {
   }
 
   async ready(limitMs = WAIT_LIMIT_MS): Promise<void> {
-    await until(`server on ${this.endpoint} is healthy`, () => !this.isRunning || this.isHealthy(), limitMs);
+    await until(`server on ${this.endpoint} is healthy`, () => !this.isRunning || this.isHealthy(), limitMs).catch(
+      ({ message }: Error) => Promise.reject(new Error(`${message}:\n${this.log.slice(-3000)}`)),
+    );
     if (!this.isRunning) throw new Error(`the server ended early:\n${this.log.slice(-3000)}`);
   }
 
