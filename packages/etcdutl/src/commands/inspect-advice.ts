@@ -1,7 +1,7 @@
 // Says how a cluster can continue from the directories that `inspect` has compared.
 import { shellCommand } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { isKeptFolder } from "@etcd-ts/server/tools";
+import { isMemberFolder } from "@etcd-ts/server/tools";
 import { hex } from "../print.ts";
 import { restoreCommandLine } from "../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
@@ -66,8 +66,8 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
 export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected): NextStep {
   const [newest] = copies;
   const longest = isUsable(newest) ? longestLogOf(newest, copies.filter(isUsable)) : undefined;
-  // No member can be started on a folder that a restore has kept.
-  const isKept = (inspected.quorum ?? [longest ?? newest]).some((copy) => copy && isKeptFolder(copy.dataDir));
+  // No member can be started on a folder that a restore has kept, whatever its name is now.
+  const isKept = (inspected.quorum ?? [longest ?? newest]).some((copy) => copy && isMemberFolder(copy.dataDir));
   const quorum = isKept ? undefined : inspected.quorum;
   const [ahead] = copies
     .filter(({ problem }) => problem !== undefined && problem !== "other cluster")
@@ -95,7 +95,8 @@ export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected)
     };
   }
   const situation = isKept
-    ? `A restore has set this data of cluster ${idText(clusterId)} aside. Another machine's folder may be newer, so name all of them.`
+    ? `This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's folder may be newer, so name all of them.\n` +
+      "If the members have not run since, put each folder back as `member`, and run inspect on the data directories."
     : `The usable directories are not a quorum ${ofCluster}.\nIf enough other members can be started, start them instead: nothing is lost then.`;
   const choice =
     longest === newest
@@ -103,7 +104,7 @@ export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected)
       : `directory ${copies.indexOf(longest) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
     text:
-      `${situation}\n${isKept ? "To go back, continue" : "Otherwise, recover the cluster"} from ${choice}.\n` +
+      `${situation}\nOtherwise, recover the cluster from ${choice}.\n` +
       "Write a snapshot of it. The report prints the command that restores it:",
     commands: salvageOf(longest),
   };

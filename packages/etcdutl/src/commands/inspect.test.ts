@@ -126,3 +126,12 @@ it("inspect exits with 20 if no directory is usable", async () => {
     err: expect.stringMatching(/^Error: open .*no such file/),
   });
 }, 120_000);
+
+it("inspect never starts etcd on a member's own folder, in which it would found an empty cluster", async () => {
+  const folder = await cluster();
+  const commands = async (...dirs: string[]) =>
+    JSON.parse((await run(["inspect", ...dirs.map((dir) => path.join(folder, dir)), "-w", "json"])).out).next.commands;
+  expect(await commands("a/member", "b/member")).toEqual(await commands("a", "b"));
+  for (const name of "ab") fs.renameSync(path.join(folder, name, "member"), path.join(folder, `old-${name}`));
+  expect(await commands("old-a", "old-b")).toEqual([expect.stringMatching(/^etcdutl salvage .*old-a/)]);
+}, 120_000);

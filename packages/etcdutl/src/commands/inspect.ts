@@ -1,7 +1,8 @@
+import path from "node:path";
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, verifyDataDir } from "@etcd-ts/server/storage";
-import { inspectWith } from "@etcd-ts/server/tools";
+import { inspectWith, isMemberFolder } from "@etcd-ts/server/tools";
 import { command } from "../context.ts";
 import { LOST } from "../exit.ts";
 import { hex, printJson, requireFormat } from "../print.ts";
@@ -10,6 +11,10 @@ import { withoutSuspicion } from "../verify-losses.ts";
 import { dirFlags, entries, idText, isUsable, nextStep } from "./inspect-advice.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
+
+/** The advice starts etcd on a directory, and that must not be the folder `member` itself. */
+const dataDirOf = (dir: string): string =>
+  path.basename(path.resolve(dir)) === "member" && isMemberFolder(dir) ? path.join(dir, "..") : dir;
 
 export const inspect = () =>
   command("inspect", "<data dir>...")
@@ -40,7 +45,7 @@ export const inspect = () =>
       requireFormat(context);
       const inspected = await withProgress(io, (onProgress) =>
         inspectWith(
-          dirs.map((dataDir, i) => ({ dataDir, walDir: walDirs[i] ?? "" })),
+          dirs.map((dir, i) => ({ dataDir: dataDirOf(dir), walDir: walDirs[i] ?? "" })),
           async (dir) =>
             withoutSuspicion(
               await verifyDataDir({ ...dir, onProgress }),

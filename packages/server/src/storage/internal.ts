@@ -1,5 +1,5 @@
 /** What only the server uses. `index.ts` is a public entry of the package, whose exports must stay for ever. */
-export { DEFRAG_STAMP, isKeptFolder, KEPT_PREFIX, refuseKeptFolder } from "./data-dir/data-dir.ts";
+export { DEFRAG_STAMP, isKeptFolder, isMemberFolder, KEPT_PREFIX, refuseKeptFolder } from "./data-dir/data-dir.ts";
 export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from "./data-dir/marker.ts";
 export { usedBytesOfLmdb } from "./offline/space.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";

@@ -6,6 +6,7 @@ export {
   membersOfFiles,
   inspectWith,
   isKeptFolder,
+  isMemberFolder,
   KEPT_PREFIX,
   refuseKeptFolder,
   REBUILD_FROM_LOG,

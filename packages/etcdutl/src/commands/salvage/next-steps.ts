@@ -141,7 +141,10 @@ function restoreStep(found: Salvaged, run: Run, { cluster, isForAll, ...choice }
   const unknown = ["DATA_DIR", "WAL_DIR", "NAME=PEER_URL"].filter((word) => [dataDir, walDir, cluster].includes(word));
   const sentences = [...choice.sentences];
   if (unknown.length > 0) sentences.push(`Put in the member's own ${unknown.join(" and ")}`);
-  else sentences.push("If the source is a copy, put in the --data-dir of etcd");
+  else {
+    const identity = cluster && !isForAll ? ", and on another machine its own NAME=PEER_URL" : "";
+    sentences.push(`If the source is a copy, put in the --data-dir of etcd${identity}`);
+  }
   if (isInPlace(found) && walDir && !run.walDir)
     sentences.push("If etcd runs with another --wal-dir, first salvage again with that flag");
   return { text: `${sentences.join(". ")}:`, commands: [restoreCommandLine(run.output ?? SALVAGED_FILE, flags)] };

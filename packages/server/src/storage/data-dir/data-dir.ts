@@ -29,9 +29,12 @@ export function dataDirPaths(dataDir: string, walDir?: string | undefined): Data
 
 /** Like {@link dataDirPaths}, for commands that only read. `dir` may also be a member's own folder, under any name. */
 export function pathsToRead(dir: string, walDir?: string | undefined): DataDirPaths {
-  const has = (name: string): boolean => existsSync(path.join(dir, name));
-  return !has("member") && has("snap") ? pathsOf(dir, dir, walDir) : dataDirPaths(dir, walDir);
+  return isMemberFolder(dir) ? pathsOf(dir, dir, walDir) : dataDirPaths(dir, walDir);
 }
+
+/** Returns whether a folder has a member's files directly. etcd would start an empty member in it. */
+export const isMemberFolder = (dir: string): boolean =>
+  !existsSync(path.join(dir, "member")) && existsSync(path.join(dir, "snap"));
 
 /** Begins the name under which a restore in place keeps the old member. A date follows. */
 export const KEPT_PREFIX = "member.replaced-";

@@ -312,3 +312,12 @@ test("members that all run without serving get one finding, and a lone one the w
   const lone = found(examined({ a: { outage }, b: { outage: down }, c: { outage: down } })).join();
   expect([lone.includes("`etcdutl inspect "), lone.includes("restore")]).toEqual([true, false]);
 });
+
+test("members without a quorum get no restore command, and one beside a leader is told of a partial restore", () => {
+  const outage = { step: "time-out", silence: "not serving", problem: "silent", advice: "start the others" } as const;
+  const findings = checks.flatMap((check) => check(examined({ a: { outage }, b: { outage }, c: { outage } })));
+  expect(findings).toMatchObject([
+    { next: "journalctl -u etcd -n 50", text: expect.stringContaining("etcdutl inspect") },
+  ]);
+  expect(found(examined({ c: { outage } }))).toEqual([expect.stringContaining("still serve the old data")]);
+});

@@ -106,9 +106,13 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
       const next = `etcdctl member list  # does this machine reach ${terminalText(endpoint)}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
-    const mayLackQuorum = outage.silence === "not serving" && !members.some(answers);
-    const ifLost = mayLackQuorum ? `. If they are lost for good, stop this one, and run \`${INSPECT}\`` : "";
-    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}${ifLost}`;
+    const otherwise = !members.some(answers)
+      ? `. If they are lost for good, stop this one, and run \`${INSPECT}\``
+      : members.some(isLeader)
+        ? ". The others have a quorum. If only this machine was restored, they still serve the old data: stop them, and run their commands"
+        : "";
+    const further = outage.silence === "not serving" ? otherwise : "";
+    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}${further}`;
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage, name, endpoint) }];
   });
 

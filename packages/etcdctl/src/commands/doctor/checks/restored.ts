@@ -1,7 +1,7 @@
 // Finds the mistakes of a restore: a machine that was forgotten, and commands that come from different outputs.
 import { hexId } from "@etcd-ts/cli";
 import { computeClusterId } from "@etcd-ts/formats/cluster-id";
-import { type Finding, restoreCommands } from "../finding.ts";
+import { DATA_DIR, type Finding, restoreCommands } from "../finding.ts";
 import { type Examination, isLeader, type MemberMeasurements } from "../measurements.ts";
 
 const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
@@ -26,19 +26,25 @@ export function areApart(members: readonly MemberMeasurements[]): boolean {
 export function checkRestore({ members }: Examination): readonly Finding[] {
   if (areApart(members)) {
     const names = members.flatMap((member) => (isUnstarted(member) ? [] : member.name)).join(", ");
-    const text =
-      `${names} run, but have no quorum. If other members are down, start them. ` +
-      "If you have just restored these, compare the cluster IDs that the restores have printed: commands from different outputs " +
-      "make different clusters. Then stop all members, and take all commands from one new output";
-    const next = { next: restoreCommands("SNAPSHOT"), nextOn: "one machine, if the IDs differ" };
+    const differ = members.some(({ outage }) => outage?.step === "cluster");
+    const outputs =
+      "restore commands from different outputs make different clusters. Then stop all members, and take all commands from one new output";
+    const text = differ
+      ? `${names} run, but belong to different clusters, and none has a quorum: ${outputs}`
+      : `${names} run, but have no quorum. Their log says whether they reach their peers: check the firewall and the peer certificates. ` +
+        `Start any other members. If those are lost for good, stop these, and run \`etcdutl inspect ${DATA_DIR}\`. ` +
+        `If the log says "cluster ID mismatch" after a restore: ${outputs}`;
+    const next = differ
+      ? { next: restoreCommands("SNAPSHOT"), nextOn: "one machine" }
+      : { next: "journalctl -u etcd -n 50", nextOn: "each member" };
     return [{ step: "quorum", severity: "problem", text, source: "a request to each endpoint", ...next }];
   }
   if (!members.some(isLeader) || !hasFirstMembers(members)) return [];
   return members.filter(isUnstarted).map(({ id = 0n, name, peerUrls }): Finding => {
     const text =
-      `the machine at ${peerUrls.join(",")} has never joined this cluster. After a restore, it was forgotten or not started, or it ` +
-      "ran the command of another output. Stop etcd there, run its command from the output that restored the others, and start etcd. " +
-      "Without that output, replace the member, and start it on an empty data directory";
+      `the machine at ${peerUrls.join(",")} has never joined this cluster: start etcd there. After a restore, that machine may have been ` +
+      "forgotten, or have run the command of another output. Then stop etcd there, and run its command from the output that restored the others. " +
+      "If that output is lost, replace the member, and start it on an empty data directory";
     const next = `etcdctl member replace ${hexId(id)}${name === hexId(id) ? " --name NAME" : ""} --dry-run`;
     return { step: "connection", severity: "problem", member: name, text, source: "member list", next };
   });
