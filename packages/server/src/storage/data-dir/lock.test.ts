@@ -5,7 +5,7 @@ import os from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { rolldown } from "rolldown";
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { lockForReading } from "./database-lock.ts";
 import { DataDirLockedError, lockDataDir } from "./lock.ts";
 import { commandInNamespace } from "../testing/namespaces.ts";
@@ -142,19 +142,24 @@ describe("lockDataDir()", () => {
     await expect(lockDataDir(target())).rejects.toThrow(DataDirLockedError);
   });
 
-  it("locks directories whose path is too long for a socket address", async () => {
-    const memberDir = path.join(dir, "x".repeat(120));
-    fs.mkdirSync(memberDir);
-    const lock = await lockDataDir({ memberDir, walDir: memberDir });
-    await expect(lockDataDir({ memberDir, walDir: memberDir })).rejects.toThrow(DataDirLockedError);
-    await lock.release();
-    vi.stubEnv("TMPDIR", path.join(dir, "none"));
-    try {
-      await expect(lockDataDir({ memberDir, walDir: memberDir })).rejects.toThrow(/set TMPDIR to a writable folder$/);
-    } finally {
-      vi.unstubAllEnvs();
-    }
-  });
+  it.for(["usual", "long", "missing", "read-only like /tmp"])(
+    "locks a directory whose path is too long for a socket address, if TMPDIR is %s",
+    async (kind, { skip }) => {
+      const memberDir = path.join(dir, "x".repeat(120));
+      fs.mkdirSync(memberDir);
+      if (kind !== "usual") vi.stubEnv("TMPDIR", kind === "long" ? memberDir : path.join(dir, "none"));
+      onTestFinished(() => void vi.unstubAllEnvs());
+      using symlink = vi.spyOn(fs.promises, "symlink");
+      if (kind.startsWith("read-only")) {
+        if (process.platform !== "linux") skip("needs /proc");
+        symlink.mockRejectedValue(Object.assign(new Error("read-only"), { code: "EROFS" }));
+      }
+      const lock = await lockDataDir({ memberDir, walDir: memberDir });
+      await expect(lockDataDir({ memberDir, walDir: memberDir })).rejects.toThrow(/in use by another process .pid/);
+      await lock.release();
+      expect(fs.readdirSync(memberDir)).toEqual([]);
+    },
+  );
 
   it.skipIf(process.platform !== "linux")(
     "refuses if another program has locked one of the files",

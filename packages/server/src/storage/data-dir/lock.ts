@@ -25,11 +25,12 @@ import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { findLockedFile } from "./file-locks.ts";
 import { hasCode } from "../file-system.ts";
-import { isKeptFolder } from "./data-dir.ts";
+import { DataDirError, isKeptFolder } from "./data-dir.ts";
 
 /** Limit for a socket's path: 104 (macOS) or 108 (Linux) bytes, including the terminating zero. */
 const SOCKET_PATH_BYTES_MAX = 103;
 const ID_BYTES = 8;
+const OWN_DESCRIPTORS = "/proc/self/fd";
 const socketName = (id: string) => `lock.${id}.sock`;
 const temporaryName = (id: string) => `lock.${id}.new`;
 /** Timeout of a probe. A process that does not answer in time (e.g. it is suspended) counts as the lock holder. */
@@ -230,23 +231,33 @@ const forbiddenError = ({ dir, name }: SocketFile): DataDirLockedError =>
       `if no etcd or etcdutl uses it, remove ${path.join(dir, name)}`,
   );
 
-/** Calls `use` with a path of the socket that fits into a socket address; creates a symbolic link if needed. */
+const fitsAddress = (address: string): boolean => Buffer.byteLength(address) <= SOCKET_PATH_BYTES_MAX;
+
+/** Calls `use` with a path of the socket that fits into a socket address, through a short name of its directory if needed. */
 async function withSocketPath<T>({ dir, name }: SocketFile, use: (address: string) => Promise<T>): Promise<T> {
   const direct = path.join(dir, name);
-  if (Buffer.byteLength(direct) <= SOCKET_PATH_BYTES_MAX) return use(direct);
-  const link = path.join(os.tmpdir(), `etcd-ts-${randomBytes(ID_BYTES).toString("hex")}`);
-  await fs.symlink(dir, link).catch((error: NodeJS.ErrnoException) => {
-    throw new DataDirLockedError(
-      `cannot lock data directory ${dir}: its path is too long for a socket, and creating a link in ` +
-        `${os.tmpdir()} failed with ${error.code}; use a shorter path or set TMPDIR to a writable folder`,
-    );
-  });
-  try {
-    return await use(path.join(link, name));
-  } finally {
-    await fs.rm(link, { force: true });
+  if (fitsAddress(direct)) return use(direct);
+  for (const folder of new Set([os.tmpdir(), "/tmp"])) {
+    const link = path.join(folder, `etcd-ts-${randomBytes(ID_BYTES).toString("hex")}`);
+    const address = path.join(link, name);
+    if (!fitsAddress(address) || !(await succeeds(fs.symlink(dir, link)))) continue;
+    return await use(address).finally(() => fs.rm(link, { force: true }));
   }
+  // A container with a read-only root may have no temporary folder.
+  if (!(await succeeds(fs.access(OWN_DESCRIPTORS)))) {
+    throw new DataDirError(
+      `cannot lock data directory ${dir}: its path is too long for a socket; use a shorter path, or set TMPDIR to a writable folder with a short path`,
+    );
+  }
+  const handle = await fs.open(dir);
+  return await use(path.join(OWN_DESCRIPTORS, String(handle.fd), name)).finally(() => handle.close());
 }
+
+const succeeds = (step: Promise<unknown>): Promise<boolean> =>
+  step.then(
+    () => true,
+    () => false,
+  );
 
 interface ProbeResult {
   /** `forbidden`: this user may not connect, so the process may be alive or not. */
