@@ -29,6 +29,7 @@ import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
 import { loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
+import { rightsAdvice } from "./rights-advice.ts";
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
@@ -60,7 +61,10 @@ export async function runCli(io: ToolIo): Promise<number> {
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {
-    return reportFailure(io, error, chosen);
+    const exitCode = await reportFailure(io, error, chosen);
+    const advice = rightsAdvice(error);
+    if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
+    return exitCode;
   }
 }
 

@@ -40,6 +40,7 @@ it("--replace keeps the member's peers, its other files, its owner and mode, and
     origins: { members: "the old data" },
   });
   expect(err).toContain(`in the snapshot: ${THREE}`);
+  expect(err).toContain("may describe the old member: name.\n");
   expect((await verified(`--data-dir=${dir}`)).revision).toBeGreaterThan(900_000_000_000_008);
   expect(fs.readdirSync(dir)).toEqual(["member", path.basename(result.keptDir), "name"]);
   expect(fs.readFileSync(`${result.keptDir}/snap/db`).equals(old)).toBe(true);

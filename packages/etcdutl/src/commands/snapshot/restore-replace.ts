@@ -24,6 +24,8 @@ import { checkAgainstOldData, dirsOf, type OldData, type ReplacePlan, readOldDat
 import { chosenBump, type RestoreSource } from "./restore-revision.ts";
 import { reportContent } from "./restore-warning.ts";
 
+const NAMED_FILES_MAX = 10;
+
 interface Replacement {
   readonly context: CommandContext;
   readonly source: RestoreSource & { readonly file: string };
@@ -100,12 +102,12 @@ async function printForEachMachine(
   const { flags, io } = context;
   requireSnapshotFile(source.name);
   const options = { ...optionsOf(context, plan, source.file), ...(local ?? firstMemberOf(plan)), ...dirsOf(context) };
-  const checked: Omit<Replaced, "keptDir"> = await (old
+  const checked: Partial<Replaced> & Omit<Replaced, "keptDir" | "otherFiles"> = await (old
     ? replaceMember({ ...options, isDryRun: true }, Date.now())
     : checkForOtherMachines(options));
   replacement.warnOfMembers();
   await reportContent(context, source, checked, { bump: plan.bump.amount, isPlan: true });
-  warnOfShortage(context, checked);
+  reportDirectory(context, checked);
   const compared = comparison(replacement);
   // Without alarms, the commands need no flag that earlier releases lack.
   const commands = commandsFor(context, { ...plan, dropsAlarms: checked.droppedAlarms !== undefined });
@@ -135,7 +137,7 @@ async function replaceHere(replacement: Replacement, local: LocalMember): Promis
   replacement.warnOfMembers();
   warnOfOtherMachine(context, local, old?.own);
   await reportContent(context, source, result, { bump: plan.bump.amount, isPlan: previews });
-  warnOfShortage(context, result);
+  reportDirectory(context, result);
   if (previews) {
     const compared = comparison(replacement);
     const text = compared.text + summary(plan, local, result);
@@ -167,8 +169,12 @@ function keptText({ keptDir, earlierKeptDir }: Replaced): string {
     : text;
 }
 
-function warnOfShortage({ io }: CommandContext, { shortage }: Pick<Replaced, "shortage">): void {
+function reportDirectory({ io }: CommandContext, { shortage, otherFiles = [] }: Partial<Replaced>): void {
   if (shortage !== undefined) io.err.write(`Warning: ${terminalText(shortage)}.\n`);
+  if (otherFiles.length === 0) return;
+  const more = otherFiles.length > NAMED_FILES_MAX ? ` and ${otherFiles.length - NAMED_FILES_MAX} more` : "";
+  const names = terminalText(otherFiles.slice(0, NAMED_FILES_MAX).join(", "));
+  io.err.write(`These files stay in the data directory, and may describe the old member: ${names}${more}.\n`);
 }
 
 /** Only a warning, because a new machine may have a copy of another one's disk. */

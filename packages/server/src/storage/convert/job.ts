@@ -1,6 +1,6 @@
 /** Options common to all long-running commands: file operations, progress, abort signal. */
 import fs from "node:fs";
-import { type FileSystem, systemFiles } from "../file-system.ts";
+import { type FileSystem, hasCode, systemFiles } from "../file-system.ts";
 
 export interface Progress {
   /** Current activity in a word or two: `restoring`. */
@@ -40,10 +40,29 @@ export function jobOf({ files = systemFiles, onProgress, signal }: JobOptions): 
   };
 }
 
-/** Copies mode and owner from a file to its replacement. */
+/** Returns false if the system refuses. */
+function changeOwner(file: string, uid: number, gid: number): boolean {
+  try {
+    fs.chownSync(file, uid, gid);
+    return true;
+  } catch (error) {
+    if (!hasCode(error, "EPERM")) throw error;
+    return false;
+  }
+}
+
+/**
+ * Copies mode and owner from a file to its replacement. Only root can give a file away, so any other user keeps it, and
+ * sets its group. Throws if the former owner could then not write to it.
+ */
 export function keepModeAndOwner(from: string, to: string): void {
   const { mode, uid, gid } = fs.statSync(from);
   fs.chmodSync(to, mode & 0o777);
   const own = fs.statSync(to);
-  if (own.uid !== uid || own.gid !== gid) fs.chownSync(to, uid, gid);
+  if ((own.uid === uid && own.gid === gid) || changeOwner(to, uid, gid)) return;
+  const hasGroup = changeOwner(to, -1, gid);
+  // The rights of the old group must not go to another one.
+  if (!hasGroup) fs.chmodSync(to, (mode & 0o707) | ((mode & 0o007) << 3));
+  if (own.uid === uid || mode & 0o002 || (hasGroup && mode & 0o020)) return;
+  throw Object.assign(new Error(`${from} cannot keep its owner`), { code: "EPERM", syscall: "chown", path: from });
 }

@@ -22,8 +22,15 @@ export interface JobLock extends DataDirLock {
 }
 
 /** Locks a member for a job that changes its files. Rejects with DataDirLockedError if it is in use. */
-export const lockForWriting = async (target: LockTarget): Promise<JobLock> =>
-  withDatabaseLock(await lockDataDir(target), target, true);
+export async function lockForWriting(target: LockTarget): Promise<JobLock> {
+  // A user who may only replace the database would take it from its owner.
+  for (const name of ["db", "db.lmdb"]) {
+    const file = path.join(target.memberDir, "snap", name);
+    const stat = await fs.stat(file).catch(() => undefined);
+    if (stat && stat.uid !== process.geteuid?.()) await fs.access(file, fs.constants.W_OK);
+  }
+  return withDatabaseLock(await lockDataDir(target), target, true);
+}
 
 /** Like {@link lockForWriting}, and also works in a directory that the user cannot write to. */
 export const lockForReading = async (target: LockTarget): Promise<DataDirLock> =>

@@ -114,6 +114,19 @@ export class MemberSwap {
     return [...this.spareSegments(), ...copied.map((name) => path.join(this.paths.walDir, name))];
   }
 
+  /** Returns the names in the data directory that belong neither to a member nor to a restore. */
+  otherFiles(): string[] {
+    const { dataDir, walDir } = this.paths;
+    const isOwn = (name: string): boolean =>
+      ["member", STAGING, LOST_AND_FOUND].includes(name) ||
+      name.startsWith(KEPT) ||
+      // The data directory may be the home of etcd's user.
+      name.startsWith(".") ||
+      pathWithin(path.join(dataDir, name), walDir) !== undefined ||
+      (isLogFile(name) && realPath(dataDir) === realPath(walDir));
+    return namesIn(dataDir).filter((name) => !isOwn(name));
+  }
+
   /** Returns the folders that earlier runs have kept, the oldest first. */
   earlierKept(): string[] {
     const folders = namesIn(this.#home).flatMap((name) => (name.startsWith(KEPT) ? path.join(this.#home, name) : []));

@@ -1,6 +1,7 @@
 /** Gives files that root creates to the user who runs the server. */
 import fs from "node:fs";
 import path from "node:path";
+import { keepModeAndOwner } from "../convert/job.ts";
 import type { FileSystem } from "../file-system.ts";
 
 export interface Owner {
@@ -30,11 +31,17 @@ export function giveTo(owner: Owner | undefined, file: string): boolean {
   }
 }
 
-/** Returns a file system that gives away each file as it creates it, so before the file gets its final name. */
-export function creatingFor(owner: Owner | undefined, files: FileSystem): FileSystem {
+/** Lets the user of a member's database use a new file of that member. */
+export function shareLike(database: string, file: string): void {
+  if (isRoot() && giveTo(serviceOwner(database), file)) return;
+  if (fs.statSync(database).uid !== fs.statSync(file).uid) keepModeAndOwner(database, file);
+}
+
+/** Returns a file system that calls {@link shareLike} as it creates a file, so before the file gets its final name. */
+export function creatingLike(database: string, files: FileSystem): FileSystem {
   const open: FileSystem["open"] = async (file, mode, permissions) => {
     const opened = await files.open(file, mode, permissions);
-    if (mode === "create") giveTo(owner, file);
+    if (mode === "create") shareLike(database, file);
     return opened;
   };
   return new Proxy(files, { get: (_, name: keyof FileSystem) => (name === "open" ? open : files[name].bind(files)) });

@@ -21,6 +21,8 @@ export interface Replaced extends Restored {
   readonly keptDir: string | undefined;
   /** Set if that member was a restore that etcd has never used: the folder with the data from before it. */
   readonly earlierKeptDir?: string;
+  /** Names of the other files in the data directory, which stay. They may describe the old member. */
+  readonly otherFiles: readonly string[];
   /** Set if the disk is full, so that only root's reserve holds the result: what to do before etcd can start. */
   readonly shortage?: string;
 }
@@ -98,6 +100,7 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean, shortage?: string): Replaced => ({
     ...restored,
     ...(earlierKeptDir !== undefined && { earlierKeptDir }),
+    otherFiles: swap.otherFiles(),
     ...(shortage !== undefined && { shortage }),
     dataDir: options.dataDir,
     walDir: paths.walDir,

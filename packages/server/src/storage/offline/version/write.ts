@@ -17,7 +17,7 @@ import { clusterKeys, metaKeys } from "../../schema/meta.ts";
 import { SnapStore } from "../../snap/index.ts";
 import { openWalToAppend, type WalStart } from "../../wal/open.ts";
 import { appliedRows, memberRow, quietOptions } from "../member-state.ts";
-import { creatingFor, giveTo, serviceOwner } from "../ownership.ts";
+import { creatingLike, shareLike } from "../ownership.ts";
 import type { Goal } from "./obstacles.ts";
 import type { MemberState } from "./state.ts";
 import { isAbove, storedText, V3_5, type Version, versionIn } from "./version.ts";
@@ -31,7 +31,7 @@ export interface Files {
 }
 
 const writeOptions = ({ file, job, logger }: Files) =>
-  quietOptions(logger, { ...job, files: creatingFor(serviceOwner(file), job.files) });
+  quietOptions(logger, { ...job, files: creatingLike(file, job.files) });
 
 /** Keeps etcd from reading discarded entries after the raft snapshot, if it would. */
 export async function hideDiscardedEntries(files: Files, { snapshot, showsDiscarded }: ClusterLog): Promise<void> {
@@ -117,7 +117,7 @@ async function commit({ file, kind, job }: Files, changes: readonly RowChange<Ta
   if (changes.length === 0) return;
   if (kind === "bbolt") return patchBuckets(file, changes, job.files);
   prepareEnvironmentFiles(file);
-  giveTo(serviceOwner(file), `${file}-lock`);
+  shareLike(file, `${file}-lock`);
   const environment = new Environment({ path: file });
   try {
     environment.root.transactionSync(() => {

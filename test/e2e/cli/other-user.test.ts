@@ -1,0 +1,60 @@
+/** The offline commands as a user who is not the owner of the member, as in a pod with `fsGroup`. */
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { expect, it } from "vitest";
+import { ctl } from "../harness/cluster.ts";
+import { Member, realBin, repoRoot, runFile, temporaryFolder } from "../harness/processes.ts";
+
+const [OWNER, OTHER, GROUP] = [41001, 41000, 41001];
+
+it.skipIf(!realBin || process.getuid?.() !== 0)(
+  "a member of the group runs each command, and etcd's user goes on",
+  async () => {
+    using folder = temporaryFolder("other-user");
+    const cwd = folder.path;
+    const dataDir = `${cwd}/data`;
+    fs.chmodSync(cwd, 0o777);
+    // Other users may be unable to enter the folders of the programs, so these are mounted where they can.
+    const mounts = { checkout: repoRoot, node: path.dirname(process.execPath), real: realBin };
+    for (const name of Object.keys(mounts)) fs.mkdirSync(`${cwd}/${name}`);
+    const mount = Object.entries(mounts).map(([name, dir]) => `mount --bind -o ro "${dir}" ${name} && `);
+    const as = (uid: number, program: string): string =>
+      `#!/bin/sh\nexec unshare --mount sh -c '${mount.join("")}exec setpriv --reuid=${uid} --regid=${uid} --groups=${GROUP} ${program} "$@"' sh "$@"\n`;
+    fs.writeFileSync(`${cwd}/etcd`, as(OWNER, "real/etcd"), { mode: 0o755 });
+    fs.writeFileSync(`${cwd}/etcdutl`, as(OTHER, "node/node checkout/bin/etcdutl"), { mode: 0o755 });
+    const utl = (...words: string[]) => runFile(`${cwd}/etcdutl`, words, { cwd });
+    const allowGroup = (rights: string) => execFileSync("chmod", ["-R", `g+${rights}`, dataDir]);
+    const expectServed = async (): Promise<void> => {
+      await using member = await Member.start({ bin: cwd, dataDir });
+      expect(await ctl(member, "get", "key")).toBe("key\nkept\n");
+      await ctl(member, "put", "other", "1");
+      await member.stop();
+    };
+    {
+      await using member = await Member.start({ bin: cwd, dataDir });
+      await ctl(member, "put", "key", "kept");
+      await member.stop();
+    }
+    const advice = new RegExp(`belongs to user ${OWNER} .* --user ${OWNER}:${OWNER}`);
+    for (const command of ["verify", "defrag"]) expect((await utl(command, "--data-dir=data")).stderr).toMatch(advice);
+    allowGroup("rX");
+    execFileSync("find", [dataDir, "-type", "d", "-exec", "chmod", "g+w", "{}", "+"]);
+    expect((await utl("defrag", "--data-dir=data")).stderr, "the file would be lost to its owner").toMatch(advice);
+
+    allowGroup("rwX");
+    for (const line of [
+      "snapshot save s.db",
+      "migrate --target-version=3.6",
+      "migrate --target-version=3.5",
+      "defrag",
+      "migrate --to=lmdb",
+      "migrate --to=bbolt",
+    ])
+      expect(await utl(...line.split(" "), "--data-dir=data"), line).toMatchObject({ code: 0 });
+    await expectServed();
+    allowGroup("rwX");
+    expect(await utl("snapshot", "restore", "s.db", "--data-dir=data", "--replace")).toMatchObject({ code: 0 });
+    await expectServed();
+  },
+);
