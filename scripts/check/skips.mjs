@@ -7,6 +7,7 @@ const CAUSES = [
   ["no package repository has etcd 3.6 or 3.7", /interop\/(?:releases|upgrade)\.test|\b3\.[67]\b/],
   ["this machine has no FUSE device", /e2e\/power\//, !fs.existsSync("/dev/fuse")],
   ["this machine has no loop device", /restore-room\.test.*\broot\b/, !fs.existsSync("/dev/loop-control")],
+  ["this machine has no cgroups of version 1", /e2e\/containers\//, !fs.existsSync("/sys/fs/cgroup/memory")],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
   ["the scripts of the Go raft library are not in this repository", /golden files of the Go library/],
 ];
