@@ -34,13 +34,7 @@ import {
 import { type Hashes, hasKeysAtRevision, RowSums } from "./hash.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
-import {
-  COMPACTION_COMMIT_ROWS,
-  PAST_ROWS_PER_SLICE,
-  SCAN_SLICE_BYTES,
-  SCAN_SLICE_ROWS,
-  weightOfRow,
-} from "./limits.ts";
+import { COMPACTION_COMMIT_ROWS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS, weightOfRow } from "./limits.ts";
 
 /** The usual size of a page; only for estimates. */
 const PAGE_BYTES = 4096;
@@ -50,6 +44,9 @@ const COPIED_SHARE = 1 / 128;
 const ROOM_SHARE = 1 / 4;
 /** Even the smallest commit may copy this much. */
 const COMMIT_BYTES_MIN = 64 * 1024;
+
+/** In a slice, a removal counts as this many further rows. A write waits for several slices. */
+const REMOVAL_ROWS = 7;
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */
 class CommitBudget {
@@ -101,7 +98,7 @@ class Marks {
         const main = mainOfPastKey(rowKey);
         if ((decodePastRow(value) ?? main) <= revision) marks.#add(bitOf(main, subOfPastKey(rowKey)));
         weight += weightOfRow(rowKey);
-        if (weight >= PAST_ROWS_PER_SLICE) start = keyAfter(rowKey);
+        if (weight >= SCAN_SLICE_ROWS) start = keyAfter(rowKey);
         return !start;
       });
     }
@@ -190,6 +187,7 @@ export class CompactionWalk {
       if (pastRow) {
         old.push({ historyRow: key, pastRow });
         this.#budget.remove();
+        rows += REMOVAL_ROWS;
       } else this.#budget.keep(key.length + value.length);
       bytes += value.length;
       if (++rows < SCAN_SLICE_ROWS && bytes < SCAN_SLICE_BYTES && old.length < removedMax && !this.needsCommit)
