@@ -26,6 +26,7 @@ export function rightsAdvice(error: unknown): string | undefined {
   const { uid, gid } = found.stat;
   return (
     `${found.file} belongs to user ${uid} and group ${gid}, but this command runs as user ${own}. ` +
-    `Run it as that user: with sudo -u '#${uid}', docker run --user ${uid}:${gid}, or runAsUser: ${uid} in a pod.`
+    `If that is etcd's user, run it as that user: with sudo -u '#${uid}', docker run --user ${uid}:${gid}, or runAsUser: ${uid} in a pod. ` +
+    "Otherwise, use a file that this user can reach."
   );
 }

@@ -43,6 +43,11 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
     expect((await utl("defrag", "--data-dir=data")).stderr, "the file would be lost to its owner").toMatch(advice);
 
     allowGroup("rwX");
+    execFileSync("chgrp", ["-R", String(OTHER), dataDir]);
+    expect((await utl("defrag", "--data-dir=data")).stderr, "the owner is not in that group").toMatch(
+      /new owner.*\n.*--user/,
+    );
+    execFileSync("chgrp", ["-R", String(GROUP), dataDir]);
     for (const line of [
       "snapshot save s.db",
       "migrate --target-version=3.6",

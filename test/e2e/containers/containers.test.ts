@@ -66,7 +66,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
 
     it("three members of etcd are saved, restored and defragmented by the steps for Compose, within 128 MiB", async () => {
       const [define, save, plan, restore, defragment] = blocksOf("containers.md", "In Compose");
-      const limited = 'docker() { if [ $1 = run ]; then podman run --memory 128m "${@:2}"; else podman "$@"; fi; }';
+      const limited = 'docker() { if [ $1 = run ]; then shift; podman run --memory 128m "$@"; else podman "$@"; fi; }';
       const follow = (...blocks: unknown[]) => sh([limited, define, ...blocks].join("\n"));
       const urls = [1, 2, 3].map((i) => `http://127.0.0.${i}`);
       for (const [i, url] of urls.entries()) {

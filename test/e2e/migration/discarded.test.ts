@@ -53,7 +53,7 @@ it.skipIf(!realBin)(
     const { code, out } = await verify(cluster);
     expect([code, out]).toEqual([10, expect.stringContaining("would apply discarded entries")]);
     const advice = /`etcdutl migrate (.*)`/.exec(out)?.[1]?.split(" ") ?? [];
-    expect(await migrate(cluster, ...advice)).toMatchObject({ code: 0 });
+    expect(await utl(["migrate", ...advice])).toMatchObject({ code: 0 });
     expect(await verify(cluster)).toMatchObject({ code: 0 });
     expect(await servedValue(cluster)).toBe("write");
   },

@@ -113,5 +113,5 @@ export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected)
 const startCommand = (copy: Copy): string =>
   shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);
 
-export const dirFlags = ({ dataDir, walDir }: Copy): string[] =>
+export const dirFlags = ({ dataDir, walDir }: Pick<Copy, "dataDir" | "walDir">): string[] =>
   walDir === "" ? ["--data-dir", dataDir] : ["--data-dir", dataDir, "--wal-dir", walDir];

@@ -82,7 +82,13 @@ async function migrateToVersion(context: CommandContext): Promise<void> {
       ...obstacleLines(result),
     ]);
   }
-  if (result.firstRound && !isJson(context)) context.io.err.write(firstRoundText(result.firstRound, options));
+  if (result.firstRound && !isJson(context)) {
+    if (refusal === undefined && !options.isDryRun)
+      context.io.err.write(
+        "This member is migrated. The next lines are for the other members, before you start this one.\n",
+      );
+    context.io.err.write(firstRoundText(result.firstRound, options));
+  }
   if (refusal !== undefined) throw new ExitError(ERROR, refusal);
   if (options.isDryRun && result.obstacles?.length === 0 && !isJson(context)) {
     context.io.err.write(`The data directory has no obstacle to etcd ${result.to}.\n`);

@@ -7,6 +7,7 @@ import {
   isRepository,
   openColors,
   readerFlags,
+  shellCommand,
   terminalText,
 } from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
@@ -19,6 +20,7 @@ import { runJob } from "../run-job.ts";
 import { salvageCommand } from "../salvage-command.ts";
 import { sourceName, withDatabase } from "../snapshot-input.ts";
 import { withLosses } from "../verify-losses.ts";
+import { dirFlags } from "./inspect-advice.ts";
 
 async function verifySource(context: CommandContext, args: readonly string[]): Promise<Verified> {
   const { flags, io } = context;
@@ -27,7 +29,7 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
   const stat = source === "-" ? undefined : fs.statSync(source, { throwIfNoEntry: false });
   if (source !== "-" && (stat ? stat.isDirectory() : flags.changed("data-dir"))) {
     const dirs = { dataDir: source, walDir: flags.string("wal-dir") };
-    const verified = await withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress }));
+    const verified = withDirFlags(await withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress })), dirs);
     return runJob(context, (job) => withLosses(verified, { source, name: source, walDir: dirs.walDir }, job));
   }
   try {
@@ -47,6 +49,16 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
     const advice = error instanceof TruncatedFileError ? "; `etcdutl salvage` reads the part that is left" : "";
     throw new ExitError(LOST, `${error.message}${advice}`, { cause: error });
   }
+}
+
+/** Completes the commands of the findings, so that they can be pasted. */
+function withDirFlags(verified: Verified, dirs: Readonly<Record<"dataDir" | "walDir", string>>): Verified {
+  const flags = shellCommand(dirFlags(dirs));
+  const findings = verified.findings.map((finding) => ({
+    ...finding,
+    consequence: finding.consequence.replace(/(?<= migrate )(?=--target-version \d)/, () => `${flags} `),
+  }));
+  return { ...verified, findings };
 }
 
 const HASH_NOTE =

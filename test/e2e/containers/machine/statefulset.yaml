@@ -48,7 +48,8 @@ spec:
   local: { path: /claims/0 }
   accessModes: [ReadWriteOnce]
   capacity: { storage: 1Gi }
-  nodeAffinity: { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }
+  nodeAffinity:
+    { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }
 ---
 apiVersion: v1
 kind: PersistentVolume
@@ -57,7 +58,8 @@ spec:
   local: { path: /claims/1 }
   accessModes: [ReadWriteOnce]
   capacity: { storage: 1Gi }
-  nodeAffinity: { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }
+  nodeAffinity:
+    { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }
 ---
 apiVersion: v1
 kind: PersistentVolume
@@ -66,4 +68,5 @@ spec:
   local: { path: /claims/2 }
   accessModes: [ReadWriteOnce]
   capacity: { storage: 1Gi }
-  nodeAffinity: { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }
+  nodeAffinity:
+    { required: { nodeSelectorTerms: [matchExpressions: [{ key: kubernetes.io/hostname, operator: Exists }]] } }

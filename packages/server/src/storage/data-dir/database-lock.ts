@@ -9,6 +9,7 @@ import fs from "node:fs/promises";
 import path from "node:path";
 import { type FileSystem, writeFully } from "../file-system.ts";
 import { writeAndSync } from "../pages/page-output.ts";
+import { requireReplaceable } from "./access.ts";
 import { boltDatabaseOf, openLocked } from "./file-locks.ts";
 import { type DataDirLock, DataDirLockedError, type LockTarget, lockDataDir, lockOrCheck } from "./lock.ts";
 
@@ -23,12 +24,7 @@ export interface JobLock extends DataDirLock {
 
 /** Locks a member for a job that changes its files. Rejects with DataDirLockedError if it is in use. */
 export async function lockForWriting(target: LockTarget): Promise<JobLock> {
-  // A user who may only replace the database would take it from its owner.
-  for (const name of ["db", "db.lmdb"]) {
-    const file = path.join(target.memberDir, "snap", name);
-    const stat = await fs.stat(file).catch(() => undefined);
-    if (stat && stat.uid !== process.geteuid?.()) await fs.access(file, fs.constants.W_OK);
-  }
+  for (const name of ["db", "db.lmdb"]) requireReplaceable(path.join(target.memberDir, "snap", name));
   return withDatabaseLock(await lockDataDir(target), target, true);
 }
 

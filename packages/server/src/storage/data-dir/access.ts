@@ -1,0 +1,26 @@
+/** Decides whether the owner of a member's file can go on using a replacement that belongs to another user. */
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+
+const GROUP_WRITES = 0o020;
+const OTHERS_WRITE = 0o002;
+const SET_GROUP = 0o2000;
+
+/** A container knows few users. There, `fsGroup` marks the folders, and a runtime gives a bare user ID the group 0. */
+function isOwnerInGroup(file: string, { uid, gid }: fs.Stats): boolean {
+  const { status, stdout } = spawnSync("id", ["-G", String(uid)], { encoding: "utf8" });
+  if (status === 0) return stdout.trim().split(" ").includes(String(gid));
+  return gid === uid || gid === 0 || (fs.statSync(path.dirname(file)).mode & SET_GROUP) !== 0;
+}
+
+/** Throws unless this user may write the file, and its owner could still do so after this user has replaced it. */
+export function requireReplaceable(file: string): void {
+  const stat = fs.statSync(file, { throwIfNoEntry: false });
+  const own = process.geteuid?.();
+  if (!stat || own === undefined || own === 0 || stat.uid === own) return;
+  fs.accessSync(file, fs.constants.W_OK);
+  if (stat.mode & OTHERS_WRITE || (stat.mode & GROUP_WRITES && isOwnerInGroup(file, stat))) return;
+  const text = `${file} would get a new owner, and its present owner is not known to be in its group; nothing was changed`;
+  throw new Error(text, { cause: Object.assign(new Error("not permitted"), { code: "EPERM", path: file }) });
+}
