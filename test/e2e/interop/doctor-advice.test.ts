@@ -126,7 +126,8 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await write(c.endpoint);
 
     await Promise.all([cluster.kill(b), cluster.kill(c)]);
-    expect((await finding(a.endpoint, /the quorum is lost/)).command).toBe("systemctl status etcd");
+    await finding(a.endpoint, /the quorum is lost. Start the members that are down/);
+    expect((await finding(a.endpoint, /^no answer/)).command).toBe("systemctl status etcd");
     await Promise.all([cluster.restart(b), cluster.restart(c)]);
 
     const learner = await cluster.addMember(bin, { isLearner: true });
