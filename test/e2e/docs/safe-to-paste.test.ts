@@ -16,6 +16,11 @@ const NEEDED: Record<string, string[]> = {
     "kill -9 $MEMBERS && wait $MEMBERS || true",
     "rm -r data/b data/c",
   ],
+  // The file has the ID of the member that the same line has replaced.
+  "containers.md": [
+    'for i in 0 1 2; do on $i "$(grep -e "--name etcd-$i " commands.txt) && rm -f /volume/data/member_id"; done',
+    'for name in etcd1 etcd2 etcd3; do on $name "$(grep -e "--name $name " commands.txt) && rm -f $DATA/member_id"; done',
+  ],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm /etc/systemd/system/etcd.service.d/program.conf", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };
