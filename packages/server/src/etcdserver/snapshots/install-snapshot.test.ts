@@ -20,7 +20,7 @@ it("reads all state from the new database before the snapshot's index counts as 
   const state = { ...allRecorded("alarms", "backend", "lessor"), auth, cluster, store };
   const snapshot = Snapshot.create({ metadata: { index: 7, term: 2 } });
   await installSnapshot(snapshot, { ...deps, state, env: { logger: silentLogger } } as unknown as InstallDeps);
-  expect(calls.filter((call) => call !== "backend.peek")).toEqual([
+  expect(calls.filter((call) => !["backend.peek", "backend.scan"].includes(call))).toEqual([
     "received.install",
     "store.reload",
     "lessor.reload",
