@@ -129,7 +129,7 @@ async function salvaged(site: Site, inspected: string): Promise<string> {
   fs.rmSync(`${cwd}/salvaged.db`, { force: true });
   const report = await followAdvice(inspected, { cwd, only: / salvage /, exitCodes: [0, 20] });
   expect(report).toMatch(/^Complete:|you can go on/im);
-  const [forAll = ""] = commandsIn(report).filter((command) => command.includes("snapshot restore"));
+  const [forAll = ""] = commandsIn(report).filter((command) => command.includes("--print-commands"));
   return await followAdvice([forAll], { cwd });
 }
 

@@ -117,13 +117,22 @@ function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
   if (alone === undefined)
     return [{ sentences: ["Stop all members, and restore the snapshot", prints], cluster, isForAll: true }];
   const rest = "Keep the others stopped, and later add them again, each with an empty data directory";
+  // Scripts run the first restore command, so it must be the one that restores.
   return [
     {
-      sentences: ["Stop all members. If their machines are back, even with empty disks, restore all of them", prints],
+      sentences: [
+        "Stop all members. If only this machine is left, restore this member alone",
+        rest,
+        "The old data is kept",
+      ],
+      cluster: alone,
+      isForAll: false,
+    },
+    {
+      sentences: ["Or else, if the other machines are back, even with empty disks, restore all members", prints],
       cluster,
       isForAll: true,
     },
-    { sentences: ["Or else restore this member alone", rest, "The old data is kept"], cluster: alone, isForAll: false },
   ];
 }
 
