@@ -47,19 +47,30 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
     expect((await utl("defrag", "--data-dir=data")).stderr, "the owner is not in that group").toMatch(
       /new owner.*\n.*--user/,
     );
-    execFileSync("chgrp", ["-R", String(GROUP), dataDir]);
+    execFileSync("chown", ["-R", "0", dataDir]);
+    expect(await utl("defrag", "--data-dir=data"), "root needs no group").toMatchObject({ code: 0 });
+    execFileSync("chown", ["-R", `${OWNER}:${GROUP}`, dataDir]);
     for (const line of [
       "snapshot save s.db",
+      "defrag",
       "migrate --target-version=3.6",
       "migrate --target-version=3.5",
-      "defrag",
       "migrate --to=lmdb",
       "migrate --to=bbolt",
     ])
       expect(await utl(...line.split(" "), "--data-dir=data"), line).toMatchObject({ code: 0 });
+    const unshared = execFileSync("find", [dataDir, "-type", "f", "!", "-perm", "-g+rw"], { encoding: "utf8" });
+    expect(unshared, "the database is no longer the owner's").toBe("");
     await expectServed();
     allowGroup("rwX");
-    expect(await utl("snapshot", "restore", "s.db", "--data-dir=data", "--replace")).toMatchObject({ code: 0 });
+    const restore = () => utl("snapshot", "restore", "s.db", "--data-dir=data", "--replace");
+    expect(await restore()).toMatchObject({ code: 0, stdout: expect.not.stringContaining("chown") });
+    await expectServed();
+
+    allowGroup("rwX");
+    execFileSync("chown", ["-R", `${OWNER}:${OTHER}`, dataDir]);
+    const [chown = "false"] = /chown .*/.exec((await restore()).stdout) ?? [];
+    execFileSync("sh", ["-c", chown], { cwd });
     await expectServed();
   },
 );

@@ -14,13 +14,25 @@ function isOwnerInGroup(file: string, { uid, gid }: fs.Stats): boolean {
   return gid === uid || gid === 0 || (fs.statSync(path.dirname(file)).mode & SET_GROUP) !== 0;
 }
 
+/** Returns whether the owner of a file or folder could write to one of this user that has the same group and mode. */
+export function ownerKeepsAccess(file: string): boolean {
+  const stat = fs.statSync(file);
+  const own = process.geteuid?.();
+  // Root gives its files away, and as their user needs no rights.
+  if (own === undefined || own === 0 || stat.uid === 0 || stat.uid === own) return true;
+  return (stat.mode & OTHERS_WRITE) !== 0 || ((stat.mode & GROUP_WRITES) !== 0 && isOwnerInGroup(file, stat));
+}
+
+/** Returns whether users other than the owner may write to a file. */
+export const isShared = ({ mode }: fs.Stats): boolean => (mode & (GROUP_WRITES | OTHERS_WRITE)) !== 0;
+
 /** Throws unless this user may write the file, and its owner could still do so after this user has replaced it. */
 export function requireReplaceable(file: string): void {
   const stat = fs.statSync(file, { throwIfNoEntry: false });
   const own = process.geteuid?.();
   if (!stat || own === undefined || own === 0 || stat.uid === own) return;
   fs.accessSync(file, fs.constants.W_OK);
-  if (stat.mode & OTHERS_WRITE || (stat.mode & GROUP_WRITES && isOwnerInGroup(file, stat))) return;
+  if (ownerKeepsAccess(file)) return;
   const text = `${file} would get a new owner, and its present owner is not known to be in its group; nothing was changed`;
   throw new Error(text, { cause: Object.assign(new Error("not permitted"), { code: "EPERM", path: file }) });
 }

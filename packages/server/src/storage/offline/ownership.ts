@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { keepModeAndOwner } from "../convert/job.ts";
+import { isShared } from "../data-dir/access.ts";
 import type { FileSystem } from "../file-system.ts";
 
 export interface Owner {
@@ -31,10 +32,13 @@ export function giveTo(owner: Owner | undefined, file: string): boolean {
   }
 }
 
-/** Lets the user of a member's database use a new file of that member. */
+/** Lets the users of a member's database use a new file of that member. After a defragmentation, etcd may not be the owner. */
 export function shareLike(database: string, file: string): void {
-  if (isRoot() && giveTo(serviceOwner(database), file)) return;
-  if (fs.statSync(database).uid !== fs.statSync(file).uid) keepModeAndOwner(database, file);
+  // A file of another user is not new, and only that user could change its mode.
+  if (!isRoot() && fs.statSync(file).uid !== process.geteuid?.()) return;
+  const stat = fs.statSync(database);
+  if (!isShared(stat) && isRoot() && giveTo(serviceOwner(database), file)) return;
+  if (isShared(stat) || stat.uid !== fs.statSync(file).uid) keepModeAndOwner(database, file);
 }
 
 /** Returns a file system that calls {@link shareLike} as it creates a file, so before the file gets its final name. */

@@ -5,6 +5,7 @@ import { humanBytes } from "../../lib/go-format.ts";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
 import { jobOf } from "../convert/job.ts";
 import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
+import { ownerKeepsAccess } from "../data-dir/access.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
@@ -92,11 +93,13 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   const old = oldMemberOf(swap);
   const earlierKeptDir =
     old && isUnusedRestore(old.memberDir) ? swap.earlierKept().findLast((dir) => !isUnusedRestore(dir)) : undefined;
-  const restore = (dirs: MemberDirs): Promise<Restored> =>
+  const restore = (staged: MemberDirs): Promise<Restored> =>
     restoreMember(
-      { ...options, ...dirs },
+      { ...options, ...staged },
       { count: 1, isForStoppedMember: true, besides: { dir: path.dirname(swap.staging), bytes: swap.logCopyBytes() } },
     );
+  const lockedOut = old && lockedOutOwner(old);
+  const dirs = [options.dataDir, options.walDir].filter(Boolean);
   const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean, shortage?: string): Replaced => ({
     ...restored,
     ...(earlierKeptDir !== undefined && { earlierKeptDir }),
@@ -107,10 +110,8 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
     database: databaseFile(paths, options.backend),
     keptDir: swap.interrupted ?? (hasKept ? swap.kept : undefined),
     // An old member of root shows that etcd runs as root.
-    ...(pendingChown &&
-      (!old || pendingChown.owner) && {
-        pendingChown: { ...pendingChown, dirs: [options.dataDir, options.walDir].filter(Boolean) },
-      }),
+    ...(pendingChown && (!old || pendingChown.owner) && { pendingChown: { ...pendingChown, dirs } }),
+    ...(lockedOut && { pendingChown: { owner: lockedOut, dirs } }),
   });
   const owner = serviceOwner(old?.memberDir ?? paths.memberDir, nearestExisting(options.dataDir));
   if (options.isDryRun) {
@@ -161,6 +162,17 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
     await lock.release();
     for (const dir of [swap.staging, ...made]) await fs.promises.rmdir(dir).catch(() => {});
   }
+}
+
+/**
+ * Returns the user of the old member, unless that user is known to be able to use this user's files. That is no reason to
+ * refuse, because a pod can have groups that no file lists, and the old data stays.
+ */
+function lockedOutOwner({ memberDir, database = memberDir }: OldMember): Owner | undefined {
+  const lost = [memberDir, database].find((file) => !ownerKeepsAccess(file));
+  if (lost === undefined) return undefined;
+  const { uid, gid } = fs.statSync(lost);
+  return { uid, gid };
 }
 
 interface Replacing {
