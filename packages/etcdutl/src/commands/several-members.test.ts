@@ -24,3 +24,14 @@ it("the first restore command of salvage restores the member, and the second is 
   const { voters } = JSON.parse((await run(["inspect", member, "-w", "json"])).out);
   expect(voters).toMatchObject([{ name: "a" }]);
 }, 120_000);
+
+it("restore --all with a typed token says how to get equal members from several runs", async () => {
+  const flags = ["--initial-cluster-token=fixed", "-w", "json"];
+  const first = await restoreAll(CLUSTER, ...flags);
+  const [advice = ""] = /--bump-revision \d+/.exec(first.err) ?? [];
+  const second = await restoreAll(CLUSTER, ...flags, ...advice.split(" "));
+  const { clusterId, revision } = JSON.parse(first.out);
+  expect(JSON.parse(second.out)).toMatchObject({ clusterId, revision });
+  expect(second.err).toBe("");
+  expect((await restoreAll("a=http://127.0.0.1:1", ...flags)).err).toBe("");
+}, 120_000);

@@ -52,6 +52,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       return { ...plan, ...restored };
     },
   );
+  if (members.length > 1) warnOfTypedToken(context, bump.amount);
   if (isJson(context)) {
     printJson(context, {
       ...(isDryRun ? { dryRun: true } : {}),
@@ -75,6 +76,15 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
   if (isDryRun) return;
   io.out.write("Move each directory to its machine, and start etcd on it with the name and URLs of the member.\n");
   if (pendingChown) io.out.write(chownText(pendingChown));
+}
+
+/** The token alone decides the IDs, on which scripts rely. So another run gives the same cluster another revision. */
+function warnOfTypedToken({ flags, io }: CommandContext, bump: bigint): void {
+  if (!flags.changed("initial-cluster-token") || flags.changed("bump-revision")) return;
+  io.err.write(
+    "Warning: take all directories from this one run. Those of another run with this token would join them with different data. " +
+      `To run this command on each machine, add --bump-revision ${bump} on all of them.\n`,
+  );
 }
 
 function planFor(context: CommandContext, source: RestoreSource): ClusterPlan & { reportMembers(): void } {
