@@ -76,3 +76,13 @@ it("snapshot save fails if its folder cannot be synced", async () => {
   recordOperations(`syncDirectory ${folder.path}`);
   expect(await save(`${folder.path}/s.db`)).toMatchObject({ exit: 5, out: "" });
 });
+
+it.each([
+  [4_096, 1],
+  [17 * 2 ** 20, 2],
+])("snapshot save of %d bytes syncs its file %d times", async (bytes, count) => {
+  using folder = temporaryFolder("save");
+  const operations = recordOperations();
+  await save(`${folder.path}/s.db`, [], bytes);
+  expect(operations.filter((operation) => operation.startsWith("sync "))).toHaveLength(count);
+});

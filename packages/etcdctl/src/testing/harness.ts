@@ -26,7 +26,7 @@ export interface FakeOptions {
   /** Responses of each watch. */
   readonly watch?: (request: WatchInit) => AsyncIterable<WatchResponse> | Iterable<WatchResponse>;
   /** Responses of a server stream. */
-  readonly stream?: (method: string) => Iterable<unknown>;
+  readonly stream?: (method: string, signal?: AbortSignal) => Iterable<unknown>;
   /** Responses to keep-alives. */
   readonly keepAlive?: (id: bigint) => AsyncIterable<unknown> | Iterable<unknown>;
   readonly stdin?: string | Uint8Array;
@@ -175,8 +175,8 @@ function fakeClient(options: FakeOptions, calls: Recorded[]): CtlClient {
     endpoints: [],
     setEndpoints() {},
     call,
-    async *serverStream(method: MethodOf<unknown, unknown>) {
-      yield* options.stream?.(method.path.slice(method.path.lastIndexOf("/") + 1)) ?? [];
+    async *serverStream(method: MethodOf<unknown, unknown>, _: unknown, { signal }: { signal?: AbortSignal } = {}) {
+      yield* options.stream?.(method.path.slice(method.path.lastIndexOf("/") + 1), signal) ?? [];
     },
     isStaleLogin: () => false,
     async duplex() {

@@ -1,6 +1,8 @@
-import { expect, test } from "vitest";
+import { once } from "node:events";
+import net from "node:net";
+import { expect, onTestFinished, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
-import { type Answers, etcdctl, header } from "../../testing/harness.ts";
+import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
 const defrag = (...flags: readonly string[]) => ["defrag", "--cluster", ...flags];
 
@@ -112,4 +114,18 @@ test("defrag says which checks it could not make, and on a terminal which comman
   expect(err).toContain("whether it is sending a snapshot is unknown: name its metrics page with --metrics-urls");
   const typed = await etcdctl(["defrag", "--dry-run"], { isTerminal: true, env: { NO_COLOR: "1" } });
   expect(typed.err).toContain("\n  try: etcdctl defrag --dry-run --cluster\n");
+});
+
+test("defrag --cluster says that it waits after a timeout, and goes on when the member answers again", async () => {
+  const server = net.createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const slow = `http://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  let timeouts = 2;
+  const answer = () => (timeouts-- > 0 ? Promise.reject(rpcError(4, "deadline exceeded")) : {});
+  const MemberList = () => ({ members: [slow, urls[1]].map((url) => ({ clientUrls: [url] })) });
+  const answers = fakeCluster({ MemberList, Defragment: answer, Range: answer });
+  const { exit, err, calls } = await etcdctl(defrag(), { answers });
+  expect([exit, err]).toEqual([1, expect.stringContaining(`Waiting until ${slow} `)]);
+  expect(calls.slice(-4).map(({ method }) => method)).toEqual(["Defragment", "Range", "Range", "Defragment"]);
 });

@@ -1,10 +1,11 @@
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { gunzipSync } from "node:zlib";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { etcdctl, rpcError } from "../../testing/harness.ts";
 
 let folder = "";
@@ -142,4 +143,19 @@ test("on a terminal, several endpoints get the command with a follower", async (
 test("on a terminal, snapshot restore with a flag of etcdutl names that tool", async () => {
   const { err } = await etcdctl(["snapshot", "restore", "s.db", "--all"], { isTerminal: true });
   expect(err).toContain("Run this instead: etcdutl snapshot restore s.db --all\n");
+});
+
+test("on a terminal, a save from a member that is down names the endpoint and the cause", async () => {
+  const endpoint = `unix://${folder}/down`;
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const { exit, err } = await etcdctl([`--endpoints=${endpoint}`, "snapshot", "save", path.join(folder, "s.db")], {
+    isTerminal: true,
+    answers: { Status: () => Promise.reject(rpcError(4, "deadline exceeded")) },
+    *stream(_, signal) {
+      vi.advanceTimersByTime(1_000).useRealTimers();
+      yield once(signal!, "abort").then(() => signal!.throwIfAborted());
+    },
+  });
+  expect([exit, err, fs.readdirSync(folder)]).toEqual([5, expect.stringContaining(`${endpoint}: no such socket`), []]);
 });
