@@ -71,8 +71,18 @@ export function writeSnapshot(file: string, count: number, compactRevision?: num
 
 type Row = readonly [key: Uint8Array, value: Uint8Array];
 
+interface StoredMember {
+  readonly name: string;
+  readonly peerURLs: readonly string[];
+  readonly isLearner?: boolean;
+}
+
 /** Writes a snapshot with one revision for each change; a change without a value is a deletion. */
-export function writeChanges(file: string, changes: readonly (readonly [key: string, value?: string])[]): void {
+export function writeChanges(
+  file: string,
+  changes: readonly (readonly [key: string, value?: string])[],
+  members: readonly StoredMember[] = [],
+): void {
   const rows = changes.map(([name, text], i): Row => {
     const main = i + 2;
     const key = Buffer.from(name);
@@ -80,10 +90,15 @@ export function writeChanges(file: string, changes: readonly (readonly [key: str
     const fields = { createRevision: main, modRevision: main, version: 1, lease: 0n };
     return [revisionKey(main, 0), encodeKeyValue({ ...fields, key, value: Buffer.from(text) })];
   });
-  writeRows(file, rows);
+  writeRows(file, rows, undefined, members);
 }
 
-function writeRows(file: string, rows: readonly Row[], compactRevision?: number): void {
+function writeRows(
+  file: string,
+  rows: readonly Row[],
+  compactRevision?: number,
+  members: readonly StoredMember[] = [],
+): void {
   const descriptor = fs.openSync(file, "w+");
   const writer = new BoltWriter({
     write: (bytes, position) => {
@@ -93,6 +108,12 @@ function writeRows(file: string, rows: readonly Row[], compactRevision?: number)
   const bucket = writer.bucket("key");
   for (const row of rows) bucket.put(...row);
   bucket.finish();
+  if (members.length > 0) {
+    const table = writer.bucket("members");
+    for (const [i, member] of members.entries())
+      table.put(Buffer.from(String(i + 1)), Buffer.from(JSON.stringify({ id: i + 1, ...member })));
+    table.finish();
+  }
   const meta = writer.bucket("meta");
   if (compactRevision) meta.put(Buffer.from("finishedCompactRev"), revisionKey(compactRevision, 0));
   meta.finish();

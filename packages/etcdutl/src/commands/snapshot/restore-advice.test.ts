@@ -26,7 +26,9 @@ it.for([
 
 it("a restore names its revision and the next step, and tells a used directory from an unreadable one", async () => {
   const { dataDir, typed } = staged();
-  expect((await typed()).err).toContain(
+  const { err } = await typed();
+  expect(err).toContain("database takes ");
+  expect(err).toContain(
     `Restored revision 4 into ${dataDir}.\nStart the member with its usual settings, and: etcd --data-dir=${dataDir}\n`,
   );
   const [, advised] = /try: etcdutl (.* --replace) {2}#/.exec((await typed()).err)!;
@@ -39,7 +41,7 @@ it("a restore names its revision and the next step, and tells a used directory f
 it("a restore into the default member prints the command that keeps the snapshot's members", async () => {
   const { folder, file, dataDir, words } = staged();
   const cluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";
-  await run([...words, "--all", `--initial-cluster=${cluster}`]);
+  expect((await run([...words, "--all", `--initial-cluster=${cluster}`])).out).toMatch(/^restored 2 members/);
   await run(["snapshot", "save", `${file}2`, `--data-dir=${dataDir}/a`]);
   const { code, err } = await run(["snapshot", "restore", `${file}2`, `--data-dir=${folder}/one`]);
   expect(code).toBe(0);

@@ -1,0 +1,25 @@
+import fs from "node:fs";
+import { BoltWriter } from "@etcd-ts/server/storage";
+import { expect, it } from "vitest";
+import { run, temporaryFolder } from "../testing/harness.ts";
+
+it.each([
+  ["shrinks", { fill: 0.3 }, true],
+  ["would grow", { pageSizeBytes: 1_024 }, false],
+])("defrag --dry-run predicts the size of a bbolt file that %s", async (_, layout, isReplaced) => {
+  const dataDir = temporaryFolder();
+  const file = `${dataDir}/member/snap/db`;
+  fs.mkdirSync(`${dataDir}/member/snap`, { recursive: true });
+  const image = Buffer.alloc(2 ** 18);
+  const writer = new BoltWriter({ write: (bytes, position) => image.set(bytes, position) }, layout);
+  const bucket = writer.bucket("key");
+  for (let n = 100; n < 200; n++) bucket.put(Buffer.from(String(n)), Buffer.alloc(100));
+  bucket.finish();
+  const before = writer.finish();
+  fs.writeFileSync(file, image.subarray(0, before));
+  const { out } = await run(["defrag", "--data-dir", dataDir, "--dry-run"]);
+  expect((await run(["defrag", "--data-dir", dataDir])).code).toBe(0);
+  const after = fs.statSync(file).size;
+  expect(out).toMatch(new RegExp(`^current bytes +${before}\\nestimated bytes +${after}\\n`, "m"));
+  expect(Math.sign(after - before)).toBe(isReplaced ? -1 : 0);
+});

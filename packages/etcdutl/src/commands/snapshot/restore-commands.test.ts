@@ -1,0 +1,95 @@
+import { restoreFlags } from "@etcd-ts/cli";
+import { expect, it } from "vitest";
+import type { CommandContext } from "../../context.ts";
+import { run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
+import { commandsFor } from "./restore-commands.ts";
+
+const MEMBERS = [1, 2].map((n) => ({ name: `m${n}`, peerURLs: [`http://127.0.0.1:${n}`] }));
+const PASSED_ON = [
+  "--wal-dir=/log",
+  "--backend=lmdb",
+  "--compact=true",
+  "--quota-backend-bytes=7000000",
+  "--skip-hash-check=true",
+  "--drop-alarms",
+];
+const OF_REPLACE = ["--yes", "--timeout=9s"];
+/** Only a repository takes these. */
+const OF_REPOSITORY = ["--identity=key.txt", "--s3-endpoint=http://127.0.0.1:1"];
+
+function staged() {
+  const folder = temporaryFolder();
+  writeChanges(`${folder}/s.db`, [["k", "v"]], MEMBERS);
+  return (...flags: string[]) => run(["snapshot", "restore", `${folder}/s.db`, `--data-dir=${folder}/d`, ...flags]);
+}
+
+it.each([
+  ["--all", PASSED_ON],
+  ["--replace", [...PASSED_ON.filter((flag) => flag !== "--drop-alarms"), "--drop-alarms=false", ...OF_REPLACE]],
+])("restore %s passes the typed flags on to the command of each machine, and no others", async (mode, flags) => {
+  const restore = staged();
+  const wordsOf = async (...typed: string[]): Promise<string[][]> => {
+    const { out, err } = await restore(
+      mode,
+      "--print-commands",
+      "--bump-revision=5",
+      "--initial-cluster-token=t",
+      ...typed,
+    );
+    expect(out, err).toContain("etcdutl");
+    return out.match(/^etcdutl .*/gm)!.map((line) => line.split(" "));
+  };
+  const plain = await wordsOf();
+  expect(plain).toHaveLength(2);
+  const wanted = plain.map((words) => [...words, ...flags].sort());
+  expect((await wordsOf(...flags)).map((words) => words.sort())).toEqual(wanted);
+});
+
+it("the command of each machine gets the flags that open a repository", () => {
+  const typed = new Map(OF_REPOSITORY.map((flag) => flag.slice(2).split("=") as [string, string]));
+  const flags = {
+    changed: (name: string) => typed.has(name),
+    text: (name: string) => typed.get(name),
+    string: () => "d",
+  };
+  const plan = {
+    snapshotName: "s3://bucket",
+    chosen: undefined,
+    initialCluster: "a=http://127.0.0.1:1",
+    initialClusterToken: "t",
+    bump: { amount: 0n, reason: "" },
+    dropsAlarms: false,
+  };
+  expect(commandsFor({ flags } as unknown as CommandContext, plan).text).toContain(` ${OF_REPOSITORY.join(" ")}\n`);
+});
+
+it("each flag of a restore is either passed on to the printed commands, or decided when they are printed", () => {
+  const decided = [
+    ...["data-dir", "name", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-token"],
+    ...["bump-revision", "mark-compacted", "snapshot-revision", "rev", "to-time", "to-revision", "chain"],
+    ...["all", "replace", "print-commands", "dry-run", "initial-memory-map-size"],
+  ];
+  const passed = [...PASSED_ON, ...OF_REPLACE, ...OF_REPOSITORY].map((flag) => flag.slice(2).split("=")[0]);
+  const names = restoreFlags().map((flag) => flag.name());
+  expect(names.filter((name) => !decided.includes(name) && !passed.includes(name))).toEqual([]);
+});
+
+it("restore --replace does not take the current directory for an empty --data-dir", async () => {
+  expect(await staged()("--replace", "--dry-run", "--data-dir=")).toMatchObject({ code: 128, out: "" });
+});
+
+it("restore --replace says that it has changed nothing if it only prints the commands", async () => {
+  expect(await staged()("--replace")).toMatchObject({
+    code: 1,
+    out: expect.stringContaining("\netcdutl snapshot restore "),
+    err: expect.stringContaining("Error: nothing was changed"),
+  });
+});
+
+it("a dry run names the members of the new cluster, and their source", async () => {
+  const restore = staged();
+  const typed = "--initial-cluster=a=http://127.0.0.1:1";
+  expect((await restore("--all", "--dry-run")).err).toContain("come from the snapshot");
+  expect((await restore("--all", "--dry-run", typed)).err).not.toContain("come from");
+  expect((await restore("--replace", "--dry-run", typed)).out).toMatch(/^members +a=http:..127.0.0.1:1 .*the flags/m);
+});
