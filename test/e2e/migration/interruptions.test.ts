@@ -10,6 +10,7 @@ import {
   verifyDataDir,
 } from "@etcd-ts/server/storage";
 import { prepareForVersion } from "@etcd-ts/server/tools";
+import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { systemClock } from "../../../packages/server/src/lib/clock.ts";
 import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts";
 import { Request } from "../../../packages/server/src/pb/etcdserverpb.ts";
@@ -73,6 +74,48 @@ it("migrate refuses a v2 request that the member's peers may not have committed"
   await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow(
     new RegExp(`applied entry ${index + 1}.*\n.*with etcd 3.5`),
   );
+});
+
+it.each([
+  ["peers that may run", "promoted-learners", false, false],
+  ["a stopped cluster", "promoted-learners", true, true],
+  ["a cluster of one", "healthy", false, true],
+])(
+  "migrate deletes v2 keys with a TTL only if no old leader is left: %s",
+  async (_, history, isClusterStopped, isRemovable) => {
+    await using cluster = StockCluster.recorded(history);
+    const { wal, entries, hardState } = await openWal(
+      cluster.at("a/member/wal"),
+      { index: 0, term: 0 },
+      { clock: systemClock, logger },
+    );
+    const { index, term } = entries.at(-1) as Entry;
+    const data = Request.encode(Request.create({ id: 1n, method: "PUT", path: "/1/k", expiration: 2n ** 62n }));
+    await wal.save({ ...hardState, commit: index + 1 }, [Entry.create({ index: index + 1, term, data })]);
+    await wal.close();
+    const options = { ...optionsOf(cluster, "3.6"), isDryRun: true, dropsV2Keys: true, isClusterStopped };
+    const { obstacles } = await prepareForVersion(options);
+    expect(obstacles).toContainEqual(expect.objectContaining({ kind: "v2 keys", isRemovable }));
+    expect(obstacles).toContainEqual(expect.objectContaining({ problem: expect.stringContaining(" 1 v2 request ") }));
+  },
+);
+
+it("migrate passes --wal-dir on to the command that it advises, and warns if it finds no log", async () => {
+  await using cluster = StockCluster.recorded("promoted-learners");
+  const [dataDir, walDir] = [cluster.at("a"), cluster.at("wal")];
+  const check = (...flags: string[]) => utl(["migrate", "--data-dir", dataDir, "--dry-run", ...flags]);
+  expect((await check("--target-version=3.6")).err).toContain(
+    `\n  etcdutl migrate --data-dir ${dataDir} --target-version 3.5\n`,
+  );
+  fs.renameSync(cluster.at("a/member/wal"), walDir);
+  expect((await check("--target-version=3.6", "--wal-dir", walDir)).err).toContain(
+    `\n  etcdutl migrate --data-dir ${dataDir} --wal-dir ${walDir} --target-version 3.5\n`,
+  );
+  expect(await check("--target-version=3.5")).toMatchObject({
+    code: 0,
+    out: expect.not.stringContaining("obstacle"),
+    err: expect.stringMatching(/checked only .*--wal-dir/),
+  });
 });
 
 it("migrate skips a minor version only if the cluster is stopped", async () => {

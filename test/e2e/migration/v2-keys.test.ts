@@ -26,6 +26,15 @@ it("the server and the tools name the v2 keys that they would lose", async () =>
   expect(member.log).toContain("does not store writes of the v2 API");
 });
 
+it("a change of the database format names the v2 keys of a raft snapshot, and keeps them", async () => {
+  await using cluster = StockCluster.recorded("v2-keys-in-snapshot");
+  expect(await utl(["migrate", "--data-dir", cluster.at("a"), "--to=lmdb"])).toMatchObject({
+    code: 0,
+    err: expect.stringContaining("/forgotten"),
+  });
+  expect(await keysOf(cluster.at("a"))).toEqual(["/forgotten"]);
+});
+
 it.each(["v2-keys-in-log", "v2-keys-in-snapshot"])("a migration back to 3.5 keeps the keys of %s", async (history) => {
   await using cluster = StockCluster.recorded(history);
   const before = await keysOf(cluster.at("a"));

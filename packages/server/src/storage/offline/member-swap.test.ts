@@ -58,3 +58,46 @@ it("a restore in place refuses a member that runs, and changes nothing", async (
   await expect(replaceMember(options, 0)).rejects.toThrow(DataDirLockedError);
   expect([fs.readdirSync(dataDir), digestOf(paths)]).toEqual([["member"], before]);
 });
+
+it("a restore in place exchanges an ordinary member with two renames, so that no start meets half of one", async () => {
+  const folder = temporaryFolder();
+  const options = { ...restoreOptions(folder, { backend: "bbolt" }), files: plain() };
+  await writeSnapshotFile(options.snapshotPath);
+  writeFiles(folder, "data/member/snap/db", "data/member/wal/0000000000000000-0000000000000000.wal");
+  const memberDir = path.join(options.dataDir, "member");
+  const { keptDir } = await replaceMember(options, 0);
+  const changes = options.files.operations.filter((each) => /^(?:rename|remove).*\/data\/member(?:[/ ]|$)/.test(each));
+  expect(changes).toEqual([`rename ${memberDir} ${keptDir}`, expect.stringMatching(/^rename .*\/data\/member$/)]);
+});
+
+it.each(["nothing special", "a link", "another disk", "a bind mount"])(
+  "a restore in place keeps the name of a directory only if it must: %s",
+  (kind) => {
+    const stage = (name: string) => {
+      vi.restoreAllMocks();
+      const dataDir = path.join(fs.realpathSync(temporaryFolder()), "my data");
+      const dir = path.join(dataDir, name);
+      writeFiles(dataDir, "member/snap/db", "member/wal/1.wal");
+      if (kind === "a link") {
+        fs.renameSync(dir, `${dataDir}-disk`);
+        fs.symlinkSync(`${dataDir}-disk`, dir);
+      }
+      const { existsSync, statSync } = fs;
+      const mounted = (kind === "a bind mount" ? dir : dataDir).replaceAll(" ", "\\040");
+      vi.spyOn(fs, "existsSync").mockImplementation((file) => file === "/proc/self/mounts" || existsSync(file));
+      vi.spyOn(fs, "readFileSync").mockReturnValue(`a / ext4 rw 0 0\nb ${mounted} ext4 rw 0 0\n`);
+      vi.spyOn(fs, "statSync").mockImplementation((file) =>
+        Object.assign(statSync(file), kind === "another disk" && `${file}`.startsWith(dir) && { dev: -1 }),
+      );
+      return { dir, swap: new MemberSwap({ dataDir, walDir: "" }, 0) };
+    };
+    onTestFinished(() => void vi.restoreAllMocks());
+    const stays = kind !== "nothing special";
+    const member = stage("member");
+    expect(path.dirname(member.swap.kept)).toBe(stays ? member.dir : path.dirname(member.dir));
+    const log = stage("member/wal");
+    expect(log.swap.staged.walDir).toBe(stays ? path.join(log.dir, "wal.restoring") : "");
+    const check = expect(() => stage("member/snap").swap.requirePossible());
+    (stays ? check : check.not).toThrow("is a link or a mount point");
+  },
+);

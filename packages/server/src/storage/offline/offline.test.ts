@@ -1,5 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
+import { open } from "lmdb";
 import { afterEach, describe, expect, it } from "vitest";
 import { keyString, utf8Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
@@ -10,6 +11,7 @@ import { keyOfKeyValue } from "../schema/key-value.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { systemFiles } from "../file-system.ts";
 import { lockDataDir } from "../data-dir/lock.ts";
+import { LmdbFile } from "../lmdb/walk.ts";
 import { ListCursor } from "../pages/rows.ts";
 import { decodeV2Store, encodeCounter, encodeKeyValue, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
@@ -81,6 +83,18 @@ describe("defragDataDir()", () => {
     await writeLmdb(paths.backendFile);
     await using _lock = await lockDataDir(paths);
     await expect(defragDataDir({ dataDir: folder, logger })).rejects.toThrow(/in use by another process/);
+  });
+
+  it("gives an LMDB file its checksums, even if that enlarges it", async () => {
+    const dataDir = temporaryFolder();
+    const { backendFile } = dataDirPaths(dataDir);
+    const old = open({ path: backendFile, pageSize: 1_024 });
+    old.openDB({ name: "key", encoding: "binary", keyEncoding: "binary" }).putSync(Buffer.from("k"), Buffer.from("v"));
+    await old.close();
+    const { beforeBytes, afterBytes } = await defragDataDir({ dataDir, logger });
+    expect(afterBytes).toBeGreaterThan(beforeBytes);
+    using rewritten = new LmdbFile(backendFile);
+    expect(rewritten.hasSums).toBe(true);
   });
 
   it("releases the space of deleted rows", async () => {
@@ -773,6 +787,12 @@ describe("disk space and dry runs", () => {
     await expect(defragDataDir({ dataDir, logger, signal })).rejects.toThrow("interrupted");
     await expect(migrateEngine({ dataDir, walDir: "", logger, to: "bbolt", signal })).rejects.toThrow("interrupted");
     const other = restoreOptions(folder, { dataDir: path.join(folder, "other"), signal });
+    await expect(restoreSnapshot(other)).rejects.toThrow("interrupted");
+    // An interrupted restore does not wait for the hash.
+    fs.writeFileSync(
+      other.snapshotPath,
+      fs.readFileSync(other.snapshotPath).fill(0, fs.statSync(other.snapshotPath).size - 32),
+    );
     await expect(restoreSnapshot(other)).rejects.toThrow("interrupted");
     expect(fs.existsSync(other.dataDir)).toBe(false);
     expect(namesIn(snapDir)).toEqual(["db.lmdb"]);

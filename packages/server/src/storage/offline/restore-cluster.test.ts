@@ -1,5 +1,5 @@
 import fs from "node:fs";
-import { afterEach, expect, it } from "vitest";
+import { afterEach, expect, it, vi } from "vitest";
 import { OfflineError } from "../convert/errors.ts";
 import { durabilityProblems } from "../testing/durability.ts";
 import { plain, removeFolders, restoreOptions, temporaryFolder, writeSnapshotFile } from "../testing/small-members.ts";
@@ -34,4 +34,12 @@ it("restoreCluster() fails and leaves no member if the copy for a later member f
 it("restoreCluster() refuses a cluster without members", async () => {
   const { options } = await staged();
   await expect(restoreCluster({ ...options, initialCluster: "" })).rejects.toThrow(OfflineError);
+});
+
+it("restoreCluster() logs the same revisions for each member", async () => {
+  const { options } = await staged();
+  const info = vi.fn();
+  await restoreCluster({ ...options, bumpRevision: 5n, markCompacted: true, logger: { ...options.logger, info } });
+  const bumps = info.mock.calls.flatMap(([message, fields]) => (message === "bumping latest revision" ? fields : []));
+  expect(bumps).toEqual(Array(2).fill({ "latest-revision": 60, "bump-amount": 5n, "new-latest-revision": 65 }));
 });
