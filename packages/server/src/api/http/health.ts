@@ -19,9 +19,10 @@ async function read(server: EtcdServer, isSerializable: boolean): Promise<void> 
 
 export async function checkHealth(
   { server, logger }: { readonly server: EtcdServer; readonly logger: Logger },
-  excluded: ReadonlySet<string>,
-  isSerializable: boolean,
+  query: URLSearchParams,
 ): Promise<HealthResult> {
+  const excluded = new Set(query.getAll("exclude"));
+  const isSerializable = query.get("serializable") === "true";
   const damage = server.damage.text;
   if (damage !== undefined && !excluded.has("CORRUPT")) {
     logger.warn("serving /health false due to damage in the database");
@@ -33,8 +34,9 @@ export async function checkHealth(
     logger.warn("serving /health false due to an alarm", { alarm: `memberID:${memberId} alarm:${name} ` });
     return { health: "false", reason: `ALARM ${name}` };
   }
-  // To its clients, such a member is like one with that alarm.
-  if (!excluded.has("NOSPACE") && Object.values(server.disks).some(isShort)) {
+  // To its clients, such a member is like one with that alarm. But kubeadm's probes, which set `serializable`, must not
+  // stop it: it still serves reads and counts for the quorum, and all members may be as short of space.
+  if (!excluded.has("NOSPACE") && !query.has("serializable") && Object.values(server.disks).some(isShort)) {
     logger.warn("serving /health false; the disk is too full for writes");
     return { health: "false", reason: "NOSPACE: the disk is too full for writes" };
   }

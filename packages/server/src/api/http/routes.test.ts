@@ -18,9 +18,11 @@ interface State {
   alarms?: number[];
   readError?: string;
   damage?: string;
+  freeBytes?: number;
 }
 
-function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], readError, damage }: State): EtcdServer {
+function fakeServer(state: State): EtcdServer {
+  const { isLeaderless = false, isLearner = false, alarms = [], readError, damage, freeBytes = 1 } = state;
   return {
     member: { id: 0x8e9en, clusterId: 1n, name: "default" },
     header: () => ({ clusterId: 1n, memberId: 2n, revision: 1, raftTerm: 2 }),
@@ -46,7 +48,7 @@ function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], read
     versions: { report: () => ({ etcdserver: "3.5.36", etcdcluster: "3.5.0" }) },
     authRevision: () => 1,
     damage: { text: damage },
-    disks: { database: { freeBytes: 1, reserveBytes: 0 }, wal: { freeBytes: 1, reserveBytes: 0 } },
+    disks: { database: { freeBytes, reserveBytes: 1 }, wal: { freeBytes: 1, reserveBytes: 0 } },
     alarms: () => alarms.map((alarm) => ({ memberId: 1n, alarm })),
     reads: {
       linearizable: async () => {
@@ -125,6 +127,11 @@ describe("/health", () => {
       '{"health":"false","reason":"RANGE ERROR:etcdserver: request timed out"}\n',
     ],
     ["/health", { damage: "a row is damaged" }, 503, '{"health":"false","reason":"a row is damaged"}\n'],
+    ["/health", { freeBytes: 0 }, 503, '{"health":"false","reason":"NOSPACE: the disk is too full for writes"}\n'],
+    ["/health?exclude=NOSPACE", { freeBytes: 0 }, 200, '{"health":"true","reason":""}'],
+    // The liveness probe and the startup probe of older kubeadm.
+    ["/health?serializable=true", { freeBytes: 0 }, 200, '{"health":"true","reason":""}'],
+    ["/health?serializable=false", { freeBytes: 0 }, 200, '{"health":"true","reason":""}'],
   ])("%s %j", async (path, state, status, body) => {
     expect(brief(await ask(path, { state }))).toEqual([status, body]);
   });

@@ -52,8 +52,7 @@ function versionRoute(server: EtcdServer): Route {
 function healthRoute({ server, metrics, logger }: HttpDeps): Route {
   return async (request, response, { query }) => {
     if (!allowMethod(request, response, "GET")) return logger.warn("/health error", { "status-code": 405 });
-    const excluded = new Set(query.getAll("exclude").filter((name) => name !== ""));
-    const result = await checkHealth({ server, logger }, excluded, query.get("serializable") === "true");
+    const result = await checkHealth({ server, logger }, query);
     const text = JSON.stringify(result);
     if (result.health === "true") {
       metrics.healthSuccess++;
