@@ -164,7 +164,7 @@ export interface Backend extends BackendReader, AsyncDisposable {
   /**
    * Like {@link replaceWith}, but frees the disk space of this file before it calls `create` for the next one. In
    * between, an empty database is durable under `path`, reads find only users and roles, and snapshots wait. After a
-   * rejection, the backend commits nothing more.
+   * rejection, the backend commits nothing more. @internal
    */
   replaceWithNext(create: () => Promise<string>): Promise<void>;
   /** Returns `dbSize` (counted-size.ts), including buffered writes. */
