@@ -3,7 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { PutRequest, RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { type RunningMember, startMember } from "./boot.ts";
 import { type Config, configFromArguments } from "./config/index.ts";
 import { decodeAnswer, MemberDisk, type Server } from "./etcdserver/index.ts";
@@ -20,10 +20,12 @@ import {
   type DataDirPaths,
   createWal,
   dataDirPaths,
+  indexOfDatabase,
   openBackend,
   openBolt,
   openWal,
   SnapStore,
+  systemFiles,
   validSnapshots,
   type Wal,
 } from "./storage/index.ts";
@@ -205,6 +207,36 @@ describe("a member killed after it has recorded a received snapshot", () => {
 
   it("installs the snapshot at the next start", async () => {
     expect(await restart(receive)).toEqual(all);
+  });
+
+  it("starts after a further kill at each rename of that installation", async () => {
+    const copies: string[] = [];
+    const leave = async (killed: Killed) => {
+      await receive(killed);
+      const { dataDir, paths } = killed;
+      const kill = (to: fs.PathLike) => {
+        if (String(to).startsWith(paths.snapDir) && String(to).includes(".lmdb")) copies.push(killedCopy(dataDir));
+      };
+      const [{ renameSync }, { rename }] = [fs, systemFiles];
+      vi.spyOn(fs, "renameSync").mockImplementation((from, to) => {
+        kill(to);
+        renameSync(from, to);
+      });
+      vi.spyOn(systemFiles, "rename").mockImplementation((from, to) => {
+        kill(to);
+        return rename(from, to);
+      });
+      cleanUps.push(() => void vi.restoreAllMocks());
+    };
+    expect(await restart(leave)).toEqual(all);
+    // The kills have met the old database, the empty one and the new one.
+    const indexes = new Set(copies.map((copy) => indexOfDatabase(dataDirPaths(copy).backendFile)));
+    expect([...indexes]).toEqual([expect.any(Number), undefined, expect.any(Number)]);
+    const check = async (copy: string) => {
+      expect(await keysOf((await start(copy)).server)).toEqual(all);
+      expect(fs.readdirSync(dataDirPaths(copy).snapDir).filter((name) => /tmp|snap\.db/.test(name))).toEqual([]);
+    };
+    await Promise.all(copies.map(check));
   });
 
   it("takes the members of a snapshot without data from its database", async () => {

@@ -7,6 +7,7 @@ import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { freePort, type Member, must, ourBin, realBin, until } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
 import { saveAfterCut } from "./cuts.ts";
+import { readLog } from "./disk.ts";
 import { fastFolder, RecordedMount } from "./mount.ts";
 import { nowNs, type Write, writeUntil } from "./writes.ts";
 
@@ -230,6 +231,26 @@ async function cluster(options: RecordingOptions): Promise<Recording> {
   return await session.finish();
 }
 
+/** The cuts fall between the moment at which a follower has the leader's database, and the deletion of that file. */
+async function catchUp(options: RecordingOptions): Promise<Recording> {
+  await using session = await Session.open(3, options);
+  await session.start(0, 1, 2);
+  await session.write(20);
+  await session.kill(0);
+  await session.write(250);
+  await session.start(0);
+  await until("the member has applied a snapshot", () => session.members[0]?.log.includes("applied snapshot"));
+  const recording = await session.finish();
+  const changes = [...readLog(fs.readFileSync(path.join(recording.folder, "log")))].filter(({ path, target }) =>
+    [path, target].some((name) => /m0\/.*\.snap\.db$/.test(name)),
+  );
+  const [first, last] = [changes[0], changes.at(-1)];
+  if (!first || !last) throw new Error("the recording has no received database");
+  const narrowed = { ...recording, fromNs: first.nanoseconds, untilNs: last.nanoseconds };
+  fs.writeFileSync(path.join(recording.folder, "recording.json"), JSON.stringify(narrowed));
+  return narrowed;
+}
+
 async function firstStart(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(1, options);
   await session.start(0);
@@ -344,6 +365,7 @@ export const recordings: Readonly<Record<string, RecordingScenario>> = {
     record: (options) => packing({ ...options, peerBin: realBin }),
   },
   cluster: { about: "three members under load; each receives a snapshot after its downtime", record: cluster },
+  "catch-up": { about: "a follower replaces its database with the leader's", record: catchUp },
   "first-start": { about: "one member starts for the first time", record: firstStart },
   "first-start-of-three": { about: "three members start for the first time", record: firstStartOfCluster },
   "member-twice": {

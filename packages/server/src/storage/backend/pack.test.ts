@@ -29,7 +29,7 @@ async function filled(sizes: readonly number[]) {
     for (const { key, value } of rows) tx.put("key", key, value);
   });
   await backend.flush();
-  /** Deletes rows all over the table in each commit, as a large compaction does. */
+  /** Deletes rows all over the table in each commit. */
   const thinOut = async (percent: number, commits: number) => {
     for (let commit = 0; commit < commits; commit++) {
       backend.write((tx) => {
