@@ -74,7 +74,11 @@ it.each([
 it("snapshot save fails if its folder cannot be synced", async () => {
   using folder = temporaryFolder("save");
   recordOperations(`syncDirectory ${folder.path}`);
-  expect(await save(`${folder.path}/s.db`)).toMatchObject({ exit: 5, out: "" });
+  expect(await save(`${folder.path}/s.db`)).toMatchObject({
+    exit: 5,
+    out: "",
+    err: expect.stringContaining(`Error: sync ${folder.path}: input/output error`),
+  });
 });
 
 it.each([

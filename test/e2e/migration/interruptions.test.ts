@@ -7,6 +7,7 @@ import {
   openWal,
   parseTargetVersion,
   snapshotStatus,
+  validSnapshots,
   verifyDataDir,
 } from "@etcd-ts/server/storage";
 import { prepareForVersion } from "@etcd-ts/server/tools";
@@ -15,9 +16,11 @@ import { systemClock } from "../../../packages/server/src/lib/clock.ts";
 import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts";
 import { Request } from "../../../packages/server/src/pb/etcdserverpb.ts";
 import { Entry } from "../../../packages/server/src/pb/raftpb.ts";
+import { patchBuckets } from "../../../packages/server/src/storage/bolt/patch.ts";
 import { durabilityProblems } from "../../../packages/server/src/storage/testing/durability.ts";
 import { FaultyFiles } from "../../../packages/server/src/storage/testing/faulty-files.ts";
 import { must, realBin } from "../harness/processes.ts";
+import { put } from "./random-log.ts";
 import { StockCluster } from "./stock-cluster.ts";
 
 const optionsOf = (cluster: StockCluster, target: string) => ({
@@ -27,6 +30,16 @@ const optionsOf = (cluster: StockCluster, target: string) => ({
   force: false,
   target: parseTargetVersion(target),
 });
+
+/** Adds a committed entry that the database lacks, as after a kill. Returns its index. */
+async function commitEntry(cluster: StockCluster, content: Partial<Entry>): Promise<number> {
+  const start = { index: 0, term: 0 };
+  const { wal, entries, hardState } = await openWal(cluster.at("a/member/wal"), start, { clock: systemClock, logger });
+  const { index, term } = entries.at(-1) as Entry;
+  await wal.save({ ...hardState, commit: index + 1 }, [Entry.create({ ...content, index: index + 1, term })]);
+  await wal.close();
+  return index + 1;
+}
 
 it("after a kill at any step of migrate, the member is whole, and a second run completes the work", async () => {
   const hashes = new Set<number>();
@@ -84,15 +97,8 @@ it.each([
   "migrate deletes v2 keys with a TTL only if no old leader is left: %s",
   async (_, history, isClusterStopped, isRemovable) => {
     await using cluster = StockCluster.recorded(history);
-    const { wal, entries, hardState } = await openWal(
-      cluster.at("a/member/wal"),
-      { index: 0, term: 0 },
-      { clock: systemClock, logger },
-    );
-    const { index, term } = entries.at(-1) as Entry;
     const data = Request.encode(Request.create({ id: 1n, method: "PUT", path: "/1/k", expiration: 2n ** 62n }));
-    await wal.save({ ...hardState, commit: index + 1 }, [Entry.create({ index: index + 1, term, data })]);
-    await wal.close();
+    await commitEntry(cluster, { data });
     const options = { ...optionsOf(cluster, "3.6"), isDryRun: true, dropsV2Keys: true, isClusterStopped };
     const { obstacles } = await prepareForVersion(options);
     expect(obstacles).toContainEqual(expect.objectContaining({ kind: "v2 keys", isRemovable }));
@@ -165,4 +171,34 @@ it.skipIf(!realBin)("migrate sets only the version of a copy from etcd's legacy 
   expect(await migrateVersion(optionsOf(cluster, "3.6"))).toMatchObject({ from: "3.5", isChanged: true });
   expect(await migrateVersion(optionsOf(cluster, "3.5"))).toMatchObject({ from: "3.6", isChanged: true });
   await cluster.start("3.5", "--force-new-cluster");
+});
+
+it("migrate keeps a write that is only in the log after its raft snapshot, so that etcd applies it", async () => {
+  await using cluster = StockCluster.recorded("healthy");
+  const index = await commitEntry(cluster, put("late", "write"));
+  await migrateVersion(optionsOf(cluster, "3.6"));
+  expect((await validSnapshots(cluster.at("a/member/wal"))).at(-1)?.index).toBe(index - 1);
+  if (!realBin) return;
+  await migrateVersion(optionsOf(cluster, "3.5"));
+  await cluster.start("3.5");
+  expect((await cluster.call("kv/range", { key: btoa("late") })).kvs).toMatchObject([{ value: btoa("write") }]);
+});
+
+it("migrate names a member that the database lacks, and adds it", async () => {
+  await using cluster = StockCluster.recorded("promoted-learners");
+  const options = optionsOf(cluster, "3.6");
+  const id = (await verifyDataDir(options)).memberId!.toString(16);
+  await patchBuckets(cluster.at("a/member/snap/db"), [["members", Buffer.from(id), null]], new FaultyFiles());
+  expect((await prepareForVersion(options)).obstacles?.[0]?.problem).toContain(`a (${id}) is missing`);
+  expect((await prepareForVersion({ ...options, isDryRun: true })).obstacles).toEqual([]);
+});
+
+it("migrate fails on a log that it cannot read, and changes nothing", async () => {
+  await using cluster = StockCluster.recorded("healthy");
+  const segment = cluster.at("a/member/wal/0000000000000000-0000000000000000.wal");
+  fs.writeFileSync(segment, fs.readFileSync(segment).fill(1, 100, 120));
+  const database = () => fs.readFileSync(cluster.at("a/member/snap/db"), "hex");
+  const before = database();
+  await expect(migrateVersion(optionsOf(cluster, "3.6"))).rejects.toThrow(/wal/);
+  expect(database()).toBe(before);
 });

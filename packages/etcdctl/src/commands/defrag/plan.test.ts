@@ -129,3 +129,13 @@ test("defrag --cluster says that it waits after a timeout, and goes on when the 
   expect([exit, err]).toEqual([1, expect.stringContaining(`Waiting until ${slow} `)]);
   expect(calls.slice(-4).map(({ method }) => method)).toEqual(["Defragment", "Range", "Range", "Defragment"]);
 });
+
+test("only on a terminal and after a timeout, defrag names the flag that waits for the result", async () => {
+  const advises = async (error: Error, isTerminal: boolean) => {
+    const { err } = await etcdctl(["defrag"], { isTerminal, answers: { Defragment: () => Promise.reject(error) } });
+    return err.includes("--command-timeout=");
+  };
+  const timeout = rpcError(4, "deadline exceeded");
+  expect([await advises(timeout, true), await advises(timeout, false)]).toEqual([true, false]);
+  expect(await advises(rpcError(7, "permission denied"), true)).toBe(false);
+});

@@ -1,5 +1,6 @@
+import fs from "node:fs";
 import { restoreFlags } from "@etcd-ts/cli";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import type { CommandContext } from "../../context.ts";
 import { run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
 import { commandsFor } from "./restore-commands.ts";
@@ -81,7 +82,7 @@ it("restore --replace does not take the current directory for an empty --data-di
 it("restore --replace says that it has changed nothing if it only prints the commands", async () => {
   expect(await staged()("--replace")).toMatchObject({
     code: 1,
-    out: expect.stringContaining("\netcdutl snapshot restore "),
+    out: expect.stringMatching(/^# .*from the snapshot.*stop etcd.*\netcdutl snapshot restore /s),
     err: expect.stringContaining("Error: nothing was changed"),
   });
 });
@@ -92,4 +93,15 @@ it("a dry run names the members of the new cluster, and their source", async () 
   expect((await restore("--all", "--dry-run")).err).toContain("come from the snapshot");
   expect((await restore("--all", "--dry-run", typed)).err).not.toContain("come from");
   expect((await restore("--replace", "--dry-run", typed)).out).toMatch(/^members +a=http:..127.0.0.1:1 .*the flags/m);
+});
+
+it("restore --replace does not blame the names of the members for a directory that it cannot read", async () => {
+  const restore = staged();
+  const { readdirSync } = fs;
+  using _read = vi.spyOn(fs, "readdirSync").mockImplementation((dir, ...rest) => {
+    if (`${dir}`.includes("member.restoring/")) throw Object.assign(new Error("denied"), { code: "EACCES" });
+    return readdirSync(dir, ...rest);
+  });
+  const agreed = ["--name=m1", "--bump-revision=5", "--initial-cluster-token=t"];
+  expect((await restore("--replace", "--dry-run", ...agreed)).err).toContain("could not be read");
 });

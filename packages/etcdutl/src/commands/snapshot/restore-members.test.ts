@@ -1,7 +1,7 @@
 import type { Member } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
 import type { CommandContext } from "../../context.ts";
-import { chooseMembers } from "./restore-members.ts";
+import { chooseLocalMember, chooseMembers } from "./restore-members.ts";
 
 /** Returns the cluster that a restore in place makes of the old members, and the peer URLs that it warns of. */
 function chosen(...old: (readonly [name: string, isLearner?: boolean])[]) {
@@ -26,4 +26,12 @@ it("a restore warns of a learner, which it leaves out, and of a voter that has n
   expect(chosen(["a"], ["b", true])).toEqual(["a=http://m0:1", ["http://m1:1"]]);
   expect(chosen(["a"], [""])).toEqual(["a2=http://m1:1,a=http://m0:1", ["http://m1:1"]]);
   expect(chosen([""])).toEqual(["a1=http://m0:1", []]);
+});
+
+it("a learner becomes the only member of a restored cluster only if the flags say so", () => {
+  const context = { flags: { changed: () => false } } as unknown as CommandContext;
+  const own = { id: 2n, name: "b", isLearner: true, peerUrls: ["http://b:1"], clientUrls: [] };
+  const initialCluster = "a=http://a:1";
+  expect(chooseLocalMember(context, { initialCluster, origin: "the old data" }, own)).toBeUndefined();
+  expect(chooseLocalMember(context, { initialCluster, origin: "the flags" }, own)).toMatchObject({ name: "a" });
 });

@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import path from "node:path";
-import { afterEach, expect, it } from "vitest";
-import { removeFolders, temporaryFolder } from "../testing/small-members.ts";
+import { afterEach, expect, it, vi } from "vitest";
+import { plain, removeFolders, temporaryFolder } from "../testing/small-members.ts";
 import { FreshMember } from "./fresh-member.ts";
 
 afterEach(removeFolders);
@@ -13,4 +13,16 @@ it("foreignFiles() accepts our own folders, but none whose name or content only 
   for (const name of [...own, ...foreign]) fs.mkdirSync(path.join(dataDir, name), { recursive: true });
   const found = FreshMember.foreignFiles({ dataDir, walDir: "" }).map((file) => path.relative(dataDir, file));
   expect(found.sort()).toEqual(foreign.sort());
+});
+
+it("requireWritable() checks the rights of a directory, but not those of a file that is in the way", () => {
+  const folder = temporaryFolder();
+  fs.writeFileSync(path.join(folder, "file"), "");
+  using _access = vi.spyOn(fs, "accessSync").mockImplementation(() => {
+    throw new Error("EACCES");
+  });
+  const check = (name: string) => () =>
+    new FreshMember({ dataDir: path.join(folder, name), walDir: "" }, plain()).requireWritable();
+  expect(check("new/data")).toThrow("EACCES");
+  expect(check("file/data")).not.toThrow();
 });

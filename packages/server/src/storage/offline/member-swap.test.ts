@@ -5,6 +5,7 @@ import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir } from "../data-dir/lock.ts";
 import { digestOf } from "../testing/kept-member.ts";
 import {
+  checkRestored,
   plain,
   removeFolders,
   restoreOptions,
@@ -34,6 +35,19 @@ it("a restore in place with --wal-dir also keeps a log that the member has from 
   const { keptDir } = await replaceMember(options, 0);
   const kept = ["wal", "wal.unused"].map((name) => fs.readFileSync(`${keptDir}/${name}/${segment}`, "utf8"));
   expect(kept).toEqual([`log/${segment}`, `data/member/wal/${segment}`]);
+});
+
+it.each([
+  ["log", "data/member/snap/db", "snap/db"],
+  ["database", "log/0000000000000000-0000000000000005.wal", "wal/0000000000000000-0000000000000005.wal"],
+])("a restore in place with --wal-dir keeps the rest of a member that has lost its %s", async (_, left, kept) => {
+  const folder = temporaryFolder();
+  const options = restoreOptions(folder, { backend: "bbolt", walDir: path.join(folder, "log"), files: plain() });
+  await writeSnapshotFile(options.snapshotPath);
+  writeFiles(folder, left);
+  const { keptDir } = await replaceMember(options, 0);
+  expect(fs.readFileSync(`${keptDir}/${kept}`, "utf8")).toBe(left);
+  await checkRestored(options.dataDir, options.walDir, "bbolt");
 });
 
 it("a restore in place needs room for a copy of the old log only if that is on another disk", () => {
