@@ -107,6 +107,8 @@ const level = ["all", "long"].find((name) => options[name]) ?? "quick";
 process.env.ETCD_TS_LEVEL = level;
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests(...(options.long ? [] : ["unit"]), "isolated-unit", "e2e", ...(level === "quick" ? [] : ["conformance"]));
+// After the tests, which must pass in a clone without these files.
+if (options.all) check("build", "npm", ["run", "build"]);
 
 if (options["no-skips"]) {
   const causes = skips.map(causeOfSkip);
