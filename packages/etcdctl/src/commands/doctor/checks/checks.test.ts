@@ -291,6 +291,17 @@ test("checkDamage() builds the repair command itself, and notices a finished rep
   ]);
 });
 
+test("checkDamage() asks for disk space, and not for a replacement, if a repair waits for room", () => {
+  const problem = "the repair needs 9 MB of free space, which has 1 MB; free some space there (see `df -h`)";
+  const errors = [`etcdserver: the database of this member is damaged; ${problem}`];
+  const outage = { step: "repair", problem, advice: "" } as const;
+  const finding = { next: "df -h", text: expect.stringContaining("needs 9 MB") };
+  expect(checkDamage(examined({ b: { status: { errors } }, c: { outage } }))).toMatchObject([
+    { ...finding, nextOn: "b" },
+    { ...finding, nextOn: "c" },
+  ]);
+});
+
 test("checkLeaderChanges() invents no start time", () => {
   const metrics = [["etcd_server_leader_changes_seen_total 1"], ["etcd_server_leader_changes_seen_total 2"]] as const;
   expect(found(examined({ b: { metrics } }))).toEqual([expect.stringMatching(/2 changes of leader since its start$/)]);

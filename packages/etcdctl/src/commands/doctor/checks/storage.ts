@@ -38,22 +38,28 @@ export const learnerRemedy = (name: string, text: string, then = ""): Pick<Findi
 
 const DAMAGE = /database of this member is damaged; [^`]*`/;
 const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
+const SHORTAGE = /the repair needs [^`]*free some space there/;
 const DISAGREEMENT = /\bmembers disagree\b/;
 
 /** A member does not know the names under which the tools are installed, and what it sends is not to be pasted. */
 const withoutCommands = (text: string): string =>
-  text.replaceAll(/`[^`]*`/g, (command) =>
-    command.includes("member replace") ? "`etcdctl member replace`" : "the command in its log",
-  );
+  text.replaceAll(/`[^`]*`/g, (command) => {
+    if (command === "`df -h`") return command;
+    return command.includes("member replace") ? "`etcdctl member replace`" : "the command in its log";
+  });
 
 function damageRemedy(
   { id, name }: MemberMeasurements,
   members: readonly MemberMeasurements[],
+  errors: string,
 ): Pick<Finding, "text" | "next" | "nextOn"> {
   const text = "its database is damaged, and its log names the key";
+  const [shortage] = SHORTAGE.exec(errors) ?? [];
+  if (shortage !== undefined)
+    return { text: `${text}; ${shortage}, and the repair begins by itself`, next: "df -h", nextOn: name };
   if (id !== undefined && members.some((other) => other.id !== undefined && other.id !== id && !other.isLearner)) {
     return {
-      text: `${text}. It repairs itself if its disk has room, and a member with an intact database leads. Otherwise, replace it`,
+      text: `${text}. It repairs itself as soon as a member with an intact database leads. Otherwise, replace it`,
       next: `etcdctl member replace ${hexId(id)}`,
     };
   }
@@ -79,11 +85,15 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
       } as const;
       // Its advice is then about another member, and it does not know which.
       if (DISAGREEMENT.test(outage.problem)) return [{ ...repair, next: "etcdctl doctor --hashes" }];
-      return [{ ...repair, next: "journalctl -u etcd -n 50", nextOn: member }];
+      return [
+        { ...repair, next: SHORTAGE.test(outage.problem) ? "df -h" : "journalctl -u etcd -n 50", nextOn: member },
+      ];
     }
     const errors = status?.last.errors.join("\n") ?? "";
     if (DAMAGE.test(errors))
-      return [{ ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members) }];
+      return [
+        { ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members, errors) },
+      ];
     const [difference] = DIVERGENCE.exec(withoutCommands(errors)) ?? [];
     if (difference !== undefined) {
       const data = {
