@@ -46,7 +46,7 @@ const ROOM_SHARE = 1 / 4;
 const COMMIT_BYTES_MIN = 64 * 1024;
 
 /** In a slice, a removal counts as this many further rows. A write waits for several slices. */
-const REMOVAL_ROWS = 7;
+const REMOVAL_ROWS = 15;
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */
 class CommitBudget {
@@ -56,14 +56,14 @@ class CommitBudget {
 
   constructor(backend: Backend) {
     const { fileBytes } = backend.fileSizes();
-    const freePageBytes = Math.max(0, fileBytes - backend.usage.neededBytes);
+    const { neededBytes, hasOpenSnapshot } = backend.usage;
+    const freePageBytes = Math.max(0, fileBytes - neededBytes);
     const roomBytes = Math.max(COMMIT_BYTES_MIN, (freePageBytes + freeBytesOf(backend.path)) * ROOM_SHARE);
     // Each removal may copy a leaf of `past`, which is sorted by key. The quota does not count those.
     this.#rowsLeft = Math.min(COMPACTION_COMMIT_ROWS, roomBytes / PAGE_BYTES);
-    this.#bytesLeft = Math.min(
-      roomBytes,
-      Math.max(COMMIT_BYTES_MIN, fileBytes * COPIED_SHARE, freePageBytes * ROOM_SHARE),
-    );
+    const copiedBytes = Math.max(COMMIT_BYTES_MIN, fileBytes * COPIED_SHARE, freePageBytes * ROOM_SHARE);
+    // Small commits save room only if later ones reuse their pages. Otherwise each adds its copy of `past`.
+    this.#bytesLeft = hasOpenSnapshot ? roomBytes : Math.min(roomBytes, copiedBytes);
   }
 
   get isSpent(): boolean {

@@ -391,6 +391,16 @@ describe("compact()", () => {
     expect(harness.backend.fileSizes().fileBytes / fileBytes).toBeLessThan(1.1);
   });
 
+  it("makes no small commits while a snapshot keeps their pages from being reused", async () => {
+    await using harness = await Harness.open();
+    for (let i = 0; i < 3000; i++) put(harness, `key-${i % 2 === 0 ? i : 1}`, "x".repeat(900));
+    await using _snapshot = await harness.backend.openSnapshot();
+    const flush = vi.spyOn(harness.backend, "flush");
+    await harness.write((tx) => harness.store.compact(tx, 3001)).done;
+    expect(harness.store.stats.compactedRows).toBe(1499);
+    expect(flush.mock.calls.length).toBeLessThan(6);
+  });
+
   it("records one duration sample for a compaction of one batch", async () => {
     await using harness = await Harness.open();
     for (const value of ["1", "2"]) put(harness, "a", value);

@@ -640,6 +640,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
       neededBytes: takenBytes + this.#openFileBytes + this.#committingFileBytes,
       isDefragmenting: this.#defragmenting !== undefined,
       isWaitingForDisk: this.#isWaitingForDisk,
+      hasOpenSnapshot: this.#openSnapshots > 0,
     };
   }
 

@@ -229,4 +229,6 @@ export interface BackendUsage {
   readonly neededBytes: number;
   readonly isDefragmenting: boolean;
   readonly isWaitingForDisk: boolean;
+  /** No page that a commit frees can then be reused. @internal */
+  readonly hasOpenSnapshot: boolean;
 }
