@@ -76,7 +76,7 @@ describe("a member without peers", () => {
     expect((await ctl(member, "alarm", "list")).stdout).toContain("alarm:CORRUPT");
     const doctor = await ctl(member, "doctor", "--interval=50ms", "-w", "json");
     expect(JSON.parse(doctor.stdout).findings).toContainEqual(
-      expect.objectContaining({ step: "damage", next: "etcdutl salvage /var/lib/etcd --output salvaged.db" }),
+      expect.objectContaining({ step: "damage", next: repair }),
     );
     await member.stop();
     expect(spawnSync("sh", ["-c", repair], { cwd: dataDir }).status).toBe(0);

@@ -302,6 +302,16 @@ test("checkDamage() asks for disk space, and not for a replacement, if a repair 
   ]);
 });
 
+test.each([
+  ["to rebuild it from the log, run `x`", "mv member/snap/db.lmdb member/snap/db.lmdb.damaged"],
+  ["to keep what its files still have, run `x`", "etcdutl salvage /var/lib/etcd --output salvaged.db"],
+  ["it repairs itself; otherwise run `x`", "etcdctl member replace 7"],
+])("checkDamage() knows no other member, and follows the advice: %s", (advice, next) => {
+  const errors = [`etcdserver: the database of this member is damaged; ${advice}`];
+  const examination = examined({ a: { id: undefined, status: { errors, header: { memberId: 7n } } } });
+  expect(checkDamage({ ...examination, members: examination.members.slice(0, 1) })).toMatchObject([{ next }]);
+});
+
 test("checkLeaderChanges() invents no start time", () => {
   const metrics = [["etcd_server_leader_changes_seen_total 1"], ["etcd_server_leader_changes_seen_total 2"]] as const;
   expect(found(examined({ b: { metrics } }))).toEqual([expect.stringMatching(/2 changes of leader since its start$/)]);

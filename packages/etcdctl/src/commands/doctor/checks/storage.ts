@@ -39,6 +39,8 @@ export const learnerRemedy = (name: string, text: string, then = ""): Pick<Findi
 const DAMAGE = /database of this member is damaged; [^`]*`/;
 const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
 const SHORTAGE = /the repair needs [^`]*free some space there/;
+const WHOLE_LOG = /to rebuild it from the log/;
+const HAS_PEERS = /it repairs itself/;
 const DISAGREEMENT = /\bmembers disagree\b/;
 
 /** A member does not know the names under which the tools are installed, and what it sends is not to be pasted. */
@@ -48,8 +50,9 @@ const withoutCommands = (text: string): string =>
     return command.includes("member replace") ? "`etcdctl member replace`" : "the command in its log";
   });
 
+/** The member's text selects the remedy: only it knows its disk and its log, and a learner lists no members. */
 function damageRemedy(
-  { id, name }: MemberMeasurements,
+  { id, name, status }: MemberMeasurements,
   members: readonly MemberMeasurements[],
   errors: string,
 ): Pick<Finding, "text" | "next" | "nextOn"> {
@@ -57,14 +60,25 @@ function damageRemedy(
   const [shortage] = SHORTAGE.exec(errors) ?? [];
   if (shortage !== undefined)
     return { text: `${text}; ${shortage}, and the repair begins by itself`, next: "df -h", nextOn: name };
-  if (id !== undefined && members.some((other) => other.id !== undefined && other.id !== id && !other.isLearner)) {
+  if (WHOLE_LOG.test(errors)) {
+    return {
+      text: `${text}. It can rebuild it from the log, and loses nothing: stop it, run this in its data directory, and start it again`,
+      next: "mv member/snap/db.lmdb member/snap/db.lmdb.damaged",
+      nextOn: name,
+    };
+  }
+  const ownId = id ?? status?.last.header?.memberId;
+  const listsVoter = members.some((other) => other.id !== undefined && other.id !== ownId && !other.isLearner);
+  if (ownId !== undefined && (listsVoter || HAS_PEERS.test(errors))) {
     return {
       text: `${text}. It repairs itself as soon as a member with an intact database leads. Otherwise, replace it`,
-      next: `etcdctl member replace ${hexId(id)}`,
+      next: `etcdctl member replace ${hexId(ownId)}`,
     };
   }
   return {
-    text: `${text}. It is the only voter, so stop it, write a snapshot of what its files still have, and restore that`,
+    text:
+      `${text}. It is the only voter. Stop it; if \`etcdutl verify\` finds damage only in the index, a restart is enough. ` +
+      "Otherwise, write a snapshot of what its files still have, and restore that",
     next: `etcdutl salvage ${DATA_DIR} --output salvaged.db`,
     nextOn: `${name}, with etcd stopped`,
   };
