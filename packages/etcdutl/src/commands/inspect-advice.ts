@@ -58,7 +58,7 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
     );
   }
   lines.push(
-    "Write a snapshot of the newest data. The report says what is lost, and prints the command that restores it:",
+    "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
   );
   return { text: lines.join("\n"), commands: salvageOf(copy) };
 }
@@ -105,7 +105,7 @@ export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected)
   return {
     text:
       `${situation}\nOtherwise, recover the cluster from ${choice}.\n` +
-      "Write a snapshot of it. The report prints the command that restores it:",
+      "Write a snapshot of it. The report then prints the `snapshot restore` command for it:",
     commands: salvageOf(longest),
   };
 }
