@@ -308,7 +308,8 @@ test.each([
   ["it repairs itself; otherwise run `x`", "etcdctl member replace 7"],
 ])("checkDamage() knows no other member, and follows the advice: %s", (advice, next) => {
   const errors = [`etcdserver: the database of this member is damaged; ${advice}`];
-  const examination = examined({ a: { id: undefined, status: { errors, header: { memberId: 7n } } } });
+  const header = { clusterId: 1n, memberId: 7n, revision: 1, raftTerm: 1 };
+  const examination = examined({ a: { id: undefined, status: { errors, header } } });
   expect(checkDamage({ ...examination, members: examination.members.slice(0, 1) })).toMatchObject([{ next }]);
 });
 
