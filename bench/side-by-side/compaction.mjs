@@ -36,5 +36,11 @@ export const compactionRows = {
     { unit: "/s", better: "more", figure: (found) => found.perSecond },
     { connections: 10, streams: 1, operations: [{ name: "put", keys: 2000, valueBytes: 300 }] },
   ),
+  "compact-busy": compaction(
+    "time of that compaction beside puts of 50 x 10 clients",
+    "history",
+    {},
+    { connections: 50, streams: 10, operations: [{ name: "put", keys: 2000, valueBytes: 300 }] },
+  ),
   "compact-1m": compaction("compaction of 1 million keys, of which 2% were overwritten", "1m-history"),
 };

@@ -45,8 +45,13 @@ const ROOM_SHARE = 1 / 4;
 /** Even the smallest commit may copy this much. */
 const COMMIT_BYTES_MIN = 64 * 1024;
 
-/** In a slice, a removal counts as this many further rows. A write waits for several slices. */
-const REMOVAL_ROWS = 15;
+/** Rows that a slice removes on a quiet member. A write waits for several slices. */
+const SLICE_REMOVALS = 16;
+/** On a busy member, a slice removes this many rows for each change since the last one, so that the history shrinks. */
+const REMOVALS_PER_CHANGE = 2;
+
+/** The rows that the next slice may remove, if clients have made `changes` in the pause before it. */
+export const removalsAfter = (changes: number): number => Math.max(SLICE_REMOVALS, changes * REMOVALS_PER_CHANGE);
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */
 class CommitBudget {
@@ -187,7 +192,6 @@ export class CompactionWalk {
       if (pastRow) {
         old.push({ historyRow: key, pastRow });
         this.#budget.remove();
-        rows += REMOVAL_ROWS;
       } else this.#budget.keep(key.length + value.length);
       bytes += value.length;
       if (++rows < SCAN_SLICE_ROWS && bytes < SCAN_SLICE_BYTES && old.length < removedMax && !this.needsCommit)

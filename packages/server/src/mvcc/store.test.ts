@@ -401,6 +401,19 @@ describe("compact()", () => {
     expect(flush.mock.calls.length).toBeLessThan(6);
   });
 
+  it("removes rows faster than busy clients add them", async () => {
+    await using harness = await Harness.open();
+    for (let i = 0; i < 3000; i++) put(harness, "a", String(i));
+    vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(async () => {
+      for (let i = 0; i < 100; i++) put(harness, "b", String(i));
+    });
+    await harness.write((tx) => harness.store.compact(tx, 3001)).done;
+    const added = harness.store.stats.puts - 3000;
+    expect(harness.store.stats.compactedRows).toBe(2999);
+    expect(added).toBeGreaterThan(0);
+    expect(added).toBeLessThan(2000);
+  });
+
   it("records one duration sample for a compaction of one batch", async () => {
     await using harness = await Harness.open();
     for (const value of ["1", "2"]) put(harness, "a", value);

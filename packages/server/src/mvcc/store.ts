@@ -37,7 +37,7 @@ import {
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/scheduling/slices.ts";
 import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
-import { type CompactionRequest, CompactionWalk } from "./compaction.ts";
+import { type CompactionRequest, CompactionWalk, removalsAfter } from "./compaction.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
@@ -392,12 +392,12 @@ export class MvccStore {
   /** Removes all rows affected by a compaction and marks it as finished. */
   async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
     const { backend, limits } = this.#state;
-    for (let batchEnd = limits.compactionBatchRows; ; ) {
+    for (let batchEnd = limits.compactionBatchRows, changes = 0; ; ) {
       if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
       failpoint("compactAfterAcquiredBatchTxLock");
-      walk.step(batchEnd - walk.removed);
+      walk.step(Math.min(removalsAfter(changes), batchEnd - walk.removed));
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
       if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");
@@ -407,7 +407,9 @@ export class MvccStore {
       }
       const isBatchFull = walk.removed >= batchEnd;
       if (isBatchFull) batchEnd = walk.removed + limits.compactionBatchRows;
+      const changesBefore = this.#stats.puts + this.#stats.deletes;
       await this.#pauseCompaction(isBatchFull ? limits.compactionPauseMs : 0, signal);
+      changes = this.#stats.puts + this.#stats.deletes - changesBefore;
       failpoint("compactAfterCommitBatch");
     }
     signal.throwIfAborted();
@@ -416,11 +418,11 @@ export class MvccStore {
     failpoint("compactAfterSetFinishedCompact");
   }
 
-  /** Pauses between two slices: for `pauseMs`, or else for one turn of the event loop. */
+  /** Pauses between two slices: for `pauseMs`, or else as a long read does. */
   async #pauseCompaction(pauseMs: number, signal: AbortSignal): Promise<void> {
-    if (pauseMs > 0 && !this.#leisure.signal.aborted)
-      await this.#atLeisure(signal, (end) => this.#clock.sleep(pauseMs, end));
-    else await yieldToEventLoop();
+    if (this.#leisure.signal.aborted) await yieldToEventLoop();
+    else if (pauseMs > 0) await this.#atLeisure(signal, (end) => this.#clock.sleep(pauseMs, end));
+    else await (this.reads.pauseIfBusy() ?? yieldToEventLoop());
     await this.#state.backend.pressure();
   }
 
