@@ -22,6 +22,7 @@ import { ListCursor, type Row } from "../pages/rows.ts";
 import { convert, warnSkippedBuckets } from "../convert/convert.ts";
 import { OfflineFatal } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
+import { refuseIfInstalling } from "./installing.ts";
 import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
 import {
   type BackendKind,
@@ -185,7 +186,9 @@ async function copyDatabase({ options, source, fresh, job, member }: Backup, con
   logger.info("Trimming membership information from the backend...");
   const kind = backendKind(source);
   refuseIfUnusedIsNewer(source, kind);
-  using store = openStore(databaseFile(source, kind), kind);
+  const file = databaseFile(source, kind);
+  await refuseIfInstalling({ path: file, name: file }, { path: source.walDir, name: source.walDir });
+  using store = openStore(file, kind);
   try {
     warnSkippedBuckets(store, backend, logger);
     await convert(store, target);

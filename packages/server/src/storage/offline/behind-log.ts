@@ -1,5 +1,4 @@
 /** Keeps tools from reading a member's database that lacks writes of its log, as it does after a crash. */
-import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -11,15 +10,10 @@ import { membersOfFiles } from "../members/read.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
+import { type NamedPath, refuseIfInstalling } from "./installing.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
 import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
-
-/** A file or directory, and its name in messages. */
-export interface NamedPath {
-  readonly path: string;
-  readonly name: string;
-}
 
 /** Calls {@link compareWithLog} if `file` is the database of a member whose log is in `member/wal`. */
 export async function refuseIfBehindLog(file: string, logger: Logger): Promise<void> {
@@ -59,29 +53,6 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
     "wal-dir": walDir.name,
     "wal-index": log.last,
   });
-}
-
-/** A member has an empty database while it converts the one that came with a snapshot from the leader. */
-async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
-  if (!isEmptyLmdb(file)) return;
-  const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
-  const snapshots = await validSnapshots(walDir.path).catch(() => []);
-  if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
-  throw new OfflineError(
-    `${name} is empty, as it is while a member installs a snapshot from the leader: start and stop the member. ` +
-      "Or `etcdutl salvage` on the data directory writes a snapshot with all writes",
-  );
-}
-
-function isEmptyLmdb(file: string): boolean {
-  try {
-    if (kindOfFile(file) !== "lmdb") return false;
-    using store = openStore(file, "lmdb");
-    return !store.cursor("key").next() && !store.cursor("meta").next();
-  } catch {
-    // Whoever reads the file reports its damage.
-    return false;
-  }
 }
 
 /** etcd would not start on damaged pages, so that is the first thing to say. */

@@ -14,6 +14,7 @@ import { lockDataDir } from "../data-dir/lock.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { ListCursor } from "../pages/rows.ts";
 import { decodeV2Store, encodeCounter, encodeKeyValue, revisionKey } from "../schema/index.ts";
+import { emptyLmdbFile } from "../lmdb/writer.ts";
 import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
@@ -258,6 +259,16 @@ describe("backupDataDir()", () => {
     await snapsOf(dataDir).save({ ...recorded, metadata: { ...recorded.metadata, index: 3 } });
     await backupDataDir({ dataDir, walDir: "", backupDir, backupWalDir: "", withV3: true, backend: "bbolt", logger });
     expect((await snapsOf(backupDir).newest())?.metadata.index).toBe(2);
+  });
+
+  it("refuses a member that stopped while it installed a snapshot", async () => {
+    const folder = temporaryFolder();
+    const [dataDir, backupDir] = [await writeMember(folder, "lmdb"), path.join(folder, "copy")];
+    fs.writeFileSync(dataDirPaths(dataDir).backendFile, emptyLmdbFile());
+    await expect(
+      backupDataDir({ dataDir, walDir: "", backupDir, backupWalDir: "", withV3: true, backend: "bbolt", logger }),
+    ).rejects.toMatchObject({ cause: { message: expect.stringContaining("while a member installs a snapshot") } });
+    expect(fs.existsSync(dataDirPaths(backupDir).snapDir)).toBe(false);
   });
 
   it("copies data and log of a stopped member for starting a new cluster", async () => {

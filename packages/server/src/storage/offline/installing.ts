@@ -1,0 +1,35 @@
+/** Keeps tools from copying the empty database of a member that stopped while it installed a snapshot. */
+import fs from "node:fs";
+import path from "node:path";
+import { OfflineError } from "../convert/errors.ts";
+import { kindOfFile, openStore } from "../convert/store.ts";
+import { validSnapshots } from "../wal/index.ts";
+
+/** A file or directory, and its name in messages. */
+export interface NamedPath {
+  readonly path: string;
+  readonly name: string;
+}
+
+/** A member has an empty database while it converts the one that came with a snapshot from the leader. */
+export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
+  if (!isEmptyLmdb(file)) return;
+  const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
+  const snapshots = await validSnapshots(walDir.path).catch(() => []);
+  if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
+  throw new OfflineError(
+    `${name} is empty, as it is while a member installs a snapshot from the leader: start and stop the member. ` +
+      "Or `etcdutl salvage` on the data directory writes a snapshot with all writes",
+  );
+}
+
+function isEmptyLmdb(file: string): boolean {
+  try {
+    if (kindOfFile(file) !== "lmdb") return false;
+    using store = openStore(file, "lmdb");
+    return !store.cursor("key").next() && !store.cursor("meta").next();
+  } catch {
+    // Whoever reads the file reports its damage.
+    return false;
+  }
+}
