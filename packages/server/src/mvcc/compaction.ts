@@ -50,7 +50,7 @@ const SLICE_REMOVALS = 16;
 /** On a busy member, a slice removes this many rows for each change since the last one, so that the history shrinks. */
 const REMOVALS_PER_CHANGE = 2;
 
-/** The rows that the next slice may remove, if clients have made `changes` in the pause before it. */
+/** The rows that the next slice may remove, if clients have made `changes` since the last one. */
 export const removalsAfter = (changes: number): number => Math.max(SLICE_REMOVALS, changes * REMOVALS_PER_CHANGE);
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */

@@ -401,14 +401,17 @@ describe("compact()", () => {
     expect(flush.mock.calls.length).toBeLessThan(6);
   });
 
-  it("removes rows faster than busy clients add them", async () => {
+  it.each([
+    ["puts", (harness: Harness) => put(harness, "b")],
+    ["transactions", (harness: Harness) => txn(harness, [op.put("b")])],
+  ])("removes rows faster than busy clients add them with %s", async (_what, write) => {
     await using harness = await Harness.open();
     for (let i = 0; i < 3000; i++) put(harness, "a", String(i));
     vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(async () => {
-      for (let i = 0; i < 100; i++) put(harness, "b", String(i));
+      for (let i = 0; i < 100; i++) write(harness);
     });
     await harness.write((tx) => harness.store.compact(tx, 3001)).done;
-    const added = harness.store.stats.puts - 3000;
+    const added = harness.store.currentRevision - 3001;
     expect(harness.store.stats.compactedRows).toBe(2999);
     expect(added).toBeGreaterThan(0);
     expect(added).toBeLessThan(2000);

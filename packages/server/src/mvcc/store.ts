@@ -392,12 +392,13 @@ export class MvccStore {
   /** Removes all rows affected by a compaction and marks it as finished. */
   async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
     const { backend, limits } = this.#state;
-    for (let batchEnd = limits.compactionBatchRows, changes = 0; ; ) {
+    for (let batchEnd = limits.compactionBatchRows, changesSeen = this.#state.changes; ; ) {
       if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
       failpoint("compactAfterAcquiredBatchTxLock");
-      walk.step(Math.min(removalsAfter(changes), batchEnd - walk.removed));
+      walk.step(Math.min(removalsAfter(this.#state.changes - changesSeen), batchEnd - walk.removed));
+      changesSeen = this.#state.changes;
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
       if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");
@@ -407,9 +408,7 @@ export class MvccStore {
       }
       const isBatchFull = walk.removed >= batchEnd;
       if (isBatchFull) batchEnd = walk.removed + limits.compactionBatchRows;
-      const changesBefore = this.#stats.puts + this.#stats.deletes;
       await this.#pauseCompaction(isBatchFull ? limits.compactionPauseMs : 0, signal);
-      changes = this.#stats.puts + this.#stats.deletes - changesBefore;
       failpoint("compactAfterCommitBatch");
     }
     signal.throwIfAborted();
