@@ -13,9 +13,10 @@ export interface NamedPath {
 
 /** A member has an empty database while it converts the one that came with a snapshot from the leader. */
 export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
-  if (!isEmptyLmdb(file)) return;
+  if (!isEmpty(file)) return;
   const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
-  const snapshots = await validSnapshots(walDir.path).catch(() => []);
+  // A bbolt file gets into this state only through `migrate`, which keeps the received file for etcd.
+  const snapshots = kindOfFile(file) === "lmdb" ? await validSnapshots(walDir.path).catch(() => []) : [];
   if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
   throw new OfflineError(
     `${name} is empty, as it is while a member installs a snapshot from the leader: start and stop the member. ` +
@@ -23,10 +24,9 @@ export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir
   );
 }
 
-function isEmptyLmdb(file: string): boolean {
+function isEmpty(file: string): boolean {
   try {
-    if (kindOfFile(file) !== "lmdb") return false;
-    using store = openStore(file, "lmdb");
+    using store = openStore(file, kindOfFile(file));
     return !store.cursor("key").next() && !store.cursor("meta").next();
   } catch {
     // Whoever reads the file reports its damage.

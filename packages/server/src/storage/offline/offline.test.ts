@@ -603,6 +603,20 @@ describe("verifyDataDir()", () => {
 });
 
 describe("migrateVersion()", () => {
+  it("names a snapshot that the member was installing, as a save does, also after a migration to bbolt", async () => {
+    const folder = temporaryFolder();
+    const member = { dataDir: await writeMember(folder, "lmdb"), walDir: "", logger };
+    const { backendFile, snapDir } = dataDirPaths(member.dataDir);
+    fs.renameSync(backendFile, path.join(snapDir, "0000000000000002.snap.db"));
+    fs.writeFileSync(backendFile, emptyLmdbFile());
+    const refusal = "is empty, as it is while a member installs a snapshot";
+    const up = { ...member, force: false, target: parseTargetVersion("3.6") };
+    await expect(migrateVersion(up)).rejects.toThrow(refusal);
+    await migrateEngine({ ...member, to: "bbolt" });
+    await expect(migrateVersion(up)).rejects.toThrow(refusal);
+    await expect(saveSnapshot({ ...member, snapshotPath: path.join(folder, "s.db") })).rejects.toThrow(refusal);
+  });
+
   it.each(["lmdb", "bbolt"] as const)(
     "%s: migrates to 3.6, 3.7 and back, and reports if there is nothing to do",
     async (backend) => {

@@ -8,6 +8,7 @@
 import type { Logger } from "../../../lib/log.ts";
 import { OfflineError } from "../../convert/errors.ts";
 import { type JobOptions, jobOf } from "../../convert/job.ts";
+import { refuseIfInstalling } from "../installing.ts";
 import { backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "../../convert/member-dir.ts";
 import { dataDirPaths } from "../../data-dir/data-dir.ts";
 import { lockForWriting } from "../../data-dir/database-lock.ts";
@@ -57,6 +58,7 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
   const files: Files = { paths, kind, file: databaseFile(paths, kind), job: jobOf(options), logger };
   await using lock = options.isDryRun ? undefined : await lockForWriting(paths);
   refuseIfUnusedIsNewer(paths, kind);
+  await refuseIfInstalling({ path: files.file, name: files.file }, { path: paths.walDir, name: paths.walDir });
   const state = (await walExists(paths.walDir)) ? await readState(files, !lock && (await isInUse(files))) : undefined;
   const { storageVersion } = state ?? readDatabaseState(files.file, kind);
   const [from, to] = [versionText(storageVersion), versionText(target)];
