@@ -274,8 +274,9 @@ export class Environment {
     const { fileBytes, inUseBytes } = this.fileSizes();
     let deletions = 0;
     failpoint("beforeStartDBTxn");
-    this.transact((tally) => {
+    this.#transactOrRepeat((tally) => {
       failpoint("afterStartDBTxn");
+      deletions = 0;
       for (const batch of splitIntoParts(chunks, used)) {
         for (const [table, store] of this.stores.entries()) writeTable(store, batch, table, tally);
         const deleted = batch.inOrder(KEY).filter((row) => batch.valueBytes[row] === NO_VALUE);
@@ -288,7 +289,20 @@ export class Environment {
     // A compaction deletes all over the index, so each deletion may have replaced a leaf.
     const releasedBytes = inUseBytes - this.fileSizes().inUseBytes + deletions * this.pageBytes;
     // LMDB reuses a page only after the next commit, which would otherwise enlarge the file by its whole batch.
-    if (releasedBytes > fileBytes * LARGE_RELEASE_SHARE) this.transact(() => {});
+    if (releasedBytes > fileBytes * LARGE_RELEASE_SHARE) this.#transactOrRepeat(() => {});
+  }
+
+  /**
+   * lmdb keeps its list of free pages in memory, and checks the copy that it is about to commit. In rare commits of a
+   * large compaction that check fails. The abort writes nothing, and makes lmdb read the list from the file again.
+   */
+  #transactOrRepeat(write: (tally: RowTally) => void): void {
+    try {
+      this.transact(write);
+    } catch (error) {
+      if (!/^MDB_BAD_TXN\b.*freelist/.test((error as Error).message)) throw error;
+      this.transact(write);
+    }
   }
 
   /** The file still shows the last commit, because a transaction never overwrites the pages of the one before. */
