@@ -90,10 +90,16 @@ interface Run {
   bytes: number;
 }
 
+/** Small rows are summed in pieces of this size, because the checksum of a long input costs much less per byte. */
+const PIECE_BYTES = 32 * 1024;
+
 /** Sums up rows in runs, because only the end shows which row without a key is the newest. */
 export class RowSums {
   readonly #runs: Run[] = [];
   readonly #before: number;
+  /** The end of the last run, which its checksum still lacks. */
+  readonly #piece = new Uint8Array(PIECE_BYTES);
+  #pieceBytes = 0;
 
   /** `before` is the checksum that the rows continue. */
   constructor(before = crc32c(utf8Bytes("key"))) {
@@ -104,15 +110,30 @@ export class RowSums {
     const isKeyless = value.length === 0;
     let run = this.#runs.at(-1);
     if (!run || isKeyless || run.isKeyless || run.isCompacted !== isCompacted) {
+      this.#sumPiece();
       run = { isKeyless, isCompacted, crc: 0, bytes: 0 };
       this.#runs.push(run);
     }
-    run.crc = crc32c(value, crc32c(key, run.crc));
-    run.bytes += key.length + value.length;
+    const bytes = key.length + value.length;
+    run.bytes += bytes;
+    if (this.#pieceBytes + bytes > PIECE_BYTES) this.#sumPiece();
+    if (bytes > PIECE_BYTES) run.crc = crc32c(value, crc32c(key, run.crc));
+    else {
+      this.#piece.set(key, this.#pieceBytes);
+      this.#piece.set(value, this.#pieceBytes + key.length);
+      this.#pieceBytes += bytes;
+    }
+  }
+
+  #sumPiece(): void {
+    const run = this.#runs.at(-1);
+    if (run) run.crc = crc32c(this.#piece.subarray(0, this.#pieceBytes), run.crc);
+    this.#pieceBytes = 0;
   }
 
   /** Without `hasKeys`, the compacted rows that were added are not current. */
   result(hasKeys: boolean): Hashes {
+    this.#sumPiece();
     const join = (runs: readonly Run[]): number => runs.reduce(joinCrc32c, this.#before);
     const newest = this.#runs.findLast(({ isKeyless }) => isKeyless);
     const counts = (run: Run): boolean => !newest || !run.isCompacted || run === newest || (hasKeys && !run.isKeyless);
