@@ -392,7 +392,9 @@ export class MvccStore {
   /** Removes all rows affected by a compaction and marks it as finished. */
   async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
     const { backend, limits } = this.#state;
-    for (let batchEnd = limits.compactionBatchRows, changesSeen = this.#state.changes; ; ) {
+    let changesSeen = this.#state.changes;
+    let last = { commit: Promise.resolve(), changes: changesSeen };
+    for (let batchEnd = limits.compactionBatchRows; ; ) {
       if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
@@ -403,7 +405,12 @@ export class MvccStore {
       if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");
       if (walk.needsCommit) {
-        await orAborted(backend.flush(), signal);
+        await orAborted(last.commit, signal);
+        const hasWriters = changesSeen > last.changes;
+        last = { commit: backend.flush(), changes: changesSeen };
+        // Without writers, who need the cores, the walk goes on during the commit. The next flush reports a failure.
+        if (hasWriters) await orAborted(last.commit, signal);
+        else last.commit.catch(() => {});
         walk.committed();
       }
       const isBatchFull = walk.removed >= batchEnd;
