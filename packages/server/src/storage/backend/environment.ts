@@ -293,8 +293,8 @@ export class Environment {
   }
 
   /**
-   * lmdb keeps its list of free pages in memory, and checks the copy that it is about to commit. In rare commits of a
-   * large compaction that check fails. The abort writes nothing, and makes lmdb read the list from the file again.
+   * lmdb keeps its list of free pages in memory, and checks the copy that it is about to commit. That check can fail
+   * in a large compaction, for an unknown reason. The abort commits nothing, and makes lmdb read the list from the file again.
    */
   #transactOrRepeat(write: (tally: RowTally) => void): void {
     try {

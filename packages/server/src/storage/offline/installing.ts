@@ -15,7 +15,7 @@ export interface NamedPath {
 export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
   if (!isEmpty(file)) return;
   const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
-  // A bbolt file gets into this state only through `migrate`, which keeps the received file for etcd.
+  // After `migrate`, the empty file is a bbolt file, and the received one is still beside it.
   const snapshots = kindOfFile(file) === "lmdb" ? await validSnapshots(walDir.path).catch(() => []) : [];
   if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
   throw new OfflineError(
