@@ -58,12 +58,16 @@ class CommitBudget {
   #rowsLeft: number;
   #bytesLeft: number;
   #keptBytes = 0;
+  /** The next budget may be made before this commit ends, and be spent in the same commit: the disk holds any two. */
+  readonly hasSpareRoom: boolean;
 
   constructor(backend: Backend) {
     const { fileBytes } = backend.fileSizes();
     const { neededBytes, hasOpenSnapshot } = backend.usage;
     const freePageBytes = Math.max(0, fileBytes - neededBytes);
-    const roomBytes = Math.max(COMMIT_BYTES_MIN, (freePageBytes + freeBytesOf(backend.path)) * ROOM_SHARE);
+    const diskBytes = freeBytesOf(backend.path);
+    const roomBytes = Math.max(COMMIT_BYTES_MIN, (freePageBytes + diskBytes) * ROOM_SHARE);
+    this.hasSpareRoom = !hasOpenSnapshot && diskBytes >= 2 * fileBytes;
     // Each removal may copy a leaf of `past`, which is sorted by key. The quota does not count those.
     this.#rowsLeft = Math.min(COMPACTION_COMMIT_ROWS, roomBytes / PAGE_BYTES);
     const copiedBytes = Math.max(COMMIT_BYTES_MIN, fileBytes * COPIED_SHARE, freePageBytes * ROOM_SHARE);
@@ -174,6 +178,10 @@ export class CompactionWalk {
 
   get needsCommit(): boolean {
     return this.#budget.isSpent;
+  }
+
+  get hasSpareRoom(): boolean {
+    return this.#budget.hasSpareRoom;
   }
 
   committed(): void {

@@ -1,3 +1,4 @@
+import fs from "node:fs";
 import {
   Compare,
   CompareResult,
@@ -17,7 +18,7 @@ import {
   WatchResponse,
 } from "@etcd-ts/client/wire";
 import { describe, expect, it, vi } from "vitest";
-import { deferred } from "../lib/wait.ts";
+import { deferred, yieldToEventLoop } from "../lib/wait.ts";
 import { readCompactRevisions } from "../storage/index.ts";
 import { UNREAD_CHECK_MS } from "./limits.ts";
 import { Harness } from "./testing/harness.ts";
@@ -415,6 +416,37 @@ describe("compact()", () => {
     expect(harness.store.stats.compactedRows).toBe(2999);
     expect(added).toBeGreaterThan(0);
     expect(added).toBeLessThan(2000);
+  });
+
+  it.each([
+    ["nobody writes", true],
+    ["a client writes", false],
+    ["the disk is short", false],
+  ])("goes on during a commit if %s: %s", async (situation, goesOn) => {
+    await using harness = await Harness.open();
+    for (let i = 0; i < 1000; i++) put(harness, `key-${i % 2 === 0 ? i : 1}`, "x".repeat(900));
+    await harness.backend.flush();
+    const disk = { ...fs.statfsSync(harness.backend.path), bsize: 4096 };
+    const blocks = situation === "the disk is short" ? 256 : 2 ** 20;
+    using _statfs = vi.spyOn(fs, "statfsSync").mockReturnValue({ ...disk, bavail: blocks, bfree: blocks });
+    const flush = harness.backend.flush.bind(harness.backend);
+    let [commits, running, slicesDuringCommits] = [0, 0, 0];
+    vi.spyOn(harness.backend, "flush").mockImplementation(async () => {
+      commits++;
+      running++;
+      await flush();
+      for (let turn = 0; turn < 5; turn++) await yieldToEventLoop();
+      running--;
+    });
+    vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(() => {
+      slicesDuringCommits += running;
+      if (situation === "a client writes") put(harness, "other");
+      return undefined;
+    });
+    await harness.write((tx) => harness.store.compact(tx, 1001)).done;
+    expect(harness.store.stats.compactedRows).toBe(499);
+    expect(commits).toBeGreaterThan(4);
+    expect(slicesDuringCommits > 0).toBe(goesOn);
   });
 
   it("records one duration sample for a compaction of one batch", async () => {

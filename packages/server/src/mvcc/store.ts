@@ -406,11 +406,11 @@ export class MvccStore {
       failpoint("compactBeforeCommitBatch");
       if (walk.needsCommit) {
         await orAborted(last.commit, signal);
-        const hasWriters = changesSeen > last.changes;
-        last = { commit: backend.flush(), changes: changesSeen };
+        const mayWalkOn = walk.hasSpareRoom && this.#state.changes === last.changes;
+        last = { commit: backend.flush(), changes: this.#state.changes };
         // Without writers, who need the cores, the walk goes on during the commit. The next flush reports a failure.
-        if (hasWriters) await orAborted(last.commit, signal);
-        else last.commit.catch(() => {});
+        if (mayWalkOn) last.commit.catch(() => {});
+        else await orAborted(last.commit, signal);
         walk.committed();
       }
       const isBatchFull = walk.removed >= batchEnd;
