@@ -1,5 +1,5 @@
 /** The offline commands as a user who is not the owner of the member, as in a pod with `fsGroup`. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
@@ -47,6 +47,13 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
     expect((await utl("defrag", "--data-dir=data")).stderr, "the owner is not in that group").toMatch(
       /new owner.*\n.*--user/,
     );
+    const expectMigrates = async (): Promise<void> => {
+      for (const version of ["3.6", "3.5"])
+        expect(await utl("migrate", `--target-version=${version}`, "--data-dir=data")).toMatchObject({ code: 0 });
+    };
+    await expectMigrates();
+    await expectServed();
+    allowGroup("rwX");
     execFileSync("chown", ["-R", "0", dataDir]);
     expect(await utl("defrag", "--data-dir=data"), "root needs no group").toMatchObject({ code: 0 });
     execFileSync("chown", ["-R", `${OWNER}:${GROUP}`, dataDir]);
@@ -69,8 +76,27 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
 
     allowGroup("rwX");
     execFileSync("chown", ["-R", `${OWNER}:${OTHER}`, dataDir]);
-    const [chown = "false"] = /chown .*/.exec((await restore()).stdout) ?? [];
-    execFileSync("sh", ["-c", chown], { cwd });
+    const expectRestoresWithChown = async (): Promise<void> => {
+      const [chown = "false"] = /chown .*/.exec((await restore()).stdout) ?? [];
+      execFileSync("sh", ["-c", chown], { cwd });
+      await expectServed();
+    };
+    await expectRestoresWithChown();
+
+    if (spawnSync("setfacl", ["--version"]).error) return;
+    const allowByAcl = (owner: string): void => {
+      execFileSync("chown", ["-R", owner, dataDir]);
+      execFileSync("setfacl", ["-R", "-m", `u:${OTHER}:rwX`, dataDir]);
+    };
+    allowByAcl(`${OWNER}:0`);
+    expect((await utl("defrag", "--data-dir=data")).stderr).toMatch(/new owner.*\n.*--user/);
+    await expectMigrates();
     await expectServed();
+    allowByAcl(`${OWNER}:0`);
+    await expectRestoresWithChown();
+    allowByAcl("0:0");
+    await expectMigrates();
+    expect(await utl("defrag", "--data-dir=data")).toMatchObject({ code: 0 });
   },
+  240_000,
 );

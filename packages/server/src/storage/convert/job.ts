@@ -63,6 +63,7 @@ export function keepModeAndOwner(from: string, to: string): void {
   const hasGroup = changeOwner(to, -1, gid);
   // The rights of the old group must not go to another one.
   if (!hasGroup) fs.chmodSync(to, (mode & 0o707) | ((mode & 0o007) << 3));
-  if (own.uid === uid || mode & 0o002 || (hasGroup && mode & 0o020)) return;
+  const isOnlyRoots = uid === 0 && gid === 0;
+  if (own.uid === uid || isOnlyRoots || mode & 0o002 || (hasGroup && mode & 0o020)) return;
   throw Object.assign(new Error(`${from} cannot keep its owner`), { code: "EPERM", syscall: "chown", path: from });
 }

@@ -25,8 +25,12 @@ export interface JobLock extends DataDirLock {
 /** Locks a member for a job that changes its files. Rejects with DataDirLockedError if it is in use. */
 export async function lockForWriting(target: LockTarget): Promise<JobLock> {
   for (const name of ["db", "db.lmdb"]) requireReplaceable(path.join(target.memberDir, "snap", name));
-  return withDatabaseLock(await lockDataDir(target), target, true);
+  return lockForPatching(target);
 }
+
+/** Like {@link lockForWriting}, for a job that changes the database in place, so that it keeps its owner. */
+export const lockForPatching = async (target: LockTarget): Promise<JobLock> =>
+  withDatabaseLock(await lockDataDir(target), target, true);
 
 /** Like {@link lockForWriting}, and also works in a directory that the user cannot write to. */
 export const lockForReading = async (target: LockTarget): Promise<DataDirLock> =>

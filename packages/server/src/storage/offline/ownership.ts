@@ -2,8 +2,11 @@
 import fs from "node:fs";
 import path from "node:path";
 import { keepModeAndOwner } from "../convert/job.ts";
-import { isShared } from "../data-dir/access.ts";
+import { isShared, ownerKeepsAccess, requireCreatable } from "../data-dir/access.ts";
 import type { FileSystem } from "../file-system.ts";
+
+/** The mode of etcd's own raft snapshots under the usual umask. etcd only reads them. */
+const SNAP_MODE = 0o644;
 
 export interface Owner {
   readonly uid: number;
@@ -44,8 +47,11 @@ export function shareLike(database: string, file: string): void {
 /** Returns a file system that calls {@link shareLike} as it creates a file, so before the file gets its final name. */
 export function creatingLike(database: string, files: FileSystem): FileSystem {
   const open: FileSystem["open"] = async (file, mode, permissions) => {
+    if (mode !== "create") return files.open(file, mode, permissions);
+    if (!file.endsWith(".snap")) requireCreatable(database, file);
     const opened = await files.open(file, mode, permissions);
-    if (mode === "create") shareLike(database, file);
+    if (ownerKeepsAccess(database)) shareLike(database, file);
+    else fs.chmodSync(file, SNAP_MODE);
     return opened;
   };
   return new Proxy(files, { get: (_, name: keyof FileSystem) => (name === "open" ? open : files[name].bind(files)) });

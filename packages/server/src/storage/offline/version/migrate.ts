@@ -5,13 +5,14 @@
  * migration writes the true member table and a raft snapshot at the database's index. It changes the versions last:
  * until then the old version starts, and a second run repeats the work. No entry of the log is changed or removed.
  */
+import fs from "node:fs";
 import type { Logger } from "../../../lib/log.ts";
 import { OfflineError } from "../../convert/errors.ts";
 import { type JobOptions, jobOf } from "../../convert/job.ts";
 import { refuseIfInstalling } from "../installing.ts";
 import { backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "../../convert/member-dir.ts";
 import { dataDirPaths } from "../../data-dir/data-dir.ts";
-import { lockForWriting } from "../../data-dir/database-lock.ts";
+import { lockForPatching } from "../../data-dir/database-lock.ts";
 import { DataDirLockedError, refuseIfFilesAreLocked, refuseIfInUse } from "../../data-dir/lock.ts";
 import { readClusterLog } from "../../members/log.ts";
 import { walExists } from "../../wal/index.ts";
@@ -56,7 +57,7 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const kind = backendKind(paths);
   const files: Files = { paths, kind, file: databaseFile(paths, kind), job: jobOf(options), logger };
-  await using lock = options.isDryRun ? undefined : await lockForWriting(paths);
+  await using lock = options.isDryRun ? undefined : await lockForPatching(paths);
   refuseIfUnusedIsNewer(paths, kind);
   await refuseIfInstalling({ path: files.file, name: files.file }, { path: paths.walDir, name: paths.walDir });
   const state = (await walExists(paths.walDir)) ? await readState(files, !lock && (await isInUse(files))) : undefined;
@@ -90,6 +91,7 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
     return found;
   }
   if (lock) {
+    fs.accessSync(files.file, fs.constants.W_OK);
     files.job.signal?.throwIfAborted();
     // Without flock(1), nothing has kept an original etcd from starting meanwhile.
     await refuseIfFilesAreLocked(paths);

@@ -1,4 +1,5 @@
 /** The steps of a migration to another version. Each is atomic, and durable when it resolves. */
+import fs from "node:fs";
 import { hexId, utf8Bytes } from "../../../lib/bytes.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { ConfState, type Snapshot } from "../../../pb/raftpb.ts";
@@ -9,6 +10,7 @@ import { TABLES, type Table } from "../../backend/types.ts";
 import { patchBuckets, type RowChange } from "../../bolt/patch.ts";
 import type { Job } from "../../convert/job.ts";
 import type { BackendKind } from "../../convert/member-dir.ts";
+import { requireCreatable } from "../../data-dir/access.ts";
 import type { DataDirPaths } from "../../data-dir/data-dir.ts";
 import type { ClusterLog } from "../../members/log.ts";
 import { hasV2Store } from "../../members/without-v2-store.ts";
@@ -116,6 +118,7 @@ export function writeVersions(files: Files, target: Version, state?: MemberState
 async function commit({ file, kind, job }: Files, changes: readonly RowChange<Table>[]): Promise<void> {
   if (changes.length === 0) return;
   if (kind === "bbolt") return patchBuckets(file, changes, job.files);
+  if (!fs.existsSync(`${file}-lock`)) requireCreatable(file, `${file}-lock`);
   prepareEnvironmentFiles(file);
   shareLike(file, `${file}-lock`);
   const environment = new Environment({ path: file });
