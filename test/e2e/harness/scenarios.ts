@@ -5,7 +5,7 @@
  */
 import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
 import { errorSummary, type LoadOptions, pause, quantile, WriteLoad } from "./load.ts";
-import { until } from "./processes.ts";
+import { realBin, until } from "./processes.ts";
 import { Random } from "./traffic.ts";
 
 export type Print = (line: string) => void;
@@ -170,24 +170,28 @@ const SNAPSHOT_STEPS = [
   "closed old backend file",
   "applied snapshot",
 ] as const;
-const SNAPSHOT_FLAGS = ["--snapshot-count", "50", "--experimental-snapshot-catchup-entries", "5"];
+/** The entries that etcd 3.5 keeps for a slow follower. It has no flag for that. */
+const ETCD_CATCH_UP_ENTRIES = 5000;
+const isEtcd = (slot: Slot): boolean => slot.bin === realBin;
 
 /**
  * Kills a follower while it receives and installs a snapshot. Every other round also kills the sending leader.
  */
 export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly seed: number }): Promise<Outcome> {
   const random = new Random(seed);
-  const cluster = { ...options.cluster, flags: SNAPSHOT_FLAGS };
+  const flagsOf = async (slot: Slot) => (isEtcd(slot) ? [] : ["--experimental-snapshot-catchup-entries=5"]);
+  const cluster = { ...options.cluster, flags: ["--snapshot-count=50"], flagsOf };
   return underLoad({ ...options, cluster }, async (cluster, load) => {
     for (const round of rounds(options.rounds)) {
       const leader = await cluster.leader();
-      const follower = random.pick(cluster.slots.filter((slot) => slot !== leader));
+      const follower = random.pick(cluster.slots.filter((slot) => slot !== leader && !isEtcd(slot)));
       const victims = round % 2 === 0 ? [follower] : [follower, leader];
       const step = SNAPSHOT_STEPS[round % SNAPSHOT_STEPS.length] as string;
       let isReached = false;
       while (!isReached) {
         await cluster.kill(follower);
         await load.writes(150);
+        if (isEtcd(await cluster.leader())) await load.writes(ETCD_CATCH_UP_ENTRIES);
         const member = await cluster.launch(follower);
         const reached = () => member.log.includes(`"${step}"`);
         // While another member receives a snapshot, the leader keeps its log, so this follower may not need one.

@@ -92,6 +92,12 @@ export const soaks: Readonly<Record<string, Soak>> = {
   },
   restarts: { about: "kill -9 and restart of all members at once", rounds: 20, run: restartsOfAll },
   snapshots: { about: "kill -9 of members that receive and send a snapshot", rounds: 30, run: snapshotKills },
+  "mixed-snapshots": {
+    about: "kill -9 of members that receive and send a snapshot, beside an etcd member",
+    rounds: 30,
+    run: (options) => snapshotKills({ ...options, bins: mixed(2) }),
+    needsReal: true,
+  },
   robustness: {
     about: "random faults, with checks of linearizability, ranges and watches",
     rounds: 40,
