@@ -418,6 +418,17 @@ describe("compact()", () => {
     expect(added).toBeLessThan(2000);
   });
 
+  it("removes more rows in a slice if reads fill the event loop", async () => {
+    await using harness = await Harness.open();
+    for (let i = 0; i < 3000; i++) put(harness, "a", String(i));
+    let turns = 0;
+    using _clock = vi.spyOn(harness.clock, "monotonicMs").mockImplementation(() => turns * 10);
+    vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(() => void turns++);
+    await harness.write((tx) => harness.store.compact(tx, 3001)).done;
+    expect(harness.store.stats.compactedRows).toBe(2999);
+    expect(turns).toBeLessThan(20);
+  });
+
   it.each([
     ["nobody writes", true],
     ["a client writes", false],

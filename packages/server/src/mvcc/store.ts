@@ -393,13 +393,15 @@ export class MvccStore {
   async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
     const { backend, limits } = this.#state;
     let changesSeen = this.#state.changes;
+    let pausedMs = 0;
     let last = { commit: Promise.resolve(), changes: changesSeen };
     for (let batchEnd = limits.compactionBatchRows; ; ) {
       if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
       failpoint("compactAfterAcquiredBatchTxLock");
-      walk.step(Math.min(removalsAfter(this.#state.changes - changesSeen), batchEnd - walk.removed));
+      const removals = removalsAfter({ changes: this.#state.changes - changesSeen, pausedMs });
+      walk.step(Math.min(removals, batchEnd - walk.removed));
       changesSeen = this.#state.changes;
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
       if (walk.isDone) break;
@@ -415,7 +417,9 @@ export class MvccStore {
       }
       const isBatchFull = walk.removed >= batchEnd;
       if (isBatchFull) batchEnd = walk.removed + limits.compactionBatchRows;
+      const pauseStartMs = this.#clock.monotonicMs();
       await this.#pauseCompaction(isBatchFull ? limits.compactionPauseMs : 0, signal);
+      pausedMs = this.#clock.monotonicMs() - pauseStartMs;
       failpoint("compactAfterCommitBatch");
     }
     signal.throwIfAborted();
