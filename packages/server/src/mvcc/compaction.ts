@@ -49,14 +49,16 @@ const COMMIT_BYTES_MIN = 64 * 1024;
 const SLICE_REMOVALS = 16;
 /** On a busy member, a slice removes this many rows for each change since the last one, so that the history shrinks. */
 const REMOVALS_PER_CHANGE = 2;
-/** A longer pause between two slices means that other work, such as reads, fills the event loop. */
+/** A longer pause without a change means that other work, such as reads, fills the event loop. */
 const USUAL_PAUSE_MS = 2;
 /** A slice removes this many rows for each further millisecond, so that such work cannot starve the compaction. */
 const REMOVALS_PER_MS = 32;
 
 /** Returns how many rows the next slice may remove, given what has happened since the last one. */
 export function removalsAfter({ changes, pausedMs }: { readonly changes: number; readonly pausedMs: number }): number {
-  return Math.max(SLICE_REMOVALS, changes * REMOVALS_PER_CHANGE, (pausedMs - USUAL_PAUSE_MS) * REMOVALS_PER_MS);
+  // Writes lengthen the pause too. Longer slices would delay each of them several times.
+  const removals = changes > 0 ? changes * REMOVALS_PER_CHANGE : (pausedMs - USUAL_PAUSE_MS) * REMOVALS_PER_MS;
+  return Math.max(SLICE_REMOVALS, removals);
 }
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */

@@ -418,15 +418,22 @@ describe("compact()", () => {
     expect(added).toBeLessThan(2000);
   });
 
-  it("removes more rows in a slice if reads fill the event loop", async () => {
+  it.each([
+    ["reads", true],
+    ["a few writes", false],
+  ])("removes more rows in a slice if %s fill the event loop: %s", async (load, removesMore) => {
     await using harness = await Harness.open();
     for (let i = 0; i < 3000; i++) put(harness, "a", String(i));
     let turns = 0;
     using _clock = vi.spyOn(harness.clock, "monotonicMs").mockImplementation(() => turns * 10);
-    vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(() => void turns++);
+    vi.spyOn(harness.store.reads, "pauseIfBusy").mockImplementation(() => {
+      turns++;
+      if (load !== "reads") put(harness, "b");
+      return undefined;
+    });
     await harness.write((tx) => harness.store.compact(tx, 3001)).done;
     expect(harness.store.stats.compactedRows).toBe(2999);
-    expect(turns).toBeLessThan(20);
+    expect(turns < 20).toBe(removesMore);
   });
 
   it.each([
