@@ -173,8 +173,12 @@ it("the alarms stay unless the command has --drop-alarms, or replaces the only m
   expect(await alarmsIn(dir, "--replace")).toEqual([false, true]);
   expect(await alarmsIn(`${all}/a`, ...typed)).toEqual([true, true]);
   expect(await alarmsIn(`${all}/b`, ...typed, "--drop-alarms")).toEqual([false, true]);
-  const printed = async (source: string) =>
-    (await restore(source, `--data-dir=${all}/c`, "--replace", "--dry-run")).out;
+  const printed = async (source: string, ...more: string[]) =>
+    (await restore(source, `--data-dir=${all}/c`, "--replace", "--dry-run", ...more)).out;
+  const line = /(?<=^etcdutl snapshot restore \S+ ).* --name c .*/m.exec(
+    await printed(file, ...typed, "--print-commands"),
+  );
+  expect(await alarmsIn(`${all}/c`, ...line![0].split(" "))).toEqual([true, true]);
   expect([await printed(file), await printed(bare)].map((out) => out.includes("--drop-alarms"))).toEqual([true, false]);
 });
 

@@ -60,8 +60,8 @@ export async function restoreInPlace(context: CommandContext, snapshotName: stri
       initialClusterToken: chosenToken(context),
       bump: chosenBump(context, source),
       snapshotRevision: revision ?? 0,
-      // Only a flag makes sure that no other member keeps the alarms, whatever the release of its tools.
-      dropsAlarms: flags.changed("drop-alarms") ? flags.bool("drop-alarms") : isAlone || !restoresHere,
+      // A command line that fixes the IDs keeps the alarms, as it does with other tools, on which other machines may run it.
+      dropsAlarms: flags.changed("drop-alarms") ? flags.bool("drop-alarms") : isAlone || !isAgreed(context),
     };
     // The restore explains a snapshot that cannot be read.
     if (revision !== undefined) checkAgainstOldData(context, plan, old);
