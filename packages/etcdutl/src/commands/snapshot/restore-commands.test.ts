@@ -3,7 +3,7 @@ import { restoreFlags } from "@etcd-ts/cli";
 import { expect, it, vi } from "vitest";
 import type { CommandContext } from "../../context.ts";
 import { run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
-import { commandsFor } from "./restore-commands.ts";
+import { commandsFor, requireSnapshotFile } from "./restore-commands.ts";
 
 const MEMBERS = [1, 2].map((n) => ({ name: `m${n}`, peerURLs: [`http://127.0.0.1:${n}`] }));
 const PASSED_ON = [
@@ -104,4 +104,11 @@ it("restore --replace does not blame the names of the members for a directory th
   });
   const agreed = ["--name=m1", "--bump-revision=5", "--initial-cluster-token=t"];
   expect((await restore("--replace", "--dry-run", ...agreed)).err).toContain("could not be read");
+});
+
+it("requireSnapshotFile() accepts a URL in a working folder that the user cannot enter", () => {
+  using _stat = vi.spyOn(fs, "statSync").mockImplementation(() => {
+    throw Object.assign(new Error("permission denied"), { code: "EACCES" });
+  });
+  expect(() => requireSnapshotFile("s3://backups/etcd")).not.toThrow();
 });

@@ -80,7 +80,7 @@ export const checkForOtherMachines = (options: Omit<RestoreOptions, "walDir">): 
 
 export function requireSnapshotFile(snapshotName: string): void {
   const isStream =
-    /^\/dev\/(?:fd\/|stdin$)/.test(snapshotName) || fs.statSync(snapshotName, { throwIfNoEntry: false })?.isFIFO();
+    /^\/dev\/(?:fd\/|stdin$)/.test(snapshotName) || (fs.existsSync(snapshotName) && fs.statSync(snapshotName).isFIFO());
   if (snapshotName !== "-" && !isStream) return;
   throw badArgs(
     "the command for each machine requires a snapshot file, because each machine needs a copy: write the input to a file first",
