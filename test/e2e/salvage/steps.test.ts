@@ -132,4 +132,8 @@ it.skipIf(!realBin)("a result without the member's keys of the v2 API is not com
   for (const key of "abcd") await fetch(`${member.clientUrl}/v2/keys/${key}?value=1`, { method: "PUT" });
   await member.kill();
   expect(await salvage({ source: config.dataDir })).toMatchObject({ isComplete: false, v2Keys: 4 });
+  const { stderr } = await runInstalled("etcdutl", ["salvage", config.dataDir, "--dry-run"]);
+  expect(stderr).toContain("--force-new-cluster");
+  await using forced = await start(config, [config], "--enable-v2", "--force-new-cluster");
+  expect((await fetch(`${forced.clientUrl}/v2/keys/a`)).status).toBe(200);
 });

@@ -81,7 +81,12 @@ export const salvage = () =>
       const request = { source, walDir: flags.string("wal-dir") || undefined, output: isDryRun ? undefined : named };
       const found = await salvageSource(context, request);
       const { keys } = await findV2Keys({ dataDir: source, walDir: request.walDir ?? "" });
-      if (keys.length > 0) io.err.write(`Warning: a snapshot cannot hold the member's ${v2KeysText(keys)}.\n`);
+      if (keys.length > 0) {
+        io.err.write(
+          `Warning: a snapshot cannot hold the member's ${v2KeysText(keys)}.\n` +
+            "To keep them after a lost quorum, copy an intact data directory, and start etcd on it once with --force-new-cluster.\n",
+        );
+      }
       const { nextSteps } = await import("./next-steps.ts");
       const { reportJson, reportText } = await import("./report.ts");
       const report = {
