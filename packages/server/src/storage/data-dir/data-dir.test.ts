@@ -32,6 +32,8 @@ describe("prepareDataDir()", () => {
     }
     expect(fs.existsSync(paths.walDir)).toBe(false);
     await prepareDataDir(paths, logger);
+    fs.chmodSync(paths.dataDir, 0o1777);
+    await prepareDataDir(paths, logger);
     expect(warnings).toEqual([]);
     fs.chmodSync(paths.dataDir, 0o755);
     await prepareDataDir(paths, logger);

@@ -74,6 +74,8 @@ export function systemErrorText(error: unknown): string {
   return match ? `${match[2]} ${match[3]}: ${match[1]}` : message;
 }
 
+const STICKY = 0o1000;
+
 /** Formats permission bits as `ls -l` does. */
 const modeText = (mode: number): string =>
   [..."rwxrwxrwx"].map((letter, i) => (mode & (0o400 >> i) ? letter : "-")).join("");
@@ -85,7 +87,8 @@ const modeText = (mode: number): string =>
 export async function touchDirectory(dir: string, logger: Logger, noSync = false): Promise<void> {
   try {
     const { mode } = await fs.stat(dir);
-    if (process.platform !== "win32" && (mode & 0o777) !== 0o700) {
+    // A sticky directory is shared on purpose, as the volume of the image is. The member's folder in it is private.
+    if (process.platform !== "win32" && (mode & 0o777) !== 0o700 && !(mode & STICKY)) {
       logger.warn("check file permission", {
         error:
           `directory ${JSON.stringify(dir)} exist, but the permission is "d${modeText(mode)}". ` +

@@ -2,7 +2,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { removeFolders, temporaryFolder } from "../testing/small-members.ts";
-import { giveTreeTo, serviceOwner } from "./ownership.ts";
+import { systemFiles } from "../file-system.ts";
+import { creatingLike, giveTreeTo, serviceOwner } from "./ownership.ts";
 
 afterEach(removeFolders);
 
@@ -29,4 +30,12 @@ it("serviceOwner() skips missing files and those of root, and has no answer for 
   expect(serviceOwner(ofRoot)).toBeUndefined();
   user.mockReturnValue(1000);
   expect(serviceOwner(ofService)).toBeUndefined();
+});
+
+it("creatingLike() lets a user who reaches the database through an ACL read a new .snap file", async () => {
+  const dir = temporaryFolder();
+  fs.writeFileSync(`${dir}/db`, "");
+  fs.chmodSync(`${dir}/db`, 0o660);
+  await (await creatingLike(`${dir}/db`, systemFiles).open(`${dir}/1.snap`, "create", 0o600)).close();
+  expect(fs.statSync(`${dir}/1.snap`).mode & 0o777).toBe(0o664);
 });

@@ -51,7 +51,9 @@ export function creatingLike(database: string, files: FileSystem): FileSystem {
     if (!file.endsWith(".snap")) requireCreatable(database, file);
     const opened = await files.open(file, mode, permissions);
     if (ownerKeepsAccess(database)) shareLike(database, file);
-    else fs.chmodSync(file, SNAP_MODE);
+    // Through an ACL, the database may have users that its owner and mode do not show.
+    if (!ownerKeepsAccess(database) || (file.endsWith(".snap") && isShared(fs.statSync(database))))
+      fs.chmodSync(file, fs.statSync(file).mode | SNAP_MODE);
     return opened;
   };
   return new Proxy(files, { get: (_, name: keyof FileSystem) => (name === "open" ? open : files[name].bind(files)) });
