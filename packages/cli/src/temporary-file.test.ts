@@ -23,8 +23,8 @@ test("an unusable or full TMPDIR gives an error that names it", () => {
   expect(temporaryFileError(other)).toBe(other);
 });
 
-test("a temporary file does not grow beyond the space that every user has", () => {
-  const stats = { type: 0xef53, bsize: 4096, blocks: 1e6, bavail: 1, bfree: 1e5 };
+test("a temporary file does not grow beyond the free space", () => {
+  const stats = { type: 0xef53, bsize: 4096, blocks: 1e6, bavail: 1, bfree: 1 };
   using _statfs = vi.spyOn(fs, "statfsSync").mockImplementation(() => stats as never);
   using file = openTemporaryFile();
   file.append(Buffer.alloc(4096));

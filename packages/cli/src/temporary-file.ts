@@ -5,7 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
-import { sharedBytesOf } from "@etcd-ts/formats/disk-space";
+import { spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 
 const OWN_DESCRIPTORS = "/proc/self/fd";
@@ -30,7 +30,7 @@ export interface TemporaryFileOptions {
   readonly folder?: string;
   /** Other code opens the file by its path. On a system without /proc, the file then has a name until it is closed. */
   readonly needsPath?: boolean;
-  /** Returns the space that the file may take. Default: what is free without root's reserve. */
+  /** Returns the space that the file may take. Default: what {@link spareBytesReader} allows. */
   readonly freeBytes?: ((folder: string) => number) | undefined;
 }
 
@@ -49,7 +49,7 @@ export const temporaryFileError = (error: unknown, folder: string = os.tmpdir())
 
 /** @throws ExitError that names the folder, and TMPDIR if that selects it */
 export function openTemporaryFile(options: TemporaryFileOptions = {}): TemporaryFile {
-  const { folder = os.tmpdir(), needsPath, freeBytes = sharedBytesOf } = options;
+  const { folder = os.tmpdir(), needsPath, freeBytes = spareBytesReader() } = options;
   const name = path.join(folder, `.etcd-${randomUUID()}`);
   const keepsName = needsPath === true && !fs.existsSync(OWN_DESCRIPTORS);
   let descriptor: number;

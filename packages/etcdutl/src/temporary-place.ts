@@ -1,9 +1,8 @@
 // Chooses the disk for the temporary copy of a command's input.
 import fs from "node:fs";
 import os from "node:os";
-import { sharedBytesOf } from "@etcd-ts/formats/disk-space";
+import { sharedBytesOf, spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { nearestExisting } from "@etcd-ts/server/storage";
-import { spareBytesReader } from "@etcd-ts/server/tools";
 
 export interface TemporaryPlace {
   readonly folder: string;
@@ -13,7 +12,7 @@ export interface TemporaryPlace {
 /** Returns the place for a file of this size; 0 if the size is unknown. */
 export type PlaceChooser = (sizeBytes: number) => TemporaryPlace;
 
-export const inTmpdir: PlaceChooser = () => ({ folder: os.tmpdir(), freeBytes: sharedBytesOf });
+export const inTmpdir: PlaceChooser = () => ({ folder: os.tmpdir(), freeBytes: spareBytesReader() });
 
 function isWritable(folder: string): boolean {
   try {

@@ -103,7 +103,8 @@ it.skipIf(!realBin || !hasExt4Disks)("root uses its reserve only for a member th
   await member.stop();
   expect((await replace(file)).stderr, "etcd's user has no room for the log").toContain("etcd reserves");
   leaveFree(disk, 0);
-  expect((await utl("snapshot", "status", `${file}.gz`)).stderr).toContain("not enough space");
+  for (const words of [["snapshot", "status"], ["verify"]])
+    expect(await utl(...words, `${file}.gz`)).toMatchObject({ code: 0 });
   expect(await replace(`${file}.gz`)).toMatchObject({
     code: 0,
     stderr: expect.stringContaining("before you start etcd"),

@@ -16,7 +16,7 @@ import {
   type Revisions,
   type Source,
 } from "@etcd-ts/sources";
-import { sharedBytesOf } from "@etcd-ts/formats/disk-space";
+import { spareBytesReader } from "@etcd-ts/formats/disk-space";
 import type { CommandContext, Connected, CtlClient } from "../context.ts";
 import { errorText, isRefused } from "../errors.ts";
 import { type ClusterKeys, type ClusterKeysOptions, clusterKeys } from "./cluster-keys.ts";
@@ -157,6 +157,6 @@ export function clusterSource(
 
 function requireRoom(bytes: number): void {
   openTemporaryFile()[Symbol.dispose]();
-  if (bytes <= sharedBytesOf(os.tmpdir()) * FREE_SPACE_SHARE_MAX) return;
+  if (bytes <= spareBytesReader()(os.tmpdir()) * FREE_SPACE_SHARE_MAX) return;
   throw new Error(`${os.tmpdir()} has too little free space for ${humanBytes(bytes)}; set TMPDIR to a larger disk`);
 }

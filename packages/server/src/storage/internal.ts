@@ -12,7 +12,6 @@ export { formerHashKv } from "./offline/hash-kv.ts";
 export { countCurrentKeys } from "./offline/count-keys.ts";
 export { logShortage, shortageText } from "./offline/log-room.ts";
 export { serviceOwner } from "./offline/ownership.ts";
-export { spareBytesReader } from "./offline/reserve.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
 export { type Job, jobOf } from "./convert/job.ts";
 export { keyValueProblem } from "./offline/verify/rows.ts";

@@ -17,7 +17,6 @@ export {
   logShortage,
   serviceOwner,
   shortageText,
-  spareBytesReader,
   TruncatedFileError,
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";

@@ -4,6 +4,7 @@
  * the new cluster.
  */
 import fs from "node:fs";
+import { spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import type { LogFields, Logger } from "../../lib/log.ts";
@@ -27,7 +28,6 @@ import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
 import { type BackendKind, databaseFile, type MemberDirs } from "../convert/member-dir.ts";
 import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
-import { spareBytesReader } from "./reserve.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, currentRevision, damageAsError, kindOfFile, openStore, type Store } from "../convert/store.ts";
 

@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { pipeline } from "node:stream/promises";
+import { spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { crc32c } from "../../lib/crc32c.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { convert } from "../convert/convert.ts";
@@ -10,7 +11,6 @@ import type { Job } from "../convert/job.ts";
 import type { Store } from "../convert/store.ts";
 import { hasCode, pathWithin } from "../file-system.ts";
 import { IteratorCursor } from "../offline/rewrite.ts";
-import { spareBytesReader } from "../offline/reserve.ts";
 import { appendHash } from "../offline/save.ts";
 import { requireSpace } from "../offline/space.ts";
 import { type Row, sortedCursor } from "../pages/rows.ts";

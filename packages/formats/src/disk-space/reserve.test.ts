@@ -2,7 +2,7 @@ import fs from "node:fs";
 import { expect, it, vi } from "vitest";
 import { spareBytesReader } from "./reserve.ts";
 
-vi.mock("@etcd-ts/formats/disk-space", () => ({ diskSpaceOf: () => ({ freeBytes: 9, sharedBytes: 4 }) }));
+vi.mock("./free-space.ts", () => ({ diskSpaceOf: () => ({ freeBytes: 9, sharedBytes: 4 }) }));
 
 const SEGMENT = "/log/0000000000000001-00000000000000a0.wal";
 const OF_ETCD = { uid: 123_456, dev: 1 };

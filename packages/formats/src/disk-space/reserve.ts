@@ -1,6 +1,6 @@
 /** Decides whether a job beside which a member may run can use the blocks that ext4 reserves for root. */
 import fs from "node:fs";
-import { diskSpaceOf } from "@etcd-ts/formats/disk-space";
+import { diskSpaceOf } from "./free-space.ts";
 
 const MEMBER_DATABASE = /\/member\/snap\/db(?:\.lmdb)?$|\/[0-9a-f]{16}-[0-9a-f]{16}\.wal$/;
 

@@ -1,0 +1,85 @@
+/** The space that this process can still write to a disk. */
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+
+export interface DiskSpace {
+  readonly freeBytes: number;
+  /** The part of `freeBytes` that is open to every user. */
+  readonly sharedBytes: number;
+  readonly totalBytes: number;
+}
+
+/** What statfs() does not tell about a file system. */
+interface Traits {
+  readonly blockBytes: number;
+  readonly mayUseReserve: boolean;
+}
+
+/** The type of ext2, ext3 and ext4. Elsewhere, as on btrfs or NFS, even root cannot count on all free blocks. */
+const EXT4 = 0xef53;
+/** ext4 counts the blocks that it keeps for its own metadata as free: `reserved_clusters` in its manual. */
+const METADATA_BLOCKS_MAX = 4096;
+const METADATA_SHARE = 0.02;
+const CAP_SYS_RESOURCE = 1n << 24n;
+const USUAL_BLOCK_BYTES = 4096;
+const STAT_TIMEOUT_MS = 2000;
+
+const traitsByDevice = new Map<bigint, Traits>();
+
+/** Returns undefined if the disk cannot be read, or reports no size, as some network file systems do. */
+export function diskSpaceOf(path: string): DiskSpace | undefined {
+  try {
+    const stats = fs.statfsSync(path);
+    const { bavail, bfree, blocks } = stats;
+    if (blocks === 0) return undefined;
+    const { dev } = fs.statSync(path, { bigint: true });
+    const traits = traitsByDevice.get(dev) ?? {
+      blockBytes: blockBytesOf(path, stats),
+      mayUseReserve: stats.type === EXT4 && mayUseReserve(dev),
+    };
+    traitsByDevice.set(dev, traits);
+    const metadata = Math.min(METADATA_BLOCKS_MAX, Math.floor(blocks * METADATA_SHARE));
+    const free = traits.mayUseReserve ? Math.max(bavail, bfree - metadata) : bavail;
+    const { blockBytes } = traits;
+    return { freeBytes: free * blockBytes, sharedBytes: bavail * blockBytes, totalBytes: blocks * blockBytes };
+  } catch {
+    // The write itself will fail with a better message.
+    return undefined;
+  }
+}
+
+/** Returns infinity if the space is unknown, so that only a known shortage stops a job. */
+export const freeBytesOf = (path: string): number => diskSpaceOf(path)?.freeBytes ?? Number.POSITIVE_INFINITY;
+
+/** Leaves out root's reserve. Root reaches that only after the last block that an etcd of another user could write. */
+export const sharedBytesOf = (path: string): number => diskSpaceOf(path)?.sharedBytes ?? Number.POSITIVE_INFINITY;
+
+/**
+ * Linux counts blocks of `frsize`, which older versions of Node do not report. `bsize` is the best size of a transfer,
+ * and 256 times as large on virtiofs.
+ */
+function blockBytesOf(path: string, { bsize, frsize }: { bsize: number; frsize?: number }): number {
+  if (frsize || bsize <= USUAL_BLOCK_BYTES || process.platform !== "linux") return frsize || bsize;
+  try {
+    const options = { encoding: "utf8", stdio: "pipe", timeout: STAT_TIMEOUT_MS } as const;
+    return Number(execFileSync("stat", ["-f", "-c", "%S", "--", path], options)) || bsize;
+  } catch {
+    return bsize;
+  }
+}
+
+/** ext4 opens its reserve to the user `resuid`, who is root by default, and to processes with CAP_SYS_RESOURCE. */
+function mayUseReserve(device: bigint): boolean {
+  const find = (file: string, pattern: RegExp) => pattern.exec(fs.readFileSync(`/proc/self/${file}`, "utf8"))?.[1];
+  try {
+    // The root of a rootless container is another user to the file system.
+    if (find("uid_map", /^\s*0\s+(\d+)/) !== "0") return false;
+    if (BigInt(`0x${find("status", /^CapEff:\s*(\w+)/m)}`) & CAP_SYS_RESOURCE) return true;
+    const [major, minor] = [(device >> 8n) & 0xfffn, (device & 0xffn) | ((device >> 12n) & 0xfff00n)];
+    const owner = find("mountinfo", new RegExp(`^\\d+ \\d+ ${major}:${minor} .*,resuid=(\\d+)`, "m"));
+    return process.geteuid?.() === Number(owner ?? 0);
+  } catch {
+    // A rescue system may have no /proc.
+    return process.geteuid?.() === 0;
+  }
+}
