@@ -75,7 +75,7 @@ const MAY_IMPORT = {
   ],
   "server/src/lib": ["formats/src/go"],
   "server/src/pb": ["server/src/lib", "client/src/wire"],
-  "server/src/storage": BASE,
+  "server/src/storage": ["formats/src/key-table", ...BASE],
   "server/src/raft": ["server/src/pb", "server/src/lib"],
   "server/src/mvcc": STORAGE,
   "server/src/lease": STORAGE,

@@ -1,25 +1,54 @@
-// The distinct keys of a database, each with a few numbers. Typed arrays hold a million keys in about 100 MB, a fraction of
-// what a Map of strings and objects needs.
+// The distinct keys of a database, each with a few numbers. Typed arrays take a fraction of the memory of a Map of
+// strings, and a Map is limited to 2^24 entries.
 
-const FNV_OFFSET = 0x811c9dc5;
-const FNV_PRIME = 0x01000193;
+const FIRST_KEYS = 1 << 10;
+const FIRST_CHUNK_BYTES = 1 << 16;
+const CHUNK_BYTES_MAX = 1 << 22;
+
+// The fields of a key's entry.
+const HASH = 0;
+const CHUNK = 1;
+const END = 2;
+const ENTRY_FIELDS = 3;
+
+/** Returns 32 well-mixed bits for the key that lies between two offsets. */
+export function hashOfKey(bytes: Uint8Array, start: number, end: number): number {
+  let hash = end - start;
+  let at = start;
+  for (; at + 4 <= end; at += 4) {
+    const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
+    const high = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
+    hash = mixBits(hash ^ low ^ (high << 16));
+  }
+  let rest = 0;
+  for (; at < end; at++) rest = (rest << 8) | (bytes[at] as number);
+  return mixBits(mixBits(hash ^ rest));
+}
+
+/** Scrambles 32 bits. Different inputs give different results. */
+export function mixBits(bits: number): number {
+  const product = Math.imul(bits, 0x9e3779b1);
+  return product ^ (product >>> 15);
+}
 
 export class KeyTable {
   /** Numbers per key. */
   readonly #width: number;
   #size = 0;
-  /** All keys, one after the other. */
-  #bytes = Buffer.allocUnsafeSlow(1 << 16);
-  /** Where each key ends in `#bytes`. */
-  #ends = new Float64Array(1 << 10);
+  /** All keys, one after the other. A single buffer would be limited to 4 GB, and be copied whenever it grows. */
+  readonly #chunks: Buffer[] = [Buffer.allocUnsafeSlow(FIRST_CHUNK_BYTES)];
+  /** Bytes in use in the last chunk. */
+  #used = 0;
+  /** For each key: its hash, its chunk, and where it ends in that chunk. */
+  #entries = new Int32Array(ENTRY_FIELDS * FIRST_KEYS);
   /** Hash table with linear probing, at most half full. A slot holds a key's position plus 1, or 0 if free. */
-  #slots = new Uint32Array(1 << 11);
+  #slots = new Int32Array(2 * FIRST_KEYS);
   /** The numbers of the key at position `i` start at `i * width`. */
   numbers: Float64Array;
 
   constructor(width: number) {
     this.#width = width;
-    this.numbers = new Float64Array(width << 10);
+    this.numbers = new Float64Array(width * FIRST_KEYS);
   }
 
   get size(): number {
@@ -28,24 +57,40 @@ export class KeyTable {
 
   /** Returns the key's offset in `numbers`. A new key is added with all its numbers set to 0. */
   at(key: Uint8Array): number {
-    let slot = this.#slotOf(key, 0, key.length);
-    const found = this.#slots[slot] as number;
-    if (found > 0) return (found - 1) * this.#width;
-    if (this.#size === this.#ends.length) {
-      this.#grow();
-      slot = this.#slotOf(key, 0, key.length);
+    const hash = hashOfKey(key, 0, key.length);
+    const found = this.find(key, 0, key.length, hash);
+    return found >= 0 ? found : this.add(key, 0, key.length, hash);
+  }
+
+  /** Returns the key's offset in `numbers`, or -1. `hash` is its {@link hashOfKey}. */
+  find(bytes: Uint8Array, start: number, end: number, hash: number): number {
+    const slots = this.#slots;
+    const mask = slots.length - 1;
+    for (let slot = hash & mask; slots[slot] !== 0; slot = (slot + 1) & mask) {
+      const i = (slots[slot] as number) - 1;
+      if (this.#field(i, HASH) === hash && this.#compare(i, bytes, start, end) === 0) return i * this.#width;
     }
-    const start = this.#start(this.#size);
-    const end = start + key.length;
-    if (end > this.#bytes.length) {
-      const larger = Buffer.allocUnsafeSlow(2 * Math.max(end, this.#bytes.length));
-      this.#bytes.copy(larger, 0, 0, start);
-      this.#bytes = larger;
+    return -1;
+  }
+
+  /** Adds a key that {@link find} has not found, and returns its offset in `numbers`. */
+  add(bytes: Uint8Array, start: number, end: number, hash: number): number {
+    if (2 * this.#size === this.#slots.length) this.#grow();
+    let chunk = this.#chunks[this.#chunks.length - 1] as Buffer;
+    let used = this.#used;
+    if (used + end - start > chunk.length) {
+      chunk = Buffer.allocUnsafeSlow(Math.max(end - start, Math.min(2 * chunk.length, CHUNK_BYTES_MAX)));
+      this.#chunks.push(chunk);
+      used = 0;
     }
-    this.#bytes.set(key, start);
-    this.#ends[this.#size] = end;
-    this.#slots[slot] = ++this.#size;
-    return (this.#size - 1) * this.#width;
+    for (let at = start; at < end; at++) chunk[used++] = bytes[at] as number;
+    this.#used = used;
+    const i = this.#size++;
+    this.#entries[i * ENTRY_FIELDS + HASH] = hash;
+    this.#entries[i * ENTRY_FIELDS + CHUNK] = this.#chunks.length - 1;
+    this.#entries[i * ENTRY_FIELDS + END] = used;
+    this.#takeSlot(i);
+    return i * this.#width;
   }
 
   /** Visits the keys in byte order. */
@@ -55,53 +100,56 @@ export class KeyTable {
 
   /** Returns the keys' offsets in `numbers`, in the byte order of the keys. */
   sorted(): Uint32Array {
-    const bytes = this.#bytes;
-    const order = Uint32Array.from({ length: this.#size }, (_, i) => i);
-    order.sort((a, b) => bytes.compare(bytes, this.#start(b), this.#ends[b], this.#start(a), this.#ends[a]));
+    const order = new Uint32Array(this.#size).map((_, i) => i);
+    order.sort((a, b) => this.#compare(a, this.#chunk(b), this.#start(b), this.#field(b, END)));
     return order.map((i) => i * this.#width);
   }
 
   /** Returns a view of the key that has this offset in `numbers`. */
   keyAt(at: number): Uint8Array {
     const i = at / this.#width;
-    return this.#bytes.subarray(this.#start(i), this.#ends[i]);
+    return this.#chunk(i).subarray(this.#start(i), this.#field(i, END));
+  }
+
+  #field(i: number, field: number): number {
+    return this.#entries[i * ENTRY_FIELDS + field] as number;
+  }
+
+  #chunk(i: number): Buffer {
+    return this.#chunks[this.#field(i, CHUNK)] as Buffer;
   }
 
   #start(i: number): number {
-    return i === 0 ? 0 : (this.#ends[i - 1] as number);
+    return i > 0 && this.#field(i - 1, CHUNK) === this.#field(i, CHUNK) ? this.#field(i - 1, END) : 0;
   }
 
-  /** Returns the slot of a key or, if it is new, a free one. */
-  #slotOf(bytes: Uint8Array, start: number, end: number): number {
-    let hash = FNV_OFFSET;
-    for (let i = start; i < end; i++) hash = Math.imul(hash ^ (bytes[i] as number), FNV_PRIME);
-    const mask = this.#slots.length - 1;
-    for (let slot = (hash ^ (hash >>> 15)) & mask; ; slot = (slot + 1) & mask) {
-      const i = (this.#slots[slot] as number) - 1;
-      if (i < 0 || this.#isEqual(i, bytes, start, end)) return slot;
+  #compare(i: number, bytes: Uint8Array, start: number, end: number): number {
+    const chunk = this.#chunk(i);
+    const own = this.#start(i);
+    const length = this.#field(i, END) - own;
+    for (let n = 0, shared = Math.min(length, end - start); n < shared; n++) {
+      const difference = (chunk[own + n] as number) - (bytes[start + n] as number);
+      if (difference !== 0) return difference;
     }
+    return length - (end - start);
   }
 
-  #isEqual(i: number, bytes: Uint8Array, start: number, end: number): boolean {
-    let at = this.#ends[i] as number;
-    if (at - this.#start(i) !== end - start) return false;
-    // Compare backwards, because keys often share a prefix.
-    for (let j = end - 1; j >= start; j--) if (this.#bytes[--at] !== bytes[j]) return false;
-    return true;
+  #takeSlot(i: number): void {
+    const slots = this.#slots;
+    const mask = slots.length - 1;
+    let slot = this.#field(i, HASH) & mask;
+    while (slots[slot] !== 0) slot = (slot + 1) & mask;
+    slots[slot] = i + 1;
   }
 
   #grow(): void {
-    this.#ends = doubled(this.#ends);
-    this.numbers = doubled(this.numbers);
-    this.#slots = new Uint32Array(2 * this.#slots.length);
-    for (let i = 0; i < this.#size; i++) {
-      this.#slots[this.#slotOf(this.#bytes, this.#start(i), this.#ends[i] as number)] = i + 1;
-    }
+    const entries = new Int32Array(2 * this.#entries.length);
+    entries.set(this.#entries);
+    this.#entries = entries;
+    const numbers = new Float64Array(2 * this.numbers.length);
+    numbers.set(this.numbers);
+    this.numbers = numbers;
+    this.#slots = new Int32Array(2 * this.#slots.length);
+    for (let i = 0; i < this.#size; i++) this.#takeSlot(i);
   }
-}
-
-function doubled(array: Float64Array): Float64Array<ArrayBuffer> {
-  const larger = new Float64Array(2 * array.length);
-  larger.set(array);
-  return larger;
 }

@@ -1,4 +1,5 @@
 /** Reads and writes protobuf varints, for messages and rows that are encoded without a generated codec. */
+import { MalformedError } from "./malformed.ts";
 
 /** Returns the encoded length of `value` (an integer, 0 to 2^53 - 1). */
 export function varintLength(value: number): number {
@@ -51,7 +52,7 @@ export function fieldHead(field: number, byteLength: number): Uint8Array {
   return head;
 }
 
-/** Reads consecutive varints. Throws RangeError beyond the end, and for values that are not safe integers. */
+/** Reads consecutive varints. Throws MalformedError beyond the end, and for values that are not safe integers. */
 export class VarintCursor {
   readonly #bytes: Uint8Array;
   at: number;
@@ -68,18 +69,18 @@ export class VarintCursor {
   next(): number {
     const bytes = this.#bytes;
     let byte = bytes[this.at++];
-    if (byte === undefined) throw new RangeError("truncated varint");
+    if (byte === undefined) throw new MalformedError("truncated varint");
     if (byte < 128) return byte;
     let value = byte & 0x7f;
     let scale = 128;
     for (;;) {
       byte = bytes[this.at++];
-      if (byte === undefined) throw new RangeError("truncated varint");
+      if (byte === undefined) throw new MalformedError("truncated varint");
       value += (byte & 0x7f) * scale;
       if (byte < 128) break;
       scale *= 128;
     }
-    if (!Number.isSafeInteger(value)) throw new RangeError("varint is not a safe integer");
+    if (!Number.isSafeInteger(value)) throw new MalformedError("varint is not a safe integer");
     return value;
   }
 
@@ -88,7 +89,7 @@ export class VarintCursor {
     let value = 0n;
     for (let shift = 0n; ; shift += 7n) {
       const byte = this.#bytes[this.at++];
-      if (byte === undefined || shift > 63n) throw new RangeError("truncated varint");
+      if (byte === undefined || shift > 63n) throw new MalformedError("truncated varint");
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 128) return BigInt.asIntN(64, value);
     }
@@ -103,6 +104,6 @@ export class VarintCursor {
 
   skip(byteLength: number): void {
     this.at += byteLength;
-    if (this.at > this.#bytes.length) throw new RangeError("truncated field");
+    if (this.at > this.#bytes.length) throw new MalformedError("truncated field");
   }
 }

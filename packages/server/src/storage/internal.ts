@@ -9,7 +9,7 @@ export { tryImport, tryImportInWorker } from "./convert/import.ts";
 export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { formerHashKv } from "./offline/hash-kv.ts";
-export { countCurrentKeys } from "./offline/count-keys.ts";
+export { countCurrentKeys } from "./offline/current-rows.ts";
 export { logShortage, shortageText } from "./offline/log-room.ts";
 export { serviceOwner } from "./offline/ownership.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";

@@ -2,8 +2,8 @@
 import { currentRevision, changedCursor, type Store, withCursors } from "../convert/store.ts";
 import { FilterCursor, type Row, type RowCursor } from "../pages/rows.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { isTombstoneKey, mainOfRevisionKey, revisionKey } from "../schema/revision.ts";
-import { newestOfEachKey } from "./hash-kv.ts";
+import { isTombstoneRow, mainOfRow, revisionKey } from "../schema/revision.ts";
+import { CurrentRows } from "./current-rows.ts";
 
 /** Returns the rows of `meta` that record a finished compaction. */
 export const compactionRows = (revision: number): Row[] =>
@@ -13,12 +13,12 @@ export const compactionRows = (revision: number): Row[] =>
 export function withoutHistory(store: Store): Store {
   const revision = currentRevision(store);
   if (revision === 0) return store;
-  const newest = newestOfEachKey(store, revision);
+  const current = new CurrentRows(store, { revision });
   // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
   const keptKeys = (): RowCursor => {
     let position = 0;
     const isKept = (row: RowCursor): boolean =>
-      newest.has(position++) || (isTombstoneKey(row.key) && mainOfRevisionKey(row.key) === revision);
+      current.has(row, position++) || (isTombstoneRow(row) && mainOfRow(row) === revision);
     return new FilterCursor(store.cursor("key"), isKept);
   };
   const changes = { set: new Map([["meta", compactionRows(revision)]]) };

@@ -5,6 +5,7 @@
 import type { KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { int64Length, VarintCursor, varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
+import { MalformedError } from "../../pb/malformed.ts";
 
 export const TAG_KEY = 0x0a;
 export const TAG_CREATE_REVISION = 0x10;
@@ -74,7 +75,7 @@ export function encodeTombstone(key: Uint8Array): Buffer {
 }
 
 /**
- * Decodes a stored row. `key` and `value` are views of `stored`. Throws RangeError if the bytes are not a KeyValue.
+ * Decodes a stored row. `key` and `value` are views of `stored`. Throws MalformedError if the bytes are not a KeyValue.
  * Skips unknown fields; an empty row (written by `restore --bump-revision`) has an empty key.
  */
 export function readKeyValue(stored: Uint8Array): KeyValue {
@@ -134,6 +135,6 @@ function skipField(cursor: VarintCursor, tag: number): void {
       cursor.skip(4);
       return;
     default:
-      throw new RangeError(`unknown wire type ${tag & 7} in a stored KeyValue`);
+      throw new MalformedError(`unknown wire type ${tag & 7} in a stored KeyValue`);
   }
 }

@@ -2,6 +2,8 @@
  * Keys of the `key` table, in etcd's encoding: main as 8 bytes big endian, `_`, sub as 8 bytes big endian; a deletion
  * (tombstone) has a trailing `t`. So the table is in chronological order.
  */
+import { MalformedError } from "../../pb/malformed.ts";
+import type { RowCursor } from "../pages/rows.ts";
 
 /** Revision of one change: the main revision of the transaction, and the position of the change in it, from 0. */
 export interface Revision {
@@ -35,11 +37,11 @@ function readUint32(bytes: Uint8Array, at: number): number {
   return ((high << 16) | low) >>> 0;
 }
 
-/** Reads 8 bytes, big endian. Throws RangeError above 2^53 - 1. */
+/** Reads 8 bytes, big endian. Throws MalformedError above 2^53 - 1. */
 export function readCounter(bytes: Uint8Array, offset: number): number {
   const high = readUint32(bytes, offset);
   const low = readUint32(bytes, offset + 4);
-  if (high > 0x1f_ffff) throw new RangeError("a revision is out of range");
+  if (high > 0x1f_ffff) throw new MalformedError("a revision is out of range");
   return high * 0x1_0000_0000 + low;
 }
 
@@ -76,3 +78,11 @@ export function mainOfRevisionKey(key: Uint8Array): number {
 export function subOfRevisionKey(key: Uint8Array): number {
   return readCounter(key, 9);
 }
+
+/** Like {@link isTombstoneKey} for the row of a cursor, without allocating a view. */
+export const isTombstoneRow = ({ keyIn, keyAt, keyEnd }: RowCursor): boolean =>
+  keyEnd - keyAt === TOMBSTONE_REVISION_BYTES && keyIn[keyAt + REVISION_BYTES] === TOMBSTONE;
+
+/** Like {@link mainOfRevisionKey} for the row of a cursor. Only a damaged key needs a view, which ends the read. */
+export const mainOfRow = (row: RowCursor): number =>
+  row.keyEnd - row.keyAt < REVISION_BYTES ? mainOfRevisionKey(row.key) : readCounter(row.keyIn, row.keyAt);

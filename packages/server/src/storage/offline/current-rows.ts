@@ -1,0 +1,220 @@
+/**
+ * Finds the current rows of a database: the newest row of each key that exists.
+ *
+ * A table holds the first keys. Each further key only sets a few bits in a Bloom filter, and enters the table if those
+ * were set already. So the table has every key with several rows, and few others. The first row of such a key has
+ * passed by then, and a second pass finds it. That pass is usually the one in which the caller reads the rows anyway.
+ *
+ * The result depends on the bytes of the keys alone. The version of a row, or the revision of the last compaction,
+ * would save work, but they can be wrong in a damaged or salvaged file, and all members must keep the same rows.
+ */
+import { hashOfKey, KeyTable, mixBits } from "@etcd-ts/formats/key-table";
+import { MalformedError } from "../../pb/malformed.ts";
+import type { JobOptions } from "../convert/job.ts";
+import type { RowCursor, RowStore } from "../pages/rows.ts";
+import { keyOfKeyValue, TAG_KEY } from "../schema/key-value.ts";
+import { isTombstoneRow, mainOfRow } from "../schema/revision.ts";
+
+/** The keys of most databases fit into this much of the table, and need neither the filter nor the second pass. */
+const FIRST_KEYS_BYTES = 10 * 2 ** 20;
+/** What the table needs for a key beside its bytes, including the room to grow. */
+const ENTRY_BYTES = 64;
+/** Gives a small row about 10 bits, so that less than 1% of the keys enter the table in vain. */
+const FILE_BYTES_PER_FILTER_BYTE = 64;
+const ROWS_PER_REPORT = 256;
+
+export interface KeyRows extends RowStore {
+  /** Without it, the table holds all keys. */
+  readonly sizeBytes?: number;
+  readonly bytesRead: number;
+}
+
+export interface SearchOptions extends Pick<JobOptions, "onProgress"> {
+  /** The search ends at the first row after this revision. */
+  readonly revision?: number;
+  /** Replaces {@link FIRST_KEYS_BYTES} in tests. */
+  readonly firstKeysBytes?: number;
+}
+
+/** Leaves out the rows without a key that restores with a bump write. Throws MalformedError if a row is damaged. */
+export const countCurrentKeys = (source: KeyRows, onProgress?: JobOptions["onProgress"]): number =>
+  new CurrentRows(source, { onProgress }).countKeys(source, onProgress);
+
+/** A row whose key cannot be read counts as a key of its own. Keeps no file open. */
+export class CurrentRows {
+  /** Whether there are rows after the revision. None of them is current. */
+  readonly hasLaterRows: boolean;
+  readonly #key = new UserKey();
+  /** The position of each key's newest row. */
+  readonly #newest = new KeyTable(1);
+  readonly #obsolete = new PositionSet();
+  #rows = 0;
+  #hasKeylessRow = false;
+  // The positions that the second pass has yet to look up in the table.
+  #uncheckedFrom = 0;
+  #uncheckedTo = 0;
+  #firstKeysBytesLeft: number;
+  #filter: SeenHashes | undefined;
+
+  /** Reads all rows once. */
+  constructor(source: KeyRows, { revision, onProgress, firstKeysBytes = FIRST_KEYS_BYTES }: SearchOptions = {}) {
+    const { sizeBytes = 0 } = source;
+    const report = progressOf(source, "finding the current keys", onProgress);
+    this.#firstKeysBytesLeft = firstKeysBytes;
+    const rows = source.cursor("key");
+    let hasRow = rows.next();
+    for (; hasRow && (revision === undefined || mainOfRow(rows) <= revision); hasRow = rows.next()) {
+      if (this.#rows % ROWS_PER_REPORT === 0) report();
+      this.#add(rows, this.#rows++, sizeBytes);
+    }
+    this.hasLaterRows = hasRow;
+    this.#filter = undefined;
+  }
+
+  #add(row: RowCursor, position: number, sizeBytes: number): void {
+    const key = this.#key;
+    const table = this.#newest;
+    const isDeletion = isTombstoneRow(row);
+    if (isDeletion) this.#obsolete.add(position);
+    if (!key.read(row)) return;
+    const { start, end, hash } = key;
+    if (start === end) this.#hasKeylessRow = !isDeletion;
+    let at = table.find(row.valueIn, start, end, hash);
+    if (at >= 0) this.#obsolete.add(table.numbers[at] as number);
+    else {
+      if (this.#firstKeysBytesLeft > 0) {
+        this.#firstKeysBytesLeft -= ENTRY_BYTES + end - start;
+        this.#uncheckedFrom = position + 1;
+      } else {
+        this.#filter ??= new SeenHashes(sizeBytes / FILE_BYTES_PER_FILTER_BYTE);
+        if (this.#filter.add(hash)) return;
+        this.#uncheckedTo = position;
+      }
+      at = table.add(row.valueIn, start, end, hash);
+    }
+    table.numbers[at] = position;
+  }
+
+  /** Returns whether the cursor's row, which has this position in the `key` bucket, is current. */
+  has(row: RowCursor, position: number): boolean {
+    if (position >= this.#uncheckedFrom && position < this.#uncheckedTo) {
+      const key = this.#key;
+      const at = key.read(row) ? this.#newest.find(row.valueIn, key.start, key.end, key.hash) : -1;
+      if (at >= 0 && this.#newest.numbers[at] !== position) this.#obsolete.add(position);
+      if (position === this.#uncheckedFrom) this.#uncheckedFrom++;
+    }
+    return position < this.#rows && !this.#obsolete.has(position);
+  }
+
+  /** Whether one of the current rows is a row without a key, as a restore with a bump writes it. */
+  get hasKeylessRow(): boolean {
+    return this.#hasKeylessRow;
+  }
+
+  /** Reads `source` only if the second pass is needed, and calls of {@link has} have not completed it. */
+  countRows(source: KeyRows, onProgress?: JobOptions["onProgress"]): number {
+    const report = progressOf(source, "counting keys", onProgress);
+    const rows = source.cursor("key");
+    for (let position = 0; this.#uncheckedFrom < this.#uncheckedTo && rows.next(); position++) {
+      if (position % ROWS_PER_REPORT === 0) report();
+      this.has(rows, position);
+    }
+    return this.#rows - this.#obsolete.size;
+  }
+
+  /** Like {@link countRows}, but leaves out a row without a key. Throws MalformedError if a row is damaged. */
+  countKeys(source: KeyRows, onProgress?: JobOptions["onProgress"]): number {
+    if (this.#key.damage) throw this.#key.damage;
+    return this.countRows(source, onProgress) - Number(this.hasKeylessRow);
+  }
+}
+
+function progressOf(source: KeyRows, what: string, onProgress: JobOptions["onProgress"]): () => void {
+  const { bytesRead: before, sizeBytes: totalBytes = 0 } = source;
+  return () => onProgress?.({ what, doneBytes: Math.min(source.bytesRead - before, totalBytes), totalBytes });
+}
+
+/** The place of a user key in the `valueIn` of a cursor. A view for each row would cost more than the whole search. */
+class UserKey {
+  start = 0;
+  end = 0;
+  hash = 0;
+  /** The error of the first row that could not be read. */
+  damage: MalformedError | undefined;
+
+  /** Returns false if the row is damaged. */
+  read(row: RowCursor): boolean {
+    const { valueIn, valueAt, valueEnd } = row;
+    const length = valueIn[valueAt + 1] ?? 0;
+    this.start = valueAt + 2;
+    this.end = this.start + length;
+    const isShortFirstField = this.end <= valueEnd && valueIn[valueAt] === TAG_KEY && length < 0x80;
+    if (!isShortFirstField && !this.#decode(row)) return false;
+    this.hash = hashOfKey(valueIn, this.start, this.end);
+    return true;
+  }
+
+  #decode(row: RowCursor): boolean {
+    try {
+      const key = keyOfKeyValue(row.value);
+      this.start = key.length === 0 ? 0 : key.byteOffset - row.valueIn.byteOffset;
+      this.end = this.start + key.length;
+      return true;
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+      this.damage ??= error;
+      return false;
+    }
+  }
+}
+
+/** A Bloom filter. The six bits of a hash lie in two adjacent words, so that it costs one access to memory. */
+class SeenHashes {
+  readonly #words: Int32Array;
+  readonly #pairsPerHash: number;
+
+  constructor(bytes: number) {
+    const pairs = Math.floor(bytes / 8) + 1;
+    this.#words = new Int32Array(2 * pairs);
+    this.#pairsPerHash = pairs / 2 ** 32;
+  }
+
+  /** Returns true if the hash is certainly new. */
+  add(hash: number): boolean {
+    const words = this.#words;
+    const at = 2 * Math.floor((hash >>> 0) * this.#pairsPerHash);
+    const bits = mixBits(hash);
+    const first = (words[at] as number) | threeBits(bits);
+    const second = (words[at + 1] as number) | threeBits(bits >>> 15);
+    if (first === words[at] && second === words[at + 1]) return false;
+    words[at] = first;
+    words[at + 1] = second;
+    return true;
+  }
+}
+
+/** A shift uses only the lowest five bits of its count. */
+const threeBits = (bits: number): number => (1 << bits) | (1 << (bits >>> 5)) | (1 << (bits >>> 10));
+
+/** One bit for each row, up to the highest one in the set. */
+class PositionSet {
+  #words = new Int32Array(0);
+  size = 0;
+
+  has(position: number): boolean {
+    const at = position >>> 5;
+    return at < this.#words.length && ((this.#words[at] as number) & (1 << position)) !== 0;
+  }
+
+  add(position: number): void {
+    if (this.has(position)) return;
+    const at = position >>> 5;
+    if (at >= this.#words.length) {
+      const larger = new Int32Array(2 * (at + 1));
+      larger.set(this.#words);
+      this.#words = larger;
+    }
+    this.#words[at] = (this.#words[at] as number) | (1 << position);
+    this.size++;
+  }
+}
