@@ -1,6 +1,7 @@
 // The leases of a moment, from those of the base, the writer's records, and the keys themselves.
 import type { LeaseRecord } from "@etcd-ts/backup";
 import type { StoredLease } from "@etcd-ts/server/storage";
+import { hashOfKey, KeyTable } from "@etcd-ts/formats/key-table";
 
 /** For a lease that had ended before the writer could ask for it. Its keys were deleted within a second or two. */
 const UNKNOWN_TTL_SECONDS = 60;
@@ -9,8 +10,10 @@ export class Leases {
   /** Every lease that was ever recorded, because a record may call one ended while keys still have it. */
   readonly #known = new Map<bigint, StoredLease>();
   readonly #alive = new Set<bigint>();
-  readonly #attached = new Map<string, bigint>();
-  readonly #withKeys = new Set<bigint>();
+  /** For each key that has had a lease: the number of its lease, or 0. */
+  readonly #attached = new KeyTable(1);
+  /** Numbers the leases that have had keys, from 1. */
+  readonly #withKeys = new Map<bigint, number>();
   #later: LeaseRecord | undefined;
 
   constructor(ofBase: readonly StoredLease[]) {
@@ -41,16 +44,22 @@ export class Leases {
   /** Call it for every change of a key up to the moment, in order. A deletion has the lease 0. */
   keyChanged(key: Uint8Array, lease: bigint): void {
     if (lease === 0n && this.#attached.size === 0) return;
-    const text = Buffer.from(key.buffer, key.byteOffset, key.length).toString("latin1");
-    if (lease === 0n) this.#attached.delete(text);
-    else this.#attached.set(text, lease);
-    this.#withKeys.add(lease);
+    const table = this.#attached;
+    const at = lease === 0n ? table.find(key, 0, key.length, hashOfKey(key, 0, key.length)) : table.at(key);
+    if (lease !== 0n && !this.#withKeys.has(lease)) this.#withKeys.set(lease, this.#withKeys.size + 1);
+    if (at >= 0) table.numbers[at] = this.#withKeys.get(lease) ?? 0;
+  }
+
+  /** Returns the leases that have keys now. */
+  #ofKeys(): bigint[] {
+    const numbers = new Set(this.#attached.numbers);
+    return [...this.#withKeys].flatMap(([id, number]) => (numbers.has(number) ? id : []));
   }
 
   /** Returns the leases of keys whose time to live no record has given. */
   unknown(): bigint[] {
     const later = this.#later?.granted ?? {};
-    return [...new Set(this.#attached.values())].filter((id) => !this.#known.has(id) && !(String(id) in later));
+    return this.#ofKeys().filter((id) => !this.#known.has(id) && !(String(id) in later));
   }
 
   /** Takes only the times to live from a record after the moment. */
@@ -63,7 +72,7 @@ export class Leases {
   /** Includes every lease that a key has: etcd would keep a key without its lease for ever. */
   result(): StoredLease[] {
     if (this.#later) this.apply(this.#later, (id) => this.#withKeys.has(id));
-    const ids = new Set([...this.#alive, ...this.#attached.values()]);
+    const ids = new Set([...this.#alive, ...this.#ofKeys()]);
     return [...ids].map((id) => this.#known.get(id) ?? { id, ttl: UNKNOWN_TTL_SECONDS, remainingTtl: 0 });
   }
 }

@@ -32,7 +32,11 @@ export function substitute(evidence: Evidence, history: History, limits: Limits)
     overlaps(holes, { from: rows.mainOf(row), to: revision }),
   );
   let order = history.order.filter((row) => rows.mainOf(row) <= revision);
-  if (restored.length > 0) order = [...new Set(order.concat(restored))].sort((a, b) => rows.compare(a, b));
+  if (restored.length > 0) {
+    const missing = new Set(restored);
+    for (const row of order) missing.delete(row);
+    order = order.concat([...missing]).sort((a, b) => rows.compare(a, b));
+  }
   const torn = tornRows(evidence, { ...history, order }, limits.index);
   if (torn.size > 0) order = order.filter((row) => !torn.has(row));
   return { order, restored, tornKeys: new Set([...torn].map((row) => rows.keyIdOf(row))) };
