@@ -12,6 +12,7 @@ import type { Segment } from "./names.ts";
 import { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
 import { timeText } from "./time.ts";
+import { isRuntimeLimit } from "@etcd-ts/formats/go/runtime-limit";
 
 /** Segments are small, so the time to fetch one is mostly waiting. */
 const READ_AHEAD_SEGMENTS = 4;
@@ -51,7 +52,8 @@ export async function readBase(repository: Repository, base: Base, write: (piece
       }
     });
   } catch (error) {
-    if (writeError !== undefined || error instanceof RepositoryError) throw writeError ?? error;
+    if (writeError !== undefined || error instanceof RepositoryError || isRuntimeLimit(error))
+      throw writeError ?? error;
     throw new UnusableObjectError(`${path} is damaged: ${(error as Error).message}`, { cause: error });
   }
   if (hash.digest("hex") !== base.snapshot.sha256) {
@@ -138,6 +140,7 @@ export async function* readRecorded(repository: Repository, frame: PlacedFrame):
   try {
     if (frame.contentBytes > 0) yield* decodeContent(await unpack(repository, frame));
   } catch (error) {
+    if (isRuntimeLimit(error)) throw error;
     throw new UnusableObjectError(`${frame.path} cannot be read: ${(error as Error).message}`, { cause: error });
   }
 }

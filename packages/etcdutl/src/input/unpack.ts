@@ -70,7 +70,7 @@ const binarySize = (bytes: number): string => (bytes >= 2 ** 30 ? `${bytes / 2 *
 export function damageText(error: unknown): string | undefined {
   if (error instanceof ArchiveError) return error.isDamage ? error.message : undefined;
   const { code, message } = error as NodeJS.ErrnoException;
-  return String(code).startsWith("Z_") ? `is damaged or incomplete: ${message}` : undefined;
+  return String(code).startsWith("Z_") && code !== "Z_MEM_ERROR" ? `is damaged or incomplete: ${message}` : undefined;
 }
 
 export interface Packed {

@@ -2,6 +2,7 @@
 // file, or else goes to a spool.
 import { Spool } from "@etcd-ts/cli";
 import {
+  BoltError,
   encodeKeyValue,
   mainOfRevisionKey,
   readKeyValue,
@@ -158,7 +159,7 @@ export class RowIndex implements Disposable {
     const position = this.#rows.position[row]!;
     if (position === IN_STORE) {
       const bytes = this.#store?.get("key", this.#rowKey(row));
-      if (!bytes) throw new RangeError(`the row of revision ${this.#rows.revision[row]} is out of order`);
+      if (!bytes) throw new BoltError(`the row of revision ${this.#rows.revision[row]} is out of order`);
       const stored = readKeyValue(bytes);
       if (!this.#omitsValues) return stored;
       return { ...stored, key: Buffer.from(stored.key), value: NO_VALUE, valueBytes: stored.value.length };

@@ -4,6 +4,8 @@ import { joinHostPort } from "@etcd-ts/formats/go/url";
 
 export { lmdbErrorText } from "@etcd-ts/formats/go/lmdb-error";
 
+export { isRuntimeLimit, runtimeLimitText } from "@etcd-ts/formats/go/runtime-limit";
+
 export { errnoText };
 
 interface SystemError extends Error {

@@ -13,6 +13,7 @@ import {
 } from "../storage/index.ts";
 import { type DatabaseRemains, keyValueProblem, type Row, type RowCursor } from "../storage/internal.ts";
 import { digestOf, type Keys, sumOfPut } from "./keys.ts";
+import { isMalformed } from "../pb/malformed.ts";
 
 export const TOMBSTONE = 1;
 /** The row has no key: a restore with an increased revision has written it. */
@@ -41,7 +42,7 @@ function decodeRow({ key, value }: RowCursor): { main: number; sub: number; stor
       ? { main, sub, stored }
       : undefined;
   } catch (error) {
-    if (error instanceof RangeError) return undefined;
+    if (isMalformed(error)) return undefined;
     throw error;
   }
 }

@@ -4,6 +4,7 @@ import { ownPort } from "../../lib/worker-file.ts";
 import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
 import { importBolt, tryImport } from "./import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
+import { runtimeLimitText } from "../../lib/go-errors.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
   switch (request.kind) {
@@ -26,6 +27,6 @@ try {
   port.postMessage({ kind: "done", result } satisfies TaskAnswer);
 } catch (error) {
   const { message, code } = error as Error & { code?: string };
-  port.postMessage({ kind: "failed", message, code } satisfies TaskAnswer);
+  port.postMessage({ kind: "failed", message: runtimeLimitText(error) ?? message, code } satisfies TaskAnswer);
 }
 port.close();

@@ -14,6 +14,7 @@ import { nameKey } from "../schema/names.ts";
 import { mainOfRevisionKey } from "../schema/revision.ts";
 import { OfflineError, offlineErrorText, UnknownFormatError } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
+import { isMalformed } from "../../pb/malformed.ts";
 
 export interface Store extends BucketReader, Disposable {
   readonly path: string;
@@ -60,7 +61,7 @@ export function openStore(path: string, kind: BackendKind): Store {
 }
 
 export function isDamage(error: unknown): error is Error {
-  return error instanceof BoltError || error instanceof LmdbFileError || error instanceof RangeError;
+  return error instanceof BoltError || error instanceof LmdbFileError || isMalformed(error);
 }
 
 /** Returns whether a command has failed because a database has damaged pages. */

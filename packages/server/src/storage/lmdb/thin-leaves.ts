@@ -14,6 +14,7 @@ import {
   PAGE_LEAF,
 } from "./format.ts";
 import { readMetas } from "./walk.ts";
+import { isMalformed } from "../../pb/malformed.ts";
 
 /** Leaves filled to less than this share are thin. Inserting their rows again would not improve fuller ones. */
 const FILL_MIN = 0.6;
@@ -81,7 +82,7 @@ export class ThinLeaves {
       if (root === undefined || depth < 2) return;
       yield* this.#below({ page: root, from: 0, to: this.#deleted.rows.length }, depth);
     } catch (error) {
-      if (!(error instanceof LmdbFileError || error instanceof RangeError)) throw error;
+      if (!(error instanceof LmdbFileError || isMalformed(error))) throw error;
     }
   }
 

@@ -37,6 +37,7 @@ import {
   type TreeRecord,
   VERSION,
 } from "./format.ts";
+import { isMalformed } from "../../pb/malformed.ts";
 
 const DEPTH_MAX = 32;
 
@@ -110,6 +111,7 @@ export class LmdbFile implements RowStore {
       this.pages = new PageFile(fd);
       this.meta = this.metas.newest;
       this.pageBytes = this.metas.pageBytes;
+      if (!Number.isFinite(this.meta.transaction)) throw new LmdbFileError("its transaction ID is out of range");
       const names = new TreeCursor(this, this.meta.names, 0, "names");
       while (names.next()) {
         const name = names.key.toString("latin1").replace(/\0$/, "");
@@ -131,7 +133,7 @@ export class LmdbFile implements RowStore {
       const rows = this.rawCursor("past");
       return rows.next() && rows.key.equals(INDEX_MARKER_KEY) ? Buffer.from(rows.value) : undefined;
     } catch (error) {
-      if (error instanceof LmdbFileError || error instanceof RangeError) return undefined;
+      if (error instanceof LmdbFileError || isMalformed(error)) return undefined;
       throw error;
     }
   }

@@ -27,12 +27,13 @@ import {
   SLICE_PAGES,
   type Tree,
 } from "./types.ts";
+import { isMalformed } from "../../pb/malformed.ts";
 
 const DEFAULT_PAGE_BYTES = 4096;
 /** Number of roots that a search opens; older ones have long lost their pages. */
 const OPENED_ROOTS_MAX = 16;
 
-const isDamage = (error: unknown): error is Error => error instanceof LmdbFileError || error instanceof RangeError;
+const isDamage = (error: unknown): error is Error => error instanceof LmdbFileError || isMalformed(error);
 
 export class LmdbRemains implements DatabaseRemains {
   readonly path: string;

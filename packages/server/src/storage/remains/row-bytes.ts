@@ -13,6 +13,7 @@ import {
   TAG_VERSION,
 } from "../schema/key-value.ts";
 import { mainOfRevisionKey, REVISION_BYTES, SEPARATOR, TOMBSTONE } from "../schema/revision.ts";
+import { isMalformed } from "../../pb/malformed.ts";
 
 export const SECTOR_BYTES = 512;
 /** A lease ID with its tag. */
@@ -48,7 +49,7 @@ function placeAt(bytes: Buffer, at: number): RowPlace | undefined {
     const valueBytes = bytes[cursor.at] === TAG_VALUE ? field(TAG_VALUE) : 0;
     return { at, valueAt, end: cursor.at + valueBytes };
   } catch (error) {
-    if (error instanceof RangeError) return undefined;
+    if (isMalformed(error)) return undefined;
     throw error;
   }
 }

@@ -26,6 +26,7 @@ import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
 import { SEGMENT_BYTES } from "../../wal/types.ts";
 import { type FileReport, LOST, type Report } from "./report.ts";
+import { isRuntimeLimit } from "../../../lib/go-errors.ts";
 
 /** What has been read of the log so far. */
 class State {
@@ -67,6 +68,7 @@ export async function verifyLog(walDir: string, report: Report, appliedIndex = 0
   try {
     segments = await listSegments(systemFiles, walDir, silentLogger);
   } catch (error) {
+    if (isRuntimeLimit(error)) throw error;
     onLog.lost((error as Error).message, "the member has no log, so its member and cluster IDs are unknown");
     return undefined;
   }
@@ -369,6 +371,7 @@ export function verifySnaps(
       }
       newest = content;
     } catch (error) {
+      if (isRuntimeLimit(error)) throw error;
       damaged.push({ file, problem: (error as Error).message });
     }
   }
