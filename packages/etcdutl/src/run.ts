@@ -30,6 +30,7 @@ import { consoleLogger, log } from "./log.ts";
 import { loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
 import { rightsAdvice } from "./rights-advice.ts";
+import { spaceAdvice } from "./space-advice.ts";
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
@@ -64,6 +65,8 @@ export async function runCli(io: ToolIo): Promise<number> {
     const exitCode = await reportFailure(io, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
+    const ways = spaceAdvice(error, chosen);
+    if (ways !== "") io.err.write(ways);
     return exitCode;
   }
 }

@@ -51,6 +51,7 @@ function settled(verified: Verified, found: Salvaged | undefined): Verified {
   return {
     ...verified,
     verdict: "lost",
+    ...(verified.judgement && { judgement: { ...verified.judgement, state: "damaged" } }),
     findings: [...findings, { severity: "lost", path: suspect.path, problem, consequence }],
   };
 }
@@ -67,6 +68,7 @@ export async function withLosses(
   { source, name, walDir }: Checked,
   job: JobOptions,
 ): Promise<Verified> {
+  if (first.judgement?.state === "empty") return first;
   if (first.verdict !== "lost" && !first.findings.some(isSuspect)) return first;
   const found = await dryRun({ source, walDir }, job);
   const verified = settled(first, found);

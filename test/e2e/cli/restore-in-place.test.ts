@@ -57,7 +57,7 @@ it.skipIf(!hasSmallDisks)(
     const [command = "", ...args] = commandInNamespace("mount") ?? [];
     const output = execFileSync(command, [...args, "sh", "-ec", script, `${ourBin}/etcdutl`], { cwd: folder.path });
     expect(`${output}`).toMatch(
-      /^Error: not enough space.*\nfiller\nmember\n[^$]*is in parent.data.member.replaced[^$]*clean/,
+      /^Error: not enough space.*\nFree space.*(?:\n .*)+\nfiller\nmember\n[^$]*is in parent.data.member.replaced[^$]*clean/,
     );
   },
 );

@@ -74,7 +74,7 @@ it.skipIf(!realBin || !hasSmallDisks)("--replace refuses a disk only if etcd's l
   expect(await replace(file, "--dry-run")).toMatchObject({ code: 0 });
   await member.kill();
   for (const more of [["--dry-run"], []])
-    expect((await replace(file, ...more)).stderr).toMatch(/not enough space.*\n.*\.tmp /);
+    expect((await replace(file, ...more)).stderr).toMatch(/not enough space.*\n.*\n.*\.tmp /);
   expect(await stage.utl("snapshot", "restore", file, `--data-dir=${stage.volume}/new`)).toMatchObject({
     code: 0,
     stderr: expect.stringContaining("Warning: etcd reserves 128 MB"),
@@ -110,5 +110,23 @@ it.skipIf(!realBin || !hasExt4Disks)("root uses its reserve only for a member th
     stderr: expect.stringContaining("before you start etcd"),
   });
   fs.rmSync(`${disk.root}/filler`);
+  expect(await stage.served()).toBe("saved\n");
+});
+
+it.skipIf(!realBin || !hasSmallDisks)("each refusal on a disk without a free byte names a way out", async () => {
+  await using stage = await staged({ isExt4: false });
+  const { disk, member, file, utl, replace, volume } = stage;
+  await member.kill();
+  leaveFree(disk, 0);
+  const named = (text: string, what: string) =>
+    new RegExp(`^ +(\\S+) .*${what}`, "m").exec(text)?.[1]?.replace(volume, disk.root) ?? expect.fail(text);
+  expect((await utl("snapshot", "status", `${file}.gz`)).stderr).toContain("set TMPDIR");
+  const defrag = () => utl("defrag", `--data-dir=${volume}/etcd`);
+  const spare = named((await defrag()).stderr, "delete it");
+  expect(named((await replace(`${file}.gz`)).stderr, "delete it")).toBe(spare);
+  fs.rmSync(spare);
+  expect(await defrag()).toMatchObject({ code: 0 });
+  await runFile("mv", [named((await replace(file)).stderr, "the old data"), disk.outside]);
+  expect(await replace(file)).toMatchObject({ code: 0 });
   expect(await stage.served()).toBe("saved\n");
 });

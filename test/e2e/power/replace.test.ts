@@ -57,7 +57,7 @@ it.skipIf(mountUnsupportedReason()).each(["", "log"])(
         const place = `${how.names} after ${change.operation} ${change.path}`;
         cut(how);
         expect(hasWhole(pathsIn(root), old), place).toBe(true);
-        expect(findOldMember(optionsIn(root), 0)?.database, place).toBeDefined();
+        expect((await findOldMember(optionsIn(root), 0))?.database, place).toBeDefined();
         await replaceMember(optionsIn(root), 0);
         expect([hasWhole(pathsIn(root), old), digestOf(pathsIn(root))], place).toEqual([true, restored]);
         cuts++;

@@ -101,7 +101,7 @@ it.for([
     );
     const verified = await run("etcdutl", ["verify", config.dataDir]);
     expect([verified.code, verified.stdout]).toEqual([10, expect.stringContaining("all 2 keys can be salvaged")]);
-    expect(verified.stdout).not.toContain("remove the member");
+    expect(verified.stdout).not.toContain("member replace");
 
     const report = await salvage(config.dataDir, "--output", path.join(folder.path, "out.db"));
     expect(report).toMatchObject({ code: 0, verdict: "complete", keys: 2, leases: 1, users: 2, roles: 2, auth: "on" });

@@ -12,6 +12,7 @@ import {
 } from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
 import { TruncatedFileError } from "@etcd-ts/server/tools";
+import { unlockCommands } from "../chown-advice.ts";
 import { type CommandContext, command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
 import { printAnswer, requireFormat } from "../print.ts";
@@ -56,7 +57,10 @@ function withDirFlags(verified: Verified, dirs: Readonly<Record<"dataDir" | "wal
   const flags = shellCommand(dirFlags(dirs));
   const findings = verified.findings.map((finding) => ({
     ...finding,
-    consequence: finding.consequence.replace(/(?<= migrate )(?=--target-version \d)/, () => `${flags} `),
+    consequence:
+      finding.kind === "owner"
+        ? `${finding.consequence}: ${unlockCommands({ ...dirs, verified }).join()}`
+        : finding.consequence.replace(/(?<= migrate )(?=--target-version \d)/, () => `${flags} `),
   }));
   return { ...verified, findings };
 }
@@ -98,7 +102,7 @@ export const verify = () =>
         return await (await import("../repository/verify.ts")).verifyRepository(context, source);
       }
       const found = await verifySource(context, args);
-      const { verdict, findings, omitted, untold: _, hash, memberId, clusterId, ...rest } = found;
+      const { verdict, findings, omitted, untold: _, judgement, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);
@@ -112,6 +116,7 @@ export const verify = () =>
         simple: [...lines, facts, colors[tone](verdict)].join("\n"),
         json: {
           verdict,
+          ...(judgement && { state: judgement.state }),
           findings,
           untold: Object.fromEntries(omitted),
           ...rest,

@@ -1,6 +1,12 @@
 /** Finds the members of the cluster in the `.snap` file, the log and the database. */
 import type { Member } from "../storage/index.ts";
-import { memberTableOf, newestMembers, type Remains } from "../storage/internal.ts";
+import {
+  type DirectoryState,
+  judgeDirectory,
+  memberTableOf,
+  newestMembers,
+  type Remains,
+} from "../storage/internal.ts";
 import type { Requests } from "./requests.ts";
 
 interface FoundMembers {
@@ -8,10 +14,15 @@ interface FoundMembers {
   /** The member whose files these are, if that is known. */
   readonly member: Member | undefined;
   readonly isRemoved: boolean;
+  /** Undefined if the source is a file of no member. */
+  readonly state: DirectoryState | undefined;
 }
 
 /** Returns no member if no file has the list. */
-export function findMembers({ snap, databases, log }: Remains, { confChanges, attributes }: Requests): FoundMembers {
+export function findMembers(
+  { files, snap, databases, log }: Remains,
+  { confChanges, attributes }: Requests,
+): FoundMembers {
   const trees = databases.flatMap((database) => database.trees);
   const listing = trees.find(({ tables }) => tables.get("members")?.length);
   const tree =
@@ -34,10 +45,13 @@ export function findMembers({ snap, databases, log }: Remains, { confChanges, at
   };
   const last = after(confChanges.length);
   const members = [...last.members.values()].map(named);
-  if (memberId === undefined || !last.removed.has(memberId)) {
+  const reading = { memberId, lastIndex: log.lastIndex, removed: last.removed, isDamaged: log.problems.length > 0 };
+  const judgement = files && judgeDirectory(files, reading);
+  const state = judgement?.state;
+  if (memberId === undefined || !judgement?.isRemoved) {
     const member = members.length === 1 ? members[0] : members.find(({ id }) => id === memberId);
-    return { members, member, isRemoved: false };
+    return { members, member, isRemoved: false, state };
   }
   const former = confChanges.map((_, count) => after(count).members.get(memberId)).findLast(Boolean);
-  return { members, member: former && named(former), isRemoved: true };
+  return { members, member: former && named(former), isRemoved: true, state };
 }

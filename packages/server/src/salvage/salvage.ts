@@ -7,6 +7,7 @@ import { alarmName } from "../etcdserver/internal.ts";
 import { compareBytes } from "../lib/bytes.ts";
 import { identifyDatabase, type JobOptions, type Member, OfflineError } from "../storage/index.ts";
 import {
+  CURE_OF_EMPTY,
   findRemains,
   type Job,
   jobOf,
@@ -129,7 +130,7 @@ async function salvageRemains(
   const { log, databases } = remains;
   const [keys, pace] = [new Keys(), new Pace(job)];
   const requests = await Requests.read(log, keys, pace);
-  const { members, member, isRemoved } = findMembers(remains, requests);
+  const { members, member, isRemoved, state } = findMembers(remains, requests);
   const hasOtherVoters = members.some((other) => other !== member && !other.isLearner);
   const applied = databases.flatMap(({ trees }) => trees.map((tree) => appliedOf(tree).index));
   // A member stores its commit index late, so it may have acknowledged any entry of its log.
@@ -139,6 +140,12 @@ async function salvageRemains(
   const { candidate, base } = best;
   const { doubts, scratch } = base;
   const content = contentOf(best, members);
+  if (content.keys === 0 && state === "empty") {
+    const others = remains.files?.otherSources ?? [];
+    const cure =
+      others.length > 0 ? `if one of these has your keys, salvage it by name: ${others.join(", ")}` : CURE_OF_EMPTY;
+    throw new OfflineError(`${source} has never had data: ${cure}`);
+  }
   if (content.keys === 0 && !doubts.isEmpty) {
     // It names the cause if it knows one, such as a transfer in text mode.
     if (!remains.files) identifyDatabase(source, { acceptsDamagedHash: true });

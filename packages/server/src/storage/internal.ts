@@ -1,7 +1,7 @@
 /** What only the server uses. `index.ts` is a public entry of the package, whose exports must stay for ever. */
 export { DEFRAG_STAMP, isKeptFolder, isMemberFolder, KEPT_PREFIX, refuseKeptFolder } from "./data-dir/data-dir.ts";
 export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from "./data-dir/marker.ts";
-export { usedBytesOfLmdb } from "./offline/space.ts";
+export { NoSpaceError, usedBytesOfLmdb } from "./offline/space.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
@@ -10,7 +10,10 @@ export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { formerHashKv } from "./offline/hash-kv.ts";
 export { countCurrentKeys } from "./offline/current-rows.ts";
-export { logShortage, shortageText } from "./offline/log-room.ts";
+export { type DirectoryState, judgeDirectory } from "./offline/directory-state.ts";
+export { dispensableFiles } from "./offline/dispensable.ts";
+export { CURE_OF_EMPTY } from "./offline/verify/state.ts";
+export { bytesOnDisk, logShortage, shortageText } from "./offline/log-room.ts";
 export { serviceOwner } from "./offline/ownership.ts";
 export { findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";
 export { type Job, jobOf } from "./convert/job.ts";

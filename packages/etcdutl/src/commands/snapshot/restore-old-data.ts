@@ -1,8 +1,7 @@
 // The data that `snapshot restore --replace` sets aside, and the commands that must not replace it.
-import path from "node:path";
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import { computeMemberId, type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import { findOldMember, membersOfFiles } from "@etcd-ts/server/tools";
+import { findOldMember } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
@@ -17,6 +16,8 @@ export interface OldData {
   readonly own: Member | undefined;
   /** The highest index in its files. */
   readonly lastIndex: number;
+  /** Whether it has never had data. */
+  readonly isEmpty?: boolean;
 }
 
 export type ReplacePlan = ClusterPlan & { readonly snapshotRevision: number };
@@ -27,14 +28,19 @@ export const dirsOf = ({ flags }: CommandContext) => ({
 });
 
 export async function readOldData(context: CommandContext): Promise<OldData | undefined> {
-  const found = findOldMember(dirsOf(context), Date.now());
+  const found = await findOldMember(dirsOf(context), Date.now());
   if (!found) return undefined;
-  const { memberDir, walDir, database } = found;
-  const files = { walDir, snapDir: path.join(memberDir, "snap"), database: database ?? "" };
-  const unknown = { members: [], memberId: undefined, lastIndex: 0 };
-  const { members, memberId, lastIndex } = await membersOfFiles(files).catch(() => unknown);
+  const { memberDir, database, members, memberId, lastIndex, state } = found;
   const revision = database === undefined ? undefined : revisionOf(database);
-  return { memberDir, database, revision, members, lastIndex, own: members.find(({ id }) => id === memberId) };
+  return {
+    memberDir,
+    database,
+    revision,
+    members,
+    lastIndex,
+    isEmpty: state === "empty",
+    own: members.find(({ id }) => id === memberId),
+  };
 }
 
 /** Returns whether the old data is the result of this very restore, and etcd has added to it. */

@@ -200,3 +200,17 @@ it("--replace of several members asks for a file in place of standard input", as
     /^Error: the command for each machine requires a snapshot file/,
   );
 });
+
+it("all commands agree that the empty database of a failed start has never had data", async () => {
+  const { dir, replace } = await staged();
+  fs.rmSync(`${dir}/member/wal`, { recursive: true });
+  writeSnapshot(`${dir}/member/snap/db`, 0);
+  expect((await replace(...TEST)).err, "a .snap file shows a past").toContain("Pass the --wal-dir");
+  for (const name of fs.readdirSync(`${dir}/member/snap`)) if (name !== "db") fs.rmSync(`${dir}/member/snap/${name}`);
+  expect(await verified(dir)).toMatchObject({
+    state: "empty",
+    findings: [{ consequence: expect.stringContaining("member replace") }],
+  });
+  expect((await run(["salvage", dir, "--dry-run"])).err).toContain("has never had data");
+  expect(await replace(...TEST)).toMatchObject({ code: 0, out: expect.stringContaining("never had data") });
+});

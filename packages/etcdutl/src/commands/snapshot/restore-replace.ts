@@ -156,6 +156,7 @@ async function replaceHere(replacement: Replacement, local: LocalMember): Promis
     (previews ? "" : summary(plan, local, result)) +
       `Restored ${terminalText(options.dataDir)} as member ${hex(memberId)} of the new cluster ${hex(clusterId)}.\n` +
       keptText(result) +
+      (old?.isEmpty ? "That member never had data. If etcd runs with a --wal-dir, this command needs it too.\n" : "") +
       (pendingChown ? chownText(pendingChown) : "") +
       `Start etcd with its usual settings.${members.length > 1 ? " It answers when a majority of the restored members runs." : ""}\n`,
   );

@@ -5,20 +5,21 @@ import { kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { compareIds, type Member } from "../schema/index.ts";
 import { readClusterLog, readOnlySnaps } from "./log.ts";
-import { type KnownLog, type MemberEvidence, newestMembers } from "./newest-members.ts";
+import { type KnownLog, newestMembers } from "./newest-members.ts";
 import { type MemberTable, readMemberTable } from "./table.ts";
+import type { Membership } from "./true-members.ts";
 
 export interface MembersOfDataDir {
   /** Ordered by ID. Empty if neither the log nor the database can be read. */
   readonly members: readonly Member[];
+  readonly removed: ReadonlySet<bigint>;
   /** The directory's own member. Undefined if the log cannot be read. */
   readonly memberId: bigint | undefined;
   /** The highest index in any of the files. */
   readonly lastIndex: number;
 }
 
-const listOf = (evidence: MemberEvidence): Member[] =>
-  [...newestMembers(evidence).members.values()].sort((a, b) => compareIds(a.id, b.id));
+const listOf = ({ members }: Membership): Member[] => [...members.values()].sort((a, b) => compareIds(a.id, b.id));
 
 /** Returns undefined if the database is missing or damaged. */
 export function memberTableOfFile(file: string): MemberTable | undefined {
@@ -35,7 +36,7 @@ export function memberTableOfFile(file: string): MemberTable | undefined {
  * 3.5.1 to 3.5.19 has the first peer URLs of each member, and no names of those that were added later.
  */
 export const membersOfSnapshot = (file: string): Member[] =>
-  listOf({ log: undefined, snapshot: undefined, table: memberTableOfFile(file) });
+  listOf(newestMembers({ log: undefined, snapshot: undefined, table: memberTableOfFile(file) }));
 
 /** Returns the members after the last entry that is known to be committed. */
 export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<MembersOfDataDir> {
@@ -62,8 +63,10 @@ export async function membersOfFiles(
     // The reader takes an erased sector for the end of the log.
     isUnbroken: (after, last) => after >= firstIndex && last <= logIndex,
   };
+  const membership = newestMembers({ log: known, snapshot, table });
   return {
-    members: listOf({ log: known, snapshot, table }),
+    members: listOf(membership),
+    removed: membership.removed,
     memberId: log?.memberId,
     lastIndex: Math.max(logIndex, tableIndex),
   };

@@ -1,7 +1,6 @@
 /** `snapshot restore --replace`: restores a snapshot in the place of a stopped member. */
 import fs from "node:fs";
 import path from "node:path";
-import { humanBytes } from "../../lib/go-format.ts";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
 import { jobOf } from "../convert/job.ts";
 import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
@@ -9,13 +8,14 @@ import { ownerKeepsAccess } from "../data-dir/access.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
-import { memberTableOfFile } from "../members/read.ts";
+import { type MembersOfDataDir, membersOfFiles, memberTableOfFile } from "../members/read.ts";
+import { type DirectoryState, isBlank, isUnusedRestore, judgeDirectory } from "./directory-state.ts";
 import { namesIn } from "./fresh-member.ts";
-import { bytesOnDisk, isFullFor, logShortage, shortageText } from "./log-room.ts";
+import { isFullFor, logShortage, shortageText } from "./log-room.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
 import { type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
-import { nearestExisting } from "./space.ts";
+import { NoSpaceError, nearestExisting } from "./space.ts";
 
 export interface Replaced extends Restored {
   /** The folder with the old member; undefined if there was none. */
@@ -45,14 +45,14 @@ function oldMemberOf({ interrupted, paths }: MemberSwap): OldMember | undefined 
   return fs.existsSync(memberDir) ? { memberDir, walDir, database: databaseIn(memberDir) } : undefined;
 }
 
-/** A restore leaves one entry for each member, and the first start adds more. */
-function isUnusedRestore(memberDir: string): boolean {
-  const table = memberTableOfFile(databaseIn(memberDir) ?? "");
-  return table !== undefined && table.index === table.members.size;
-}
+const hasUnusedRestore = (memberDir: string): boolean =>
+  isUnusedRestore(memberTableOfFile(databaseIn(memberDir) ?? ""));
+const hasServed = (memberDir: string): boolean => !hasUnusedRestore(memberDir) && !isBlank(databaseIn(memberDir) ?? "");
+
+export type JudgedMember = OldMember & MembersOfDataDir & { readonly state: DirectoryState };
 
 /** Finds the member, also after an interrupted run. Throws if the directories are not those with which etcd runs. */
-export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | undefined {
+export async function findOldMember(dirs: MemberDirs, nowMs: number): Promise<JudgedMember | undefined> {
   const { dataDir } = dirs;
   // First, because a directory that the user cannot read would look empty.
   const names = namesIn(dataDir);
@@ -63,7 +63,7 @@ export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | unde
   if (!old) {
     const near = names.includes("snap")
       ? [".."]
-      : names.filter((name) => !isUnusedRestore(path.join(dataDir, name, "member")));
+      : names.filter((name) => !hasUnusedRestore(path.join(dataDir, name, "member")));
     const meant = near.map((name) => path.join(dataDir, name)).find((dir) => fs.existsSync(dataDirPaths(dir).snapDir));
     if (meant !== undefined) {
       throw new OfflineError(
@@ -71,13 +71,20 @@ export function findOldMember(dirs: MemberDirs, nowMs: number): OldMember | unde
           `If etcd does run with ${dataDir}, first create the empty folder ${swap.paths.memberDir}`,
       );
     }
-  } else if (dirs.walDir === "" && fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir)) {
+    return undefined;
+  }
+  const files = { ...old, snapDir: path.join(old.memberDir, "snap"), database: old.database ?? "" };
+  const unknown = { members: [], removed: new Set<bigint>(), memberId: undefined, lastIndex: 0 };
+  const read = await membersOfFiles(files).catch(() => unknown);
+  const { state } = judgeDirectory(files, { ...read, isDamaged: read === unknown });
+  const lacksLog = fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir);
+  if (dirs.walDir === "" && state === "damaged" && lacksLog) {
     throw new OfflineError(
       `${old.memberDir} has no log, and an old log elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
         `If it runs without one, pass --wal-dir=${old.walDir}`,
     );
   }
-  return old;
+  return { ...old, ...read, state };
 }
 
 /** Rejects with DataDirLockedError if a process uses the member. */
@@ -91,8 +98,7 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   const swap = new MemberSwap(options, nowMs);
   const { paths } = swap;
   const old = oldMemberOf(swap);
-  const earlierKeptDir =
-    old && isUnusedRestore(old.memberDir) ? swap.earlierKept().findLast((dir) => !isUnusedRestore(dir)) : undefined;
+  const earlierKeptDir = old && hasUnusedRestore(old.memberDir) ? swap.earlierKept().findLast(hasServed) : undefined;
   const restore = (staged: MemberDirs): Promise<Restored> =>
     restoreMember(
       { ...options, ...staged },
@@ -206,20 +212,7 @@ function checkLogRoom(
   const text = shortageText(walDir, lackingBytes);
   if (state.wasFull)
     return `${text}. Free that space before you start etcd, for example by moving the old data to another disk`;
-  const sized = (files: readonly string[], what: string): string[] =>
-    files.flatMap((file) => {
-      const bytes = leaving.has(file) ? 0 : bytesOnDisk(file, walDir);
-      return bytes > 0 ? [`\n  ${file} (${humanBytes(bytes)}, ${what})`] : [];
-    });
-  const ways = [
-    ...sized(spares, "an empty spare file of etcd"),
-    ...sized(swap.earlierKept(), "the data from before an earlier restore"),
-  ];
-  const advice =
-    ways.length > 0
-      ? `Free that space, or delete what you do not need of these:${ways.join("")}`
-      : `Free that space${old ? `, or move ${old.memberDir} to another disk while etcd is stopped` : ""}`;
-  throw new OfflineError(`not enough space: ${text}. Nothing was changed. ${advice}`);
+  throw new NoSpaceError(`not enough space: ${text}. Nothing was changed`, { path: walDir, counted: [...leaving] });
 }
 
 /** Gives a tree the owner of the old member, and the modes of its directory and its database. */

@@ -28,6 +28,20 @@ const SORT_ROW_BYTES = 52;
 /** Size of a node's offset in its page. */
 const NODE_OFFSET_BYTES = 2;
 
+/** A command has refused to begin on a disk that is too full. */
+export class NoSpaceError extends OfflineError {
+  /** A path on that disk. */
+  readonly path: string;
+  /** Files whose deletion would not help, because their space already counts as free. */
+  readonly counted: readonly string[];
+
+  constructor(message: string, disk: { readonly path: string; readonly counted?: readonly string[] }) {
+    super(message);
+    this.path = disk.path;
+    this.counted = disk.counted ?? [];
+  }
+}
+
 /** Returns the size of the pages that the tables of an LMDB file use; at most that of the file, which may be damaged. */
 export function usedBytesOfLmdb(file: string): number {
   const fileBytes = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
@@ -58,8 +72,9 @@ export function requireSpace(dir: string, estimatedBytes: number, options: JobOp
   if (free >= estimatedBytes) return;
   const neededBytes = plan ? Math.min(estimatedBytes, plan() + MARGIN_BYTES) : estimatedBytes;
   if (free >= neededBytes) return;
-  throw new OfflineError(
+  throw new NoSpaceError(
     `not enough space on the disk of ${dir}: ${humanBytes(neededBytes)} are needed, ${humanBytes(free)} are free`,
+    { path: dir },
   );
 }
 

@@ -182,7 +182,7 @@ export const inPlaceFaults = (...walDirs: string[]): void =>
         let old = "";
         const check = async (place: string) => {
           expect(hasWhole(paths, old), place).toBe(true);
-          expect(findOldMember(options, 0)?.database, place).toBeDefined();
+          expect((await findOldMember(options, 0))?.database, place).toBeDefined();
           await replaceMember({ ...options, files: plain() }, 0);
           expect(hasWhole(paths, old), place).toBe(true);
           expect(digestOf(paths), place).toBe(restored);

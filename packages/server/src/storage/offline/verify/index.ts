@@ -14,6 +14,7 @@ import { findCutSegments } from "../../remains/log.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { hasRightHash } from "../database-file.ts";
 import { NoDatabaseError, OfflineError } from "../../convert/errors.ts";
+import { type Judgement, judgeDirectory } from "../directory-state.ts";
 import { identifyDatabase } from "../identify.ts";
 import { type JobOptions, jobOf } from "../../convert/job.ts";
 import {
@@ -42,6 +43,7 @@ import {
   type Verdict,
   withAdvice,
 } from "./report.ts";
+import { reportState } from "./state.ts";
 
 export interface Verified {
   readonly verdict: Verdict;
@@ -67,6 +69,8 @@ export interface Verified {
   readonly commit: number;
   /** Latest term that the member has seen. */
   readonly term: number;
+  /** Set for a directory. @internal */
+  readonly judgement?: Judgement;
 }
 
 /** Returns undefined if the member has a log but no database. Throws if there is neither. */
@@ -163,7 +167,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const log = await verifyLog(paths.walDir, report, table?.index);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, storageVersion, report) : undefined;
   const sources = { from: snap?.snapshot ?? "first entry", table } as const;
-  const { members } = trueMembers({ ...sources, entries: log?.confEntries ?? [] });
+  const { members, removed } = trueMembers({ ...sources, entries: log?.confEntries ?? [] });
   const hasOtherVoters = [...members.values()].some(({ id, isLearner }) => !isLearner && id !== log?.memberId);
   const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters;
   const canRebuild = backend === "lmdb" && !report.isLost(paths.walDir) && hasEveryEntry(log, snap);
@@ -211,7 +215,8 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     if (fs.existsSync(received)) onDatabase.repairable(problem, `the next start replaces it with ${received}`);
     else onDatabase.lost(problem, `the changes between the two are ${LOST}`);
   }
-  if (content && !content.isPartial && log && (snap || log.firstIndex === 1)) {
+  // A database that is empty, or behind the snapshot, has no members to compare.
+  if (content && !content.isPartial && log && index >= (snap?.index ?? 0) && (snap || log.firstIndex === 1)) {
     const entries = log.confEntries.filter((entry) => entry.index <= index);
     const expected = trueMembers({ ...sources, entries }).members;
     const { memberIds } = content.facts;
@@ -227,10 +232,6 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       if (!memberIds.delete(id)) add(`member ${hexId(id)} is in the log but not in the database`);
     }
     for (const id of memberIds) add(`member ${hexId(id)} is in the database but not in the log`);
-    if (expected.size > 0 && !expected.has(log.memberId)) {
-      const problem = `member ${hexId(log.memberId)} is not in the member list`;
-      report.on(paths.walDir).note(problem, "it was removed from the cluster");
-    }
   }
   if (backend === "bbolt" && snap && log?.end.lastDiscardedAfter(snap) !== undefined) {
     const version = versionText(versionIn(storageVersion) ?? V3_5);
@@ -258,7 +259,10 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     onDatabase.note(`it lacks ${what}`, "a page may be stale, which `etcdutl salvage` finds out", "suspect");
   }
   if (isOnlyVoter) report.replaceAdvice(LOST_UNTIL_SALVAGE);
-  return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);
+  const reading = { memberId: log?.memberId, lastIndex: log?.lastIndex ?? 0, removed };
+  const judgement = judgeDirectory({ ...paths, database }, { ...reading, isDamaged: report.verdict === "lost" });
+  reportState(judgement, paths, log?.memberId, report);
+  return { ...verifiedOf(report, { database, backend: backend ?? "none", size }, content, log), judgement };
 }
 
 function verifiedOf(

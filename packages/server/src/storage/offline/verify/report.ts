@@ -7,7 +7,7 @@
 export type Severity = "note" | "repairable" | "lost";
 export type Verdict = "clean" | "repairable" | "lost";
 
-type FindingKind = "rebuildable" | "suspect";
+type FindingKind = "rebuildable" | "suspect" | "owner";
 
 export interface Finding {
   readonly severity: Severity;
@@ -16,18 +16,22 @@ export interface Finding {
   readonly problem: string;
   /** Consequence: what is lost, or how to repair it. */
   readonly consequence: string;
-  /** `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. @internal */
+  /**
+   * `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. `owner`:
+   * `chown` repairs it. @internal
+   */
   readonly kind?: FindingKind;
 }
 
-export const RESTORE_OR_REMOVE = "restore a snapshot, or remove the member and add it again";
+export const RESTORE_OR_REMOVE =
+  "if the other members work, run `etcdctl member replace`; otherwise, run `etcdutl inspect`";
 
 /** Suffix for `consequence` texts that report lost data. */
 export const LOST = `lost on this member: ${RESTORE_OR_REMOVE}`;
 
 /** Replaces {@link LOST} for the database of a member that has a sound log and other voters. */
 export const LOST_UNTIL_START =
-  "lost on this member: start it, and it repairs itself; if it does not, remove the member and add it again";
+  "lost on this member: start it, and it repairs itself; if it does not, run `etcdctl member replace`";
 
 export const REBUILD_FROM_LOG = "rename it to db.lmdb.damaged, and start the member, which rebuilds it from its log";
 
