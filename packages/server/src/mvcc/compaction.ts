@@ -31,10 +31,12 @@ import {
   subOfPastKey,
   subOfRevisionKey,
 } from "../storage/index.ts";
+import type { SliceBounds } from "./compaction-pace.ts";
 import { type Hashes, hasKeysAtRevision, RowSums } from "./hash.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
 import { COMPACTION_COMMIT_ROWS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS, weightOfRow } from "./limits.ts";
+import { RevisionMarks } from "./revision-marks.ts";
 
 /** The usual size of a page; only for estimates. */
 const PAGE_BYTES = 4096;
@@ -44,22 +46,6 @@ const COPIED_SHARE = 1 / 128;
 const ROOM_SHARE = 1 / 4;
 /** Even the smallest commit may copy this much. */
 const COMMIT_BYTES_MIN = 64 * 1024;
-
-/** Rows that a slice removes on a quiet member. A write waits for several slices. */
-const SLICE_REMOVALS = 16;
-/** On a busy member, a slice removes this many rows for each change since the last one, so that the history shrinks. */
-const REMOVALS_PER_CHANGE = 2;
-/** A longer pause without a change means that other work, such as reads, fills the event loop. */
-const USUAL_PAUSE_MS = 2;
-/** A slice removes this many rows for each further millisecond, so that such work cannot starve the compaction. */
-const REMOVALS_PER_MS = 32;
-
-/** Returns how many rows the next slice may remove, given what has happened since the last one. */
-export function removalsAfter({ changes, pausedMs }: { readonly changes: number; readonly pausedMs: number }): number {
-  // Writes lengthen the pause too. Longer slices would delay each of them several times.
-  const removals = changes > 0 ? changes * REMOVALS_PER_CHANGE : (pausedMs - USUAL_PAUSE_MS) * REMOVALS_PER_MS;
-  return Math.max(SLICE_REMOVALS, removals);
-}
 
 /** Tells when the removals must be committed, so that the pages which they copy fit into the quota and on the disk. */
 class CommitBudget {
@@ -99,41 +85,23 @@ class CommitBudget {
   }
 }
 
-const MARK_BITS = 2 ** 23;
-
-/** The revisions that may be old. Looking up each living row in `past` would double the time of a compaction. */
-class Marks {
-  readonly #bits = new Uint8Array(MARK_BITS / 8);
-
-  static *of(reader: IndexReader, revision: number): Slices<Marks> {
-    const marks = new Marks();
-    for (let start: Uint8Array | undefined = LONG_KEY_REVISIONS.end; start; yield) {
-      const range = { start };
-      let weight = 0;
-      start = undefined;
-      reader.scan("past", range, (rowKey, value) => {
-        const main = mainOfPastKey(rowKey);
-        if ((decodePastRow(value) ?? main) <= revision) marks.#add(bitOf(main, subOfPastKey(rowKey)));
-        weight += weightOfRow(rowKey);
-        if (weight >= SCAN_SLICE_ROWS) start = keyAfter(rowKey);
-        return !start;
-      });
-    }
-    return marks;
+/** Returns the old revisions. Looking up each row in `past` would double the time of a compaction. */
+function* markOldRows(reader: IndexReader, revision: number): Slices<RevisionMarks> {
+  const marks = new RevisionMarks();
+  for (let start: Uint8Array | undefined = LONG_KEY_REVISIONS.end; start; yield) {
+    const range = { start };
+    let weight = 0;
+    start = undefined;
+    reader.scan("past", range, (rowKey, value) => {
+      const main = mainOfPastKey(rowKey);
+      if ((decodePastRow(value) ?? main) <= revision) marks.add(main, subOfPastKey(rowKey));
+      weight += weightOfRow(rowKey);
+      if (weight >= SCAN_SLICE_ROWS) start = keyAfter(rowKey);
+      return !start;
+    });
   }
-
-  #add(bit: number): void {
-    this.#bits[bit >> 3] = (this.#bits[bit >> 3] as number) | (1 << (bit & 7));
-  }
-
-  has(main: number, sub: number): boolean {
-    const bit = bitOf(main, sub);
-    return ((this.#bits[bit >> 3] as number) & (1 << (bit & 7))) !== 0;
-  }
+  return marks;
 }
-
-/** The odd factor leaves room for the changes of one revision, and keeps neighbouring rows in one cache line. */
-const bitOf = (main: number, sub: number): number => (Math.imul(main, 61) + sub) & (MARK_BITS - 1);
 
 interface OldRow {
   readonly historyRow: Uint8Array;
@@ -150,7 +118,7 @@ export class CompactionWalk {
   readonly #reader: IndexReader;
   readonly #request: CompactionRequest;
   readonly #hasKeys: boolean;
-  readonly #marks: Marks;
+  readonly #marks: RevisionMarks;
   readonly #sums = new RowSums();
   #budget: CommitBudget;
   #start: Uint8Array | undefined;
@@ -162,14 +130,14 @@ export class CompactionWalk {
     // For the hash of a compaction, a tombstone at its revision counts as a key.
     const hasKeys =
       previousRevision >= 0 && ((yield* hasKeysAtRevision(reader, revision)) || hasTombstoneAt(backend, revision));
-    return new CompactionWalk(backend, reader, request, { hasKeys, marks: yield* Marks.of(reader, revision) });
+    return new CompactionWalk(backend, reader, request, { hasKeys, marks: yield* markOldRows(reader, revision) });
   }
 
   private constructor(
     backend: Backend,
     reader: IndexReader,
     request: CompactionRequest,
-    found: { readonly hasKeys: boolean; readonly marks: Marks },
+    found: { readonly hasKeys: boolean; readonly marks: RevisionMarks },
   ) {
     this.#backend = backend;
     this.#reader = reader;
@@ -196,8 +164,8 @@ export class CompactionWalk {
     this.#budget = new CommitBudget(this.#backend);
   }
 
-  /** Walks one slice, and removes at most `removedMax` rows. */
-  step(removedMax: number): void {
+  /** Walks one slice. */
+  step({ rowsMax, removalsMax }: SliceBounds): void {
     const old: OldRow[] = [];
     let rows = 0;
     let bytes = 0;
@@ -210,8 +178,7 @@ export class CompactionWalk {
         this.#budget.remove();
       } else this.#budget.keep(key.length + value.length);
       bytes += value.length;
-      if (++rows < SCAN_SLICE_ROWS && bytes < SCAN_SLICE_BYTES && old.length < removedMax && !this.needsCommit)
-        return true;
+      if (++rows < rowsMax && bytes < SCAN_SLICE_BYTES && old.length < removalsMax && !this.needsCommit) return true;
       this.#start = keyAfter(key);
       this.isDone = false;
       return false;
@@ -226,7 +193,8 @@ export class CompactionWalk {
     const main = mainOfRevisionKey(key);
     const isCompacted = main <= previousRevision;
     const sub = subOfRevisionKey(key);
-    if (!this.#marks.has(main, sub) || value.length === 0) {
+    const mark = this.#marks.has(main, sub);
+    if (mark === "no" || value.length === 0) {
       this.#sums.add(key, value, isCompacted);
       return undefined;
     }
@@ -234,6 +202,10 @@ export class CompactionWalk {
     if (isTombstoneKey(key)) {
       if (!isCompacted) this.#sums.add(key, value, false);
       return main < revision ? pastRow : undefined;
+    }
+    if (mark === "yes" && (!isCompacted || this.#hasKeys)) {
+      if (!isCompacted) this.#sums.add(key, value, false);
+      return pastRow;
     }
     const past = this.#reader.peek("past", pastRow);
     const supersededBy = (past && decodePastRow(past)) ?? Number.POSITIVE_INFINITY;

@@ -37,7 +37,8 @@ import {
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/scheduling/slices.ts";
 import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
-import { type CompactionRequest, CompactionWalk, removalsAfter } from "./compaction.ts";
+import { type CompactionRequest, CompactionWalk } from "./compaction.ts";
+import { CompactionPace } from "./compaction-pace.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
@@ -390,19 +391,22 @@ export class MvccStore {
   }
 
   /** Removes all rows affected by a compaction and marks it as finished. */
-  async #removeCompacted(walk: CompactionWalk, revision: number, signal: AbortSignal): Promise<void> {
+  async #removeCompacted(
+    walk: CompactionWalk,
+    pace: CompactionPace,
+    revision: number,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { backend, limits } = this.#state;
-    let changesSeen = this.#state.changes;
     let pausedMs = 0;
-    let last = { commit: Promise.resolve(), changes: changesSeen };
+    let last = { commit: Promise.resolve(), changes: this.#state.changes };
     for (let batchEnd = limits.compactionBatchRows; ; ) {
       if (this.longWrite) await orAborted(this.longWrite, signal);
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
       failpoint("compactAfterAcquiredBatchTxLock");
-      const removals = removalsAfter({ changes: this.#state.changes - changesSeen, pausedMs });
-      walk.step(Math.min(removals, batchEnd - walk.removed));
-      changesSeen = this.#state.changes;
+      const { rowsMax, removalsMax } = pace.next(pausedMs);
+      walk.step({ rowsMax, removalsMax: Math.min(removalsMax, batchEnd - walk.removed) });
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
       if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");
@@ -450,6 +454,7 @@ export class MvccStore {
     const { revision, previousRevision, isHashStored } = compaction;
     const startMs = this.#clock.monotonicMs();
     const backend = this.#state.backend;
+    const pace = new CompactionPace(this.#clock, () => ({ changes: this.#state.changes, reads: this.reads.activity }));
     this.#logger.info("compact tree index", { revision });
     // Make the scheduled revision durable before removing anything, so that an interrupted compaction is resumed.
     failpoint("compactBeforeCommitScheduledCompact");
@@ -460,7 +465,7 @@ export class MvccStore {
     const walk = await runSlices(beginning, yieldToEventLoop, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
-    await this.#removeCompacted(walk, revision, signal);
+    await this.#removeCompacted(walk, pace, revision, signal);
     this.#stats.compactedRows += walk.removed;
     const { hashes } = walk;
     await backend.flush();

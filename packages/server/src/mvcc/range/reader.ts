@@ -32,6 +32,8 @@ export class RangeReader {
   readonly pauseIfBusy: () => Promise<void> | undefined;
   /** Number of range requests. */
   ranges = 0;
+  /** Grows with each read, and with each turn of a long one. */
+  activity = 0;
 
   constructor(
     state: StoreState,
@@ -53,7 +55,10 @@ export class RangeReader {
     };
     this.#scheduler = new Scheduler({
       clock,
-      pause: nextTurn,
+      pause: () => {
+        this.activity++;
+        return nextTurn();
+      },
       blocked: () => state.longWrite,
       waitingPerClientMax: WAITING_READS_PER_CLIENT_MAX,
       waitingMax: WAITING_READS_MAX,
@@ -64,6 +69,7 @@ export class RangeReader {
   /** Throws or rejects with Compacted, FutureRevision, TooManyRequests, or the reason of the client's signal. */
   range(request: RangeRequest, client: Client): RangeAnswer | Promise<RangeAnswer> {
     this.ranges++;
+    this.activity++;
     return this.#smallPair(request) ?? this.#inSlices(this.#range(request, client), client, RangeRequest, request);
   }
 
@@ -127,6 +133,7 @@ export class RangeReader {
    * header contains only the revision.
    */
   txn(request: TxnRequest, client: Client): TxnResponse | Promise<TxnResponse> {
+    this.activity++;
     const work = oneSlice(() => runReadOnly(this.#state, request));
     return this.#inSlices(work, client, TxnRequest, request);
   }
