@@ -65,3 +65,16 @@ export async function call(
     messages: unframed(Buffer.concat(pieces)),
   };
 }
+
+/** Begins to download a snapshot, and reads no more after its first bytes. */
+export async function stalledDownload(url: string): Promise<Disposable> {
+  const session = await connect(url);
+  const stream = session.request({
+    ":method": "POST",
+    ":path": "/etcdserverpb.Maintenance/Snapshot",
+    "content-type": "application/grpc",
+  });
+  stream.on("error", () => {}).end(framed(Buffer.alloc(0)));
+  await once(stream, "readable");
+  return { [Symbol.dispose]: () => session.destroy() };
+}

@@ -1,11 +1,11 @@
 /** A member whose disk is too small for its quota. */
 import fs from "node:fs";
-import http2 from "node:http2";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { httpRequest, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { stalledDownload } from "../harness/raw-grpc.ts";
 import { hasSmallDisks, smallDisk } from "../harness/small-disk.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
 
@@ -30,19 +30,6 @@ async function untilRefused(write: (round: number) => Promise<unknown>): Promise
     for (let round = 0; round < 1000; round++) await write(round);
   };
   await expect(fill()).rejects.toThrow("database space exceeded");
-}
-
-async function stalledDownload({ clientUrl }: Member): Promise<void> {
-  const session = http2.connect(clientUrl).on("error", () => {});
-  onTestFinished(() => session.destroy());
-  const headers = {
-    ":method": "POST",
-    ":path": "/etcdserverpb.Maintenance/Snapshot",
-    "content-type": "application/grpc",
-  };
-  const call = session.request(headers).on("error", () => {});
-  await new Promise((resolve) => call.once("data", resolve).end(Buffer.alloc(5)));
-  call.pause();
 }
 
 describe.runIf(hasSmallDisks)("a disk that fills", () => {
@@ -77,7 +64,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     await using member = await Member.start({ bin: disk.bin, dataDir, flags: [`--wal-dir=${disk.outside}/wal`] });
     await using client = await connect({ endpoints: member.endpoint });
     for (let first = 0; first < 400; first += 50) await putPods(member, first);
-    await stalledDownload(member);
+    using _download = await stalledDownload(member.clientUrl);
     const churn = async () =>
       client.call(KV.methods.compact, { revision: await putPods(member, 0), physical: true }, { timeoutMs: 60_000 });
     // The download may end before a write is refused.
@@ -123,8 +110,8 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
       "--snapshot-count=5",
       "--experimental-snapshot-catchup-entries=2",
     ];
-    await using cluster = await TestCluster.start({ bins: threeOfOurs, flags, electionMs: 2000 });
-    const [leader, , follower] = cluster.slots as [Slot, Slot, Slot];
+    await using cluster = await TestCluster.start({ bins: threeOfOurs, flags, electionMs: 2000, hasProxies: true });
+    const [leader, other, follower] = cluster.slots as [Slot, Slot, Slot];
     await cluster.moveLeader(leader);
     for (let first = 0; first < 1800; first += 50) await putPods(leader, first);
     await cluster.settledHash();
@@ -141,6 +128,20 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     expect(member.log.split("no space left on device").length).toBeLessThan(5);
     disk.resize(3.5 * quotaBytes);
     await member.ready();
+    await cluster.settledHash();
+
+    // A download holds the old file, so the same disk is too small until it ends.
+    using download = await stalledDownload(member.clientUrl);
+    const client = await cluster.client;
+    const compactions = (): number => leader.member?.log.split("compacted Raft logs").length ?? 0;
+    cluster.network.isolate(follower.name, [leader.name, other.name], "reset");
+    for (const before = compactions(); compactions() < before + 3; )
+      await client.delete("absent", { endpoint: leader.endpoint });
+    cluster.network.heal();
+    await until("the download is named", () => !member.isRunning || member.log.includes("keeps the old database"));
+    expect(member.isRunning).toBe(true);
+    download[Symbol.dispose]();
+    await until("the member catches up", () => member.log.split('"applied snapshot"').length > 2);
     await cluster.settledHash();
   }, 240_000);
 });

@@ -104,7 +104,7 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
     earlierEntries: checked.earlierEntries,
     adoptDatabase: async (snaps, snapshotIndex) => {
       await checkBackendIsCurrent(paths, snaps, snapshotIndex);
-      await new ReceivedDatabases(snaps, clock, isInline, paths.backendFile).install(snapshotIndex, backend);
+      await new ReceivedDatabases(snaps, clock, isInline, backend).install(snapshotIndex, backend);
     },
     discover: async () => (await discover(config, start)).config,
     remote: peerClient(start),
@@ -112,7 +112,7 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   });
   start.onClose(() => booted.wal.close());
   await retireBoltFile(paths, booted.storage.lastIndex(), logger);
-  const received = new ReceivedDatabases(booted.snaps, clock, isInline, paths.backendFile);
+  const received = new ReceivedDatabases(booted.snaps, clock, isInline, backend);
   return { backend, booted, received, markers, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
 }
 

@@ -69,7 +69,7 @@ export interface ServerDeps {
   readonly transport: Transport;
   /** Opens the current backend as a `.db` file of etcd. */
   exportImage(options: ExportOptions): Promise<BoltExport>;
-  readonly received: Pick<ReceivedDatabases, "install" | "release">;
+  readonly received: Pick<ReceivedDatabases, "install" | "release" | "untilRoom">;
   readonly markers: Markers;
   /** Gets what keeps a starting member from serving, for the operator. */
   onStartStatus(text: string): void;

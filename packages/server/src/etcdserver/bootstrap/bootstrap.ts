@@ -8,6 +8,7 @@
  */
 import { hexId } from "../../lib/bytes.ts";
 import { humanBytes } from "../../lib/go-format.ts";
+import { StartError } from "../../lib/start-error.ts";
 import { Cluster, encodeConfChangeContext, type Member } from "../../membership/index.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import {
@@ -122,6 +123,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
         try {
           await deps.adoptDatabase(snaps, snapshotIndex);
         } catch (error) {
+          if (error instanceof StartError) throw error;
           const reason = error instanceof Error ? error.message : String(error);
           throw new BootstrapError(`failed to recover v3 backend from snapshot: ${reason}`, { cause: error });
         }

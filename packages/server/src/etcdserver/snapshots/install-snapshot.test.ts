@@ -14,6 +14,7 @@ it("reads all state from the new database before the snapshot's index counts as 
   const deps = allRecorded("applied", "apply", "received", "releases", "snapshotter", "transport");
   const cluster = recorded("cluster", { localId: 1n, members: () => [{ id: 1n }, { id: 2n }] });
   const store = {
+    pause: () => calls.push("store.pause"),
     reload: (_backend: unknown, replace: () => Promise<void>) => replace().then(() => calls.push("store.reload")),
   };
   const auth = { store: recorded("auth") };
@@ -21,6 +22,8 @@ it("reads all state from the new database before the snapshot's index counts as 
   const snapshot = Snapshot.create({ metadata: { index: 7, term: 2 } });
   await installSnapshot(snapshot, { ...deps, state, env: { logger: silentLogger } } as unknown as InstallDeps);
   expect(calls.filter((call) => !["backend.peek", "backend.scan"].includes(call))).toEqual([
+    "store.pause",
+    "received.untilRoom",
     "received.install",
     "store.reload",
     "lessor.reload",

@@ -17,7 +17,7 @@ import type { StateMachine } from "../apply/state-machine.ts";
 
 export interface InstallDeps {
   readonly env: Environment;
-  readonly received: Pick<ReceivedDatabases, "install" | "release">;
+  readonly received: Pick<ReceivedDatabases, "install" | "release" | "untilRoom">;
   readonly applied: IndexWaiters;
   readonly transport: Transport;
   readonly state: StateMachine;
@@ -41,6 +41,9 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   logger.info("applied incoming Raft snapshot", { "snapshot-index": index });
   observer?.installing?.(true);
   failpoint("applyBeforeOpenSnapshot");
+  await store.pause();
+  // Not during the reload: a hash that holds the old file cannot end then.
+  await deps.received.untilRoom(logger);
   await store.reload(backend, async () => {
     logger.info("closing old backend file");
     await deps.received.install(index, backend);

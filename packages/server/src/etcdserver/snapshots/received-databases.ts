@@ -11,6 +11,8 @@ import path from "node:path";
 import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import type { Clock } from "../../lib/clock.ts";
 import { humanBytes } from "../../lib/go-format.ts";
+import type { Logger } from "../../lib/log.ts";
+import { StartError } from "../../lib/start-error.ts";
 import { type Backend, importBolt, importBoltInWorker, type SnapStore, systemFiles } from "../../storage/index.ts";
 import { tryImport, tryImportInWorker } from "../../storage/internal.ts";
 
@@ -20,25 +22,37 @@ export const RESERVE_BYTES = 1024 * 1024;
 const SHORTAGE_PAUSE_MS = 60_000;
 const SHORTAGE_POLL_MS = 500;
 
-const noSpace = (size: string): Error =>
-  new Error(`no space left on device for a database of ${size} and its conversion`);
+const HELD_TEXT = "an open snapshot download keeps the old database on the disk";
+
+type Replaced = Pick<Backend, "path" | "usage">;
+
+/** Explains a failure with a file that has passed the check when it arrived. */
+function installError(file: string, { message, code }: NodeJS.ErrnoException): StartError {
+  // Errors of the system have a code. Their class does not survive the way from another thread.
+  const text =
+    code === undefined
+      ? `${file}, which came from the leader, is damaged: ${message}; move it out of the data directory and start the ` +
+        "member, which then gets the leader's database again"
+      : `cannot install ${file}: ${message}; fix that, and start the member again`;
+  return new StartError("failed to recover v3 backend from snapshot", text);
+}
 
 export class ReceivedDatabases {
   readonly #snaps: SnapStore;
   readonly #clock: Clock;
   readonly #isInline: boolean;
-  readonly #replacedFile: string | undefined;
-  /** Index of the newest database that has passed the check. */
-  #checkedIndex: number | undefined;
+  readonly #replaced: Replaced | undefined;
+  /** The newest database that has passed the check, and the disk space of its conversion. */
+  #checked: { readonly index: number; readonly neededBytes: number } | undefined;
   #count = 0;
-  /** The free space into which the last database did not fit. */
-  #shortage = { freeBytes: 0, untilMs: Number.NEGATIVE_INFINITY };
+  /** The room into which the last database did not fit. */
+  #shortage = { roomBytes: 0, untilMs: Number.NEGATIVE_INFINITY };
   /** Queue for one check at a time, because any client that reaches the peer port can request them. */
   #last: Promise<unknown> = Promise.resolve();
 
-  /** `isInline`: convert in this thread, for tests. `replacedFile` is deleted before a conversion. */
-  constructor(snaps: SnapStore, clock: Clock, isInline: boolean, replacedFile?: string) {
-    this.#replacedFile = replacedFile;
+  /** `isInline`: convert in this thread, for tests. The file of `replaced` is deleted before a conversion. */
+  constructor(snaps: SnapStore, clock: Clock, isInline: boolean, replaced?: Replaced) {
+    this.#replaced = replaced;
     this.#clock = clock;
     this.#snaps = snaps;
     this.#isInline = isInline;
@@ -49,14 +63,17 @@ export class ReceivedDatabases {
     // A leader sends its database again at once.
     const isPaused = (): boolean =>
       this.#clock.monotonicMs() < this.#shortage.untilMs &&
-      this.#freeBytes() <= this.#shortage.freeBytes + RESERVE_BYTES;
-    while (isPaused()) await new Promise<void>((wake) => this.#clock.after(SHORTAGE_POLL_MS, wake, { unref: true }));
+      this.#roomBytes() <= this.#shortage.roomBytes + RESERVE_BYTES;
+    while (isPaused()) await this.#pause();
     const freeBytes = this.#freeBytes();
     try {
       return await this.#snaps.saveDatabase(this.#whileSpaceLasts(source), index, (file) => this.#check(file, index));
     } catch (error) {
       if (/no space left/.test(String(error)))
-        this.#shortage = { freeBytes, untilMs: this.#clock.monotonicMs() + SHORTAGE_PAUSE_MS };
+        this.#shortage = {
+          roomBytes: this.#roomBytes(freeBytes),
+          untilMs: this.#clock.monotonicMs() + SHORTAGE_PAUSE_MS,
+        };
       throw error;
     }
   }
@@ -65,10 +82,24 @@ export class ReceivedDatabases {
     return freeBytesOf(this.#snaps.dir);
   }
 
-  /** Returns the disk space that a conversion may take. */
-  #roomBytes(): number {
-    const replaced = this.#replacedFile && fs.statSync(this.#replacedFile, { throwIfNoEntry: false });
-    return this.#freeBytes() + (replaced ? Math.min(replaced.size, replaced.blocks * 512) : 0) - RESERVE_BYTES;
+  #pause(): Promise<void> {
+    return new Promise((wake) => this.#clock.after(SHORTAGE_POLL_MS, wake, { unref: true }));
+  }
+
+  get #isOldFileHeld(): boolean {
+    return this.#replaced?.usage.hasOpenSnapshot === true;
+  }
+
+  /** Returns the disk space that a conversion may take. Deleting a link, or a file that is being read, frees none. */
+  #roomBytes(freeBytes = this.#freeBytes()): number {
+    const old = this.#replaced && fs.lstatSync(this.#replaced.path, { throwIfNoEntry: false });
+    const freedBytes = old?.nlink === 1 && !this.#isOldFileHeld ? Math.min(old.size, old.blocks * 512) : 0;
+    return freeBytes + freedBytes - RESERVE_BYTES;
+  }
+
+  #noSpace(size: string): Error {
+    const text = `no space left on device for a database of ${size} and its conversion`;
+    return Object.assign(new Error(this.#isOldFileHeld ? `${text}; ${HELD_TEXT}` : text), { code: "ENOSPC" });
   }
 
   /** Throws as soon as the conversion would no longer fit. A full disk would end the member at its next log entry. */
@@ -77,7 +108,7 @@ export class ReceivedDatabases {
     for await (const piece of source) {
       bytes += piece.length;
       if (this.#freeBytes() < piece.length + RESERVE_BYTES || this.#roomBytes() < piece.length + bytes)
-        throw noSpace(`more than ${humanBytes(bytes)}`);
+        throw this.#noSpace(`more than ${humanBytes(bytes)}`);
       yield piece;
     }
   }
@@ -86,16 +117,24 @@ export class ReceivedDatabases {
     const checking = this.#last.then(async () => {
       const paths = { boltPath, backendPath: this.#nextPath() };
       const neededBytes = await (this.#isInline ? tryImport : tryImportInWorker)(paths);
-      if (this.#roomBytes() < neededBytes) throw noSpace(humanBytes(fs.statSync(boltPath).size));
-      this.#checkedIndex = index;
+      if (this.#roomBytes() < neededBytes) throw this.#noSpace(humanBytes(fs.statSync(boltPath).size));
+      this.#checked = { index, neededBytes };
     });
     this.#last = checking.catch(() => {});
     return checking;
   }
 
+  /** Waits while a download that has begun after the check holds disk space which the conversion needs. */
+  async untilRoom(logger: Logger): Promise<void> {
+    const isShort = (): boolean => this.#isOldFileHeld && this.#roomBytes() < (this.#checked?.neededBytes ?? 0);
+    if (isShort()) logger.warn("waiting for free space to install the leader's database", { reason: HELD_TEXT });
+    while (isShort()) await this.#pause();
+  }
+
   /** Replaces the backend's content with the database of the snapshot at `index`. After a crash, call it again. */
   async install(index: number, backend: Pick<Backend, "replaceWithNext">): Promise<void> {
-    if (this.#checkedIndex !== index) await this.#check(await this.#snaps.findDatabase(index), index);
+    const file = this.#checked?.index === index ? undefined : await this.#snaps.findDatabase(index);
+    if (file) await this.#check(file, index).catch((error: Error) => Promise.reject(installError(file, error)));
     await backend.replaceWithNext(() => this.convert(index));
   }
 
@@ -103,7 +142,9 @@ export class ReceivedDatabases {
   async convert(index: number): Promise<string> {
     const paths = { boltPath: await this.#snaps.findDatabase(index), backendPath: this.#nextPath() };
     await systemFiles.removeTree(paths.backendPath);
-    await (this.#isInline ? importBolt : importBoltInWorker)(paths);
+    await (this.#isInline ? importBolt : importBoltInWorker)(paths).catch((error: Error) => {
+      throw installError(paths.boltPath, error);
+    });
     return paths.backendPath;
   }
 

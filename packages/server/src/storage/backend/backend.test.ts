@@ -271,11 +271,13 @@ describe("backend", () => {
     await backend.flush();
     let opening: ReturnType<typeof backend.openSnapshot> | undefined;
     await backend.replaceWithNext(async () => {
+      expect(Math.min(backend.sizeBytes(), backend.sizeInUseBytes())).toBeGreaterThan(1_000_000);
       expect(fs.statSync(backend.path).size).toBeLessThan(500_000);
       expect(text(backend.get("authUsers", utf8Bytes("u")))).toBe("user");
       opening = backend.openSnapshot();
       return next;
     });
+    expect(backend.sizeBytes()).toBeLessThan(500_000);
     await using snapshot = await opening;
     expect(text(snapshot?.get("key", utf8Bytes("n")))).toBe("new");
     expect(backend.has("authUsers", utf8Bytes("u"))).toBe(false);

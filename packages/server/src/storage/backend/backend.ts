@@ -146,6 +146,8 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #closingOldFiles: Promise<void> = Promise.resolve();
   /** Set during {@link replaceWithNext}, and settles like it. */
   #withoutKeys: Promise<void> | undefined;
+  /** The sizes to report meanwhile, in place of those of the empty database. */
+  #formerSizes: FileSizes | undefined;
   /** During a defragmentation: also receives each frozen layer. */
   #replay: Replay | undefined;
 
@@ -552,6 +554,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 
   async #replaceWithNext(create: () => Promise<string>): Promise<void> {
     const empty = `${this.path}.tmp.empty`;
+    this.#formerSizes = { fileBytes: this.sizeBytes(), inUseBytes: this.sizeInUseBytes() };
     try {
       createDatabaseAtomically(empty);
       await this.#switchTo(empty, AUTH_TABLES);
@@ -562,6 +565,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
       throw error;
     }
     this.#withoutKeys = undefined;
+    this.#formerSizes = undefined;
     this.#resumeAfterSwitch();
   }
 
@@ -624,10 +628,11 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   // ---- sizes, close
 
   sizeBytes(): number {
-    return Math.max(reportedSize(this.#sizes), this.sizeInUseBytes());
+    return this.#formerSizes?.fileBytes ?? Math.max(reportedSize(this.#sizes), this.sizeInUseBytes());
   }
 
   sizeInUseBytes(): number {
+    if (this.#formerSizes) return this.#formerSizes.inUseBytes;
     return countedInUse(this.#sizes.rowBytes + this.#openRowBytes + this.#committingRowBytes);
   }
 
