@@ -2,6 +2,7 @@
 export { DEFRAG_STAMP, isKeptFolder, isMemberFolder, KEPT_PREFIX, refuseKeptFolder } from "./data-dir/data-dir.ts";
 export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from "./data-dir/marker.ts";
 export { NoSpaceError, usedBytesOfLmdb } from "./offline/space.ts";
+export { defragBeforeStart } from "./offline/defrag.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";

@@ -1,6 +1,7 @@
 /**
  * Checks the database before LMDB opens it, and repairs it from the first source that applies:
  *
+ *   its own rows            if only the list of free pages is wrong
  *   its own keys            if only rows of the index are damaged
  *   the leader's snapshot   if the member has other voters, and most of them agree with the leader (fetch-state.ts)
  *   the log                 if no other voter can send a snapshot, and the log is known to have everything
@@ -14,6 +15,7 @@
 import fs from "node:fs";
 import { DamageError, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
+import { StartError } from "../../lib/start-error.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import type { Entry } from "../../pb/raftpb.ts";
 import {
@@ -25,7 +27,13 @@ import {
   type WalOptions,
   walExists,
 } from "../../storage/index.ts";
-import { type Markers, startFindingDamage, usedBytesOfLmdb, storageVersionIn } from "../../storage/internal.ts";
+import {
+  defragBeforeStart,
+  type Markers,
+  startFindingDamage,
+  usedBytesOfLmdb,
+  storageVersionIn,
+} from "../../storage/internal.ts";
 import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
 import { membersOfLog } from "../bootstrap/members-of-log.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
@@ -98,13 +106,37 @@ export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> 
   } finally {
     if (!isSound) await (await opening)?.opened.wal.close();
   }
-  return isSound ? { isRepaired: false, start: await opening } : repairIfPossible(deps, snaps, found);
+  if (isSound) return { isRepaired: false, start: await opening };
+  return found?.isOnlyFreeList ? rewrite(deps, snaps, found) : repairIfPossible(deps, snaps, found);
 }
 
+/** Copies all rows to a new file, which has no free pages. */
+async function rewrite(deps: RepairDeps, snaps: SnapStore, found: LmdbDamage): Promise<CheckedDatabase> {
+  const { logger } = deps.env;
+  const path = deps.paths.backendFile;
+  logger.warn("the list of free pages is wrong; rewriting the database", { path, problem: found.problem });
+  deps.onStatus("it is rewriting its file");
+  try {
+    await defragBeforeStart(path, () => deps.markers.unverified.set());
+  } catch (error) {
+    const refusal = new StartError(
+      "failed to rewrite the database",
+      `${path} has all its rows, but must be rewritten, because its list of free pages is wrong: ` +
+        `${(error as Error).message}; fix that, and start the member again`,
+    );
+    logger.warn(refusal.logMessage, { error });
+    // A member that waits for the leader's database still counts for the quorum.
+    return repairIfPossible(deps, snaps, found, refusal);
+  }
+  return { ...(await repairIfPossible(deps, snaps, undefined)), isRepaired: true };
+}
+
+/** @param refusal replaces the error of a member that cannot open its file, and has no other voter */
 async function repairIfPossible(
   deps: RepairDeps,
   snaps: SnapStore,
   found: LmdbDamage | undefined,
+  refusal?: Error,
 ): Promise<CheckedDatabase> {
   const { markers, paths } = deps;
   const { config, logger } = deps.env;
@@ -131,7 +163,7 @@ async function repairIfPossible(
   }
   if (!damage) return { isRepaired: false };
   const text = `${backendFile} is damaged: ${damage.detail}; ${adviceWithoutPeers(start?.baseIndex === 0)}`;
-  if (found?.extent === "structure") throw new BootstrapError(text);
+  if (found?.extent === "structure") throw refusal ?? new BootstrapError(text);
   // The start still fails if it needs the damaged row.
   logger.warn("starting with a damaged database", { error: text });
   return { isRepaired: false, damage };

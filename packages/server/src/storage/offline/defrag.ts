@@ -14,8 +14,8 @@ import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { isLink, type OpenFile, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { type JobLock, lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
-import { type LockTarget, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
+import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { convert, plannedDbSize, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
@@ -68,9 +68,31 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const old = { file, backend, beforeBytes: before.fileBytes };
   if (!lock) return { ...result, afterBytes: await plan(old, job) };
   const finished = logDefragmentation(file, before, { clock: systemClock, logger });
-  const afterBytes = await rewrite(old, job, paths, lock);
+  const afterBytes = await rewrite(old, job, async (temporary) => {
+    // Without flock(1), nothing has kept an original etcd from starting meanwhile.
+    await refuseIfFilesAreLocked(paths);
+    await lock.replaceDatabase(temporary, file, job.files);
+  });
   finished({ fileBytes: afterBytes, inUseBytes: afterBytes });
   return { ...result, afterBytes };
+}
+
+/** Defragments the LMDB file of a member that is starting: it holds the lock, and has not opened the file yet. */
+export async function defragBeforeStart(
+  named: string,
+  beforeRename: () => Promise<void>,
+  options: JobOptions = {},
+): Promise<void> {
+  const job = jobOf(options);
+  const file = realPath(named);
+  const before = sizesOf(file, "lmdb");
+  await removeWorkFiles(file, job.files);
+  requireSpace(path.dirname(file), before.inUseBytes, options);
+  await rewrite({ file, backend: "lmdb", beforeBytes: before.fileBytes }, job, async (temporary) => {
+    await beforeRename();
+    await job.files.rename(temporary, file);
+    await job.files.syncDirectory(path.dirname(file));
+  });
 }
 
 export function sizesOf(file: string, backend: BackendKind): FileSizes {
@@ -127,8 +149,7 @@ interface Old {
 async function rewrite(
   { file, backend, beforeBytes }: Old,
   job: Job,
-  member: LockTarget,
-  lock: JobLock,
+  replace: (temporary: string) => Promise<void>,
 ): Promise<number> {
   const temporary = `${file}.tmp.defrag`;
   const { files } = job;
@@ -146,9 +167,7 @@ async function rewrite(
     }
     keepModeAndOwner(file, temporary);
     job.signal?.throwIfAborted();
-    // Without flock(1), nothing has kept an original etcd from starting meanwhile.
-    await refuseIfFilesAreLocked(member);
-    await lock.replaceDatabase(temporary, file, files);
+    await replace(temporary);
     // LMDB's lock file lists readers of the old file.
     if (backend === "lmdb") fs.rmSync(`${file}-lock`, { force: true });
     return sizeBytes;

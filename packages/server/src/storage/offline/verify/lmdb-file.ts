@@ -13,6 +13,7 @@ import { PageSet } from "../../bolt/pages.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { laterFormatError, requireKnownFormat } from "../../lmdb/format-version.ts";
+import { findOutdatedLeaf } from "../../lmdb/outdated-leaf.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import type { RowCursor } from "../../pages/rows.ts";
 import { describeRow } from "../../schema/describe-row.ts";
@@ -28,6 +29,7 @@ const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbol
 /** LMDB's flags for a single file, and for a commit of another program that syncs in the background. */
 const HARMLESS_FLAGS = 0x5000;
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
+const FREE_LIST = "free pages";
 
 export async function verifyLmdbFile(
   file: string,
@@ -48,6 +50,7 @@ export async function verifyLmdbFile(
   check.metas();
   check.tableNames();
   check.pages();
+  for (const problem of check.freeList()) report.repairable(problem, `${DEFRAG}, or let the next start do that`);
   await check.indexes();
   verifyFacts(check.facts, report);
   return { facts: check.facts, sizeBytes: lmdb.sizeBytes, hash: check.hash };
@@ -58,7 +61,16 @@ export interface LmdbDamage {
   readonly problem: string;
   /** Only rows of the index tables; rows of any table; or the pages, so that LMDB must not open the file. */
   readonly extent: "index" | "rows" | "structure";
+  /** Every row is intact, and only the list of free pages is wrong, so a rewrite repairs the file. @internal */
+  readonly isOnlyFreeList?: boolean;
 }
+
+function stop(problem: string): never {
+  throw new LmdbFileError(problem);
+}
+
+/** Ends a check at its first finding. */
+const STOPPING: FileReport = { note: () => {}, doubts: () => false, repairable: stop, lost: stop };
 
 /**
  * Checks the pages and the checksums of a file, but not the meaning of its rows. Returns the first damage to LMDB's
@@ -66,23 +78,20 @@ export interface LmdbDamage {
  */
 export function findLmdbDamage(file: string): LmdbDamage | undefined {
   let row: LmdbDamage | undefined;
-  const stop = (problem: string): never => {
-    throw new LmdbFileError(problem);
-  };
   try {
     using lmdb = new LmdbFile(file);
     requireKnownFormat(file, lmdb);
-    const check = new LmdbCheck(
-      file,
-      lmdb,
-      { note: () => {}, doubts: () => false, repairable: stop, lost: stop },
-      () => {},
-    );
+    const check = new LmdbCheck(file, lmdb, STOPPING, () => {});
     check.metas();
     check.sums((table, cursor) => {
       const extent = isBucket(table) ? "rows" : "index";
       if (row?.extent !== "rows" && row?.extent !== extent) row = { problem: wrongSumText(table, cursor), extent };
     });
+    const [problem] = check.freeList();
+    if (problem !== undefined) {
+      if (row) stop(problem);
+      return { problem, extent: "structure", isOnlyFreeList: true };
+    }
   } catch (error) {
     if (!isDamage(error)) throw error;
     return { problem: row ? `${row.problem}; ${error.message}` : error.message, extent: "structure" };
@@ -90,8 +99,30 @@ export function findLmdbDamage(file: string): LmdbDamage | undefined {
   return row;
 }
 
+export interface PageCounts {
+  readonly used: number;
+  readonly free: number;
+  /** Neither in use nor free. They only take space, until a defragmentation. */
+  readonly lost: number;
+}
+
+/** Accounts for every page of a file. Throws for any damage, such as a page that is used or listed twice. */
+export function countLmdbPages(file: string): PageCounts {
+  using lmdb = new LmdbFile(file);
+  const check = new LmdbCheck(file, lmdb, STOPPING, () => {});
+  check.metas();
+  check.sums((table, cursor) => stop(wrongSumText(table, cursor)));
+  for (const problem of check.freeList()) stop(problem);
+  return check.pageCounts;
+}
+
 const wrongSumText = (table: string, { key, value, longPage, page }: TreeCursor): string =>
   `${describeRow(table, key, value.subarray(0, -SUM_BYTES))} is damaged (page ${longPage ?? page}): its checksum is wrong`;
+
+interface PageRun {
+  readonly first: number;
+  readonly count: number;
+}
 
 class LmdbCheck {
   readonly #path: string;
@@ -99,7 +130,9 @@ class LmdbCheck {
   readonly #report: FileReport;
   readonly #onProgress: (bytesRead: number) => void;
   readonly #used: PageSet;
-  readonly #free: number[] = [];
+  readonly #free: PageSet;
+  readonly #counts = { used: 0, free: 0 };
+  readonly #freeListProblems: string[] = [];
   readonly facts = new RowFacts();
   hash: number | undefined = 0;
   #areKeysIntact = true;
@@ -109,7 +142,9 @@ class LmdbCheck {
     this.#file = file;
     this.#report = report;
     this.#onProgress = onProgress;
-    this.#used = new PageSet(Math.min(file.meta.lastPage, file.pages.fileBytes / 512) + 2);
+    const pages = Math.min(file.meta.lastPage, file.pages.fileBytes / 512) + 2;
+    this.#used = new PageSet(pages);
+    this.#free = new PageSet(pages);
     this.#mark(0, 2, "meta");
   }
 
@@ -183,41 +218,66 @@ class LmdbCheck {
     });
   }
 
-  /** Walks the free pages and the table names, and lets `walk` do the same with each table. */
+  /** Walks the table names, and lets `walk` do the same with each table. */
   #eachTable(walk: (name: string, tree: TreeRecord) => void): void {
-    this.#walk("free pages", this.#file.meta.free, (cursor) => this.#readFreePages(cursor));
     this.#walk("names", this.#file.meta.names, () => {});
     for (const [name, tree] of this.#file.tables) walk(name, tree);
-    for (const page of this.#free) {
-      if (!this.#used.add(page)) {
-        this.#repairable(
-          `page ${page} is listed as free, but is in use or listed twice`,
-          `the server would overwrite that page; before you start it, ${DEFRAG}`,
-        );
+  }
+
+  /** Returns what is wrong with the list of free pages. The tables must have been walked. */
+  freeList(): readonly string[] {
+    const runs: PageRun[] = [];
+    const usedByTables = new Set<number>();
+    const ownPages = new Set<number>();
+    this.#walk(FREE_LIST, this.#file.meta.free, (cursor) => {
+      ownPages.add(cursor.page);
+      this.#readFreePages(cursor, runs);
+    });
+    for (const { first, count } of runs) {
+      for (let page = first; page < first + count; page++) {
+        if (this.#used.has(page) && !ownPages.has(page)) usedByTables.add(page);
+        if (!this.#used.has(page) && this.#free.add(page)) this.#counts.free++;
+        else this.#freeListProblems.push(`page ${page} is listed as free, but is in use or listed twice`);
       }
+    }
+    const outdated =
+      usedByTables.size > 0 && findOutdatedLeaf(this.#file, { suspects: usedByTables, lost: this.#lostPages() });
+    if (!outdated) return this.#freeListProblems;
+    const problem = `page ${outdated.page} is in use, but page ${outdated.newerPage} has replaced it`;
+    this.#report.lost(problem, `the newer rows are ${LOST}`);
+    return [];
+  }
+
+  *#lostPages(): Generator<number> {
+    const { meta, pageBytes, pages } = this.#file;
+    for (let page = 0; page <= meta.lastPage && page * pageBytes < pages.fileBytes; page++) {
+      if (!this.#used.has(page) && !this.#free.has(page)) yield page;
     }
   }
 
+  get pageCounts(): PageCounts {
+    const { used, free } = this.#counts;
+    return { used, free, lost: this.#file.meta.lastPage + 1 - used - free };
+  }
+
   /**
-   * Reads a record of free pages: a count, then page numbers. A negative number -n means that the next number starts a
-   * run of n pages.
+   * Reads a record of free pages as LMDB's `mdb_midl_xmerge` does: a count, then that many numbers. A negative number -n
+   * means that the next number starts a run of n pages. Stray bytes may follow.
    */
-  #readFreePages(cursor: TreeCursor): void {
-    const { value } = cursor;
-    const count = value.length < 8 ? Number.POSITIVE_INFINITY : value.readBigUInt64LE(0);
-    if (count >= value.length / 8) this.#repairable(`page ${cursor.page}: a list of free pages has a wrong length`);
-    let run = 1;
-    for (let at = 8; at + 8 <= value.length; at += 8) {
-      const number = Number(value.readBigInt64LE(at));
+  #readFreePages({ value, page }: TreeCursor, runs: PageRun[]): void {
+    const numberAt = (i: number): number => (8 * i + 8 <= value.length ? Number(value.readBigInt64LE(8 * i)) : -1);
+    const length = numberAt(0);
+    if (length < 0 || length >= value.length / 8) {
+      this.#freeListProblems.push(`page ${page}: a list of free pages has a wrong length`);
+      return;
+    }
+    for (let i = 1; i <= length; i++) {
+      const number = numberAt(i);
       if (number === 0) continue;
-      if (number < 0) {
-        run = -number;
-        continue;
-      }
-      if (number < 2 || number + run - 1 > this.#file.meta.lastPage) {
-        this.#repairable(`free pages ${number} to ${number + run - 1} are out of bounds`);
-      } else for (let page = number; page < number + run; page++) this.#free.push(page);
-      run = 1;
+      const first = number < 0 ? numberAt(++i) : number;
+      const count = number < 0 ? -number : 1;
+      if (first >= 2 && first + count - 1 <= this.#file.meta.lastPage) runs.push({ first, count });
+      else this.#freeListProblems.push(`free pages ${first} to ${first + count - 1} are out of bounds`);
     }
   }
 
@@ -225,6 +285,7 @@ class LmdbCheck {
     for (let n = page; n < page + count; n++) {
       if (!this.#used.add(n)) throw new LmdbFileError(`page ${n}: referenced twice, the second time by "${what}"`);
     }
+    this.#counts.used += count;
   }
 
   /** Returns false if the tree cannot be read to its end. */
@@ -239,7 +300,7 @@ class LmdbCheck {
     } catch (error) {
       if (!isDamage(error)) throw error;
       if (isIndex) this.#repairable(`"${name}": ${error.message}`, REBUILD);
-      else if (name === "free pages") this.#repairable(error.message);
+      else if (name === FREE_LIST) this.#freeListProblems.push(error.message);
       else {
         const consequence = `row ${cursor.entries + 1} of "${name}" and all later rows are ${LOST}`;
         this.#report.lost(`"${name}": ${error.message}`, consequence);
@@ -252,13 +313,15 @@ class LmdbCheck {
       cursor.leafPages === tree.leafPages &&
       cursor.overflowPages === tree.overflowPages &&
       cursor.depth === tree.depth &&
-      (name === "free pages" || name === "names" || (tree.flags === 0 && tree.pad === 0));
+      (name === FREE_LIST || name === "names" || (tree.flags === 0 && tree.pad === 0));
     if (!matchesRecord) {
       const [recorded, found] = [tree.entries, cursor.entries];
-      if (recorded > found && !isIndex && name !== "free pages") {
+      const problem = `"${name}" does not match its root record`;
+      if (name === FREE_LIST) this.#freeListProblems.push(problem);
+      else if (recorded > found && !isIndex) {
         this.#report.lost(`"${name}" has ${found} rows instead of ${recorded}`, `the missing rows are ${LOST}`);
       } else {
-        this.#repairable(`"${name}" does not match its root record`);
+        this.#repairable(problem);
       }
     }
     return true;
