@@ -8,6 +8,7 @@
 //   npm run soak -- flips [--seed N]              changes bytes of a stopped member's database; none may be served
 //   npm run soak -- damage [--seed N]             damages a database during a second fault; writes must go on
 //   npm run soak -- failpoints [--only REGEX]     kills a member at each failpoint, in each role
+//   npm run soak -- pages [--megabytes N]         strains LMDB's list of free pages, with that much data (default 20)
 //   npm run soak -- lag [--entries N] [--value-bytes N]    size of the follower's lag (default 200,000 and 5,120)
 //
 // Scenarios with mixed clusters need ETCD_REAL_BIN, a folder with the original etcd, etcdctl and etcdutl; without it,
@@ -25,6 +26,7 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
     "election-ms": { type: "integer", default: 1000 },
     seed: { type: "integer" },
     only: { type: "string", default: "" },
+    megabytes: { type: "integer", default: 20 },
     entries: { type: "integer", default: 200000 },
     "value-bytes": { type: "integer", default: 5120 },
   },
@@ -40,6 +42,7 @@ const hasPassed = await runSoaks({
   electionMs: values["election-ms"],
   only: new RegExp(values.only),
   seed: values.seed ?? Math.floor(Math.random() * 1e9),
+  megabytes: values.megabytes,
   entries: values.entries,
   valueBytes: values["value-bytes"],
   print: console.log,

@@ -57,6 +57,7 @@ export interface AutoDefragOptions {
   readonly pauseMs: number;
   readonly writePauseMs: number;
   readonly print?: Print | undefined;
+  readonly onEnded?: ((slot: Slot) => void) | undefined;
 }
 
 /** Throws if a file keeps growing, two members run at once, a request fails, or a run starts with a member down. */
@@ -66,10 +67,12 @@ export async function autoDefragUnderLoad({
   pauseMs,
   writePauseMs,
   print,
+  onEnded,
 }: AutoDefragOptions): Promise<void> {
   const flags = ["--auto-defrag-when", RULE, "--auto-defrag-pause", `${pauseMs}ms`];
   await using cluster = await TestCluster.start({
     bins,
+    onEnded,
     electionMs: 2000,
     flagsOf: async ({ bin, dataDir }) => (bin === ourBin ? [...flags, "--log-outputs", `${dataDir}.log`] : []),
   });

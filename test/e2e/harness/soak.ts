@@ -4,6 +4,7 @@ import { damageRounds } from "./damage.ts";
 import { failpointKills, failpointNames } from "./failpoints.ts";
 import { byteFlips } from "./flips.ts";
 import { laggingFollower } from "./lagging.ts";
+import { PageLedger, pageChurn } from "./pages.ts";
 import { ourBin, realBin } from "./processes.ts";
 import { robustness } from "./robustness.ts";
 import {
@@ -15,6 +16,7 @@ import {
   type ScenarioOptions,
   snapshotKills,
 } from "./scenarios.ts";
+import type { Slot } from "./test-cluster.ts";
 
 export interface SoakOptions {
   readonly scenarios: readonly string[];
@@ -25,6 +27,8 @@ export interface SoakOptions {
   /** Size of the lagging follower's backlog. */
   readonly entries: number;
   readonly valueBytes: number;
+  /** Size of the data of the scenario `pages`. */
+  readonly megabytes: number;
   /** Failpoints to test. */
   readonly only: RegExp;
   print(line: string): void;
@@ -36,6 +40,8 @@ interface Soak {
   /** Throws if a guarantee was violated. */
   run(options: ScenarioOptions & SoakOptions): Promise<unknown>;
   readonly needsReal?: boolean;
+  /** It damages databases on purpose, so their pages are not checked. */
+  readonly damages?: boolean;
 }
 
 const ELECTION_TIMEOUTS_MAX = 3;
@@ -47,10 +53,18 @@ async function leaderKillsInTime(options: ScenarioOptions): Promise<void> {
   throw new Error(`the new leader accepted writes only after ${worstGap.toFixed(2)} election timeouts`);
 }
 
-async function lag({ entries, valueBytes, print, bins, rounds }: ScenarioOptions & SoakOptions): Promise<void> {
+async function lag({
+  entries,
+  valueBytes,
+  print,
+  bins,
+  rounds,
+  ...options
+}: ScenarioOptions & SoakOptions): Promise<void> {
   for (let round = 0; round < (rounds ?? 1); round++) {
     const flags = ["--quota-backend-bytes", `${8 * 2 ** 30}`];
-    const outcome = await laggingFollower({ bins, entries, valueBytes, idleMs: 20_000, cluster: { flags }, print });
+    const cluster = { flags, onEnded: options.cluster?.onEnded };
+    const outcome = await laggingFollower({ bins, entries, valueBytes, idleMs: 20_000, cluster, print });
     if (outcome.termsAfter !== outcome.termsBefore)
       throw new Error("a leader election took place while the follower caught up");
     if (outcome.snapshotsApplied === 0) throw new Error("the follower caught up without a snapshot");
@@ -104,11 +118,12 @@ export const soaks: Readonly<Record<string, Soak>> = {
     run: randomFaults,
   },
   failpoints: { about: "a member crashes at each failpoint, in each role", rounds: 1, run: failpoints },
-  flips: { about: "one changed byte in the database of a stopped member", rounds: 500, run: byteFlips },
+  flips: { about: "one changed byte in the database of a stopped member", rounds: 500, run: byteFlips, damages: true },
   "mixed-flips": {
     about: "one changed byte in the database of a stopped member beside two etcd members",
     rounds: 50,
     run: (options) => byteFlips({ ...options, bins: mixed(1) }),
+    damages: true,
     needsReal: true,
   },
   damage: {
@@ -116,11 +131,13 @@ export const soaks: Readonly<Record<string, Soak>> = {
       "a damaged database together with a second fault, in new, restored, forced and moved clusters, and after a replacement",
     rounds: 100,
     run: damageRounds,
+    damages: true,
   },
   "mixed-damage": {
     about: "a damaged database together with a second fault, beside two etcd members",
     rounds: 60,
     run: (options) => damageRounds({ ...options, bins: mixed(1) }),
+    damages: true,
     needsReal: true,
   },
   "mixed-2-1": {
@@ -150,9 +167,21 @@ export const soaks: Readonly<Record<string, Soak>> = {
   "auto-defrag": {
     about: "automatic defragmentation beside an etcd member, under writes and compactions; a round is a minute",
     rounds: 10,
-    run: ({ rounds, print }) =>
-      autoDefragUnderLoad({ bins: mixed(2), minutes: rounds, pauseMs: 1000, writePauseMs: 40, print }),
+    run: ({ rounds, print, cluster }) =>
+      autoDefragUnderLoad({
+        bins: mixed(2),
+        minutes: rounds,
+        pauseMs: 1000,
+        writePauseMs: 40,
+        print,
+        onEnded: cluster?.onEnded,
+      }),
     needsReal: true,
+  },
+  pages: {
+    about: "restarts, stalled downloads, mixed value sizes and compactions on one member",
+    rounds: 50,
+    run: pageChurn,
   },
   lag: { about: "a follower that catches up from a snapshot", rounds: 1, run: lag },
 };
@@ -171,8 +200,11 @@ export async function runSoaks(options: SoakOptions): Promise<boolean> {
     }
     const startMs = performance.now();
     try {
-      const cluster = { electionMs, heartbeatMs: Math.round(electionMs / 10) };
+      const ledger = new PageLedger();
+      const onEnded = soak.damages ? undefined : (slot: Slot) => ledger.add(slot);
+      const cluster = { electionMs, heartbeatMs: Math.round(electionMs / 10), onEnded };
       await soak.run({ ...options, rounds: count, cluster });
+      ledger.settle(print);
       print(`   passed in ${((performance.now() - startMs) / 1000).toFixed(0)} s`);
     } catch (error) {
       hasPassed = false;

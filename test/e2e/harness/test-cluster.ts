@@ -20,6 +20,8 @@ export interface ClusterOptions {
   readonly electionMs?: number | undefined;
   /** Environment variables of a member; called each time its process starts. */
   readonly env?: ((slot: Slot) => Promise<Record<string, string>>) | undefined;
+  /** Called when the process of a member has ended, before anything else continues. */
+  readonly onEnded?: ((slot: Slot) => void) | undefined;
 }
 
 /** A member's name, ports and folder, whether or not its process is running. */
@@ -150,6 +152,7 @@ export class TestCluster implements AsyncDisposable {
       peerPort: slot.peerPort,
       flags: [...slot.flags, "--initial-advertise-peer-urls", slot.peerUrl],
     });
+    void slot.member.ended().then(() => this.#options.onEnded?.(slot));
     return slot.member;
   }
 
