@@ -1,7 +1,7 @@
 // The leases of a moment, from those of the base, the writer's records, and the keys themselves.
 import type { LeaseRecord } from "@etcd-ts/backup";
 import type { StoredLease } from "@etcd-ts/server/storage";
-import { hashOfKey, KeyTable } from "@etcd-ts/formats/key-table";
+import { KeyTable } from "@etcd-ts/formats/key-table";
 
 /** For a lease that had ended before the writer could ask for it. Its keys were deleted within a second or two. */
 const UNKNOWN_TTL_SECONDS = 60;
@@ -43,11 +43,11 @@ export class Leases {
 
   /** Call it for every change of a key up to the moment, in order. A deletion has the lease 0. */
   keyChanged(key: Uint8Array, lease: bigint): void {
-    if (lease === 0n && this.#attached.size === 0) return;
     const table = this.#attached;
-    const at = lease === 0n ? table.find(key, 0, key.length, hashOfKey(key, 0, key.length)) : table.at(key);
+    if (lease === 0n && (table.size === 0 || !table.has(key))) return;
+    const at = table.at(key);
     if (lease !== 0n && !this.#withKeys.has(lease)) this.#withKeys.set(lease, this.#withKeys.size + 1);
-    if (at >= 0) table.numbers[at] = this.#withKeys.get(lease) ?? 0;
+    table.numbers[at] = this.#withKeys.get(lease) ?? 0;
   }
 
   /** Returns the leases that have keys now. */

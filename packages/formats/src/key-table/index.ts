@@ -12,17 +12,28 @@ const END = 2;
 const ENTRY_FIELDS = 3;
 
 /** Returns 32 well-mixed bits for the key that lies between two offsets. */
-export function hashOfKey(bytes: Uint8Array, start: number, end: number): number {
+export function hashOfKey(view: DataView, start: number, end: number): number {
   let hash = end - start;
-  let at = start;
-  for (; at + 4 <= end; at += 4) {
-    const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
-    const high = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
-    hash = mixBits(hash ^ low ^ (high << 16));
+  if (end - start < 4) {
+    for (let at = start; at < end; at++) hash = (hash << 8) | view.getUint8(at);
+  } else {
+    for (let at = start; at < end - 4; at += 4) hash = mixBits(hash ^ view.getInt32(at, true));
+    hash ^= view.getInt32(end - 4, true);
   }
-  let rest = 0;
-  for (; at < end; at++) rest = (rest << 8) | (bytes[at] as number);
-  return mixBits(mixBits(hash ^ rest));
+  return mixBits(mixBits(hash));
+}
+
+let copy = new Uint8Array(0);
+let copyView = new DataView(copy.buffer);
+
+/** Copying a key costs less than creating a view of it. */
+function hashOfWholeKey(key: Uint8Array): number {
+  if (key.length > copy.length) {
+    copy = new Uint8Array(2 * key.length);
+    copyView = new DataView(copy.buffer);
+  }
+  copy.set(key);
+  return hashOfKey(copyView, 0, key.length);
 }
 
 /** Scrambles 32 bits. Different inputs give different results. */
@@ -57,9 +68,13 @@ export class KeyTable {
 
   /** Returns the key's offset in `numbers`. A new key is added with all its numbers set to 0. */
   at(key: Uint8Array): number {
-    const hash = hashOfKey(key, 0, key.length);
+    const hash = hashOfWholeKey(key);
     const found = this.find(key, 0, key.length, hash);
     return found >= 0 ? found : this.add(key, 0, key.length, hash);
+  }
+
+  has(key: Uint8Array): boolean {
+    return this.find(key, 0, key.length, hashOfWholeKey(key)) >= 0;
   }
 
   /** Returns the key's offset in `numbers`, or -1. `hash` is its {@link hashOfKey}. */
@@ -109,6 +124,11 @@ export class KeyTable {
   keyAt(at: number): Uint8Array {
     const i = at / this.#width;
     return this.#chunk(i).subarray(this.#start(i), this.#field(i, END));
+  }
+
+  /** Returns the hash of the key that has this offset in `numbers`. */
+  hashAt(at: number): number {
+    return this.#field(at / this.#width, HASH);
   }
 
   #field(i: number, field: number): number {

@@ -59,9 +59,17 @@ export function encodeMetaPages(pageSizeBytes: number, root: number, highWater: 
 /** The rows that are not in a leaf yet: their lengths, and their contiguous keys and values. */
 class PendingRows extends RowBatch {
   #data = Buffer.allocUnsafeSlow(16 * 1024);
+  // The last key. It stays in `#data` after its batch has been written.
+  #lastKeyAt = 0;
+  #lastKeyEnd = 0;
 
   copy(keyIn: Uint8Array, keyAt: number, keyEnd: number, valueIn: Uint8Array, valueAt: number, valueEnd: number): void {
+    if (compareRanges(this.#data, this.#lastKeyAt, this.#lastKeyEnd, keyIn, keyAt, keyEnd) >= 0) {
+      throw new BoltError("keys out of order");
+    }
     const at = this.dataBytes;
+    this.#lastKeyAt = at;
+    this.#lastKeyEnd = at + keyEnd - keyAt;
     this.add(keyEnd - keyAt, valueEnd - valueAt);
     if (this.dataBytes > this.#data.length) {
       const larger = Buffer.allocUnsafeSlow(Math.max(2 * this.#data.length, this.dataBytes));
@@ -246,8 +254,6 @@ export class BucketWriter {
   readonly #rows: PendingRows;
   readonly #levels: TreeLevels;
   #leaves = 0;
-  #lastKey: Buffer = Buffer.alloc(64);
-  #lastKeyLength = 0;
 
   constructor(nodes: NodeWriter, done: (header: Buffer) => void) {
     this.#nodes = nodes;
@@ -278,14 +284,7 @@ export class BucketWriter {
     valueAt: number,
     valueEnd: number,
   ): void {
-    const keyLength = keyEnd - keyAt;
-    checkKeyLength(keyLength);
-    if (compareRanges(this.#lastKey, 0, this.#lastKeyLength, keyIn, keyAt, keyEnd) >= 0) {
-      throw new BoltError("keys out of order");
-    }
-    if (keyLength > this.#lastKey.length) this.#lastKey = Buffer.alloc(2 * keyLength);
-    copyRange(keyIn, keyAt, keyEnd, this.#lastKey, 0);
-    this.#lastKeyLength = keyLength;
+    checkKeyLength(keyEnd - keyAt);
     this.#rows.copy(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
     if (this.#rows.isFull) this.#writeLeaves();
   }

@@ -8,12 +8,14 @@
  * The result depends on the bytes of the keys alone. The version of a row, or the revision of the last compaction,
  * would save work, but they can be wrong in a damaged or salvaged file, and all members must keep the same rows.
  */
-import { hashOfKey, KeyTable, mixBits } from "@etcd-ts/formats/key-table";
+import { hashOfKey, KeyTable } from "@etcd-ts/formats/key-table";
 import { MalformedError } from "../../pb/malformed.ts";
 import type { JobOptions } from "../convert/job.ts";
 import type { RowCursor, RowStore } from "../pages/rows.ts";
 import { keyOfKeyValue, TAG_KEY } from "../schema/key-value.ts";
 import { isTombstoneRow, mainOfRow } from "../schema/revision.ts";
+import { LastView } from "../pages/page-file.ts";
+import { BloomFilter } from "./bloom-filter.ts";
 
 /** The keys of most databases fit into this much of the table, and need neither the filter nor the second pass. */
 const FIRST_KEYS_BYTES = 10 * 2 ** 20;
@@ -21,6 +23,7 @@ const FIRST_KEYS_BYTES = 10 * 2 ** 20;
 const ENTRY_BYTES = 64;
 /** Gives a small row about 10 bits, so that less than 1% of the keys enter the table in vain. */
 const FILE_BYTES_PER_FILTER_BYTE = 64;
+const BYTES_PER_REPEATED_KEY = 4;
 const ROWS_PER_REPORT = 256;
 
 export interface KeyRows extends RowStore {
@@ -54,7 +57,11 @@ export class CurrentRows {
   #uncheckedFrom = 0;
   #uncheckedTo = 0;
   #firstKeysBytesLeft: number;
-  #filter: SeenHashes | undefined;
+  #firstKeys = 0;
+  /** All keys so far; set during the first pass, after the first keys. */
+  #seen: BloomFilter | undefined;
+  /** The keys that have entered the table through `#seen`. It spares the second pass most of its look-ups. */
+  readonly #repeated: BloomFilter;
 
   /** Reads all rows once. */
   constructor(source: KeyRows, { revision, onProgress, firstKeysBytes = FIRST_KEYS_BYTES }: SearchOptions = {}) {
@@ -68,7 +75,8 @@ export class CurrentRows {
       this.#add(rows, this.#rows++, sizeBytes);
     }
     this.hasLaterRows = hasRow;
-    this.#filter = undefined;
+    this.#seen = undefined;
+    this.#repeated = this.#filterOf(this.#firstKeys, BYTES_PER_REPEATED_KEY * (this.#newest.size - this.#firstKeys));
   }
 
   #add(row: RowCursor, position: number, sizeBytes: number): void {
@@ -79,27 +87,35 @@ export class CurrentRows {
     if (!key.read(row)) return;
     const { start, end, hash } = key;
     if (start === end) this.#hasKeylessRow = !isDeletion;
+    if (this.#seen?.add(hash)) return;
     let at = table.find(row.valueIn, start, end, hash);
     if (at >= 0) this.#obsolete.add(table.numbers[at] as number);
     else {
-      if (this.#firstKeysBytesLeft > 0) {
+      at = table.add(row.valueIn, start, end, hash);
+      if (this.#seen) this.#uncheckedTo = position;
+      else {
+        this.#firstKeys++;
         this.#firstKeysBytesLeft -= ENTRY_BYTES + end - start;
         this.#uncheckedFrom = position + 1;
-      } else {
-        this.#filter ??= new SeenHashes(sizeBytes / FILE_BYTES_PER_FILTER_BYTE);
-        if (this.#filter.add(hash)) return;
-        this.#uncheckedTo = position;
+        if (this.#firstKeysBytesLeft <= 0) this.#seen = this.#filterOf(0, sizeBytes / FILE_BYTES_PER_FILTER_BYTE);
       }
-      at = table.add(row.valueIn, start, end, hash);
     }
     table.numbers[at] = position;
+  }
+
+  /** Returns a filter with the keys of the table, from the one at `first`. */
+  #filterOf(first: number, bytes: number): BloomFilter {
+    const filter = new BloomFilter(bytes);
+    for (let at = first; at < this.#newest.size; at++) filter.add(this.#newest.hashAt(at));
+    return filter;
   }
 
   /** Returns whether the cursor's row, which has this position in the `key` bucket, is current. */
   has(row: RowCursor, position: number): boolean {
     if (position >= this.#uncheckedFrom && position < this.#uncheckedTo) {
       const key = this.#key;
-      const at = key.read(row) ? this.#newest.find(row.valueIn, key.start, key.end, key.hash) : -1;
+      const mayRepeat = key.read(row) && this.#repeated.mayHave(key.hash);
+      const at = mayRepeat ? this.#newest.find(row.valueIn, key.start, key.end, key.hash) : -1;
       if (at >= 0 && this.#newest.numbers[at] !== position) this.#obsolete.add(position);
       if (position === this.#uncheckedFrom) this.#uncheckedFrom++;
     }
@@ -139,6 +155,7 @@ class UserKey {
   start = 0;
   end = 0;
   hash = 0;
+  readonly #view = new LastView();
   /** The error of the first row that could not be read. */
   damage: MalformedError | undefined;
 
@@ -150,7 +167,7 @@ class UserKey {
     this.end = this.start + length;
     const isShortFirstField = this.end <= valueEnd && valueIn[valueAt] === TAG_KEY && length < 0x80;
     if (!isShortFirstField && !this.#decode(row)) return false;
-    this.hash = hashOfKey(valueIn, this.start, this.end);
+    this.hash = hashOfKey(this.#view.of(valueIn), this.start, this.end);
     return true;
   }
 
@@ -167,34 +184,6 @@ class UserKey {
     }
   }
 }
-
-/** A Bloom filter. The six bits of a hash lie in two adjacent words, so that it costs one access to memory. */
-class SeenHashes {
-  readonly #words: Int32Array;
-  readonly #pairsPerHash: number;
-
-  constructor(bytes: number) {
-    const pairs = Math.floor(bytes / 8) + 1;
-    this.#words = new Int32Array(2 * pairs);
-    this.#pairsPerHash = pairs / 2 ** 32;
-  }
-
-  /** Returns true if the hash is certainly new. */
-  add(hash: number): boolean {
-    const words = this.#words;
-    const at = 2 * Math.floor((hash >>> 0) * this.#pairsPerHash);
-    const bits = mixBits(hash);
-    const first = (words[at] as number) | threeBits(bits);
-    const second = (words[at + 1] as number) | threeBits(bits >>> 15);
-    if (first === words[at] && second === words[at + 1]) return false;
-    words[at] = first;
-    words[at + 1] = second;
-    return true;
-  }
-}
-
-/** A shift uses only the lowest five bits of its count. */
-const threeBits = (bits: number): number => (1 << bits) | (1 << (bits >>> 5)) | (1 << (bits >>> 10));
 
 /** One bit for each row, up to the highest one in the set. */
 class PositionSet {

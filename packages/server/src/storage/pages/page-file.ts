@@ -188,6 +188,25 @@ export function viewOf(bytes: Uint8Array): DataView {
   return view;
 }
 
+/** Like {@link viewOf} without its search, for a caller that gets the same buffer for most rows. */
+export class LastView {
+  #bytes: Uint8Array | undefined;
+  #view = views[0] as DataView;
+
+  of(bytes: Uint8Array): DataView {
+    if (bytes !== this.#bytes) {
+      this.#bytes = bytes;
+      this.#view = viewOf(bytes);
+    }
+    return this.#view;
+  }
+}
+
+const leftView = new LastView();
+const rightView = new LastView();
+const sourceView = new LastView();
+const targetView = new LastView();
+
 const isBig = (bytes: Uint8Array): boolean => bytes.length >= VIEWED_BYTES_MIN;
 
 /** Compares two byte ranges in etcd's key order. */
@@ -204,7 +223,8 @@ export function compareRanges(
   const length = Math.min(aLength, bLength);
   let i = 0;
   if (length >= 8 && isBig(a) && isBig(b)) {
-    const [inA, inB] = [viewOf(a), viewOf(b)];
+    const inA = leftView.of(a);
+    const inB = rightView.of(b);
     for (; i + 4 <= length; i += 4) {
       const difference = inA.getUint32(aAt + i) - inB.getUint32(bAt + i);
       if (difference !== 0) return difference;
@@ -217,18 +237,26 @@ export function compareRanges(
   return aLength - bLength;
 }
 
-/** Copies a byte range; uses a loop for short ranges, because a native call takes longer than copying a key. */
+/** Copies a byte range to a place outside of it. For a short range, a loop takes less time than a native call. */
 export function copyRange(from: Uint8Array, at: number, end: number, to: Buffer, toAt: number): void {
   if (end - at >= 128) {
     if (from instanceof Buffer) from.copy(to, toAt, at, end);
     else to.set(from.subarray(at, end), toAt);
     return;
   }
-  let i = at;
-  let into = toAt;
-  if (end - at >= 8 && isBig(from) && isBig(to)) {
-    const [source, target] = [viewOf(from), viewOf(to)];
-    for (; i + 4 <= end; i += 4, into += 4) target.setInt32(into, source.getInt32(i));
+  if (end - at < 16 || !isBig(from) || !isBig(to)) {
+    for (let i = at, into = toAt; i < end; i++, into++) to[into] = from[i] as number;
+    return;
   }
-  for (; i < end; i++, into++) to[into] = from[i] as number;
+  const source = sourceView.of(from);
+  const target = targetView.of(to);
+  for (let next = at; next < end; next += 16) {
+    // The last step overlaps the one before.
+    const i = Math.min(next, end - 16);
+    const into = toAt + i - at;
+    target.setInt32(into, source.getInt32(i, true), true);
+    target.setInt32(into + 4, source.getInt32(i + 4, true), true);
+    target.setInt32(into + 8, source.getInt32(i + 8, true), true);
+    target.setInt32(into + 12, source.getInt32(i + 12, true), true);
+  }
 }
