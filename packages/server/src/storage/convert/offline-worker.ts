@@ -5,6 +5,7 @@ import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
 import { importBolt, tryImport } from "./import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
 import { runtimeLimitText } from "../../lib/go-errors.ts";
+import { keysOfFile } from "../offline/count-keys.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
   switch (request.kind) {
@@ -16,6 +17,8 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
       return tryImport(request);
     case "sort":
       return sortRecords(request.path, port);
+    case "countKeys":
+      return keysOfFile(request.path);
     case "findDamage":
       return findLmdbDamage(request.path);
   }

@@ -1,6 +1,7 @@
 /**
  * Tasks that run in another thread: the sha256 of a snapshot, the import of a received snapshot, sorting for the
- * index of a new LMDB file, and the check of a database at a start. Without worker threads, they run on the calling thread.
+ * index of a new LMDB file, a count of keys, and the check of a database at a start.
+ * Without worker threads, they run on the calling thread.
  */
 import { createHash } from "node:crypto";
 import { on } from "node:events";
@@ -16,11 +17,13 @@ import { RECORD_HEADER_BYTES, RowSorter, type SortedRows } from "./row-sorter.ts
 import type { RowCursor } from "../pages/rows.ts";
 
 const READ_BYTES = 1024 * 1024;
+/** A smaller file is read in less time than a thread needs to start. */
+export const THREAD_BYTES_MIN = 32 * 2 ** 20;
 
 export type TaskRequest =
   | { readonly kind: "sha256"; readonly path: string; readonly bytes: number }
   | { readonly kind: "import" | "tryImport"; readonly boltPath: string; readonly backendPath: string }
-  | { readonly kind: "sort" | "findDamage"; readonly path: string };
+  | { readonly kind: "sort" | "findDamage" | "countKeys"; readonly path: string };
 
 /** Memory that is transferred between the threads of a sorting task; the worker returns each batch that it receives. */
 export interface Batch {

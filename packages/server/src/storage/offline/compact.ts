@@ -9,11 +9,11 @@ import { CurrentRows } from "./current-rows.ts";
 export const compactionRows = (revision: number): Row[] =>
   [metaKeys.scheduledCompactRevision, metaKeys.finishedCompactRevision].map((key) => [key, revisionKey(revision, 0)]);
 
-/** Reads all rows once before it returns. The view is valid while `store` is open. */
-export function withoutHistory(store: Store): Store {
+/** Reads all rows once before it returns, unless `find` knows the current ones. The view is valid while `store` is open. */
+export function withoutHistory(store: Store, find?: () => CurrentRows): Store {
   const revision = currentRevision(store);
   if (revision === 0) return store;
-  const current = new CurrentRows(store, { revision });
+  const current = find?.() ?? new CurrentRows(store, { revision });
   // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
   const keptKeys = (): RowCursor => {
     let position = 0;

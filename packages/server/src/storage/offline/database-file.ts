@@ -10,11 +10,9 @@ import { OfflineError, withPathInError } from "../convert/errors.ts";
 import { identifyDatabase } from "./identify.ts";
 import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
 import { isDamage, openStore } from "../convert/store.ts";
-import { sha256OfFile, startSha256 } from "../convert/tasks.ts";
+import { sha256OfFile, startSha256, THREAD_BYTES_MIN } from "../convert/tasks.ts";
 
 const HASH_BYTES = 32;
-/** A smaller file is hashed in less time than a thread needs to start. */
-const THREAD_BYTES_MIN = 32 * 2 ** 20;
 
 class WrongHashError extends OfflineError {}
 

@@ -19,7 +19,7 @@ import { createWal } from "../wal/index.ts";
 import { convert, plannedDbSize, warnSkippedBuckets } from "../convert/convert.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { withoutHistory } from "./compact.ts";
-import { type SnapshotFile, startHashCheck } from "./database-file.ts";
+import type { SnapshotFile } from "./database-file.ts";
 import { OfflineError, RestoreRefusal } from "../convert/errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { identifyDatabase } from "./identify.ts";
@@ -30,6 +30,7 @@ import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from ".
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, currentRevision, damageAsError, kindOfFile, openStore, type Store } from "../convert/store.ts";
+import { SnapshotFacts } from "./snapshot-facts.ts";
 
 export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly snapshotPath: string;
@@ -51,6 +52,8 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly isDryRun?: boolean | undefined;
   /** Returns the fields that tell of a pending change of owner in the last log line. */
   readonly chownFields?: ((pending: PendingChown) => LogFields) | undefined;
+  /** Shared with the other runs on the same snapshot, such as a preview. @internal */
+  readonly facts?: SnapshotFacts | undefined;
 }
 
 /** Result of a restore; with `isDryRun`, the expected one. */
@@ -80,6 +83,7 @@ interface Restore {
   readonly fresh: FreshMember;
   readonly job: Job;
   readonly snapshot: SnapshotFile;
+  readonly facts: SnapshotFacts;
 }
 
 interface Database {
@@ -110,7 +114,7 @@ export interface Sharing {
 export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> => restoreMember(options, { count: 1 });
 
 export async function restoreMember(options: RestoreOptions, sharing: Sharing): Promise<Restored> {
-  const { dataDir, logger, isDryRun = false } = options;
+  const { dataDir, logger, isDryRun = false, facts = new SnapshotFacts() } = options;
   const { count, first, isForStoppedMember = false, besides = { dir: dataDir, bytes: 0 } } = sharing;
   const job = jobOf(options);
   const cluster = await resolveInitialCluster(options);
@@ -129,7 +133,7 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
   };
   if (!isDryRun) logger.info("restoring snapshot", fields);
   const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
-  const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck && !first, job });
+  const snapshot = facts.startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck && !first, job });
   try {
     const result = ({ latest, sizeBytes, dbSize, alarms }: Database): Restored => ({
       dataDir,
@@ -146,7 +150,7 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
     });
     const plan = (): number => {
       using store = openStore(options.snapshotPath, kind);
-      return count * plannedDbSize(keptRows(store, options), { to: "bbolt" }) + besides.bytes;
+      return count * plannedDbSize(keptRows(store, options, facts), { to: "bbolt" }) + besides.bytes;
     };
     if (!first) {
       const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
@@ -157,15 +161,9 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
         options.backend === "bbolt" ? plan : undefined,
       );
     }
-    if (isDryRun) {
-      await snapshot.verified();
-      using store = openStore(options.snapshotPath, kind);
-      const latest = revisionToBump(store, options);
-      const planned = { to: options.backend, changes: changesFor({ options, cluster }, store, latest) };
-      const dbSize = plannedDbSize(keptRows(store, options), planned);
-      return result({ latest, sizeBytes: snapshot.bytes, dbSize, alarms: alarmsOf(store) });
-    }
-    const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }, first));
+    const restore = { options, cluster, fresh, job, snapshot, facts };
+    if (isDryRun) return result(await readSnapshot(restore, planDatabase));
+    const database = await fresh.withCleanup(() => build(restore, first));
     const pendingChown = fresh.pendingChown();
     logger.info("restored snapshot", { ...fields, ...(pendingChown && options.chownFields?.(pendingChown)) });
     return { ...result(database), ...(pendingChown && { pendingChown }) };
@@ -189,8 +187,8 @@ function alarmsOf(store: Store): string[] {
 }
 
 /** A bump makes the history unreadable. etcd would remove it at its first start, which enlarges the file. */
-const keptRows = (store: Store, { compacts, bumpRevision }: RestoreOptions): Store =>
-  compacts || bumpRevision > 0n ? withoutHistory(store) : store;
+const keptRows = (store: Store, { compacts, bumpRevision, onProgress }: RestoreOptions, facts: SnapshotFacts): Store =>
+  compacts || bumpRevision > 0n ? withoutHistory(store, () => facts.currentRows(store, onProgress)) : store;
 
 /** Returns the revision of the snapshot. Throws if the bump takes it beyond what the server can count. */
 function revisionToBump(store: Store, { bumpRevision }: RestoreOptions): number {
@@ -221,7 +219,7 @@ async function build(restore: Restore, first: Restored | undefined): Promise<Dat
   const { options, fresh, job } = restore;
   await fresh.begin();
   await fresh.makeDirectory(fresh.snapDir);
-  const database = await (first ? copyDatabase(restore, first) : writeDatabase(restore));
+  const database = await (first ? copyDatabase(restore, first) : readSnapshot(restore, writeDatabase));
   logChanges(restore, database.latest);
   await fresh.prepareWal();
   await writeRaftState(restore);
@@ -242,26 +240,36 @@ async function copyDatabase({ options, fresh, job }: Restore, first: Restored): 
   return { latest: revision - Number(options.bumpRevision), sizeBytes, dbSize, alarms };
 }
 
-/** Writes the database while the snapshot is hashed; no file gets its final name before the hash is verified. */
-async function writeDatabase(restore: Restore): Promise<Database> {
-  const { options, fresh, job, snapshot } = restore;
+type Sizes = Pick<Database, "sizeBytes" | "dbSize">;
+
+const planDatabase = ({ options, snapshot }: Restore, rows: Store, changes: Changes): Sizes => ({
+  sizeBytes: snapshot.bytes,
+  dbSize: plannedDbSize(rows, { to: options.backend, changes }),
+});
+
+function writeDatabase({ options, fresh, job }: Restore, rows: Store, changes: Changes): Promise<Sizes> {
+  const to = options.backend;
+  warnSkippedBuckets(rows, to, options.logger);
+  return convert(rows, { to, path: fresh.databaseFile(to), changes, job, what: "restoring" });
+}
+
+/** Calls `use` while the snapshot is hashed; no file gets its final name before the hash is verified. */
+async function readSnapshot(
+  restore: Restore,
+  use: (restore: Restore, rows: Store, changes: Changes) => Sizes | Promise<Sizes>,
+): Promise<Database> {
+  const { options, job, snapshot, facts } = restore;
   // With one thread, verify the hash first, to avoid parsing a damaged file.
   if (!job.hasThreads) await snapshot.verified();
   try {
     using store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
     const latest = revisionToBump(store, options);
-    warnSkippedBuckets(store, options.backend, options.logger);
-    const { sizeBytes, dbSize } = await convert(keptRows(store, options), {
-      to: options.backend,
-      path: fresh.databaseFile(options.backend),
-      changes: changesFor(restore, store, latest),
-      job,
-      what: "restoring",
-    });
+    const rows = keptRows(store, options, facts);
+    const { sizeBytes, dbSize } = await use(restore, rows, changesFor(restore, store, latest));
     return { latest, sizeBytes, dbSize, alarms: alarmsOf(store) };
   } finally {
     // If the hash is wrong, report that instead of any error caused by it. An aborted restore is abandoned anyway.
-    if (!job.signal?.aborted) await snapshot.verified();
+    if (options.isDryRun || !job.signal?.aborted) await snapshot.verified();
   }
 }
 

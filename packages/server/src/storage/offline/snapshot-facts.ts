@@ -1,0 +1,57 @@
+/** What the steps of a restore have read from its snapshot, so that each fact is read once. */
+import fs from "node:fs";
+import type { Job, JobOptions } from "../convert/job.ts";
+import { currentRevision, type Store } from "../convert/store.ts";
+import { CurrentRows, countCurrentKeys } from "./current-rows.ts";
+import { type SnapshotFile, startHashCheck } from "./database-file.ts";
+
+/** Changes when the file is written or replaced, even if its size and its modification time are kept. */
+function versionOf(file: string): string {
+  const stat = fs.statSync(file, { bigint: true, throwIfNoEntry: false });
+  return [stat?.dev, stat?.ino, stat?.size, stat?.mtimeNs, stat?.ctimeNs].join();
+}
+
+interface Known {
+  readonly version: string;
+  isHashRight?: boolean;
+  rows?: CurrentRows;
+}
+
+export class SnapshotFacts {
+  #known: Known | undefined;
+
+  #about(file: string): Known | undefined {
+    return this.#known?.version === versionOf(file) ? this.#known : undefined;
+  }
+
+  /**
+   * Like {@link startHashCheck}, but does not read a file again that has passed. Call it before opening the file: the
+   * other methods share only what they read from the version that this one has seen.
+   */
+  startHashCheck(file: string, options: { readonly isRequired: boolean; readonly job: Job }): SnapshotFile {
+    const known = this.#about(file) ?? { version: versionOf(file) };
+    this.#known = known;
+    if (!options.isRequired) return startHashCheck(file, options);
+    // Without a thread, the hash is computed only if its result is requested.
+    const job = known.isHashRight ? { ...options.job, hasThreads: false } : options.job;
+    const check = startHashCheck(file, { ...options, job });
+    const verified = async (): Promise<void> => {
+      if (known.isHashRight && known.version === versionOf(file)) return;
+      await check.verified();
+      known.isHashRight = true;
+    };
+    return { ...check, verified };
+  }
+
+  currentRows(store: Store, onProgress?: JobOptions["onProgress"]): CurrentRows {
+    const known: Pick<Known, "rows"> = this.#about(store.path) ?? {};
+    known.rows ??= new CurrentRows(store, { revision: currentRevision(store), onProgress });
+    return known.rows;
+  }
+
+  /** Like {@link countCurrentKeys}, but uses the current rows if they are known. */
+  countKeys(store: Store, onProgress?: JobOptions["onProgress"]): number {
+    const rows = this.#about(store.path)?.rows;
+    return rows && !rows.hasLaterRows ? rows.countKeys(store, onProgress) : countCurrentKeys(store, onProgress);
+  }
+}
