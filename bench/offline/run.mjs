@@ -1,12 +1,14 @@
 // Compares the tools with the originals on the production-shaped data set: save, status, restore, defrag and migrate, in
 // alternating runs. Prints medians, ratios, peak resident memory and the sizes of the resulting databases.
 //
-//   node bench/offline/run.mjs --real DIR [--megabytes 1000] [--rounds 3] [--dir DIR] [--only REGEX] [--ours DIR]
+//   node bench/offline/run.mjs --real DIR [--megabytes 1000] [--keys 1000000] [--rounds 3] [--dir DIR] [--only REGEX]
+//                              [--ours DIR]
 //
 // --real is the folder of the original programs. --dir keeps the snapshot for later runs. The disk needs seven times the
 // snapshot's size. etcdutl 3.5 has no `migrate`, so ours is compared with its `defrag`, which also rewrites the
 // database. Uses the bundles in dist/, so build first; --ours names the programs of another build.
-// The saves read a member of the original etcd.
+// The saves read a member of the original etcd. `restore --replace` also runs on --keys small keys, and on a terminal,
+// for which it needs `script`. A further row adds the time until the original etcd has taken a write on its result.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -22,6 +24,7 @@ const { values: options } = parseArgs({
   options: {
     real: { type: "string" },
     megabytes: { type: "string", default: "1000" },
+    keys: { type: "string", default: "1000000" },
     rounds: { type: "string", default: "3" },
     ours: { type: "string", default: path.join(root, "bin") },
     dir: { type: "string" },
@@ -33,25 +36,30 @@ const ours = path.resolve(options.ours, "etcdutl");
 const real = path.join(options.real, "etcdutl");
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
 process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
-const { productionSnapshot } = await importBundled("test/e2e/harness/production-snapshot.ts");
+const { productionSnapshot, smallKeysSnapshot } = await importBundled("test/e2e/harness/production-snapshot.ts");
 const snapshot = await productionSnapshot(path.resolve(options.dir ?? folder), {
   bin: options.real,
   bytes: Number(options.megabytes) * 1e6,
 });
 
+const childOf = (pid) => Number.parseInt(fs.readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), 10);
+
 /** Returns the duration in seconds and the peak resident memory of one run. */
 async function measure(program, args) {
   // Writes of the run before must not count for this one.
   execFileSync("sync");
+  const isOnTerminal = program === "script";
   const started = process.hrtime.bigint();
-  const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"], cwd: folder });
+  const child = spawn(program, args, { stdio: [isOnTerminal ? "pipe" : "ignore", "ignore", "pipe"], cwd: folder });
+  child.stdin?.write("y\n");
   let peakBytes = 0;
   let cpuSeconds = 0;
   const sampling = setInterval(() => {
     try {
-      const kb = /VmHWM:\s+(\d+) kB/.exec(fs.readFileSync(`/proc/${child.pid}/status`, "utf8"))?.[1];
+      const pid = isOnTerminal ? childOf(child.pid) : child.pid;
+      const kb = /VmHWM:\s+(\d+) kB/.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
       peakBytes = Math.max(peakBytes, Number(kb ?? 0) * 1024);
-      cpuSeconds = cpuOf([child.pid]) / 1000;
+      cpuSeconds = cpuOf([pid]) / 1000;
     } catch {
       // The process has just ended, or this is not Linux.
     }
@@ -66,11 +74,12 @@ const DATA_DIR = "member.etcd";
 const database = path.join(folder, DATA_DIR, "member", "snap", "db");
 const HASH_BYTES = 32;
 const restore = (...flags) => ["snapshot", "restore", snapshot, "--data-dir", DATA_DIR, ...flags];
+const BUMP = ["--bump-revision=1000000000", "--mark-compacted"];
 const PEERS = { a: "http://127.0.0.1:1", b: "http://127.0.0.1:2", c: "http://127.0.0.1:3" };
 const cluster = `--initial-cluster=${Object.entries(PEERS).map((member) => member.join("="))}`;
 const restoreEach = Object.entries(PEERS).map(([name, url]) => [
   ...restore(cluster, `--data-dir=${DATA_DIR}/${name}`, `--name=${name}`, `--initial-advertise-peer-urls=${url}`),
-  ...["--bump-revision=1000000000", "--mark-compacted"],
+  ...BUMP,
 ]);
 const defrag = ["defrag", "--data-dir", DATA_DIR];
 const migrate = (backend) => ["migrate", "--data-dir", DATA_DIR, "--to", backend];
@@ -90,13 +99,14 @@ const { Member, freePort } = await importBundled("test/e2e/harness/processes.ts"
 const clientPort = await freePort();
 const save = (...words) => ["etcdctl", `--endpoints=127.0.0.1:${clientPort}`, "snapshot", "save", ...words];
 const restoreOf = (file) => ["snapshot", "restore", file, "--data-dir", DATA_DIR];
+const QUOTA = "--quota-backend-bytes=8000000000";
 let member;
 async function runningMember() {
   fs.mkdirSync(path.join(folder, DATA_DIR));
   if (member) return;
   const dataDir = path.join(folder, "running.etcd");
   execFileSync(real, restore("--data-dir", dataDir), { stdio: "ignore" });
-  member = await Member.start({ bin: options.real, dataDir, clientPort, flags: ["--quota-backend-bytes=8000000000"] });
+  member = await Member.start({ bin: options.real, dataDir, clientPort, flags: [QUOTA] });
 }
 async function packedSnapshot() {
   await runningMember();
@@ -105,8 +115,44 @@ async function packedSnapshot() {
     await measure(...commandOf(ours, save("--compress", "packed.gz")));
 }
 
-/** The words are those of etcdutl, unless they begin with another program. */
+/** Returns the rows of a restore in place. The old member has the snapshot's data, as after a recent backup. */
+function replaceRows(suffix, findSnapshot) {
+  const input = path.join(folder, "input.db");
+  const linkInput = async () => {
+    fs.rmSync(input, { force: true });
+    fs.symlinkSync(await findSnapshot(), input);
+  };
+  const oldMember = async () => {
+    await linkInput();
+    execFileSync(real, [...restoreOf(input), "--skip-hash-check"], { cwd: folder, stdio: "ignore" });
+  };
+  const replace = [...restoreOf(input), "--replace"];
+  const theirs = [linkInput, [...restoreOf(input), ...BUMP]];
+  return {
+    [`restore --replace${suffix}`]: [[oldMember, replace], theirs],
+    [`restore --replace on a terminal${suffix}`]: [[oldMember, ["script", ...replace]], theirs],
+  };
+}
+
+/** Starts the original etcd on the restored member, and returns the seconds until it has taken a write. */
+async function secondsToFirstWrite() {
+  const started = performance.now();
+  const restored = await Member.start({ bin: options.real, dataDir: path.join(folder, DATA_DIR), flags: [QUOTA] });
+  try {
+    const put = [`--endpoints=${restored.endpoint}`, "--command-timeout=60s", "put", "first", "write"];
+    execFileSync(path.join(options.real, "etcdctl"), put);
+    return (performance.now() - started) / 1000;
+  } finally {
+    await restored.kill();
+  }
+}
+
+/** The words are those of etcdutl, unless they begin with another program. `script` runs etcdutl on a terminal. */
 function commandOf(etcdutl, words) {
+  if (words[0] === "script") {
+    const quoted = [etcdutl, ...words.slice(1)].map((word) => `'${word.replaceAll("'", "'\\''")}'`);
+    return ["script", ["-qec", `stty cols 120; exec ${quoted.join(" ")}`, "/dev/null"]];
+  }
   const program = { gzip: "gzip", etcdctl: path.join(etcdutl, "..", "etcdctl") }[words[0]];
   return program ? [program, words.slice(1)] : [etcdutl, words];
 }
@@ -133,6 +179,10 @@ const rows = {
     [nothing, restore()],
     [nothing, restore()],
   ],
+  ...replaceRows("", () => snapshot),
+  ...replaceRows(", small keys", () =>
+    smallKeysSnapshot(path.resolve(options.dir ?? folder), { bin: options.real, keys: Number(options.keys) }),
+  ),
   "restore (lmdb)": [
     [nothing, restore("--backend", "lmdb")],
     [nothing, restore()],
@@ -168,7 +218,7 @@ function databaseBytes() {
   return JSON.parse(execFileSync(real, ["snapshot", "status", database, "-w", "json"])).totalSize;
 }
 
-async function runOnce(program, [prepare, ...commands]) {
+async function runOnce(program, [prepare, ...commands], startsEtcd) {
   fs.rmSync(path.join(folder, DATA_DIR), { recursive: true, force: true });
   await prepare();
   const total = { seconds: 0, cpuSeconds: 0, peakBytes: 0 };
@@ -178,9 +228,11 @@ async function runOnce(program, [prepare, ...commands]) {
     total.cpuSeconds += cpuSeconds;
     total.peakBytes = Math.max(total.peakBytes, peakBytes);
   }
-  return { ...total, fileBytes: databaseBytes() };
+  const fileBytes = databaseBytes();
+  return { ...total, fileBytes, servedSeconds: startsEtcd ? total.seconds + (await secondsToFirstWrite()) : 0 };
 }
 
+const timeCells = ([mine, theirs]) => [mine.toFixed(2), theirs.toFixed(2), `${(mine / theirs).toFixed(2)}x`];
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
 
 const { size } = fs.statSync(snapshot);
@@ -191,17 +243,16 @@ console.log(
 console.log("|---|--:|--:|--:|--:|--:|--:|");
 for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
   if (!new RegExp(options.only).test(name)) continue;
+  const startsEtcd = name.includes("--replace");
   const [mine, theirs] = [[], []];
   for (let round = 0; round < Number(options.rounds); round++) {
-    mine.push(await runOnce(ours, ourRun));
-    theirs.push(await runOnce(real, realRun));
+    mine.push(await runOnce(ours, ourRun, startsEtcd));
+    theirs.push(await runOnce(real, realRun, startsEtcd));
   }
   const both = (field, pick = median) => [mine, theirs].map((runs) => pick(runs.map((run) => run[field])));
   const megabytes = (bytes) => bytes.map((each) => (each / 1e6).toFixed(0)).join(", ");
-  const seconds = both("seconds");
   const cells = [
-    ...seconds.map((each) => each.toFixed(2)),
-    `${(seconds[0] / seconds[1]).toFixed(2)}x`,
+    ...timeCells(both("seconds")),
     both("cpuSeconds")
       .map((each) => each.toFixed(2))
       .join(", "),
@@ -209,5 +260,7 @@ for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
     megabytes(both("fileBytes")),
   ];
   console.log(`| ${[name, ...cells].join(" | ")} |`);
+  if (startsEtcd)
+    console.log(`| the same, until etcd takes a write | ${timeCells(both("servedSeconds")).join(" | ")} | | | |`);
 }
 await member?.kill();
