@@ -117,7 +117,14 @@ export const fields: Format = {
     for (const { endpoint, status } of list) {
       headerBlock(target, status.header);
       field(target, "Version", quote(status.version));
+      // Members since 3.6 report a storage version.
+      const isNew = status.storageVersion !== "";
+      if (isNew) field(target, "StorageVersion", quote(status.storageVersion));
       field(target, "DBSize", status.dbSize);
+      if (isNew) {
+        field(target, "DBSizeInUse", status.dbSizeInUse);
+        field(target, "DBSizeQuota", status.dbSizeQuota);
+      }
       field(target, "Leader", status.leader);
       field(target, "IsLearner", status.isLearner);
       field(target, "RaftIndex", status.raftIndex);
@@ -126,6 +133,10 @@ export const fields: Format = {
       field(target, "RaftAppliedIndex", status.raftAppliedIndex);
       field(target, "Errors", `[${status.errors.join(" ")}]`);
       field(target, "Endpoint", quote(endpoint));
+      if (isNew) {
+        field(target, "DowngradeTargetVersion", quote(status.downgradeInfo?.targetVersion ?? ""));
+        field(target, "DowngradeEnabled", status.downgradeInfo?.enabled ?? false);
+      }
       target.out("\n");
     }
   },
@@ -134,6 +145,8 @@ export const fields: Format = {
       headerBlock(target, hash.header);
       field(target, "Endpoint", quote(endpoint));
       field(target, "Hash", hash.hash);
+      // Members report it since 3.6.
+      if (hash.hashRevision > 0) field(target, "HashRevision", hash.hashRevision);
       target.out("\n");
     }
   },
