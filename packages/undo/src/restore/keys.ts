@@ -4,10 +4,12 @@ import type { ReadSource } from "@etcd-ts/kubernetes";
 import {
   comparedKeys,
   eachKey,
+  type KeySource,
   type KeySpan,
   leasedKeys,
   onlyKey,
   partsOf,
+  prefixSpan,
   readKey,
   type Source,
 } from "@etcd-ts/sources";
@@ -63,13 +65,19 @@ interface RevertOptions extends SourceOptions {
   readonly revision: number;
   /** Writes Kubernetes objects without their checks. */
   readonly skipsChecks?: boolean;
+  /** For a single key: warns if that name is only the prefix of other keys. */
+  readonly suggestsPrefix?: boolean;
 }
 
 /** @throws ExitError */
 export async function earlierKeys(connection: Connection, options: RevertOptions): Promise<HeldState> {
   const { span, openSource, revision, skipsChecks, report } = options;
-  const { keys, sourceRevision = revision } = openSource ? await readKeys(openSource, span, revision) : {};
-  if (keys?.count === 0) report("Warning: the source has no such keys.");
+  const mayBeFolder = options.suggestsPrefix === true && !(await readKey(connection.keys, span.key, 0));
+  const saved = openSource && (await readKeys(openSource, span, revision, mayBeFolder));
+  const { keys, sourceRevision = revision } = saved ?? {};
+  if (saved?.isFolder ?? (mayBeFolder && (await isFolder(connection.keys, span.key, revision))))
+    report(`Warning: ${keyText(span.key)} is not a key, but the prefix of other keys. To revert those, add --prefix.`);
+  else if (keys?.count === 0) report("Warning: the source has no such keys.");
   const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);
   const checked = skipsChecks
     ? wanted
@@ -77,12 +85,22 @@ export async function earlierKeys(connection: Connection, options: RevertOptions
   return { ...checked, [Symbol.dispose]: () => keys?.[Symbol.dispose]() };
 }
 
-async function readKeys(openSource: OpenSource, span: KeySpan, revision: number) {
-  await using source = await openSource();
+/** Returns whether keys start with a name that is no key itself; false if they cannot be read, as without permission. */
+async function isFolder(source: KeySource, name: Uint8Array, revision: number): Promise<boolean> {
+  const found = await source.read({ ...prefixSpan(name), revision, limit: 1, keysOnly: true }).catch(() => undefined);
+  return (found?.kvs[0]?.key.length ?? 0) > name.length;
+}
+
+async function readKeys(openSource: OpenSource, span: KeySpan, revision: number, mayBeFolder: boolean) {
+  await using source = await openSource(mayBeFolder ? prefixSpan(span.key) : undefined);
   const keys = new SavedKeys();
   try {
     await keys.copy(leasedKeys(source, span, revision));
-    return { keys, sourceRevision: revision || (await source.revisions()).last };
+    return {
+      keys,
+      sourceRevision: revision || (await source.revisions()).last,
+      isFolder: mayBeFolder && (await isFolder(source, span.key, revision)),
+    };
   } catch (error) {
     keys[Symbol.dispose]();
     throw error;

@@ -61,7 +61,11 @@ export async function runRevert(context: CommandContext, args: readonly string[]
   const kubernetes = await kubernetesOptions(context, flags.changed("deletion") ? [] : flags.list("exclude"));
   const selection = selectedSource(context);
   const mode = ["deletion", "undo", "namespace", "object"].find((name) => flags.changed(name));
-  if (!selection && !mode && !flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');
+  if (!selection && !mode && !flags.changed("rev")) {
+    const advice =
+      "--from with a snapshot or a backup, or --rev with a revision; `etcdctl history` and `etcdctl deletions` show revisions";
+    throw new ExitError(ERROR, 'required flag(s) "rev" not set', { advice });
+  }
   if (!selection && flags.string("ended-leases") === "grant") throw badArgs("--ended-leases=grant requires --from");
   const changes = changeOptions(context, { mayAsk: selection?.location !== "-" });
   const [namespace, revision] = [flags.string("namespace"), selection ? 0 : flags.number("rev")];
@@ -122,6 +126,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
       span,
       openSource,
       revision,
+      suggestsPrefix: io.err.isTerminal && !flags.bool("prefix"),
       skipsChecks: flags.bool("skip-checks"),
     });
   };
