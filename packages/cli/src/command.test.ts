@@ -125,7 +125,7 @@ test("resolve() finds commands after flags and by any unambiguous prefix", () =>
 
 test("commander runs the action with the flags of the command and of its parents", async () => {
   const seen: unknown[] = [];
-  const health = new Command<string>("health").run((context, args) => void seen.push(context, args));
+  const health = new Command<string>("health", "[word]").run((context, args) => void seen.push(context, args));
   const root = new Command<string>("ctl")
     .flags(flag.string("write-out", "", { short: "w" }))
     .subcommands(
@@ -168,4 +168,35 @@ test("a subcommand inherits the program's flags, and only the marked flags of it
   expect(leaf.inheritedFlags.map((each) => each.name())).toEqual(["global", "shared"]);
   expect(leaf.readFlags(["--global", "--shared", "--old", "word"])).toEqual(["word"]);
   expect(() => leaf.readFlags(["--own"])).toThrow("unknown flag: --own");
+});
+
+/** Returns the operands that the action of a command with this synopsis gets. */
+async function operandsOf(synopsis: string, word: string): Promise<readonly string[]> {
+  const seen: string[] = [];
+  const leaf = new Command<undefined>("do", synopsis)
+    .flags(flag.bool("dry-run", ""))
+    .run((_, args) => void seen.push(...args));
+  const root = new Command<undefined>("ctl").flags(flag.string("user", "", { short: "u" })).subcommands(leaf);
+  root.program = { contextOf: () => undefined, showHelp: () => {} };
+  await root.parseAsync(["do", word], { from: "user" });
+  return seen;
+}
+
+test.each([
+  ["dry-run", "--dry-run"],
+  ["\u2013dry-run", "--dry-run"],
+  ["\u2014dry\u2011run=true", "--dry-run"],
+  ["\u2212\u2212dry-run", "--dry-run"],
+  ["\u00a0--dry-run", "--dry-run"],
+  ["\u2013user=a:secret", "--user"],
+  ["\u2013u", "--user"],
+])("only a command without operands refuses %s in place of %s", async (word, meant) => {
+  const message = expect.stringMatching(`^unexpected argument "[^=]+": did you mean the flag ${meant}`);
+  for (const synopsis of ["[flags]", "[options] [flags]"])
+    await expect(operandsOf(synopsis, word)).rejects.toMatchObject({ exitCode: 128, message });
+  expect(await operandsOf("[key] [flags]", word)).toEqual([word]);
+});
+
+test.each(["true", "u", "dry", "", "-"])("a command without operands accepts the stray word %j", async (word) => {
+  expect(await operandsOf("[flags]", word)).toEqual([word]);
 });

@@ -11,6 +11,9 @@ import { toBytes } from "@etcd-ts/formats/go/bytes";
 import { quote, quoteRune } from "@etcd-ts/formats/go/quote";
 import { ParseError } from "@etcd-ts/formats/go/strconv";
 
+/** What word processors and web pages make of a hyphen. */
+const DASHES = /[\u2010-\u2015\u2212\ufe58\ufe63\uff0d]/g;
+
 /** An error in the flags, with pflag's message. */
 export class FlagError extends Error {
   override readonly name = "FlagError";
@@ -62,6 +65,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   exampleLines: readonly string[] = [];
   /** Kinds of the positional arguments, for completion; `file` completes file names. */
   argumentKinds: readonly string[] = [];
+  /** Names that other tools have for this command. They lead to a suggestion, and never run it. */
+  otherNames: readonly string[] = [];
   /** True if etcd's own tool lacks this command. Help lists it separately; an ambiguous prefix never selects it. */
   isExtra = false;
   positionInGroup = Number.MAX_SAFE_INTEGER;
@@ -96,6 +101,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   examples(...lines: readonly string[]): this {
     this.exampleLines = lines;
+    return this;
+  }
+
+  suggestedFor(...names: readonly string[]): this {
+    this.otherNames = names;
     return this;
   }
 
@@ -160,17 +170,40 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
       if (!program) throw new Error(`${this.fullName} belongs to no program`);
       const flags = new Flags(this);
       if (flags.bool("help")) return program.showHelp(this);
-      const missing = this.options.filter((each) => each.isRequired && !flags.changed(each.name()));
-      if (missing.length > 0) {
-        const names = missing.map((each) => `"${each.name()}"`).toSorted();
-        throw new FlagError(
-          `required flag(s) ${names.join(", ")} not set`,
-          this,
-          missing.map((each) => each.name()),
-        );
-      }
+      this.#refuseMisspeltFlag();
+      this.requireFlags(this.options.filter(({ isRequired }) => isRequired).map((each) => each.name()));
       return run(program.contextOf(this, flags) as WithFlags<Context, Known>, this.args);
     });
+  }
+
+  /** @throws FlagError unless all of these flags are set */
+  requireFlags(names: readonly string[]): void {
+    const flags = new Flags(this);
+    const missing = names.filter((name) => !flags.changed(name));
+    if (missing.length === 0) return;
+    const quoted = missing.map((name) => `"${name}"`).toSorted();
+    throw new FlagError(`required flag(s) ${quoted.join(", ")} not set`, this, missing);
+  }
+
+  /** Returns the flag that a word spells with other dashes than hyphens, or with none. */
+  flagSpeltBy(word: string): Flag | undefined {
+    const plain = word.replace(/=.*/s, "").replace(DASHES, "-").trim();
+    return (this.findFlag(plain.replace(/^-*/, "--")) ?? this.findFlag(plain))?.flag;
+  }
+
+  /** A command without operands ignores stray words, as in etcd's tools. That must not turn a dry run into a real one. */
+  #refuseMisspeltFlag(): void {
+    if (this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "") return;
+    for (const word of this.args) {
+      const meant = this.flagSpeltBy(word)?.long;
+      if (meant === undefined) continue;
+      // The value may be a password.
+      const typed = quote(word.replace(/=.*/s, ""));
+      throw badArgs(
+        `unexpected argument ${typed}: did you mean the flag ${meant}?`,
+        `${meant}, with two plain hyphens`,
+      );
+    }
   }
 
   /** The commands from the root to this one. */

@@ -19,14 +19,38 @@ export function mistakeText(error: FlagError | UnknownCommandError, program: Any
   const { command, message } = error;
   const [, typed] = /^unknown flag: --(.+)$/.exec(message) ?? [];
   const names = [...command.options, ...command.inheritedFlags].map((flag) => flag.name());
-  const near = typed === undefined ? [] : nearest(names, typed).map((name) => `--${name}`);
+  const flags = typed === undefined ? [] : nearest(names, typed).map((name) => `--${name}`);
+  const meant = command.commands.find((each) => each.name() === typed);
+  const near = meant && flags.length === 0 ? [meant.fullName] : flags;
   return `${terminalText(plainText(message))}\n${advice(near, command)}\n`;
 }
 
 /** Explains that a program or a group has no such command. */
 export function unknownCommandText(group: AnyCommand, typed: string): string {
-  const names = group.commands.map((command) => command.name());
-  return `${group.fullName} has no command "${terminalText(typed)}"\n${advice(nearest(names, typed), group)}\n`;
+  return `${group.fullName} has no command "${terminalText(typed)}"\n${advice(meantCommands(group, typed), group)}\n`;
+}
+
+/** Returns the commands at any depth below a group that a word may stand for, without the group's own name. */
+function meantCommands(group: AnyCommand, typed: string): readonly string[] {
+  const word = typed.toLowerCase();
+  const namesOf = (commands: readonly AnyCommand[]): string[] =>
+    commands.map(({ fullName }) => fullName.slice(group.fullName.length + 1));
+  const leavesNamed = (name: string): string[] =>
+    namesOf(group.leaves.filter((each) => each.name() === name || each.otherNames.includes(name)));
+  const names = namesOf(group.commands);
+  const longestBeginning = names
+    .filter((name) => word.startsWith(name))
+    .toSorted()
+    .slice(-1);
+  const guesses = [
+    [...longestBeginning, ...leavesNamed(word)],
+    nearest(names, word),
+    nearest(
+      group.leaves.map((each) => each.name()),
+      word,
+    ).flatMap(leavesNamed),
+  ];
+  return [...new Set(guesses.find(({ length }) => length > 0))];
 }
 
 /**

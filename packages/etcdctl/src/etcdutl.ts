@@ -31,7 +31,7 @@ export async function runEtcdutl(
 export const givenFlags = ({ flags }: CommandContext, passed: readonly Flag[]): string[] =>
   passed.flatMap((each) => (flags.changed(each.name()) ? `--${each.name()}=${flags.text(each.name())}` : []));
 
-/** Returns etcdutl's command for a restore. That tool requires --data-dir, so the default is passed too. */
+/** Returns etcdutl's command for a restore. That tool requires --data-dir with --all, so the default is passed too. */
 export function restoreWords(context: CommandContext, passed: readonly Flag[]): string[] {
   const { flags } = context;
   const dataDir = flags.string("data-dir") || `${flags.string("name")}.etcd`;

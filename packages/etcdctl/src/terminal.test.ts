@@ -127,6 +127,20 @@ test("a mistyped subcommand or flag gets a suggestion on a terminal", async () =
   expect((await etcdctl(["get"], person)).err).toMatch(/\nUsage: etcdctl get \[options\] <key> \[range_end\]\n$/);
 });
 
+test.each([
+  ["save", "snapshot save"],
+  ["set", "put"],
+  ["health", "endpoint health"],
+  ["promot", "member promote"],
+  ["status", "auth status or backup status or endpoint status or snapshot status"],
+  ["delete", "del or role delete or user delete"],
+  ["defragment", "defrag"],
+  ["--version", "etcdctl version"],
+])("etcdctl %s suggests %s on a terminal", async (word, meant) => {
+  const { exit, err } = await etcdctl([word], { isTerminal: true, env: { TERM: "dumb" } });
+  expect([exit, err.split("\n")[1]]).toEqual([1, `Did you mean ${meant}?`]);
+});
+
 test("colours are used only on terminals unless --color is set", async () => {
   const answers = { Range: () => ({ header: header(2), kvs: [kv("k", "v")], count: 1 }) };
   const colored = "\x1b[36mk\x1b[39m\nv\n";

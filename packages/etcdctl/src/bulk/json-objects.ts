@@ -29,7 +29,9 @@ export async function* jsonObjects(chunks: Chunks, listName: string): AsyncGener
   scanner.end();
 }
 
-const HEAD_BYTES = 4;
+const HEAD_BYTES = 20;
+/** A bbolt file has this number after the header of its first page. */
+const BBOLT_MAGIC = { offset: 16, hex: "edda0ced" };
 const COMPRESSED: readonly (readonly [start: string, name: string])[] = [
   ["1f8b", "gzip"],
   ["28b52ffd", "zstd"],
@@ -52,6 +54,8 @@ async function* asUtf8(chunks: Chunks): AsyncGenerator<Uint8Array> {
   }
   const [, format] = COMPRESSED.find(([start]) => head.toString("hex", 0, HEAD_BYTES).startsWith(start)) ?? [];
   if (format) throw new TextError(1, `compressed with ${format}; unpack it first`);
+  if (head.toString("hex", BBOLT_MAGIC.offset, HEAD_BYTES) === BBOLT_MAGIC.hex)
+    throw new TextError(1, "this is a snapshot, not JSON; `etcdctl revert --from` restores keys from it");
   if (!head.subarray(0, 2).some((byte) => byte === 0 || byte >= 0xfe)) return yield* all();
   for await (const { text } of decodeLines(all(), objectBytesMax())) yield Buffer.from(`${text}\n`);
 }

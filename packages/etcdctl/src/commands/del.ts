@@ -10,6 +10,7 @@ const RANGE_WARNING =
 export const del = () =>
   command("del", "[options] <key> [range_end]")
     .group("Keys", 5)
+    .suggestedFor("rm", "remove")
     .summary("Delete a key or a range of keys")
     .examples("etcdctl del foo", "etcdctl del --prefix /tmp/ --dry-run", "etcdctl del a c --range --prev-kv")
     .completes("key", "key")

@@ -7,6 +7,7 @@ import { parseLeaseId } from "../args/lease-id.ts";
 export const put = () =>
   command("put", "[options] <key> <value> (<value> can also be given from stdin)")
     .group("Keys", 3)
+    .suggestedFor("set")
     .summary("Put a key")
     .description(
       "A value that begins with '-' must follow '--', or it is read as a flag.\nWithout a value argument, the value is read from standard input.",

@@ -1,5 +1,5 @@
 /** Command line of `etcd gateway` and `etcd grpc-proxy`: argument parsing, help, errors and exit codes. */
-import { Command, FlagError, type Flag, type Flags, usageText } from "@etcd-ts/cli";
+import { Command, ExitError, FlagError, type Flag, type Flags, usageText } from "@etcd-ts/cli";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
@@ -62,6 +62,8 @@ export async function runStartCommand<Deps extends ProxyDeps, T>(
   } catch (error) {
     if (error instanceof FlagError) {
       printError(`Error: ${error.message}\n${usageText(error.command)}\n${error.message}`);
+    } else if (error instanceof ExitError) {
+      printError(`Error: ${error.message}\n`);
     } else if (error instanceof StartError) {
       (error.isOnStderr ? printError : print)(error.message);
     } else {

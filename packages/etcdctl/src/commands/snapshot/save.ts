@@ -75,6 +75,8 @@ export const snapshotSave = () =>
       part.publish();
       writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       io.out.write(`Snapshot saved at ${file}\n`);
+      if (io.err.isTerminal && /\.(?:t?gz|gzip|zip|zst|xz|bz2)$/i.test(file) && !context.flags.changed("compress"))
+        io.err.write("Note: despite its name, the file is not compressed. For gzip, add --compress.\n");
     });
 
 type Source = Connected<CtlClient> & { readonly patience: Patience };
