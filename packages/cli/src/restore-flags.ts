@@ -20,18 +20,13 @@ export const quotaFlag = () =>
     { isExtra: true },
   );
 
-/** @param isOfEtcdutl as in etcd 3.5, only that tool requires --data-dir, and has a default size of the memory map */
+/** @param isOfEtcdutl as in etcd 3.5, only that tool has a default size of the memory map */
 export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
   ...inGroup(
     "What to write",
-    flag.string(
-      "data-dir",
-      `data directory to create, or with --replace that of the member${isOfEtcdutl ? "" : " (default: NAME.etcd)"}`,
-      {
-        isPath: true,
-        isRequired: isOfEtcdutl,
-      },
-    ),
+    flag.string("data-dir", "data directory to create, or with --replace that of the member (default: NAME.etcd)", {
+      isPath: true,
+    }),
     flag.string("wal-dir", "separate WAL directory", { isPath: true }),
     backendFlag(),
     flag.bool("dry-run", "only print what would be done", { isExtra: true }),

@@ -8,7 +8,7 @@ export const chosenBackend = ({ flags, io }: CommandContext): BackendKind =>
   parseBackend(flags.string("backend") || io.env["ETCDUTL_BACKEND"] || "bbolt");
 
 /** @throws ExitError 128 */
-export function parseBackend(kind: string): BackendKind {
+export function parseBackend(kind: string, advice?: string): BackendKind {
   if (kind === "lmdb" || kind === "bbolt") return kind;
-  throw badArgs(`unknown backend "${kind}": use lmdb or bbolt`);
+  throw badArgs(`unknown backend "${kind}": use lmdb or bbolt`, advice);
 }

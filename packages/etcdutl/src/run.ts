@@ -23,10 +23,10 @@ import {
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import { SERVE_ARGUMENT } from "@etcd-ts/sources";
 import type { CommandContext, ToolIo } from "./context.ts";
-import { dataDirAdvice } from "./data-dir-advice.ts";
 import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
+import { dataDirAdvice, hasSourceSecond } from "./operand-advice.ts";
 import { loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
 import { rightsAdvice } from "./rights-advice.ts";
@@ -94,6 +94,7 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
     log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {
     io.err.write(`${label} ${shown(offlineErrorText(error))}\n`);
+    if (io.err.isTerminal && hasSourceSecond(command)) io.err.write(`Usage: ${shortUsage(command)}\n`);
   }
   return ERROR;
 }

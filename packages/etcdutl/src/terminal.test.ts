@@ -35,10 +35,11 @@ test.each([
   [["help", "nothing"], 0, 'etcdutl has no command "nothing"\nSee: etcdutl help\n'],
   [["defrag", "d"], 1, 'Error: required flag(s) "data-dir" not set\nRun this instead: etcdutl defrag --data-dir=d\n'],
   [
-    ["snapshot", "restore", "s.db", "--name=a"],
+    ["snapshot", "restore", "s.db", "new", "--name", "new"],
     1,
-    'Error: required flag(s) "data-dir" not set\nRun this instead: etcdutl snapshot restore s.db --name=a --data-dir=a.etcd\n',
+    'Error: required flag(s) "data-dir" not set\nRun this instead: etcdutl snapshot restore s.db --name new --data-dir=new\n',
   ],
+  [["status"], 1, 'Error: etcdutl has no command "status"\nDid you mean snapshot status?\n'],
   [["deletions", "."], 1, 'Error: etcdutl has no command "deletions"\nRun this instead: etcdctl deletions --from=.\n'],
   [["hashkv"], 128, "Error: hashkv requires exactly one argument\nUsage: etcdutl hashkv [options] <filename>\n"],
 ])("%j prints the mistake and one line of advice", async (words, exit, err) => {
@@ -49,4 +50,33 @@ test("the label of an error is red unless NO_COLOR is set", async () => {
   const red = "\x1b[31mError:\x1b[39m ";
   expect((await etcdutl(["hashkv"], {})).err.startsWith(red)).toBe(true);
   expect((await etcdutl(["hashkv"], { TERM: "dumb" })).err.startsWith("Error: ")).toBe(true);
+});
+
+test.each([
+  ["--to=3.6", "--target-version 3.6"],
+  ["--target-version=v3.6", "--target-version 3.6"],
+  ["--target-version=3.7.1", "--target-version 3.7"],
+  ["--target-version=bbolt", "--to bbolt"],
+  ["\u2013dry-run", "--dry-run, with two plain hyphens"],
+])("migrate %s is refused, and suggests %s", async (word, advice) => {
+  const { exit, err } = await etcdutl(["migrate", "--data-dir=none", word]);
+  expect([exit, err.split("\n")[1]]).toEqual([128, `  try: ${advice}`]);
+});
+
+test.each(["--replace", "--all"])("snapshot restore %s does not guess the data directory", async (flag) => {
+  const err = 'Error: required flag(s) "data-dir" not set\nSee: etcdutl help snapshot restore\n';
+  expect(await etcdutl(["snapshot", "restore", "s.db", flag])).toMatchObject({ exit: 1, err });
+});
+
+test("snapshot restore takes neither a second file nor a misspelt flag for the data directory", async () => {
+  for (const word of [import.meta.filename, "\u2013dry-run"])
+    expect((await etcdutl(["snapshot", "restore", "s.db", word])).err).toMatch(/exactly one argument\nUsage: /);
+});
+
+test.each(["ls", "get", "export", "history"])("%s prints its usage if the source follows the key", async (name) => {
+  for (const key of [import.meta.dirname, "/no/such/key"]) {
+    const { exit, err } = await etcdutl([name, key, import.meta.filename]);
+    expect([exit, err]).toEqual([1, expect.stringContaining(`\nUsage: etcdutl ${name} [options] <source>`)]);
+  }
+  expect((await etcdutl([name, "none.db", "/"])).err).not.toContain("Usage");
 });

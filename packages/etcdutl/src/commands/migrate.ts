@@ -57,13 +57,20 @@ const commonOptions = ({ flags, logger }: CommandContext) => ({
 const changeText = (result: { readonly isChanged: boolean; readonly from: string; readonly to: string }): string =>
   result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: the database is already ${result.to}`;
 
+/** Returns the flag and the value that a refused target stands for, if any. */
+function flagFor(target: string): string | undefined {
+  if (target === "lmdb" || target === "bbolt") return `--to ${target}`;
+  const [, version] = /^v?(3\.[5-9])(?:\.\w+)?$/i.exec(target) ?? [];
+  return version && `--target-version ${version}`;
+}
+
 async function migrateToVersion(context: CommandContext): Promise<void> {
   const { flags } = context;
   let target: ReturnType<typeof parseTargetVersion>;
   try {
     target = parseTargetVersion(flags.string("target-version"));
   } catch (error) {
-    if (error instanceof OfflineError) throw badArgs(error.message);
+    if (error instanceof OfflineError) throw badArgs(error.message, flagFor(flags.string("target-version")));
     throw error;
   }
   const options = {
@@ -121,7 +128,8 @@ const obstacleLines = ({ obstacles = [] }: Preparation) =>
   );
 
 async function migrateToEngine(context: CommandContext): Promise<void> {
-  const options = { ...commonOptions(context), to: parseBackend(context.flags.string("to")) };
+  const to = context.flags.string("to");
+  const options = { ...commonOptions(context), to: parseBackend(to, flagFor(to)) };
   const { clusterId, memberId, ...rest } = await runJob(context, (job) => migrateEngine({ ...job, ...options }));
   printDoneOrPlan(context, { ...rest, clusterId: hex(clusterId), memberId: hex(memberId) }, [
     ["would migrate", changeText(rest)],

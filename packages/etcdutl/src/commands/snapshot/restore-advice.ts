@@ -7,14 +7,25 @@ import { RestoreRefusal } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 
+/** Returns the directory that a plain restore writes. */
+export const dataDirOf = ({ flags }: CommandContext): string =>
+  flags.string("data-dir") || `${flags.string("name")}.etcd`;
+
 /** Returns the user's command with other flags. */
-export function restoreCommand({ command, flags }: CommandContext, changes: RestoreFlags): string {
+export function restoreCommand(context: CommandContext, changes: RestoreFlags): string {
+  const { command, flags } = context;
   const typed = command.options
     .filter((each) => flags.isTyped(each.name()) && flags.text(each.name()) !== each.defaultText)
     .map((each) => [each.name(), each.type === "bool" || flags.text(each.name())] as const);
   // That flag has no effect, and etcdctl adds it.
   const unused = { "initial-memory-map-size": undefined };
-  return restoreCommandLine(command.args[0] ?? "", { ...Object.fromEntries(typed), ...unused, ...changes });
+  const required = changes["replace"] || changes["all"] ? { "data-dir": dataDirOf(context) } : {};
+  return restoreCommandLine(command.args[0] ?? "", {
+    ...required,
+    ...Object.fromEntries(typed),
+    ...unused,
+    ...changes,
+  });
 }
 
 /** Adds advice to those of etcd's errors that do not say what to do. Returns other errors unchanged. */
@@ -53,7 +64,7 @@ function peerUrlAdvice(context: CommandContext): string | undefined {
 
 function directoryAdvice(context: CommandContext, cause: unknown): string {
   const { flags } = context;
-  const dataDir = path.resolve(flags.string("data-dir") || `${flags.string("name")}.etcd`);
+  const dataDir = path.resolve(dataDirOf(context));
   if (cause !== undefined) return `another --data-dir: this one cannot be read (${offlineErrorText(cause)})`;
   if (!fs.existsSync(path.join(dataDir, "member"))) {
     if (flags.bool("all")) return "a new --data-dir: this one is not empty";

@@ -4,22 +4,24 @@ import { refuseKeptFolder } from "@etcd-ts/server/tools";
 import { chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
 import { type CommandContext, command } from "../../context.ts";
+import { strayDataDir } from "../../operand-advice.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { skipsHashCheck, withDatabase } from "../../snapshot-input.ts";
-import { nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
+import { dataDirOf, nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { restoreAll } from "./restore-all.ts";
 import { restoreInPlace } from "./restore-replace.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
-  command("restore", "<filename> --data-dir {output dir} [options]")
+  command("restore", "<filename> [options]")
     .summary("Restore a snapshot in place, or into a new data directory")
     .flags(...restoreFlags({ isOfEtcdutl: true }))
     .description(
       "With --replace, restores a stopped member in place, and keeps its old data. For several members, it prints a command for each.\n" +
         "With --all, creates a new data directory for each member of the cluster.\n" +
+        "Both require --data-dir.\n" +
         "With neither, creates one data directory, as etcd's tool does. That directory must be missing or empty.\n" +
         "\n" +
         "The source is a snapshot, plain or packed, standard input (-), or a repository of `etcdctl backup run`.",
@@ -31,11 +33,13 @@ export const snapshotRestore = () =>
     )
     .completes("file")
     .run(async (context, args) => {
+      const { command, flags } = context;
+      if (flags.bool("replace") || flags.bool("all") || strayDataDir(command) !== undefined)
+        command.requireFlags(["data-dir"]);
       const snapshotName = onlyArgument(args, "snapshot restore requires exactly one argument");
-      const { flags } = context;
       if (flags.changed("snapshot-revision") && !flags.bool("replace"))
         throw badArgs("--snapshot-revision requires --replace");
-      refuseKeptFolder(flags.string("data-dir"));
+      refuseKeptFolder(dataDirOf(context));
       const restore = flags.bool("replace") ? restoreInPlace : flags.bool("all") ? restoreAll : restoreOne;
       await restore(context, snapshotName).catch((error: unknown) => {
         throw withAdvice(context, error);
@@ -56,7 +60,7 @@ async function restoreOne(context: CommandContext, snapshotName: string): Promis
   }
   const isDryRun = flags.bool("dry-run");
   const options = {
-    dataDir: flags.string("data-dir") || `${flags.string("name")}.etcd`,
+    dataDir: dataDirOf(context),
     walDir: flags.string("wal-dir"),
     name: flags.string("name"),
     initialCluster: flags.string("initial-cluster"),
