@@ -25,7 +25,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
+import { parseCommandLine } from "../scripts/bundled.mjs";
 import { ensure, root } from "../scripts/ensure.mjs";
 import { commandRows } from "./side-by-side/commands.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
@@ -34,7 +34,7 @@ import { markdown, median, number, plain, regressions, summarize, svg } from "./
 import { fixtures, rows } from "./side-by-side/rows.mjs";
 import { Cluster, generate, memoryOf } from "./side-by-side/servers.mjs";
 
-const { values } = parseArgs({
+const { values } = parseCommandLine(import.meta.url, {
   options: {
     peer: { type: "string" },
     archive: { type: "string" },

@@ -20,13 +20,19 @@ import { licensesOf } from "./build/licenses.mjs";
 import { bundlePage } from "./build/page.mjs";
 import { programNames } from "./build/program-names.mjs";
 import { lmdbOnDemand, moduleSideEffects } from "./build/quick-start.mjs";
+import { parseCommandLine } from "./bundled.mjs";
+
+const SWITCH = { type: "boolean", default: false };
+const { values: flags } = parseCommandLine(import.meta.url, {
+  options: { failpoints: SWITCH, standalone: SWITCH, tools: SWITCH, package: SWITCH, "at-root": SWITCH },
+});
 
 const root = path.dirname(import.meta.dirname);
-const variant = ["failpoints", "standalone"].find((name) => process.argv.includes(`--${name}`));
-const isTools = process.argv.includes("--tools");
+const variant = ["failpoints", "standalone"].find((name) => flags[name]);
+const isTools = flags.tools;
 const published = path.join(root, "packages", isTools ? "tools" : "etcd-ts");
-const isPackage = isTools || process.argv.includes("--package");
-const isAtRoot = !isPackage || process.argv.includes("--at-root");
+const isPackage = isTools || flags.package;
+const isAtRoot = !isPackage || flags["at-root"];
 const out = !isAtRoot ? path.join(published, "dist") : path.join(root, variant ? `dist-${variant}` : "dist");
 const fresh = `${out}.new-${process.pid}`;
 /** How long chunks of earlier builds are kept next to the current ones. */

@@ -4,11 +4,12 @@ import fs from "node:fs";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { rolldown } from "rolldown";
 import { root } from "./ensure.mjs";
 
 /** Bundles a module and the repository sources it imports into one file. */
 export async function bundle(input, file, options = {}) {
+  // Not at the top: in a new checkout, a script reads its flags before it installs the dependencies.
+  const { rolldown } = await import("rolldown");
   const build = await rolldown({
     input,
     cwd: root,
@@ -40,13 +41,13 @@ export async function importBundled(input) {
 
 /**
  * Parses the command line like `parseArgs`, with the additional option type "integer". With --help, prints the comment
- * at the top of the script and exits.
+ * at the top of the script and exits. For a wrong flag, prints one line and exits.
  */
 export function parseCommandLine(scriptUrl, config) {
   const options = { ...config.options, help: { type: "boolean", short: "h" } };
   const integers = Object.keys(options).filter((name) => options[name].type === "integer");
   for (const name of integers) options[name] = { type: "string" };
-  const { values, positionals } = parseArgs({ ...config, options });
+  const { values, positionals } = parseOrExit({ ...config, options });
   if (values.help) {
     const [head] = fs.readFileSync(new URL(scriptUrl), "utf8").split("\nimport ");
     console.log(head.replace("\n// @ts-check", "").replaceAll(/^\/\/ ?/gm, ""));
@@ -61,7 +62,17 @@ export function parseCommandLine(scriptUrl, config) {
   return { values, positionals };
 }
 
-/** Ends the process because of wrong arguments. */
+/** @type {typeof parseArgs} */
+const parseOrExit = (config) => {
+  try {
+    return parseArgs(config);
+  } catch (error) {
+    if (!error.code?.startsWith("ERR_PARSE_ARGS")) throw error;
+    return exitWithUsageError(`${error.message.split(/\.\s/)[0]}; see --help`);
+  }
+};
+
+/** Ends the process because of wrong arguments. @returns {never} */
 export function exitWithUsageError(problem) {
   process.stderr.write(`${problem}\n`);
   process.exit(2);

@@ -14,7 +14,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { parseArgs } from "node:util";
+import { parseCommandLine } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 import { freePorts } from "./free-ports.mjs";
 
@@ -28,18 +28,13 @@ function readArguments() {
   const words = process.argv.slice(2);
   const split = words.indexOf("--");
   const own = split === -1 ? words : words.slice(0, split);
-  let values;
-  try {
-    ({ values } = parseArgs({
-      args: own,
-      options: { members: { type: "string", default: "3" }, data: { type: "string" }, help: { type: "boolean" } },
-    }));
-  } catch (error) {
-    throw new UsageError(`${error.message}\nusage: npm run cluster -- [--members N] [--data DIR] [-- ETCD FLAGS]`);
-  }
+  const { values } = parseCommandLine(import.meta.url, {
+    args: own,
+    options: { members: { type: "string", default: "3" }, data: { type: "string" } },
+  });
   if (!/^[1-7]$/.test(values.members)) throw new UsageError(`--members must be 1 to 7, not ${values.members}`);
   const flags = split === -1 ? [] : words.slice(split + 1);
-  return { members: Number(values.members), data: values.data, isHelp: values.help === true, flags };
+  return { members: Number(values.members), data: values.data, flags };
 }
 
 /** Returns the members' names and ports: those of the last run in this folder, or new ones. */
@@ -187,11 +182,6 @@ class Cluster {
 
 async function main() {
   const options = readArguments();
-  if (options.isHelp) {
-    const [head] = fs.readFileSync(new URL(import.meta.url), "utf8").split("\nimport ");
-    process.stdout.write(`${head.replaceAll(/^\/\/ ?/gm, "")}\n`);
-    return;
-  }
   ensure();
   const isTemporary = options.data === undefined;
   const folder = isTemporary ? fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-cluster-")) : path.resolve(options.data);

@@ -6,12 +6,14 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { parseCommandLine } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 import { freePorts } from "./free-ports.mjs";
 
 /** Generous, for a busy machine. */
 const STEP_MS_MAX = 120_000;
 
+parseCommandLine(import.meta.url, {});
 try {
   ensure();
 } catch (error) {

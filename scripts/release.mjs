@@ -14,12 +14,12 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { parseArgs } from "node:util";
 import { requirePrograms } from "./archives/required-programs.mjs";
+import { parseCommandLine } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 function readOptions() {
-  const { values } = parseArgs({
+  const { values } = parseCommandLine(import.meta.url, {
     options: {
       "dry-run": { type: "boolean" },
       publish: { type: "boolean" },
@@ -121,6 +121,7 @@ async function release(values, folder) {
 }
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-release-"));
+process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
 try {
   const values = readOptions();
   if (values.version !== undefined) setVersion(values.version);
@@ -129,6 +130,4 @@ try {
 } catch (error) {
   process.stderr.write(`release: ${error.message}\n`);
   process.exitCode = 1;
-} finally {
-  fs.rmSync(folder, { recursive: true, force: true });
 }

@@ -17,7 +17,6 @@ test.each([
   [[], /choose one of .*--publish/],
   [["--rpm"], /choose one of/],
   [["--archives", "--dry-run", "--version=x"], /choose one of/],
-  [["--archive"], /^release: Unknown option '--archive'/],
   [["--dry-run", "--skip-tests"], /--skip-tests needs --archives/],
   [["--archives", "--platform=linux-x64"], /no archive for linux-x64/],
   [["--archives", "--rpm", "--platform=linux-arm64"], /lacks npm, .*rpmbuild .*qemu-aarch64 \(package qemu-user\)\n$/],

@@ -5,25 +5,27 @@
 //   npm test -- --long              only the long tests
 //   npm test -- --all --no-skips    a skip is a failure, unless check/skips.mjs has its cause
 //   npm test -- --slow-disk         each sync of our members takes 30 ms longer, which exposes races in tests
+//   npx vitest run FILE             only this file or folder
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { parseArgs } from "node:util";
 import { causeOfSkip } from "./check/skips.mjs";
+import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
-let options;
+const { values: options, positionals } = parseCommandLine(import.meta.url, {
+  allowPositionals: true,
+  options: {
+    all: { type: "boolean" },
+    long: { type: "boolean" },
+    "no-skips": { type: "boolean" },
+    "slow-disk": { type: "boolean" },
+  },
+});
+if (positionals.length > 0) exitWithUsageError(`To test single files, run: npx vitest run ${positionals.join(" ")}`);
+if (options.all && options.long) exitWithUsageError("--all and --long select different tests: run one after the other");
 try {
-  options = parseArgs({
-    options: {
-      all: { type: "boolean" },
-      long: { type: "boolean" },
-      "no-skips": { type: "boolean" },
-      "slow-disk": { type: "boolean" },
-    },
-  }).values;
-  if (options.all && options.long) throw new Error("--all and --long select different tests: run one after the other");
   ensure();
 } catch (error) {
   process.stdout.write(`${error.message}\n0 passed, 1 failed\n`);

@@ -23,6 +23,7 @@ export const SLOW_UNIT: readonly string[] = [
   "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,lmdb/intact,wal/wal}.test.ts",
   "packages/server/src/storage/offline/{faults.other-commands,inspect,offline}.test.ts",
   "packages/sources/src/browse.test.ts",
+  "scripts/usage.test.mjs",
 ];
 
 /** Only `--long` runs these, and those of {@link LONG_E2E}. docs/internals/testing.md lists both. */

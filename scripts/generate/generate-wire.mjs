@@ -13,6 +13,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import protobuf from "protobufjs";
+import { parseCommandLine } from "../bundled.mjs";
 import { root } from "../ensure.mjs";
 import { fileCode } from "./generate-wire/file.mjs";
 
@@ -83,7 +84,7 @@ export function generate() {
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const isCheck = process.argv.includes("--check");
+  const isCheck = parseCommandLine(import.meta.url, { options: { check: { type: "boolean" } } }).values.check;
   let stale = 0;
   for (const { file, text } of generate()) {
     const full = path.join(root, file);
