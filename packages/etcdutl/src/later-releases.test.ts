@@ -20,13 +20,14 @@ it.each(["bbolt", "lmdb"])(
     const migrate = async (version: string) =>
       expect((await run(["migrate", "--data-dir", dataDir, "--target-version", version])).code).toBe(0);
     await migrate("3.7");
-    expect(await status("simple")).toMatch(/^\w+, 11, \d+, [\d.]+ .?B, 3\.7\.0\n$/);
+    expect(await status("simple")).toMatch(/^\w+, 11, 10, [\d.]+ .?B, 3\.7\.0\n$/);
     expect(await status("fields")).toMatch(/\n"Version" : 3\.7\.0\n$/);
     expect(await status("table")).toMatch(/TOTAL SIZE \| VERSION \|\n.*\n.*\| +3\.7\.0 \|/);
     await migrate("3.6");
-    expect(JSON.parse(await status("json"))).toMatchObject({ revision: 11, version: "3.6.0" });
+    expect(JSON.parse(await status("json"))).toMatchObject({ revision: 11, totalKey: 10, version: "3.6.0" });
     await migrate("3.5");
     expect(JSON.parse(await status("json"))).not.toHaveProperty("version");
+    expect(JSON.parse(await status("json")).totalKey).toBeGreaterThan(10);
     expect(await status("simple")).toMatch(/B\n$/);
   },
 );

@@ -3,13 +3,16 @@ import path from "node:path";
 import { isPerson, onlyArgument } from "@etcd-ts/cli";
 import {
   DamagedFileError,
+  damageAsError,
   hasRightHashMeanwhile,
   identifyDatabase,
+  type JobOptions,
   OfflineError,
   openStore,
   snapshotStatus as readStatus,
   UnknownFormatError,
 } from "@etcd-ts/server/storage";
+import { countCurrentKeys } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
 import { printAnswer, requireFormat } from "../../print.ts";
 import { withProgress } from "../../progress.ts";
@@ -23,7 +26,8 @@ export const snapshotStatus = () =>
     .description(
       "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +
         "ends before its sha256 is refused. A member's database, which has none, gets a warning: `restore` takes it only\n" +
-        "with --skip-hash-check. The storage version is printed last, for files of etcd 3.6 and later.",
+        "with --skip-hash-check. For a file of etcd 3.6 or later, it counts the keys that exist, and prints the storage version\n" +
+        "last. For a file of 3.5, it counts all rows, including history and metadata.",
     )
     .completes("file")
     .run(async (context, args) => {
@@ -47,6 +51,18 @@ export const snapshotStatus = () =>
       });
     });
 
+/** Counts as the tool of the file's version does: rows up to 3.5, whose files have no version, and then keys. */
+function statusByVersion(file: string, options: JobOptions): ReturnType<typeof readStatus> {
+  const status = readStatus(file, options);
+  if (status.version === undefined) return status;
+  using store = openStore(file, identifyDatabase(file).kind);
+  try {
+    return { ...status, totalKey: countCurrentKeys(store, options.onProgress) };
+  } catch (error) {
+    throw damageAsError(file, error);
+  }
+}
+
 async function statusOf(context: CommandContext, source: string) {
   const { io } = context;
   try {
@@ -56,7 +72,7 @@ async function statusOf(context: CommandContext, source: string) {
       if (hasHash) openStore(file, kind)[Symbol.dispose]();
       // The hash of an unpacked file has been checked already.
       const isRight = hasHash && file === source ? hasRightHashMeanwhile(file) : Promise.resolve(true);
-      const status = await withProgress(io, (onProgress) => readStatus(file, { onProgress })).finally(async () => {
+      const status = await withProgress(io, (onProgress) => statusByVersion(file, { onProgress })).finally(async () => {
         if (!(await isRight)) throw new DamagedFileError(`${file} is damaged: its sha256 does not match its content`);
       });
       if (!hasHash) {
@@ -71,8 +87,8 @@ async function statusOf(context: CommandContext, source: string) {
           "Warning: the file has no sha256. It is a member's database; `snapshot restore` needs --skip-hash-check.\n",
         );
       }
-      // The total counts rows, so a snapshot without any key has one too.
-      if (isPerson(io)) await reportKeys(context, file);
+      // The total of 3.5 counts rows, so a snapshot without any key has one too.
+      if (isPerson(io) && status.version === undefined) await reportKeys(context, file);
       return status;
     });
   } catch (error) {
