@@ -15,7 +15,7 @@ import { warnOfLogRoom } from "./restore-size.ts";
 import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
-  command("restore", "<filename> [options]")
+  command("restore", "<filename> --data-dir {output dir} [options]")
     .summary("Restore a snapshot in place, or into a new data directory")
     .flags(...restoreFlags({ isOfEtcdutl: true }))
     .description(
