@@ -7,6 +7,7 @@ import { commandsIn, followAdvice, runInstalled } from "../harness/advice.ts";
 import { Authority } from "../harness/certificates.ts";
 import { allocateMembers } from "../harness/cluster.ts";
 import { freePort, Member, realBin, temporaryFolder, until } from "../harness/processes.ts";
+import { fillProduction, PRODUCTION_BYTES, PRODUCTION_PREFIX } from "../harness/production-data.ts";
 
 /** Machines whose settings never change. TLS is required on all ports but that of the harness's health check. */
 async function machines(count: number) {
@@ -202,7 +203,7 @@ async function loseQuorum(site: Site, acknowledged: Set<string>): Promise<void> 
   const lost = await finding(site, newest, "the quorum is lost");
   await site.kill();
   const values = { "/var/lib/etcd": survivors.map(({ dataDir }) => dataDir).join(" ") };
-  const output = await salvaged(site, await followAdvice([lost.command], { cwd, values }));
+  const output = await salvaged(site, await followAdvice(lost.text, { cwd, values }));
   await site.restore(output, all.slice(0, -1));
   await site.restore(await dryRun(site, "salvaged.db"), [last]);
   await site.launch(last);
@@ -236,6 +237,45 @@ it.skipIf(!realBin).each([3, 5])(
     await using site = await machines(count);
     const acknowledged = new Set<string>();
     for (const step of [giveItAPast, loseAllDisks, loseQuorum, restoreWrongSnapshot]) await step(site, acknowledged);
+  },
+  600_000,
+);
+
+it.skipIf(!realBin)(
+  "two lost disks on which etcd has restarted are salvaged, restored and defragmented",
+  async () => {
+    await using site = await machines(3);
+    const { all, cwd, ctl } = site;
+    const [survivor, ...lost] = all as [Machine, ...Machine[]];
+    await site.start();
+    const contentOf = async (machine: Machine) => {
+      await using client = await site.connect(machine);
+      return JSON.stringify([...(await client.getAll(PRODUCTION_PREFIX).strings())]);
+    };
+    {
+      await using client = await site.connect(survivor);
+      await fillProduction(client, { bytes: PRODUCTION_BYTES.small });
+    }
+    const content = await contentOf(survivor);
+    await site.kill(lost);
+    for (const machine of lost) {
+      fs.rmSync(machine.dataDir, { recursive: true });
+      await site.launch(machine);
+      await machine.member?.ended();
+      expect(machine.member?.log).toContain("has already been bootstrapped");
+    }
+    const { text } = await finding(site, survivor, "the quorum is lost");
+    await site.kill();
+    const values = { "/var/lib/etcd": all.map(({ dataDir }) => dataDir).join(" ") };
+    await site.restore(await salvaged(site, await followAdvice(text, { cwd, values })));
+    await site.start();
+    expect(await ctl(all, "defrag", "--cluster", "--when=free >= 0%")).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("3 of 3"),
+    });
+    for (const machine of all) expect((await contentOf(machine)) === content).toBe(true);
+    const hashes = (await ctl(all, "endpoint", "hashkv")).stdout.match(/\d+$/gm);
+    expect(hashes).toEqual(Array(3).fill(hashes?.[0]));
   },
   600_000,
 );

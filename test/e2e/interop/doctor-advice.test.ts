@@ -152,7 +152,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await slot.member?.stop();
     const cwd = cluster.folder.path;
     const inspected = await follow(lost, { "/var/lib/etcd": slot.dataDir });
-    await followAdvice(await followAdvice(inspected, { cwd }), { cwd, only: /--initial-cluster/ });
+    await followAdvice(await followAdvice(inspected, { cwd, only: / salvage / }), { cwd, only: /--initial-cluster/ });
     await cluster.restart(slot);
     await write(slot.endpoint);
   });

@@ -93,6 +93,13 @@ test("member list prints the simple, JSON and table formats", async () => {
   );
 });
 
+test("member add warns of a second voter, but only on a terminal", async () => {
+  const answers = { MemberAdd: () => ({ header: noRevision, member, members: [member, { ...member, id: 2n }] }) };
+  const add = async (isTerminal: boolean) =>
+    (await etcdctl(["member", "add", "two", "--peer-urls=http://b:1"], { answers, isTerminal })).err;
+  expect([await add(true), await add(false)]).toEqual([expect.stringContaining("no quorum until"), ""]);
+});
+
 test("member add prints the environment variables for the new member", async () => {
   const added = { id: 0x1fn, name: "", peerUrls: ["http://b:1"], clientUrls: [], isLearner: false };
   const answers = { MemberAdd: () => ({ header: noRevision, member: added, members: [member, added] }) };

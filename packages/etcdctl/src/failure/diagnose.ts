@@ -300,7 +300,8 @@ function tcpAdvice(error: unknown): string {
 
 function tlsAdvice(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
-  if (/CERT_HAS_EXPIRED|expired/i.test(code + message)) return "the certificate has expired";
+  if (/CERT_HAS_EXPIRED|expired/i.test(code + message))
+    return "renew the server's certificate or its CA, or correct this machine's clock";
   if (/CERT_REJECTED|EXTENSION/.test(code)) return "issue the server's certificate again, without this defect";
   if (/ALTNAME/i.test(code)) return "the certificate is for a different host name: use that name in --endpoints";
   if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";

@@ -76,10 +76,15 @@ test.each([
   expect(calls.filter(({ endpoint }) => endpoint === frozen)).toHaveLength(1);
 });
 
-test("doctor names a member that has founded another cluster, whichever endpoint comes first", async () => {
+test("doctor names a member that has founded another cluster, and replaces it only if that is empty", async () => {
+  let revision = 1;
   const headerOf = (endpoint = "") => {
     const i = urls.indexOf(endpoint);
-    return { ...header(7), clusterId: i === 2 ? 0xbn : 0xan, memberId: i === 2 ? 9n : BigInt(i + 1) };
+    return {
+      ...header(i === 2 ? revision : 7),
+      clusterId: i === 2 ? 0xbn : 0xan,
+      memberId: i === 2 ? 9n : BigInt(i + 1),
+    };
   };
   const given: Answers = {
     ...answers,
@@ -97,6 +102,12 @@ test("doctor names a member that has founded another cluster, whichever endpoint
       /^1 problem: cluster \(m3\)\n.*another cluster, b; the others are cluster a.*member replace 3 /s,
     );
   }
+  revision = 2;
+  const { out } = await doctor([], given);
+  expect(out.replaceAll(/\s+/g, " ")).toMatch(
+    /cluster a, revision 7.*cluster b, revision 2.*must choose.*save cluster-1.*save cluster-2/,
+  );
+  expect(out).not.toContain("member replace");
 });
 
 test("doctor counts a full database once, and does not advise to defragment a running learner", () => {

@@ -14,6 +14,7 @@ import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
+import { findSides } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
@@ -54,12 +55,12 @@ export async function examine(
   const unchecked = [...pages.urlsById]
     .filter(([id]) => !targets.some(({ member }) => member && hexId(member.id) === id))
     .map(([id, url]) => `metrics at ${url}: their server, ${id}, is not in the member list`);
+  // The first endpoint that answers stands for the cluster if none lists its members.
+  const expected = targets[0]?.clusterId ?? runs.find((run) => run.after.status)?.after.status?.header?.clusterId;
   const members = runs.map(({ target, before, after, cause, calls, readError }): MemberMeasurements => {
-    const { name, member, endpoint, clusterId } = target;
+    const { name, member, endpoint } = target;
     const identity = { name, id: member?.id, isLearner: member?.isLearner ?? false, endpoint };
     const peerUrls = member?.peerUrls ?? [];
-    // The first endpoint that answers stands for the cluster if none lists its members.
-    const expected = clusterId ?? runs.find((run) => run.after.status)?.after.status?.header?.clusterId;
     const own = after.status?.header?.clusterId ?? target.ownClusterId;
     const nothing = { status: undefined, metrics: undefined, calls: [], readError: undefined, clock: undefined };
     if (target.twin !== undefined) {
@@ -97,8 +98,10 @@ export async function examine(
     };
   });
   const comparison = await compareMembers(connected, members, { comparesHashes });
+  const statuses = runs.map(({ target, after }) => ({ target, status: after.status }));
   return {
     members,
+    sides: await findSides(context, connected, statuses, expected),
     formerIds: await findFormerMembers(members, connected),
     differences: comparison.differences,
     undecided: comparison.undecided ?? [],

@@ -27,6 +27,7 @@ export const steps = [
 
 /** A member does not tell its data directory. */
 export const DATA_DIR = "/var/lib/etcd";
+export const INSPECT = `etcdutl inspect ${DATA_DIR}`;
 /** Prints the command for each machine, and changes nothing. */
 export const restoreCommands = (snapshot: string): string =>
   `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --print-commands`;

@@ -97,12 +97,19 @@ export function findingsOf(context: CommandContext, examination: Examination): r
     metrics.length > 0 && /^etcdctl (?:doctor|defrag|space recover|member replace)\b/.test(next)
       ? `${next} ${shellCommand(metrics)}`
       : next;
+  // A flag must repeat its variable.
+  const variableFor = (next: string): string => {
+    const endpoints = context.io.env["ETCDCTL_ENDPOINTS"] && / --endpoints (\S+)/.exec(next)?.[1];
+    return endpoints ? `ETCDCTL_ENDPOINTS=${endpoints} ` : "";
+  };
   return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
     ...finding,
     next: withWords(finding.next, name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`]),
-    command: withWords(
-      withMetrics(finding.next),
-      words.filter((word) => !isReplaced(word, finding.next)),
-    ),
+    command:
+      variableFor(finding.next) +
+      withWords(
+        withMetrics(finding.next),
+        words.filter((word) => !isReplaced(word, finding.next)),
+      ),
   }));
 }

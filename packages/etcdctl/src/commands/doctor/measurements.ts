@@ -18,13 +18,28 @@ export interface Examination {
   readonly areHashesEqual?: boolean;
   /** Listed members that the leader's raft node does not have. */
   readonly formerIds?: readonly bigint[];
+  /** Set if the endpoints serve several clusters. The first is that of `members`. */
+  readonly sides?: readonly Side[];
   /** The version to which the operator wants to change, such as `3.6`. */
   readonly targetVersion?: string;
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
 }
 
-/** Two members whose data is proved to differ. */
+/** One of several clusters. What it does not tell this user is undefined. */
+export interface Side {
+  readonly clusterId: bigint;
+  /** The examined members and endpoints that serve it. */
+  readonly names: readonly string[];
+  /** The newest of those. */
+  readonly source: { readonly name: string; readonly endpoint: string; readonly canSave: boolean };
+  /** The names in its own member list. */
+  readonly members: readonly string[] | undefined;
+  readonly revision: number | undefined;
+  readonly keys: number | undefined;
+}
+
+/** Two members whose data is proved to differ. By revision, the second is ahead. */
 export interface Difference {
   /** Names need not be unique. */
   readonly ids: readonly [bigint, bigint];
@@ -42,7 +57,7 @@ export interface MemberMeasurements {
   /** Endpoint to which the requests were sent; undefined if the member has never started, and so has no client URL. */
   readonly endpoint: string | undefined;
   readonly peerUrls: readonly string[];
-  /** Read only for a change of version. It may contain secrets. */
+  /** Read only where a check needs it. It may contain secrets. */
   readonly commandLine?: readonly string[];
   /** Read only for a target version. Undefined if unknown. */
   readonly servesV2?: boolean | undefined;

@@ -99,6 +99,9 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
     intervalMs,
     findings: findings.map((finding) => ({ ...finding })),
     members: members.map(memberJson),
+    clusters: examination.sides?.length
+      ? examination.sides.map(({ clusterId, source: _, ...side }) => ({ clusterId: hexId(clusterId), ...side }))
+      : undefined,
     certificates: certificates.map(({ title, member, validToMs }) => {
       return { title, member, validTo: new Date(validToMs).toISOString() };
     }),

@@ -46,6 +46,12 @@ export async function addMember(
   const request = { peerUrls: checkedUrls(urls), isLearner };
   const response = await client.call(Cluster.methods.memberAdd, request, { timeoutMs });
   printer.print("memberAdd", response);
+  if (io.err.isTerminal && !isLearner && response.members.filter((member) => !member.isLearner).length === 2) {
+    io.err.write(
+      "Warning: the cluster now has two voters, so it has no quorum until the new member runs at this peer URL.\n" +
+        "If the URL is wrong, `etcdctl doctor` says how to go on. A member that is added with --learner has no such risk.\n",
+    );
+  }
   if (!printer.isForPeople) return;
   const cluster = response.members.flatMap((member) =>
     member.peerUrls.map((url) => `${member.id === response.member?.id ? name : member.name}=${url}`),

@@ -24,7 +24,7 @@ export function findMember(members: readonly Member[], given: string): Member | 
 
 export function noSuchMember(members: readonly Member[], given: string): ExitError {
   const known = members.map(({ id, name }) => `${hexId(id)} (${name || "not started"})`).join(", ");
-  const advice = "if an earlier replacement was interrupted, finish it with `etcdctl member add`";
+  const advice = "if it was removed, as by an interrupted replacement, add it with `etcdctl member add`";
   return new ExitError(
     HEX_ID.test(given) ? ERROR : BAD_ARGS,
     `there is no member ${given}; ${advice}. The members are ${known}`,

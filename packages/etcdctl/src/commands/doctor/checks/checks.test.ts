@@ -318,11 +318,11 @@ test("checkLeaderChanges() invents no start time", () => {
   expect(found(examined({ b: { metrics } }))).toEqual([expect.stringMatching(/2 changes of leader since its start$/)]);
 });
 
-test("checkQuorum() names a learner's machine if no voter answers", () => {
+test("checkQuorum() names only the voters if just a learner answers", () => {
   const outage = { step: "tcp", problem: "", advice: "" } as const;
   const d = { isLearner: true, status: { leader: 0n } };
   const [finding] = checkQuorum(examined({ a: { outage }, b: { outage }, c: { outage, endpoint: undefined }, d }));
-  expect(finding?.nextOn).toBe("d, with etcd stopped");
+  expect(finding?.nextOn).toMatch(/^a, b, c, if/);
 });
 
 test("members that all run without serving get one finding, and a lone one the way for a lost quorum", () => {
@@ -335,11 +335,49 @@ test("members that all run without serving get one finding, and a lone one the w
   expect([lone.includes("`etcdutl inspect "), lone.includes("restore")]).toEqual([true, false]);
 });
 
-test("members without a quorum get no restore command, and one beside a leader is told of a partial restore", () => {
+test("members without a quorum get no restore command, and one beside a leader gets no advice to stop the others", () => {
   const outage = { step: "time-out", silence: "not serving", problem: "silent", advice: "start the others" } as const;
   const findings = checks.flatMap((check) => check(examined({ a: { outage }, b: { outage }, c: { outage } })));
   expect(findings).toMatchObject([
     { next: "journalctl -u etcd -n 50", text: expect.stringContaining("etcdutl inspect") },
   ]);
-  expect(found(examined({ c: { outage } }))).toEqual([expect.stringContaining("still serve the old data")]);
+  expect(found(examined({ c: { outage } }))).toEqual([expect.stringMatching(/why it does not join them$/)]);
+});
+
+test("the first command for a lost quorum starts the members that are down", () => {
+  const outage = { step: "tcp", problem: "refused", advice: "" } as const;
+  expect(checkQuorum(examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }))).toMatchObject([
+    { next: "systemctl start etcd", nextOn: expect.stringMatching(/^b, c/), text: expect.stringContaining("inspect") },
+  ]);
+});
+
+test("a lone member that does not serve is told of expired peer certificates", () => {
+  const examination = examined({
+    a: { outage: { step: "time-out", silence: "not serving", problem: "", advice: "" } },
+  });
+  expect(found({ ...examination, members: examination.members.slice(0, 1) }).join()).toContain("peer certificates");
+});
+
+test("the only member gets a notice if its flag has another peer URL than the member list", () => {
+  const alone = (url: string) => {
+    const examination = examined({ a: { commandLine: ["etcd", "--initial-advertise-peer-urls", url] } });
+    return found({ ...examination, members: examination.members.slice(0, 1) });
+  };
+  expect(alone("http://a:2380")).toEqual([]);
+  expect(alone("http://new:2380")).toEqual([expect.stringMatching(/^notice.*runs with http:..new/)]);
+});
+
+test("a machine that runs on a copy of another member's directory is not blamed on the firewall", () => {
+  const page = ['etcd_server_id{server_id="1"} 1', 'etcd_network_active_peers{Local="1",Remote="2"} 1'];
+  const header = { clusterId: 1n, memberId: 2n, revision: 1, raftTerm: 2 };
+  expect(found(examined({ a: { metrics: [page, page] }, c: { status: { header } } }))).toEqual([
+    expect.stringContaining("a copy of that member's data directory"),
+  ]);
+});
+
+test("a member with more writes than a majority is saved, and not replaced", () => {
+  const differences = [1n, 2n].map((id) => ({ ids: [id, 3n] as const, by: "revision" as const, evidence: "" }));
+  expect(checks.flatMap((check) => check(examined({}, { differences })))).toMatchObject([
+    { member: "c", next: "etcdctl snapshot save 3.db --endpoints http://c:2379" },
+  ]);
 });

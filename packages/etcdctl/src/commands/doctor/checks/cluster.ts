@@ -1,12 +1,21 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
-import { DATA_DIR, type Finding, formatMs, restoreCommands } from "../finding.ts";
-import { answers, type Examination, increase, isLeader, isUnlisted, type Outage } from "../measurements.ts";
+import { type Finding, formatMs, INSPECT, restoreCommands } from "../finding.ts";
+import {
+  answers,
+  type Examination,
+  increase,
+  isLeader,
+  isUnlisted,
+  type MemberMeasurements,
+  type Outage,
+} from "../measurements.ts";
+import { flagsOf } from "../target-version/flags.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
+import { isContested, sideText } from "./sides.ts";
 
-const INSPECT = `etcdutl inspect ${DATA_DIR}`;
-const IF_LOST = "If they are lost for good, stop the remaining members, and follow the advice of this command";
+const IF_LOST = `If they or their disks are lost for good, stop all members, and run \`${INSPECT}\``;
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum({ members }: Examination): readonly Finding[] {
@@ -27,8 +36,9 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
         : isLost
           ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed: the quorum is lost. Start the members that are down, and nothing is lost. ${IF_LOST}`
           : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
+    const down = voters.flatMap((voter) => (answers(voter) ? [] : voter.name)).join(", ") || "the other members";
     const next = isLost
-      ? { next: INSPECT, nextOn: `${(answering[0] ?? leaderless[0])?.name}, with etcd stopped` }
+      ? { next: "systemctl start etcd", nextOn: `${down}, if the data is still there` }
       : { next: "journalctl -u etcd -n 50", nextOn: leaderless[0]?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
@@ -44,8 +54,9 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
 export const ACTIVE_PEERS = "etcd_network_active_peers";
 
 /** Finds members that do not answer, or have never started. */
-export const checkConnections = ({ members, formerIds = [] }: Examination): readonly Finding[] =>
-  members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
+export function checkConnections(examination: Examination): readonly Finding[] {
+  const { members, formerIds = [], sides = [] } = examination;
+  return members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
     if (formerIds.includes(id ?? 0n)) return [];
     const finding = { step: "connection", severity: "problem", member: name } as const;
     if (areApart(members)) return [];
@@ -86,13 +97,14 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
       ];
     }
     if (outage.step === "cluster") {
+      if (isContested(examination)) return [];
       const next =
         id === undefined ? "etcdctl endpoint status -w json" : `etcdctl member replace ${hexId(id)} --dry-run`;
       return [
         {
           ...finding,
           step: "cluster",
-          text: `${outage.problem}: ${outage.advice}`,
+          text: [`${outage.problem}: ${outage.advice}`, ...sides.map(sideText)].join(". "),
           source: "Status: cluster ID",
           next,
         },
@@ -106,15 +118,15 @@ export const checkConnections = ({ members, formerIds = [] }: Examination): read
       const next = `etcdctl member list  # does this machine reach ${terminalText(endpoint)}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
-    const otherwise = !members.some(answers)
-      ? `. If they are lost for good, stop this one, and run \`${INSPECT}\``
-      : members.some(isLeader)
-        ? ". The others have a quorum. If only this machine was restored, they still serve the old data: stop them, and run their commands"
-        : "";
-    const further = outage.silence === "not serving" ? otherwise : "";
-    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}${further}`;
+    let { advice } = outage;
+    if (outage.silence === "not serving" && members.some(isLeader))
+      advice = "the others have a quorum, and its log says why it does not join them";
+    else if (outage.silence === "not serving" && !members.some(answers))
+      advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
+    const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage, name, endpoint) }];
   });
+}
 
 /** Finds that the members are unknown. The metrics of a learner still show which of them it cannot reach. */
 export function checkListing({ members }: Examination): readonly Finding[] {
@@ -140,12 +152,24 @@ function nextOf({ step, isClientRefused }: Outage, name: string, endpoint: strin
   return { next: "systemctl status etcd", nextOn: name };
 }
 
-/** Finds a member that was restored without --initial-cluster. It keeps the default peer URL, whatever its flags say. */
+/** Returns why the stored peer URLs are not the member's own; undefined if nothing shows that. */
+function peerUrlProblem({ name, peerUrls, commandLine = [] }: MemberMeasurements): string | undefined {
+  if (name !== "default" && peerUrls.join() === DEFAULT_PEER_URL) return "as after a restore without --initial-cluster";
+  const flag = new Map(flagsOf(commandLine)).get("initial-advertise-peer-urls");
+  return flag === undefined || flag.split(",").some((url) => peerUrls.includes(url))
+    ? undefined
+    : `but it runs with ${flag}`;
+}
+
+/** Finds a member whose stored peer URL is outdated. It keeps that URL, whatever its flags say. */
 export const checkPeerUrls = ({ members }: Examination): readonly Finding[] =>
-  members.flatMap(({ name, id, peerUrls }): Finding[] => {
-    if (id === undefined || name === "default" || peerUrls.join() !== DEFAULT_PEER_URL) return [];
+  members.flatMap((member): Finding[] => {
+    const { name, id, peerUrls } = member;
+    // With peers, their connections show whether the URL works.
+    const problem = peerUrlProblem(members.length === 1 ? member : { ...member, commandLine: [] });
+    if (id === undefined || problem === undefined) return [];
     const text =
-      `its peer URL is ${DEFAULT_PEER_URL}, as after a restore without --initial-cluster, so no other machine can join. ` +
+      `its peer URL is ${peerUrls.join()}, ${problem}, so no other machine can join. ` +
       "Set the URL that its --initial-advertise-peer-urls has";
     const next = `etcdctl member update ${hexId(id)} --peer-urls PEER_URL`;
     return [{ step: "cluster", severity: "notice", member: name, text, source: "member list", next }];
@@ -181,7 +205,9 @@ export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination):
 }
 
 /** Finds members that have not applied what was committed at the first sample, and learners that can be promoted. */
-export function checkLag({ members, intervalMs }: Examination): readonly Finding[] {
+export function checkLag(examination: Examination): readonly Finding[] {
+  if (isContested(examination)) return [];
+  const { members, intervalMs } = examination;
   const committed = Math.max(...members.map(({ status }) => status?.first.raftIndex ?? 0));
   return members.flatMap(({ name, id, status, isLearner }): Finding[] => {
     // etcd 3.3 reports no applied index.

@@ -1,8 +1,9 @@
 // Checks that the members have the same data.
-import { hexId } from "@etcd-ts/cli";
+import { hexId, shellCommand } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
 import type { Finding } from "../finding.ts";
 import { type Difference, type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
+import { isContested } from "./sides.ts";
 
 const SOURCES = { revision: "Status: revision and raft applied index", hash: "HashKV" } as const;
 
@@ -15,9 +16,10 @@ const isPair = (ids: Difference["ids"], a: MemberMeasurements, b: MemberMeasurem
  * Names a member only if it differs from a quorum of voters that were seen to agree. A voter that has repaired itself does
  * not count: it may have copied the wrong member while the right one was down.
  */
-export function checkData({ members, differences, undecided = [] }: Examination): readonly Finding[] {
+export function checkData(examination: Examination): readonly Finding[] {
+  const { members, differences, undecided = [] } = examination;
   const [first] = differences;
-  if (!first) return [];
+  if (!first || isContested(examination)) return [];
   const finding = { step: "data", severity: "problem", source: SOURCES[first.by] } as const;
   const between = (a: MemberMeasurements, b: MemberMeasurements): Difference | undefined =>
     differences.find(({ ids }) => isPair(ids, a, b));
@@ -32,10 +34,17 @@ export function checkData({ members, differences, undecided = [] }: Examination)
     );
     const proof = between(member, agreeing[0] ?? member);
     if (!proof || id === undefined) return [];
+    const differs = `its data differs from that of ${namesOf(agreeing)}: ${proof.evidence}. `;
+    const replace = `etcdctl member replace ${hexId(id)} --dry-run`;
+    if (proof.by === "hash" || proof.ids[1] !== id) {
+      const text = `${differs}Save a snapshot of this member, which may have writes that the others lack. Then replace it`;
+      return [{ ...finding, member: name, text, next: replace }];
+    }
     const text =
-      `its data differs from that of ${namesOf(agreeing)}: ${proof.evidence}. Save a snapshot of this member, which may ` +
-      "have writes that the others lack. Then replace it";
-    return [{ ...finding, member: name, text, next: `etcdctl member replace ${hexId(id)} --dry-run` }];
+      `${differs}It has more writes than they have, so you must choose. Save a snapshot of it and of another member, and compare them. ` +
+      `If the others have lost data, as on empty disks, restore its snapshot. Otherwise replace it: \`${replace}\``;
+    const next = shellCommand(["etcdctl", "snapshot", "save", `${hexId(id)}.db`, "--endpoints", member.endpoint ?? ""]);
+    return [{ ...finding, member: name, text, next }];
   });
   if (outliers.length > 0) return outliers;
   const text =

@@ -26,16 +26,27 @@ function lacksLink({ id, metrics }: MemberMeasurements, remote: string): boolean
 
 export function checkPeerLinks({ members }: Examination): readonly Finding[] {
   const settled = members.filter(isSettled);
-  return settled.flatMap(({ id, name, peerUrls }): Finding[] => {
+  return settled.flatMap(({ id, name, peerUrls, status }): Finding[] => {
     if (id === undefined) return [];
     const peers = settled.filter((peer) => peer.id !== id && lacksLink(peer, hexId(id))).map((peer) => peer.name);
     if (peers.length === 0) return [];
+    const finding = {
+      step: "connection",
+      severity: "problem",
+      member: name,
+      source: `metrics page: ${ACTIVE_PEERS}`,
+    } as const;
+    const answering = status?.last.header?.memberId ?? id;
+    if (answering !== id) {
+      const text =
+        `${peers.join(" and ")} cannot reach it, and member ${hexId(answering)} answers at its client URL. Behind a load balancer, it may only be down. ` +
+        "Otherwise its machine runs on a copy of that member's data directory: stop etcd there, restart that member, and replace this one";
+      return [{ ...finding, text, next: `etcdctl member replace ${hexId(id)} --dry-run` }];
+    }
     const text =
       `${peers.join(" and ")} cannot reach it at its peer URL ${peerUrls.join(",")}, so the next failure may stop the cluster. ` +
       "Check the firewall and the peer certificates. If its address has changed, set the new one";
     const next = `etcdctl member update ${hexId(id)} --peer-urls PEER_URL`;
-    return [
-      { step: "connection", severity: "problem", member: name, text, source: `metrics page: ${ACTIVE_PEERS}`, next },
-    ];
+    return [{ ...finding, text, next }];
   });
 }

@@ -1,7 +1,7 @@
 // Finds the mistakes of a restore: a machine that was forgotten, and commands that come from different outputs.
 import { hexId } from "@etcd-ts/cli";
 import { computeClusterId } from "@etcd-ts/formats/cluster-id";
-import { DATA_DIR, type Finding, restoreCommands } from "../finding.ts";
+import { type Finding, INSPECT, restoreCommands } from "../finding.ts";
 import { type Examination, isLeader, type MemberMeasurements } from "../measurements.ts";
 
 const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
@@ -32,7 +32,7 @@ export function checkRestore({ members }: Examination): readonly Finding[] {
     const text = differ
       ? `${names} run, but belong to different clusters, and none has a quorum: ${outputs}`
       : `${names} run, but have no quorum. Their log says whether they reach their peers: check the firewall and the peer certificates. ` +
-        `Start any other members. If those are lost for good, stop these, and run \`etcdutl inspect ${DATA_DIR}\`. ` +
+        `Start any other members. If those are lost for good, stop these, and run \`${INSPECT}\`. ` +
         `If the log says "cluster ID mismatch" after a restore: ${outputs}`;
     const next = differ
       ? { next: restoreCommands("SNAPSHOT"), nextOn: "one machine" }
@@ -40,12 +40,23 @@ export function checkRestore({ members }: Examination): readonly Finding[] {
     return [{ step: "quorum", severity: "problem", text, source: "a request to each endpoint", ...next }];
   }
   if (!members.some(isLeader) || !hasFirstMembers(members)) return [];
+  const { header, raftIndex = 0 } = members.find(isLeader)?.status?.last ?? {};
+  // An entry adds at most one revision, so only a restore takes the revision above the index.
+  const isRestored = (header?.revision ?? 0) > raftIndex;
   return members.filter(isUnstarted).map(({ id = 0n, name, peerUrls }): Finding => {
+    const finding = { step: "connection", severity: "problem", member: name, source: "member list" } as const;
+    if (!isRestored) {
+      const text =
+        `the machine at ${peerUrls.join(",")} has never joined this cluster, which is at revision ${header?.revision ?? "unknown"}. ` +
+        "If that machine is new, start etcd there. If it has data, a restore may have forgotten it, or the others may have started on " +
+        "empty disks, and it has the only copy. Then stop all members, and give all their directories to this command";
+      return { ...finding, text, next: INSPECT, nextOn: "that machine, with etcd stopped" };
+    }
     const text =
       `the machine at ${peerUrls.join(",")} has never joined this cluster: start etcd there. After a restore, that machine may have been ` +
       "forgotten, or have run the command of another output. Then stop etcd there, and run its command from the output that restored the others. " +
       "If that output is lost, replace the member, and start it on an empty data directory";
     const next = `etcdctl member replace ${hexId(id)}${name === hexId(id) ? " --name NAME" : ""} --dry-run`;
-    return { step: "connection", severity: "problem", member: name, text, source: "member list", next };
+    return { ...finding, text, next };
   });
 }

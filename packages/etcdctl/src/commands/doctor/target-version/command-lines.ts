@@ -18,11 +18,11 @@ async function askForV2(
   return page?.status === 200 && page.text.startsWith('{"members":') ? true : undefined;
 }
 
-/** Adds the command lines of the members whose cure names their data directory. */
+/** Adds the command lines of the members whose cure names their data directory, and that of an only member. */
 export async function withCommandLinesForCures(examination: Examination, connection: Connection): Promise<Examination> {
   const members: MemberMeasurements[] = [];
   for (const member of examination.members) {
-    const isNeeded = isAheadOfPeers(member, examination.members);
+    const isNeeded = examination.members.length === 1 || isAheadOfPeers(member, examination.members);
     const vars = isNeeded ? await readDebugVars(member, connection).catch(() => undefined) : undefined;
     members.push(vars ? { ...member, commandLine: vars.commandLine } : member);
   }

@@ -1,0 +1,43 @@
+// Reports endpoints that serve several clusters. A count of machines does not tell which one has the right data.
+import { hexId, shellCommand } from "@etcd-ts/cli";
+import { DATA_DIR, type Finding } from "../finding.ts";
+import type { Examination, Side } from "../measurements.ts";
+
+/** The first write of a cluster has revision 2. */
+const mayHaveData = ({ revision }: Side): boolean => revision === undefined || revision > 1;
+
+/** Returns whether advice for the examined cluster could discard the data of another one. */
+export const isContested = ({ sides = [] }: Examination): boolean => sides.slice(1).some(mayHaveData);
+
+export const sideText = ({ clusterId, names, members, revision, keys }: Side): string =>
+  `${names.join(", ")}: cluster ${hexId(clusterId)}, revision ${revision ?? "unknown"}, ` +
+  `${keys ?? "an unknown number of"} ${keys === 1 ? "key" : "keys"}, members ${members?.join(", ") ?? "unknown"}`;
+
+/** The other clusters are empty unless {@link isContested}, and then have their findings elsewhere. */
+export function checkSides(examination: Examination): readonly Finding[] {
+  if (!isContested(examination)) return [];
+  const { sides = [] } = examination;
+  const rivals = sides.filter(mayHaveData);
+  const choice =
+    rivals.length > 1
+      ? "Each may have writes that another lacks, as when old machines come back after a restore, so you must choose one. Stop the clients, and save each first"
+      : "Only one has data. Save it first";
+  const overview =
+    `the endpoints serve different clusters. ${sides.map(sideText).join(". ")}. If one is there by mistake, correct --endpoints. ` +
+    `${choice}. Then stop etcd on the machines that you give up, move their folder member away, and run doctor on the rest. `;
+  return rivals.map(({ names, source }, i): Finding => {
+    const file = `cluster-${i + 1}.db`;
+    const next = source.canSave
+      ? { next: shellCommand(["etcdctl", "snapshot", "save", file, "--endpoints", source.endpoint]) }
+      : { next: `etcdutl salvage ${DATA_DIR} --output ${file}`, nextOn: `${source.name}, with etcd stopped` };
+    const text = `${i === 0 ? overview : ""}This saves the data of ${names.join(", ")}`;
+    return {
+      step: "cluster",
+      severity: "problem",
+      cause: "twin",
+      text,
+      source: "Status, member list and Range",
+      ...next,
+    };
+  });
+}
