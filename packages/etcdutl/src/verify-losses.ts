@@ -32,7 +32,10 @@ function lossText({ keys, doubtfulKeys, lostRevisions, lostEntries, doubts, isLo
 
 const isSuspect = ({ kind }: Finding): boolean => kind === "suspect";
 
-async function dryRun({ source, walDir }: Omit<Checked, "name">, job: JobOptions): Promise<Salvaged | undefined> {
+export async function dryRun(
+  { source, walDir }: Omit<Checked, "name">,
+  job: JobOptions,
+): Promise<Salvaged | undefined> {
   const { salvage } = await import("@etcd-ts/server/salvage");
   // The findings stand without it, for example if there is no room for its temporary files.
   const found = await salvage({ ...job, source, walDir: walDir || undefined }).catch(() => undefined);

@@ -1,20 +1,26 @@
 // Says how a cluster can continue from the directories that `inspect` has compared.
+import fs from "node:fs";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { isMemberFolder } from "@etcd-ts/server/tools";
+import { isKeptFolder, isMemberFolder } from "@etcd-ts/server/tools";
+import { unlockCommands } from "../chown-advice.ts";
+import { ADD_AGAIN, addCommand, askOthers, replaceCommand } from "../member-cure.ts";
 import { hex } from "../print.ts";
 import { restoreCommandLine } from "../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
 
-/** A new member that was stopped before its first entry has no problem, but no data either. */
 export const isUsable = (copy: Copy | undefined): copy is Copy =>
   copy?.problem === undefined && Boolean(copy?.committedIndex);
+
+const isOfCluster = ({ problem }: Copy): boolean => problem !== "other cluster" && problem !== "empty";
+
+export const isArchive = ({ dataDir }: Copy): boolean => fs.existsSync(dataDir) && !fs.statSync(dataDir).isDirectory();
 
 export const idText = (id: bigint | undefined): string => (id === undefined ? "unknown" : hex(id));
 
 export const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
-interface NextStep {
+export interface NextStep {
   readonly text: string;
   readonly commands: string[];
 }
@@ -45,9 +51,7 @@ const longestLogOf = (first: Copy, others: readonly Copy[]): Copy =>
 /** Returns how to continue from a directory that etcd cannot start a new cluster on. */
 function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
   const isDamaged = copy.problem === "damaged";
-  const intact = copies.find(
-    (each) => each.committedIndex > 0 && each.problem !== "damaged" && each.problem !== "other cluster",
-  );
+  const intact = copies.find((each) => each.committedIndex > 0 && each.problem !== "damaged" && isOfCluster(each));
   const lines = [
     `Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
   ];
@@ -63,55 +67,121 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
   return { text: lines.join("\n"), commands: salvageOf(copy) };
 }
 
-export function nextStep({ copies, clusterId, voters, ...inspected }: Inspected): NextStep {
+/** Returns the directory with the newest data; undefined if none has any. */
+export function bestSource(copies: readonly Copy[]): Copy | undefined {
   const [newest] = copies;
   const longest = isUsable(newest) ? longestLogOf(newest, copies.filter(isUsable)) : undefined;
-  // No member can be started on a folder that a restore has kept, whatever its name is now.
-  const isKept = (inspected.quorum ?? [longest ?? newest]).some((copy) => copy && isMemberFolder(copy.dataDir));
-  const quorum = isKept ? undefined : inspected.quorum;
   const [ahead] = copies
-    .filter(({ problem }) => problem !== undefined && problem !== "other cluster")
+    .filter((copy) => copy.problem !== undefined && isOfCluster(copy))
     .filter(
       (copy) =>
         (newest && longest ? Math.min(entriesAhead(copy, newest), entriesAhead(copy, longest)) : copy.committedIndex) >
         0,
     )
     .sort((a, b) => entriesAhead(b, a) || Number(a.problem === "damaged") - Number(b.problem === "damaged"));
+  return ahead ?? longest ?? copies.find(({ problem }) => problem === "damaged");
+}
+
+/** `directory 2`, or `directories 2, 3` */
+export function numbersOf(some: readonly Copy[], all: readonly Copy[]): string {
+  const numbers = all.flatMap(({ verified }, i) => (some.some((each) => each.verified === verified) ? i + 1 : []));
+  return `${numbers.length === 1 ? "directory" : "directories"} ${numbers.join(", ")}`;
+}
+
+export function nextStep(inspected: Inspected, { hasEndpoints = false } = {}): NextStep {
+  const { copies, quorum } = inspected;
+  const source = bestSource(copies);
+  // No member can be started on a folder that a restore has kept, whatever its name is now.
+  const isKept = (quorum ?? [source]).some((copy) => copy && isMemberFolder(copy.dataDir));
   // A quorum has every committed entry in one of its logs.
-  if (ahead && !quorum) return salvageStep(ahead, copies);
-  if (!longest) {
-    const unreadable = copies.find(({ problem }) => problem === "damaged");
-    if (unreadable) return salvageStep(unreadable, copies);
+  if (quorum && !isKept) return startStep(inspected, quorum);
+  const { text, commands } = recoveryStep(inspected, source, isKept);
+  const isEnded = source !== undefined && isKeptFolder(source.dataDir);
+  return { text: (isEnded ? "" : question(copies, source, hasEndpoints)) + text, commands };
+}
+
+/**
+ * Returns nothing if the directories are those of a majority. Its commands are no part of the step, because scripts run
+ * all of those.
+ */
+function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoints: boolean): string {
+  const members = source?.members ?? [];
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const machines = copies.filter(({ problem }) => problem !== "learner" && problem !== "removed");
+  const seen = new Set(machines.map(({ verified, dataDir }) => verified.memberId ?? dataDir)).size;
+  if (voters.length > 0 && seen > voters.length / 2) return "";
+  const member = copies.length === 1 ? members.find(({ id }) => id === source?.verified.memberId) : undefined;
+  const known = { member, members, hasEndpoints };
+  const { revision = 0, clusterId } = source?.verified ?? {};
+  const hasKeys = source !== undefined && !source.isKeyless;
+  const proof =
+    hasKeys && clusterId !== undefined
+      ? `, with the ClusterID ${clusterId} and a Revision of at least ${Math.max(revision, 2)}`
+      : "";
+  const cure = source?.verified.judgement?.isRemoved
+    ? `Only ${ADD_AGAIN}: ${addCommand(known)}`
+    : `Replace this member if it does not start: ${replaceCommand(known)}`;
+  return [
+    "Does the cluster still work? These files cannot tell.",
+    `Ask the other members, with your usual flags: ${askOthers(known, "endpoint", "status", "-w", "fields")}`,
+    `If they have a leader and your keys${proof}, restore nothing.`,
+    cure,
+    ...(hasKeys
+      ? ["If they serve other data, you must choose. First save a snapshot of theirs, and one of these files as below."]
+      : []),
+    "\nIf the cluster does not work:\n",
+  ].join("\n");
+}
+
+const votersText = ({ voters, clusterId }: Inspected): string =>
+  `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
+
+function startStep(inspected: Inspected, quorum: readonly Copy[]): NextStep {
+  const { copies } = inspected;
+  const lines = [`These are ${quorum.length} ${votersText(inspected)}, which is a quorum.`];
+  const unfit = copies.filter((copy) => !isOfCluster(copy) || copy.problem === "outdated");
+  if (unfit.length > 0)
+    lines.push(`Keep etcd stopped on ${numbersOf(unfit, copies)}. When the others run, replace each such member.`);
+  if (quorum.every(({ isKeyless }) => isKeyless))
+    lines.push(
+      "They have never had a key. If you expect keys, etcd has started on empty disks: look on the other machines first.",
+    );
+  if (quorum.some(isArchive)) lines.push("DATA_DIR is the directory from which the archive was made.");
+  lines.push("Start them with their usual flags; nothing is lost, unless one is an older copy:");
+  return { text: lines.join("\n"), commands: quorum.flatMap((copy) => [...unlockCommands(copy), startCommand(copy)]) };
+}
+
+function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: boolean): NextStep {
+  const { copies, clusterId } = inspected;
+  if (!source) {
     return {
-      text: "None of these directories has data. Restore the latest snapshot of the cluster. This prints the command for each machine:",
+      text: "None of these directories has data. If no other machine has any, restore the latest snapshot of the cluster. This prints the command for each machine:",
       commands: [restoreCommandLine("SNAPSHOT", { "data-dir": ["DATA_DIR"], replace: true, "print-commands": true })],
     };
   }
-  const ofCluster = `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
-  if (quorum) {
-    return {
-      text: `These are ${quorum.length} ${ofCluster}, which is a quorum.\nStart them with their usual flags; nothing is lost, unless one is an older copy:`,
-      commands: quorum.map(startCommand),
-    };
-  }
+  if (source.problem !== undefined) return salvageStep(source, copies);
   const situation = isKept
     ? `This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's folder may be newer, so name all of them.\n` +
       "If the members have not run since, put each folder back as `member`, and run inspect on the data directories."
-    : `The usable directories are not a quorum ${ofCluster}.\nIf enough other members can be started, start them instead: nothing is lost then.`;
+    : `The usable directories are not a quorum ${votersText(inspected)}.\nIf enough other members can be started with their data, start them instead: nothing is lost then.`;
   const choice =
-    longest === newest
+    source === copies[0]
       ? "directory 1, the newest"
-      : `directory ${copies.indexOf(longest) + 1}, whose log ends with further entries that may have been acknowledged`;
+      : `directory ${copies.indexOf(source) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
     text:
       `${situation}\nOtherwise, recover the cluster from ${choice}.\n` +
       "Write a snapshot of it. The report then prints the `snapshot restore` command for it:",
-    commands: salvageOf(longest),
+    commands: salvageOf(source),
   };
 }
 
 const startCommand = (copy: Copy): string =>
-  shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);
+  shellCommand([
+    "etcd",
+    ...(copy.name === "" ? [] : ["--name", copy.name]),
+    ...dirFlags(isArchive(copy) ? { dataDir: "DATA_DIR", walDir: "" } : copy),
+  ]);
 
 export const dirFlags = ({ dataDir, walDir }: Pick<Copy, "dataDir" | "walDir">): string[] =>
   walDir === "" ? ["--data-dir", dataDir] : ["--data-dir", dataDir, "--wal-dir", walDir];

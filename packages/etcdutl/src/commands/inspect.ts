@@ -1,14 +1,19 @@
 import path from "node:path";
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
-import { type Copy, type Inspected, verifyDataDir } from "@etcd-ts/server/storage";
-import { inspectWith, isMemberFolder } from "@etcd-ts/server/tools";
+import { type Copy, type Inspected, type JobOptions, NoDatabaseError, verifyDataDir } from "@etcd-ts/server/storage";
+import { inspectWith, isMemberFolder, verifyBareDir } from "@etcd-ts/server/tools";
+import { unlockCommands } from "../chown-advice.ts";
 import { command } from "../context.ts";
+import { currentKeysOf, revisionOf } from "../database.ts";
 import { LOST } from "../exit.ts";
 import { hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
-import { withoutSuspicion } from "../verify-losses.ts";
-import { dirFlags, entries, idText, isUsable, nextStep } from "./inspect-advice.ts";
+import { salvageCommand } from "../salvage-command.ts";
+import { dryRun, withoutSuspicion } from "../verify-losses.ts";
+import { dirFlags, entries, idText, isArchive, isUsable, nextStep } from "./inspect-advice.ts";
+import { choiceStep, type Side, sidesOf, sidesText } from "./inspect-clusters.ts";
+import { type Dirs, withDirectories } from "./inspect-input.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
 
@@ -25,50 +30,95 @@ export const inspect = () =>
         "`verify`, compares the directories, and prints the commands to run next. It changes nothing.\n" +
         "COMMITTED is the last log index that the member knows to be committed. APPLIED is the last index applied to its\n" +
         "database, and REVISION is the revision of that database. Exits with 20 if no directory is usable.\n" +
-        "It also compares the folders member.replaced-DATE that a restore has kept.",
+        "If several clusters have data, it describes each, and chooses none. It also reads tar and zip archives of data\n" +
+        "directories, and the folders member.replaced-DATE that a restore has kept.",
     )
     .examples("etcdutl inspect /mnt/a/etcd /mnt/b/etcd")
     .flags(
+      flag.strings("data-dir", "Data directories, in place of the arguments", { isPath: true }),
       flag.strings("wal-dir", "Separate WAL directories, one for each data directory and in the same order", {
         isPath: true,
       }),
     )
     .completes("file")
     .extra()
-    .run(async (context, dirs) => {
+    .run(async (context, args) => {
       const { flags, io } = context;
+      const dirs = [...flags.list("data-dir"), ...args];
       if (dirs.length === 0) throw badArgs("inspect requires at least one data directory");
       const walDirs = flags.list("wal-dir");
       if (walDirs.length > 0 && walDirs.length !== dirs.length) {
         throw badArgs(`--wal-dir needs one path for each data directory: got ${walDirs.length} for ${dirs.length}`);
       }
       requireFormat(context);
-      const inspected = await withProgress(io, (onProgress) =>
-        inspectWith(
-          dirs.map((dir, i) => ({ dataDir: dataDirOf(dir), walDir: walDirs[i] ?? "" })),
-          async (dir) =>
-            withoutSuspicion(
-              await verifyDataDir({ ...dir, onProgress }),
-              { ...dir, source: dir.dataDir },
-              { onProgress },
-            ),
-        ),
+      const named = dirs.map((dir, i) => ({ dataDir: dataDirOf(dir), walDir: walDirs[i] ?? "" }));
+      const { inspected, sides } = await withDirectories(context, named, (opened) =>
+        withProgress(io, (onProgress) => examine(named, opened, { onProgress })),
       );
       const format = flags.string("write-out");
-      const next = nextStep(inspected);
-      if (format === "json") printJson(context, { ...jsonOf(inspected), next });
+      const choice = choiceStep(sides);
+      const next = choice ?? nextStep(inspected, { hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]) });
+      if (format === "json")
+        printJson(context, {
+          ...jsonOf(inspected),
+          ...(sides.length > 0 && { clusters: sides.map(jsonOfSide) }),
+          next,
+        });
       else {
-        const rows = inspected.copies.map(rowOf);
+        // While the choice is open, no cluster is the other one.
+        const own = choice
+          ? sides.flatMap(({ label, cluster }) => cluster.copies.map((copy) => ({ ...copy, label })))
+          : [];
+        const copies = inspected.copies.map((copy) => own.find(({ verified }) => verified === copy.verified) ?? copy);
+        const rows = copies.map(rowOf);
         io.out.write(format === "table" ? renderTable({ header: HEADER, rows }) : alignColumns([HEADER, ...rows]));
-        io.out.write(`\n${inspected.copies.map(describe).join("")}\n${next.text}\n`);
+        io.out.write(`\n${copies.map(describe).join("")}\n${sidesText(sides, inspected)}${next.text}\n`);
         for (const each of next.commands) io.out.write(`  ${each}\n`);
       }
       if (!isUsable(inspected.copies[0])) throw exitSilently(LOST);
     });
 
-function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): readonly string[] {
+/** Reads the `opened` directories, and reports them as they were `named`. */
+async function examine(
+  named: readonly Dirs[],
+  opened: readonly Dirs[],
+  job: JobOptions,
+): Promise<{ readonly inspected: Inspected; readonly sides: readonly Side[] }> {
+  const found = await inspectWith(opened, async (dir) => {
+    const verified = await verifyDataDir({ ...dir, ...job }).catch(
+      (error: unknown) =>
+        (opened.length > 1 && error instanceof NoDatabaseError && verifyBareDir(dir)) || Promise.reject(error),
+    );
+    return withoutSuspicion(verified, { ...dir, source: dir.dataDir }, job);
+  });
+  const counterpart = (dir: Dirs, from: readonly Dirs[], to: readonly Dirs[]): string =>
+    to[from.findIndex(({ dataDir }) => dataDir === dir.dataDir)]?.dataDir ?? dir.dataDir;
+  const rename = (copy: Copy): Copy => ({ ...copy, dataDir: counterpart(copy, opened, named) });
+  const renamed = (each: Inspected): Inspected => ({
+    ...each,
+    copies: each.copies.map(rename),
+    quorum: each.quorum?.map(rename),
+    clusters: each.clusters?.map(renamed) ?? [],
+  });
+  const inspected = renamed(found);
+  const sides = await sidesOf(inspected, async (copy) => {
+    const { database, consistentIndex, lastIndex, verdict } = copy.verified;
+    if (verdict !== "lost" && consistentIndex === lastIndex)
+      return { revision: revisionOf(database), keys: currentKeysOf(database) };
+    const salvaged = await dryRun({ ...copy, source: counterpart(copy, named, opened) }, job);
+    return { revision: salvaged?.revision, keys: salvaged?.keys };
+  });
+  return { inspected, sides };
+}
+
+function rowOf(
+  { verified, committedIndex, problem, lacks, label }: Copy & { readonly label?: string },
+  i: number,
+): readonly string[] {
   const { memberId, term, consistentIndex, revision } = verified;
-  const state = problem ?? (committedIndex === 0 ? "empty" : lacks === 0 ? "newest" : `${entries(lacks)} behind`);
+  const state = label
+    ? `cluster ${label}`
+    : (problem ?? (committedIndex === 0 ? "empty" : lacks === 0 ? "newest" : `${entries(lacks)} behind`));
   return [String(i + 1), idText(memberId), ...[term, committedIndex, consistentIndex, revision].map(String), state];
 }
 
@@ -76,13 +126,28 @@ function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): r
 function describe(copy: Copy, i: number): string {
   const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
-    damaged: `it is damaged; for details, run: ${shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
+    damaged: `it is damaged; for details, run: ${isArchive(copy) ? salvageCommand({ source: dataDir }) : shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
     "other cluster": `it belongs to cluster ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
     learner: "its member is a learner, which does not count for a quorum",
+    empty: "it has never had data, as on a new disk, or where a disk is not mounted",
+    outdated: "a majority lacks committed entries, so this is an older copy; do not start it",
   };
-  return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${problem ? `: ${details[problem]}` : ""}\n`;
+  const [unlock] = unlockCommands(copy);
+  const detail = problem
+    ? details[problem]
+    : unlock && `its owner cannot open it; unless etcd runs as root, run: ${unlock}`;
+  return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${detail ? `: ${detail}` : ""}\n`;
 }
+
+const jsonOfSide = ({ label, cluster, names, revision, keys }: Side) => ({
+  label,
+  clusterId: cluster.clusterId === undefined ? null : hex(cluster.clusterId),
+  dataDirs: cluster.copies.map(({ dataDir }) => dataDir),
+  members: names,
+  revision: revision ?? null,
+  keys: keys ?? null,
+});
 
 const jsonOf = ({ copies, clusterId, voters, quorum }: Inspected) => ({
   clusterId: clusterId === undefined ? null : hex(clusterId),
@@ -103,5 +168,6 @@ const jsonOf = ({ copies, clusterId, voters, quorum }: Inspected) => ({
     revision: verified.revision,
     backend: verified.backend,
     verdict: verified.verdict,
+    state: verified.judgement?.state,
   })),
 });

@@ -21,4 +21,4 @@ export {
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";
 export { findV2Keys, type Preparation, prepareForVersion, v2KeysText } from "../storage/internal.ts";
-export { bytesOnDisk, dispensableFiles, NoSpaceError } from "../storage/internal.ts";
+export { bytesOnDisk, dispensableFiles, kindOfFile, NoSpaceError, verifyBareDir } from "../storage/internal.ts";

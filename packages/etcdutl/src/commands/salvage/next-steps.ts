@@ -4,7 +4,8 @@ import path from "node:path";
 import { shellCommand } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { isKeptFolder } from "@etcd-ts/server/tools";
-import { asOperand, hex } from "../../print.ts";
+import { ADD_AGAIN, replaceCommand } from "../../member-cure.ts";
+import { asOperand } from "../../print.ts";
 import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../../salvage-command.ts";
 import { clusterText, nameIn, votersText } from "../snapshot/restore-members.ts";
@@ -40,18 +41,12 @@ const isInPlace = ({ files }: Salvaged): boolean =>
 /** A restore has ended the cluster of a folder that it has set aside. */
 export const isKept = ({ files }: Salvaged): boolean => files !== undefined && isKeptFolder(files.memberDir);
 
-/** It has the member's ID, because after a replacement the name belongs to the new member. */
 function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step {
-  const urls = members.flatMap((other) => (other === member || other.isLearner ? [] : other.clientUrls));
-  const words = ["etcdctl", "member", "replace", member ? hex(member.id) : "NAME"];
-  // On the machine of a member, the variable usually names only that member.
-  const variable = urls.length > 0 && hasEndpoints ? `ETCDCTL_ENDPOINTS=${shellCommand([urls.join()])} ` : "";
-  if (urls.length > 0 && !hasEndpoints) words.push(`--endpoints=${urls.join()}`);
   return {
     text:
-      "If a majority of the members still works, replace this one. Nothing is lost then.\n" +
+      "If a majority of the members still works, and has your keys, replace this one. Nothing is lost then.\n" +
       `Add your usual flags for certificates and the user${member ? "" : ", and put in this member's NAME"}:`,
-    commands: [variable + shellCommand(words)],
+    commands: [replaceCommand({ member, members, hasEndpoints })],
   };
 }
 
@@ -59,7 +54,8 @@ function betterWays(found: Salvaged, run: Run): Step[] {
   const { hasOtherVoters, files, isRemoved } = found;
   if (!hasOtherVoters || !files) return [];
   if (isKept(found)) {
-    const text = "Members stop one after another, so compare the folders that the restore has kept on all machines:";
+    const text =
+      "Members stop one after another. Unless inspect has already chosen this folder, compare those of all machines:";
     return [{ text, commands: [shellCommand(["etcdutl", "inspect", asOperand(files.memberDir), "OTHER_DIR"])] }];
   }
   const own = isInPlace(found) ? [asOperand(files.dataDir as string)] : [];
@@ -67,10 +63,13 @@ function betterWays(found: Salvaged, run: Run): Step[] {
   const inspect = ["etcdutl", "inspect", ...own, "OTHER_DIR", ...logs.flatMap((dir) => ["--wal-dir", dir])];
   return [
     isRemoved
-      ? { text: "If that cluster still works, it has newer data than these files. Do not restore them.", commands: [] }
+      ? {
+          text: `If that cluster still works, it has newer data than these files. Do not restore them: ${ADD_AGAIN}.`,
+          commands: [],
+        }
       : replaceStep(found, run),
     {
-      text: "If not, compare the data directories of all members, because another one may be intact or newer:",
+      text: "If not, another directory may be intact or newer. Unless inspect has already chosen this one, compare them all:",
       commands: [shellCommand(inspect)],
     },
   ];
@@ -116,7 +115,7 @@ function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
   const prints = "This prints the command for each machine";
   if (alone === undefined)
     return [{ sentences: ["Stop all members, and restore the snapshot", prints], cluster, isForAll: true }];
-  const rest = "Keep the others stopped, and later add them again, each with an empty data directory";
+  const rest = "On the other machines, move the folder member away before etcd can start, and later add them again";
   // Scripts run the first restore command, so it must be the one that restores.
   return [
     {

@@ -101,7 +101,7 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   if (steps.betterWays.length > 0) {
     const ways = steps.betterWays.map((way) => stepsText([way])).join("");
     const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
-    const consequence = isKept(found) ? "whose data may be newer" : "so there is a better way than a restore";
+    const consequence = isKept(found) ? "whose data may be newer" : "so a restore may not be needed";
     parts.push(`${title}, ${consequence}.\n${ways}`);
   }
   if (damage.length > 0) parts.push(`Damage:\n${indented(listed(damage).map((line) => terminalText(line)))}`);

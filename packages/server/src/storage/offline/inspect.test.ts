@@ -62,7 +62,7 @@ it("inspectDataDirs() puts the copy with most committed entries first and change
   const folder = temporaryFolder();
   await cluster(folder, ["a", "b"]);
   // "a" has the longer log, but its tail is not known to be committed, so --force-new-cluster would drop it.
-  await append(path.join(folder, "a"), 2, { last: 40, commit: 7 });
+  await append(path.join(folder, "a"), 3, { last: 40, commit: 7 });
   await append(path.join(folder, "b"), 3, { last: 12, commit: 10 });
   const before = stateOf(folder);
   const dirs = ["a", "b"].map((name) => ({ dataDir: path.join(folder, name), walDir: "" }));

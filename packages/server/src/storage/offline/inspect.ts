@@ -6,16 +6,22 @@ import { quorumOf } from "../../lib/quorum.ts";
 import type { Member } from "../schema/index.ts";
 import { type JobOptions, jobOf } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
+import { currentRevision, kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { LogRemains, segmentsIn } from "../remains/log.ts";
 import { membersOfDataDir } from "../members/read.ts";
+import { requestOf } from "../schema/requests.ts";
+import { writesOf } from "../schema/writes.ts";
+import { splitByHistory, type Trace } from "./histories.ts";
+import { findV2Keys } from "./v2-keys.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
 /**
  * Reason why a cluster cannot continue from a copy: the directory has lost data, belongs to another cluster or to a
- * removed member, or its member is a learner.
+ * removed member, or its member is a learner. An `empty` one has never had data. An `outdated` one belongs to a majority
+ * that lacks committed entries, as after a rollback of their disks.
  */
-export type CopyProblem = "damaged" | "other cluster" | "removed" | "learner";
+export type CopyProblem = "damaged" | "other cluster" | "removed" | "learner" | "empty" | "outdated";
 
 export interface Copy extends MemberDirs {
   readonly verified: Verified;
@@ -26,29 +32,30 @@ export interface Copy extends MemberDirs {
   readonly committedIndex: number;
   /** Number of committed entries that the newest copy has and this one lacks. */
   readonly lacks: number;
+  /** @internal */
+  readonly members?: readonly Member[];
+  /** Whether no key was ever written. @internal */
+  readonly isKeyless?: boolean;
 }
 
 export interface Inspected {
   /** The newest first; those with a problem last. */
   readonly copies: readonly Copy[];
-  /** The cluster to which most directories belong. */
+  /** The cluster to which most directories belong. One that has never had a key comes last. */
   readonly clusterId: bigint | undefined;
   /** Voting members according to the newest copy. */
   readonly voters: readonly Member[];
-  /** The newest usable copy of each voter, if these form a majority; the cluster then needs no recovery. */
+  /**
+   * The newest usable copy of each voter, if these form a majority; the cluster then needs no recovery. Undefined too if
+   * another cluster has data, because only the operator can choose between them.
+   */
   readonly quorum: readonly Copy[] | undefined;
+  /** Set if there are several clusters: each one by itself. @internal */
+  readonly clusters?: readonly Inspected[];
 }
 
-interface Found extends MemberDirs {
-  readonly verified: Verified;
-  readonly members: readonly Member[];
-  readonly commit: number;
-}
-
-/** `verify` reads a log only up to its first damage. */
-async function commitPastDamage({ dataDir, walDir }: MemberDirs): Promise<number> {
-  using log = await LogRemains.read(segmentsIn(pathsToRead(dataDir, walDir).walDir), jobOf({}));
-  return log.commit;
+interface Found extends MemberDirs, Trace {
+  readonly removed: ReadonlySet<bigint>;
 }
 
 /** Throws if a directory contains no member, or if its member is running. */
@@ -65,23 +72,98 @@ export async function inspectWith(
   verify: (dir: MemberDirs) => Promise<Verified>,
 ): Promise<Inspected> {
   const found: Found[] = [];
-  for (const dir of dirs) {
-    const verified = await verify(dir);
-    const { members } = await membersOfDataDir(dir);
-    const commit = verified.verdict === "lost" ? await commitPastDamage(dir).catch(() => 0) : 0;
-    found.push({ ...dir, verified, members, commit });
+  try {
+    for (const dir of dirs) found.push(await read(dir, await verify(dir), { isCompared: dirs.length > 1 }));
+    return compareClusters(found);
+  } finally {
+    for (const { log } of found) log?.[Symbol.dispose]();
   }
-  return compareCopies(found);
 }
 
-function compareCopies(found: readonly Found[]): Inspected {
-  const clusterId = mostFrequent(found.map(({ verified }) => verified.clusterId));
-  const copies = found.map(({ commit, ...copy }) => {
-    const { verified, members } = copy;
-    const self = members.find(({ id }) => id === verified.memberId);
+async function read(dir: MemberDirs, verified: Verified, { isCompared }: { isCompared: boolean }): Promise<Found> {
+  const { members, removed } = await membersOfDataDir(dir);
+  const revision = revisionOf(verified);
+  const isWhole = verified.verdict !== "lost";
+  const mayBeKeyless = isWhole && revision !== undefined && revision <= 1 && (await findV2Keys(dir)).keys.length === 0;
+  // `verify` reads a log only up to its first damage.
+  const readLog = async () => LogRemains.read(segmentsIn(pathsToRead(dir.dataDir, dir.walDir).walDir), jobOf({}));
+  const log = isCompared || mayBeKeyless || !isWhole ? await readLog().catch(() => undefined) : undefined;
+  const provenIndex = Math.max(
+    log?.commit ?? 0,
+    verified.commit,
+    revision === undefined ? 0 : verified.consistentIndex,
+  );
+  const isKeyless = mayBeKeyless && log !== undefined && !mayWriteAfter(log, verified.consistentIndex);
+  return { ...dir, verified, members, removed, log, revision, provenIndex, isKeyless };
+}
+
+/** Unlike that of the last row, this revision does not drop when a deletion is compacted. */
+function revisionOf({ database, findings }: Verified): number | undefined {
+  if (findings.some(({ severity, path }) => severity === "lost" && path === database)) return undefined;
+  try {
+    using store = openStore(database, kindOfFile(database));
+    return Math.max(1, currentRevision(store));
+  } catch {
+    return undefined;
+  }
+}
+
+function mayWriteAfter(log: LogRemains, index: number): boolean {
+  if (!log.isUnbroken(index, Math.max(log.lastIndex, log.commit))) return true;
+  try {
+    for (let at = log.countUpTo(index); at < log.indexes.length; at++) {
+      const request = requestOf(log.entryAt(at));
+      if (request && writesOf(request).length > 0) return true;
+    }
+    return false;
+  } catch {
+    return true;
+  }
+}
+
+const hasData = (cluster: readonly Found[]): boolean => cluster.some(({ isKeyless }) => !isKeyless);
+
+function compareClusters(found: readonly Found[]): Inspected {
+  const used = found.filter(({ verified }) => verified.judgement?.state !== "empty");
+  // A start as `new` on an empty disk writes the entries of term 1 without any peer.
+  const telling = used.filter(({ isKeyless, verified }) => !(isKeyless && verified.lastTerm <= 1 && hasData(used)));
+  const { clusters: known, outdated } = splitByHistory(telling);
+  const unplaced = telling.filter((each) => !known.some((cluster) => cluster.includes(each)));
+  const place = (cluster: readonly Found[]): number => found.findIndex((each) => cluster.includes(each));
+  // What cannot be read may be all that is left of the data.
+  const clusters = [...known, ...(unplaced.length > 0 && !known.some(hasData) ? [unplaced] : [])].sort(
+    (a, b) => Number(hasData(b)) - Number(hasData(a)) || b.length - a.length || place(a) - place(b),
+  );
+  const compare = (copies: readonly Found[], cluster: readonly Found[] = []): Inspected =>
+    compareCopies(copies, (copy) => {
+      if (!telling.includes(copy)) return "empty";
+      if (clusters.some((other) => other !== cluster && other.includes(copy))) return "other cluster";
+      return outdated.has(copy) ? "outdated" : problemOf(copy, cluster);
+    });
+  const whole = compare(found, clusters[0]);
+  if (clusters.length < 2) return whole;
+  return {
+    ...whole,
+    quorum: clusters.slice(1).some(hasData) ? undefined : whole.quorum,
+    clusters: clusters.toSorted((a, b) => place(a) - place(b)).map((cluster) => compare(cluster, cluster)),
+  };
+}
+
+function problemOf({ verified, members }: Found, [newest]: readonly Found[]): CopyProblem | undefined {
+  const { judgement, memberId = 0n } = verified;
+  if (judgement?.state === "damaged" || judgement?.state === "removed") return judgement.state;
+  // A member that was down has not heard of its removal.
+  if (newest?.removed.has(memberId) && !newest.members.some(({ id }) => id === memberId)) return "removed";
+  return members.find(({ id }) => id === memberId)?.isLearner ? "learner" : undefined;
+}
+
+function compareCopies(found: readonly Found[], problemFor: (copy: Found) => CopyProblem | undefined): Inspected {
+  const copies = found.map((copy) => {
+    const { dataDir, walDir, verified, members, isKeyless, provenIndex } = copy;
+    const name = members.find(({ id }) => id === verified.memberId)?.name ?? "";
     // The database contains only committed changes, even if the log does not show yet that they were committed.
-    const committedIndex = Math.max(commit, verified.commit, verified.consistentIndex);
-    return { ...copy, name: self?.name ?? "", problem: problemOf(copy, self, clusterId), committedIndex };
+    const committedIndex = Math.max(provenIndex, verified.consistentIndex);
+    return { dataDir, walDir, verified, members, isKeyless, name, problem: problemFor(copy), committedIndex };
   });
   copies.sort(
     (a, b) =>
@@ -94,7 +176,7 @@ function compareCopies(found: readonly Found[]): Inspected {
   const voters = (newest?.members ?? []).filter(({ isLearner }) => !isLearner);
   const damaged = copies.find(({ problem }) => problem === "damaged");
   const highest = Math.max(newest?.committedIndex ?? 0, damaged?.committedIndex ?? 0);
-  const listed = copies.map(({ members: _, ...copy }): Copy => {
+  const listed = copies.map((copy): Copy => {
     const isComparable = copy.problem !== "other cluster";
     const lacks = isComparable ? Math.max(0, highest - copy.committedIndex) : 0;
     return { ...copy, lacks };
@@ -106,24 +188,8 @@ function compareCopies(found: readonly Found[]): Inspected {
       voters.some(({ id }) => id === memberId) && usable.findIndex((copy) => copy.verified.memberId === memberId) === i,
   );
   const hasQuorum = startable.length >= quorumOf(voters.length);
+  const [clusterId] = copies.flatMap(({ problem, verified }) =>
+    problem === "other cluster" ? [] : (verified.clusterId ?? []),
+  );
   return { copies: listed, clusterId, voters, quorum: hasQuorum ? startable : undefined };
-}
-
-function problemOf(
-  { verified: { verdict, clusterId }, members }: Omit<Found, "commit">,
-  self: Member | undefined,
-  expected: bigint | undefined,
-): CopyProblem | undefined {
-  if (clusterId !== undefined && clusterId !== expected) return "other cluster";
-  if (clusterId === undefined || verdict === "lost") return "damaged";
-  // A member that has not yet heard from its cluster knows no members.
-  if (!self) return members.length > 0 ? "removed" : undefined;
-  return self.isLearner ? "learner" : undefined;
-}
-
-/** Returns the first of the most frequent values. */
-function mostFrequent(values: readonly (bigint | undefined)[]): bigint | undefined {
-  const counts = new Map<bigint, number>();
-  for (const value of values) if (value !== undefined) counts.set(value, (counts.get(value) ?? 0) + 1);
-  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
 }

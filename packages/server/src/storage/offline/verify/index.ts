@@ -7,6 +7,7 @@ import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
 import { type DataDirPaths, pathsToRead, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
 import { refuseIfInUse } from "../../data-dir/lock.ts";
+import { LOST_AND_FOUND } from "../../file-system.ts";
 import { memberTableOfFile } from "../../members/read.ts";
 import { trueMembers } from "../../members/true-members.ts";
 import { storageVersionOfFile } from "../../members/without-v2-store.ts";
@@ -263,6 +264,21 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const judgement = judgeDirectory({ ...paths, database }, { ...reading, isDamaged: report.verdict === "lost" });
   reportState(judgement, paths, log?.memberId, report);
   return { ...verifiedOf(report, { database, backend: backend ?? "none", size }, content, log), judgement };
+}
+
+/** Returns the result for a directory on a new disk, which {@link verifyDataDir} refuses; undefined for any other one. */
+export function verifyBareDir({ dataDir, walDir }: MemberDirs): Verified | undefined {
+  const isBare = (dir: string): boolean =>
+    fs.statSync(dir, { throwIfNoEntry: false })?.isDirectory() === true &&
+    fs.readdirSync(dir).every((name) => name === LOST_AND_FOUND || isBare(path.join(dir, name)));
+  if (!isBare(dataDir) || hasLog(walDir)) return undefined;
+  const paths = pathsToRead(dataDir, walDir);
+  const database = paths.boltFile;
+  const reading = { memberId: undefined, lastIndex: 0, removed: new Set<bigint>(), isDamaged: false };
+  const judgement = judgeDirectory({ ...paths, database }, reading);
+  const report = new Report();
+  reportState(judgement, paths, undefined, report);
+  return { ...verifiedOf(report, { database, backend: "none", size: 0 }, undefined, undefined), judgement };
 }
 
 function verifiedOf(

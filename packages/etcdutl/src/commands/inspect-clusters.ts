@@ -1,0 +1,65 @@
+// Describes the several clusters that `inspect` has found, and leaves the choice to the operator.
+import { terminalText } from "@etcd-ts/cli";
+import type { Copy, Inspected } from "@etcd-ts/server/storage";
+import { salvageCommand } from "../salvage-command.ts";
+import { bestSource, idText, type NextStep, numbersOf } from "./inspect-advice.ts";
+
+export interface Content {
+  readonly revision: number | undefined;
+  readonly keys: number | undefined;
+}
+
+export interface Side extends Content {
+  /** A letter, because two clusters can have one ID. */
+  readonly label: string;
+  readonly cluster: Inspected;
+  readonly source: Copy;
+  readonly names: readonly string[];
+  readonly hasData: boolean;
+}
+
+/** Returns nothing if there is only one cluster. */
+export async function sidesOf(
+  { clusters = [] }: Inspected,
+  contentOf: (copy: Copy) => Promise<Content>,
+): Promise<Side[]> {
+  const sides: Side[] = [];
+  for (const [i, cluster] of clusters.entries()) {
+    const source = bestSource(cluster.copies) ?? (cluster.copies[0] as Copy);
+    const hasData = cluster.copies.some(({ isKeyless }) => !isKeyless);
+    const { revision, keys } = hasData ? await contentOf(source) : { revision: 1, keys: 0 };
+    const names = (source.members ?? []).map(({ id, name }) => name || idText(id)).sort();
+    sides.push({ label: (10 + i).toString(36).toUpperCase(), cluster, source, names, hasData, revision, keys });
+  }
+  return sides;
+}
+
+export function sidesText(sides: readonly Side[], { copies }: Inspected): string {
+  if (sides.length === 0) return "";
+  const lines = sides.map(({ label, cluster, names, revision, keys }) => {
+    const content = `revision ${revision ?? "unknown"}, ${keys ?? "an unknown number of"} ${keys === 1 ? "key" : "keys"}`;
+    const members = terminalText(names.join(", ")) || "unknown";
+    return `Cluster ${label} (${idText(cluster.clusterId)}), in ${numbersOf(cluster.copies, copies)}: ${content}; members ${members}\n`;
+  });
+  const sharesId = new Set(sides.map(({ cluster }) => cluster.clusterId)).size < sides.length;
+  const note = sharesId
+    ? "An ID is the same, but the data does not fit together, as after a start on empty disks.\n"
+    : "";
+  return `${lines.join("")}${note}\n`;
+}
+
+/** Returns undefined if at most one cluster has data. */
+export function choiceStep(sides: readonly Side[]): NextStep | undefined {
+  const rivals = sides.filter(({ hasData }) => hasData);
+  if (rivals.length < 2) return undefined;
+  const text = [
+    `${rivals.length} clusters have data, and each may have writes that another lacks. You must choose one.`,
+    "Neither the number of machines nor the revision tells which one your clients need.",
+    "Keep etcd stopped. Save each cluster with the commands below, and compare the files with etcdutl's diff --keys.",
+    "Then move the folder member away on the machines that you give up, and run inspect on the directories of your choice:",
+  ];
+  const commands = rivals.map(({ label, source: { dataDir, walDir } }) =>
+    salvageCommand({ source: dataDir, walDir, output: `cluster-${label}.db` }),
+  );
+  return { text: text.join("\n"), commands };
+}

@@ -1,0 +1,109 @@
+/**
+ * Sorts data directories by the history that they hold. IDs alone do not tell: they derive from the peer URLs and the
+ * token, so members that start on empty disks found a second cluster with the IDs of the first.
+ */
+import { EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
+import { quorumOf } from "../../lib/quorum.ts";
+import type { LogRemains } from "../remains/log.ts";
+import type { Member } from "../schema/index.ts";
+import type { Verified } from "./verify/index.ts";
+
+/** Entries that are compared at each end of what two logs have in common. */
+const COMPARED_ENTRIES = 64;
+
+export interface Trace {
+  readonly verified: Verified;
+  readonly members: readonly Member[];
+  /** Undefined if it cannot be read, or if there is nothing to compare it with. */
+  readonly log: LogRemains | undefined;
+  /** The highest committed index that undamaged data shows. */
+  readonly provenIndex: number;
+  /** The revision at the consistent index; undefined if the database is damaged. */
+  readonly revision: number | undefined;
+  /** Whether the files show that no key was ever written. */
+  readonly isKeyless: boolean;
+}
+
+export interface Histories<T> {
+  /** The directories of each cluster, the newest first. Those that tell nothing of a cluster are in none. */
+  readonly clusters: readonly (readonly T[])[];
+  /** Directories that have lost entries which their members had acknowledged. */
+  readonly outdated: ReadonlySet<T>;
+}
+
+const isDamaged = ({ verified }: Trace): boolean => verified.judgement?.state === "damaged";
+const lists = ({ members }: Trace, id: bigint | undefined): boolean => members.some((member) => member.id === id);
+
+/** Returns undefined unless both logs have the entry. Each member writes those of term 1 from its own flags. */
+function hasSameEntry({ log: a }: Trace, { log: b }: Trace, index: number): boolean | undefined {
+  if (!a?.isUnbroken(index - 1, index) || !b?.isUnbroken(index - 1, index)) return undefined;
+  if (a.termOf(index) !== b.termOf(index)) return false;
+  const dataOf = (log: LogRemains): Uint8Array => log.entryAt(log.countUpTo(index) - 1).data ?? EMPTY_BYTES;
+  return a.termOf(index) === 1 || equalBytes(dataOf(a), dataOf(b));
+}
+
+function haveOtherEntries(a: Trace, b: Trace): boolean {
+  if (!a.log || !b.log) return false;
+  const first = Math.max(a.log.indexes[0] ?? 1, b.log.indexes[0] ?? 1);
+  const last = Math.min(...[a.log, b.log].flatMap(({ commit, lastIndex }) => [commit, lastIndex]));
+  for (let i = 0; i < COMPARED_ENTRIES && first + i <= last; i++) {
+    if (hasSameEntry(a, b, first + i) === false || hasSameEntry(a, b, last - i) === false) return true;
+  }
+  return false;
+}
+
+/** In one history, a later entry never leads to a lower revision. */
+const hasMoreFromLess = (a: Trace, b: Trace): boolean =>
+  a.verified.consistentIndex <= b.verified.consistentIndex &&
+  (a.revision ?? 0) > (b.revision ?? Number.POSITIVE_INFINITY);
+
+function areApart(a: Trace, b: Trace): boolean {
+  const ids = [a.verified.clusterId, b.verified.clusterId];
+  const haveOtherIds = ids.includes(undefined)
+    ? a.members.length > 0 && b.members.length > 0 && !a.members.some(({ id }) => lists(b, id))
+    : ids[0] !== ids[1];
+  return haveOtherIds || hasMoreFromLess(a, b) || hasMoreFromLess(b, a) || haveOtherEntries(a, b);
+}
+
+/** Each committed entry is in the logs of a majority. Returns the majority that lacks one, if there is one. */
+function majorityBehind<T extends Trace>(newest: T, cluster: readonly T[]): T[] {
+  const behind = cluster.filter(
+    (each) =>
+      !isDamaged(each) &&
+      each.verified.lastIndex < newest.provenIndex &&
+      cluster.find(({ verified }) => verified.memberId === each.verified.memberId) === each,
+  );
+  // The voters are those of their own time, because the cluster may have grown or shrunk since.
+  return behind.filter(({ members, verified }) => {
+    const voters = members.filter(({ isLearner }) => !isLearner);
+    const peers = behind.filter((each) => voters.some(({ id }) => id === each.verified.memberId));
+    const hasSameVoters = (peer: T): boolean =>
+      peer.members.filter(({ isLearner }) => !isLearner).length === voters.length &&
+      voters.every(({ id }) => lists(peer, id));
+    return (
+      peers.some((peer) => peer.verified === verified) && peers.filter(hasSameVoters).length >= quorumOf(voters.length)
+    );
+  });
+}
+
+export function splitByHistory<T extends Trace>(traces: readonly T[]): Histories<T> {
+  const groups: T[][] = [];
+  for (const trace of traces.toSorted((a, b) => b.provenIndex - a.provenIndex)) {
+    if (trace.verified.clusterId === undefined && trace.members.length === 0) continue;
+    const fitting = groups.filter((group) => !group.some((other) => areApart(trace, other)));
+    const group = fitting.find(([newest]) => newest && lists(newest, trace.verified.memberId)) ?? fitting[0];
+    if (group) group.push(trace);
+    else groups.push([trace]);
+  }
+  const outdated = new Set<T>();
+  const clusters = groups.flatMap((group) => {
+    const newest = group[0] as T;
+    const behind = majorityBehind(newest, group);
+    // Without a proof that their logs are a part of the newest one, they may have writes of their own.
+    const isPart = behind.every((each) => hasSameEntry(each, newest, each.verified.lastIndex));
+    if (!isPart) return [group.filter((each) => !behind.includes(each)), behind];
+    for (const each of behind) outdated.add(each);
+    return [group];
+  });
+  return { clusters, outdated };
+}
