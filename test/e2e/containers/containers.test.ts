@@ -65,16 +65,16 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
     });
 
     it("three members of etcd are saved, restored and defragmented by the steps for Compose, within 128 MiB", async () => {
-      const [define, save, plan, restore, defragment] = blocksOf("containers.md", "In Compose");
+      const [define, save, plan, restore, defragment, replace] = blocksOf("containers.md", "In Compose");
       const limited = 'docker() { if [ $1 = run ]; then shift; podman run --memory 128m "$@"; else podman "$@"; fi; }';
       const follow = (...blocks: unknown[]) => sh([limited, define, ...blocks].join("\n"));
       const urls = [1, 2, 3].map((i) => `http://127.0.0.${i}`);
-      for (const [i, url] of urls.entries()) {
-        await sh(`install -d -o 1001 -g 1001 -m 700 /volumes/${i}
+      const create = (i: number, state: string, url = urls[i]) =>
+        sh(`install -d -o 1001 -g 1001 -m 700 /volumes/${i}
           docker run --detach --name etcd${i + 1} --network host --user 1001:1001 --volume /volumes/${i}:/bitnami/etcd etcd:real \
             etcd --name etcd${i + 1} --data-dir /bitnami/etcd/data --initial-cluster ${urls.map((each, j) => `etcd${j + 1}=${each}:2380`)} \
-            --{listen,advertise}-client-urls=${url}:2379 --{listen,initial-advertise}-peer-urls=${url}:2380`);
-      }
+            --{listen,advertise}-client-urls=${url}:2379 --{listen,initial-advertise}-peer-urls=${url}:2380 --initial-cluster-state ${state}`);
+      for (const i of urls.keys()) await create(i, "new");
       await eventually("etcdctl endpoint health --cluster");
       await sh(churn("127.0.0.1:2379"));
       expect(await follow(save)).toMatch(/released .* on 3 of 3 members/);
@@ -92,6 +92,9 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
       await follow(defragment);
       expect(await valueAt("127.0.0.1:2379")).toBe("saved");
       expect(await sh("find /volumes/* ! -user 1001 -o -name member_id")).toBe("");
+      await follow(replace, "docker rm etcd3");
+      await create(2, "existing");
+      expect(await valueAt("127.0.0.3:2379")).toBe("saved");
     });
   });
 
@@ -103,7 +106,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
     afterAll(() => machine("stop"));
 
     it("three members of etcd are saved, restored and defragmented by the steps for a StatefulSet", async () => {
-      const [define, save, plan, restore, start, defragment] = blocksOf("containers.md", "In a StatefulSet");
+      const [define, save, plan, restore, defragment, replace] = blocksOf("containers.md", "In a StatefulSet");
       const follow = (...blocks: unknown[]) => sh(["IMAGE=localhost/etcd-ts:latest", define, ...blocks].join("\n"));
       await sh(
         "kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/enforce=restricted",
@@ -117,10 +120,14 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
       await sh(churn("etcd:2379"));
       expect(await follow(save)).toMatch(/released .* on 3 of 3 members/);
       await sh("etcdctl --endpoints etcd:2379 put key later");
-      await follow(plan, restore, start);
+      await follow(plan, restore);
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
       await follow(defragment);
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
+      const members = () => eventually("etcdctl --endpoints etcd:2379 member list");
+      const before = await members();
+      await follow(replace);
+      expect([await valueAt("127.0.1.12:2379"), (await members()) === before]).toEqual(["saved", false]);
       await sh("kubectl delete statefulset etcd --cascade=foreground");
     });
 

@@ -1,4 +1,5 @@
 /** People paste runbooks during an outage, so a page may show a destructive command only where its task needs it. */
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
@@ -18,8 +19,8 @@ const NEEDED: Record<string, string[]> = {
   ],
   // The file has the ID of the member that the same line has replaced.
   "containers.md": [
-    'for i in 0 1 2; do on $i "$(grep -e "--name etcd-$i " commands.txt) && rm -f /volume/data/member_id"; done',
-    'for name in etcd1 etcd2 etcd3; do on $name "$(grep -e "--name $name " commands.txt) && rm -f $DATA/member_id"; done',
+    'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f /volume/data/member_id"; }',
+    'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm /etc/systemd/system/etcd.service.d/program.conf", "rm /etc/kubernetes/manifests/etcd.yaml"],
@@ -37,4 +38,11 @@ it.each(fs.readdirSync(folder))("%s shows no destructive command that its task d
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   expect(text).not.toContain("<details>");
   expect(commands(text).filter((line) => DESTRUCTIVE.test(line))).toEqual(NEEDED[page] ?? []);
+});
+
+it("the restores of containers.md end at the first failure, and then start no member", () => {
+  const lines = commands(fs.readFileSync(path.join(folder, "containers.md"), "utf8"));
+  const steps = lines.filter((line) => /^(each|restore)\(\)|each restore/.test(line));
+  const programs = "grep() { :; }; on() { echo on $1; false; }; docker() { echo $1; }; kubectl() { echo $1; }";
+  expect(String(spawnSync("bash", ["-c", [programs, ...steps].join("\n")]).stdout)).toBe("on 0\nstop\non etcd1\n");
 });
