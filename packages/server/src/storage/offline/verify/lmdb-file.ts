@@ -24,6 +24,7 @@ import { isDamage } from "../../convert/store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
 import { type FileReport, LOST } from "./report.ts";
 import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { isRuntimeLimit } from "../../../lib/go-errors.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
 /** LMDB's flags for a single file, and for a commit of another program that syncs in the background. */
@@ -40,6 +41,7 @@ export async function verifyLmdbFile(
   try {
     lmdb = new LmdbFile(file);
   } catch (error) {
+    if (isRuntimeLimit(error)) throw error;
     report.lost((error as Error).message, `the whole database is ${LOST}`);
     return undefined;
   }
