@@ -18,7 +18,7 @@ import {
   storedLeases,
   subOfRevisionKey,
 } from "@etcd-ts/server/storage";
-import { countCurrentKeys } from "@etcd-ts/server/tools";
+import { readFact, SnapshotFacts } from "@etcd-ts/server/tools";
 import { CompactedError, type Selection, sourceName } from "@etcd-ts/sources";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
@@ -68,19 +68,12 @@ export function openDatabase(path: string): Database {
   }
 }
 
-/** Returns undefined if the file is damaged. Takes no lock, so a read beside a running member can fail too. */
-function readFact(file: string, read: (store: Store) => number): number | undefined {
-  try {
-    using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
-    return read(store);
-  } catch {
-    return undefined;
-  }
-}
-
 export const revisionOf = (file: string): number | undefined => readFact(file, currentRevision);
-export const currentKeysOf = (file: string, onProgress?: JobOptions["onProgress"]): number | undefined =>
-  readFact(file, (store) => countCurrentKeys(store, onProgress));
+export const currentKeysOf = (
+  file: string,
+  onProgress?: JobOptions["onProgress"],
+  facts = new SnapshotFacts(),
+): number | undefined => readFact(file, (store) => facts.countKeys(store, onProgress));
 
 /** A restore marks its new revision with a row without a key, which stays until the next restore. */
 export const wasBumpedTo = (file: string, revision: number): boolean =>

@@ -1,6 +1,9 @@
 /** tools: what etcdutl needs of storage beyond its published exports. This entry is not published. */
 export {
-  countCurrentKeys,
+  type PendingCount,
+  readFact,
+  SnapshotFacts,
+  startKeyCount,
   formerHashKv,
   findOldMember,
   membersOfFiles,

@@ -44,9 +44,10 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     async (file, chosen) => {
       const source = { name: snapshotName, file, chosen };
       const plan = planFor(context, source);
-      const restored = await runJob(context, (job) => restoreCluster({ ...job, ...optionsOf(context, plan, file) }));
+      const options = optionsOf(context, plan, file);
+      const restored = await runJob(context, (job) => restoreCluster({ ...job, ...options }));
       plan.reportMembers();
-      if (isDryRun || io.err.isTerminal) await reportKeys(context, file);
+      if (isDryRun || io.err.isTerminal) await reportKeys(context, file, options.facts);
       await reportContent(context, source, restored, { bump: plan.bump.amount, isPlan: isDryRun });
       warnOfLogRoom(context, source, { ...restored, dataDir: flags.string("data-dir") });
       return { ...plan, ...restored };

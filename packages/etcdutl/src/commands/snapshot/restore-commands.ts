@@ -4,6 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { badArgs, terminalText } from "@etcd-ts/cli";
 import { parseInitialCluster, type RestoreOptions, restoreSnapshot } from "@etcd-ts/server/storage";
+import { SnapshotFacts } from "@etcd-ts/server/tools";
 import { chosenBackend } from "../../backend-flag.ts";
 import type { CommandContext } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
@@ -60,6 +61,7 @@ export function optionsOf(context: CommandContext, plan: ClusterPlan, snapshotPa
     dropsAlarms: plan.dropsAlarms,
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
+    facts: new SnapshotFacts(),
   } satisfies Partial<RestoreOptions>;
 }
 

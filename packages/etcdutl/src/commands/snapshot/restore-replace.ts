@@ -1,7 +1,15 @@
 // `snapshot restore --replace`: restores a stopped member where it stands.
 import { alignColumns, answersYes, badArgs, ERROR, ExitError, shouldConfirm, terminalText } from "@etcd-ts/cli";
 import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import { type Replaced, RestoreRefusal, replaceMember, requireStopped } from "@etcd-ts/server/tools";
+import {
+  type PendingCount,
+  type Replaced,
+  RestoreRefusal,
+  replaceMember,
+  requireStopped,
+  type SnapshotFacts,
+  startKeyCount,
+} from "@etcd-ts/server/tools";
 import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
 import { currentKeysOf, revisionOf } from "../../database.ts";
@@ -80,11 +88,18 @@ export async function restoreInPlace(context: CommandContext, snapshotName: stri
   });
 }
 
-/** Reads both databases whole, so it is only for the question and the dry run. */
-function comparison({ source, old, plan }: Replacement): { readonly text: string; readonly json: object } {
-  const snapshot = { revision: plan.snapshotRevision, currentKeys: currentKeysOf(source.file) };
-  const oldData = old && { revision: old.revision, currentKeys: old.database && currentKeysOf(old.database) };
-  const cells = (facts: object): string[] => Object.values(facts).map((value) => String(value ?? "unknown"));
+/** Reads the old database whole, so it is only for the question and the dry run. */
+const startCountingOld = (old: OldData | undefined): PendingCount | undefined =>
+  old?.database === undefined ? undefined : startKeyCount(old.database);
+
+async function comparison(
+  { source, old, plan }: Replacement,
+  facts: SnapshotFacts,
+  oldKeys: PendingCount | undefined,
+): Promise<{ readonly text: string; readonly json: object }> {
+  const snapshot = { revision: plan.snapshotRevision, currentKeys: currentKeysOf(source.file, undefined, facts) };
+  const oldData = old && { revision: old.revision, currentKeys: await oldKeys?.result() };
+  const cells = (data: object): string[] => Object.values(data).map((value) => String(value ?? "unknown"));
   const text = alignColumns([
     ["REVISION", "CURRENT KEYS", "DATA"],
     [...cells(snapshot), `the snapshot, ${sourceName(source.name)}`],
@@ -102,13 +117,14 @@ async function printForEachMachine(
   const { flags, io } = context;
   requireSnapshotFile(source.name);
   const options = { ...optionsOf(context, plan, source.file), ...(local ?? firstMemberOf(plan)), ...dirsOf(context) };
+  await using oldKeys = startCountingOld(old);
   const checked: Partial<Replaced> & Omit<Replaced, "keptDir" | "otherFiles"> = await (old
     ? replaceMember({ ...options, isDryRun: true }, Date.now())
     : checkForOtherMachines(options));
   replacement.warnOfMembers();
   await reportContent(context, source, checked, { bump: plan.bump.amount, isPlan: true });
   reportDirectory(context, checked);
-  const compared = comparison(replacement);
+  const compared = await comparison(replacement, options.facts, oldKeys);
   // Without alarms, the commands need no flag that earlier releases lack.
   const commands = commandsFor(context, { ...plan, dropsAlarms: checked.droppedAlarms !== undefined });
   if (isJson(context)) printJson(context, { ...compared.json, origins: { members: origin }, ...commands.json });
@@ -133,13 +149,14 @@ async function replaceHere(replacement: Replacement, local: LocalMember): Promis
     runJob(context, (job) => replaceMember({ ...job, ...options, isDryRun }, Date.now()));
   const previews = options.isDryRun || shouldConfirm(context);
   if (!options.isDryRun) await requireStopped(options);
+  await using oldKeys = previews ? startCountingOld(old) : undefined;
   let result = await run(previews);
   replacement.warnOfMembers();
   warnOfOtherMachine(context, local, old?.own);
   await reportContent(context, source, result, { bump: plan.bump.amount, isPlan: previews });
   reportDirectory(context, result);
   if (previews) {
-    const compared = comparison(replacement);
+    const compared = await comparison(replacement, options.facts, oldKeys);
     const text = compared.text + summary(plan, local, result);
     if (options.isDryRun) {
       if (isJson(context)) printJson(context, { dryRun: true, ...compared.json, ...jsonOf(plan, local, result) });

@@ -1,7 +1,7 @@
 // Warnings about the content of a restored database.
 import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
 import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
-import { membersOfSnapshot } from "@etcd-ts/server/tools";
+import { membersOfSnapshot, type SnapshotFacts } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { currentKeysOf } from "../../database.ts";
 import { withProgress } from "../../progress.ts";
@@ -41,8 +41,8 @@ export async function reportContent(
   }
 }
 
-export async function reportKeys({ io }: CommandContext, file: string): Promise<void> {
-  const count = await withProgress(io, (onProgress) => currentKeysOf(file, onProgress));
+export async function reportKeys({ io }: CommandContext, file: string, facts?: SnapshotFacts): Promise<void> {
+  const count = await withProgress(io, (onProgress) => currentKeysOf(file, onProgress, facts));
   io.err.write(`Current keys in the snapshot: ${count ?? "unknown"}.\n`);
 }
 
