@@ -11,6 +11,7 @@ export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { formerHashKv } from "./offline/hash-kv.ts";
 export { type PendingCount, readFact, startKeyCount } from "./offline/count-keys.ts";
+export { countCurrentKeys } from "./offline/current-rows.ts";
 export { SnapshotFacts } from "./offline/snapshot-facts.ts";
 export { type DirectoryState, judgeDirectory } from "./offline/directory-state.ts";
 export { dispensableFiles } from "./offline/dispensable.ts";

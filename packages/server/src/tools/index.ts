@@ -1,5 +1,6 @@
 /** tools: what etcdutl needs of storage beyond its published exports. This entry is not published. */
 export {
+  countCurrentKeys,
   type PendingCount,
   readFact,
   SnapshotFacts,
