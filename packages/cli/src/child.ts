@@ -2,19 +2,13 @@
 // descriptors, undo `nohup`, and replace bytes that are not UTF-8.
 import type { ChildProcess, StdioOptions } from "node:child_process";
 import fs from "node:fs";
-import path from "node:path";
 import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import type { ChannelChild, Child, ChildChannel, ChildEnd, Io } from "./io.ts";
+import type { ChannelChild, Child, ChildChannel, ChildEnd } from "./io.ts";
+import { isUnderNohup, NOHUP_VARIABLE } from "./nohup.ts";
 
 const DESCRIPTORS = "/proc/self/fd";
 const RAW_BYTE = /[\udc80-\udcff]/gu;
-
-/**
- * Returns whether `nohup` started the process. Node does not report that SIGHUP was ignored, so this reads the variable
- * `_`, in which shells store the path of the command that they start.
- */
-export const isUnderNohup = (env: Io["env"]): boolean => path.basename(env._ ?? "") === "nohup";
 
 /**
  * Returns the descriptors above 2 that the parent has passed; none without /proc. Call it before anything is opened.
@@ -54,12 +48,15 @@ function rawVariables(): readonly string[] {
 function withShell({ words, env }: Child): readonly string[] {
   if (process.platform === "win32") return words;
   const variables = rawVariables().filter((each) => !Object.hasOwn(env, each.slice(0, each.indexOf("="))));
-  const ignoresHangup = isUnderNohup(process.env);
+  const ignoresHangup = isUnderNohup();
   const isNeeded = ignoresHangup || variables.length > 0 || words.some((word) => word.match(RAW_BYTE));
   if (!isNeeded || !fs.existsSync("/bin/sh")) return words;
   const printed = (byte: string): string => `'"$(printf '\\${(byte.charCodeAt(0) & 0xff).toString(8)}')"'`;
   const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''").replace(RAW_BYTE, printed)}'`;
-  const steps = [...(ignoresHangup ? ["trap '' HUP"] : []), ...variables.map((each) => `export ${quoted(each)}`)];
+  const steps = [
+    ...(ignoresHangup ? ["trap '' HUP", `export ${NOHUP_VARIABLE}=1`] : []),
+    ...variables.map((each) => `export ${quoted(each)}`),
+  ];
   return ["/bin/sh", "-c", [...steps, `exec ${words.map(quoted).join(" ")}`].join("\n")];
 }
 

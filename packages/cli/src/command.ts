@@ -7,6 +7,7 @@ import { editDistance } from "./edit-distance.ts";
 import { badArgs } from "./exit.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
 import { type AnyFlag, Flags } from "./flags.ts";
+import type { OutputKind } from "./io.ts";
 import { toBytes } from "@etcd-ts/formats/go/bytes";
 import { quote, quoteRune } from "@etcd-ts/formats/go/quote";
 import { ParseError } from "@etcd-ts/formats/go/strconv";
@@ -76,6 +77,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   readOnlyFlags: readonly string[] = ["dry-run"];
   /** True if the command gains nothing from a client that starts quickly, and so gets the full client library. */
   isLongJob = false;
+  #output: OutputKind | ((flags: Flags, args: readonly string[]) => OutputKind) | undefined;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
   /** Flags that are accepted, but not listed. The action warns that they have no effect. */
@@ -155,6 +157,18 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   longJob(): this {
     this.isLongJob = true;
     return this;
+  }
+
+  /** Declares what the output is. Without this, it is a result until the command connects to change a cluster. */
+  prints(kind: OutputKind | ((flags: Flags, args: readonly string[]) => OutputKind)): this {
+    this.#output = kind;
+    return this;
+  }
+
+  /** Returns what {@link prints} has declared. The output of a dry run is always its result. */
+  outputKind(flags: Flags): OutputKind | undefined {
+    if (this.findFlag("--dry-run") && flags.bool("dry-run")) return "result";
+    return typeof this.#output === "function" ? this.#output(flags, this.args) : this.#output;
   }
 
   /** @param advice the replacement */

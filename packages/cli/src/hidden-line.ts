@@ -1,6 +1,7 @@
 // Reads a password from the terminal. Node can turn off the echo only together with the terminal's line editing, so
 // this module does that editing itself, as Linux does.
 import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
+import { hasHungUp } from "./terminal.ts";
 
 const control = (letter: string): number => letter.charCodeAt(0) - 64;
 const DELETE = 127;
@@ -29,7 +30,7 @@ export function readHiddenLine(): Promise<string> {
     const line = (): string => fromBytes(Uint8Array.from(bytes));
     const finish = (): void => {
       stdin.off("data", onData);
-      stdin.setRawMode(false);
+      if (!hasHungUp(0)) stdin.setRawMode(false);
       stdin.pause();
       for (const name of ["SIGTERM", "SIGHUP"] as const) process.off(name, onSignal);
     };

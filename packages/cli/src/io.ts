@@ -12,6 +12,14 @@ export interface Output {
   readonly columns?: number | undefined;
 }
 
+/**
+ * What a command prints, which decides what a failed write does.
+ * - `result`: what the command was run for. The command fails, and a closed pipe ends it.
+ * - `report`: an account of a change. The command goes on.
+ * - `log`: the report of a command that runs until it is stopped. Only a closed pipe ends it.
+ */
+export type OutputKind = "result" | "report" | "log";
+
 export interface Input {
   readonly isTerminal: boolean;
   /** @throws ExitError beyond the limits in limits.ts, like `lines` and `readLine` */
@@ -72,6 +80,8 @@ export interface Io {
   readonly out: Output;
   readonly err: Output;
   readonly input: Input;
+  /** Output counts as a result until this is called. @internal */
+  treatOutputAs?(kind: OutputKind): void;
   /** Returns the command that starts another program of this package, installed beside this one. */
   sibling(name: string): readonly string[];
   /**
@@ -85,6 +95,8 @@ export interface Io {
   open?(child: ChannelChild): Promise<ChildChannel>;
   /** Makes SIGINT and SIGTERM abort the result instead of ending the process. The abort reason is the signal name. */
   catchSignals(): AbortSignal;
+  /** Writes `text` to standard error if a signal ends the process before the result is disposed of. @internal */
+  sayIfInterrupted?(text: string): Disposable;
   /** Takes over the terminal of standard output. The terminal is restored before a signal ends the process. */
   openScreen(onEvent: (event: ScreenEvent) => void): Screen;
   /** A monotonic clock in milliseconds, with fractions. */

@@ -1,30 +1,33 @@
-// Implements Io for the real process. Writes output synchronously: nothing is lost at exit, and if the output is piped
-// to a slow program, this process waits instead of buffering.
+// Implements Io for the real process.
 import fs from "node:fs";
 import path from "node:path";
 import tty from "node:tty";
 import { fileURLToPath } from "node:url";
 import { inheritedDescriptors, openChild, runChild } from "./child.ts";
-import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
+import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import { readHiddenLine } from "./hidden-line.ts";
 import type { Input, Io, Output } from "./io.ts";
 import { ANSWER_BYTES_MAX, INPUT_BYTES_MAX } from "./limits.ts";
 import { inputLines, inputTooLong } from "./lines.ts";
+import { isUnderNohup } from "./nohup.ts";
+import { pause, processOutput } from "./process-output.ts";
 import { openScreen } from "./screen.ts";
 
 export function processIo(argv: readonly string[]): Io {
   const descriptors = inheritedDescriptors();
-  const out = output(1);
+  const { out, err, treatOutputAs } = processOutput();
   return {
     argv: exactArguments(argv),
     env: process.env,
     out,
-    err: output(2),
+    err,
+    treatOutputAs,
     input,
     sibling,
     run: (child) => runChild(child, descriptors),
     open: (child) => openChild(child, descriptors),
     catchSignals,
+    sayIfInterrupted: (text) => sayIfInterrupted(err, text),
     openScreen: (onEvent) => openScreen(out, onEvent),
     now: () => performance.now(),
     timestamp,
@@ -44,69 +47,6 @@ function exactArguments(argv: readonly string[]): readonly string[] {
     return argv;
   }
 }
-
-/**
- * Returns whether the output goes to a terminal. A pseudo-terminal without a size is treated like a pipe, because a
- * program such as `expect` reads it.
- */
-function hasScreen(fd: 1 | 2): boolean {
-  return tty.isatty(fd) && columnsOf(fd) > 0;
-}
-
-const columnsOf = (fd: 1 | 2): number => (fd === 1 ? process.stdout : process.stderr).columns;
-
-/** Pauses while a non-blocking pipe is full. A pipe holds 64 KiB, so the first pause bounds the rate. */
-const FULL_PAUSE_MS = { first: 0.05, last: 5 };
-
-function output(fd: 1 | 2): Output {
-  return {
-    get isTerminal() {
-      return hasScreen(fd);
-    },
-    get isTty() {
-      return tty.isatty(fd);
-    },
-    get columns() {
-      // Creating Node's stream for a pipe would make the pipe non-blocking.
-      return (tty.isatty(fd) && columnsOf(fd)) || undefined;
-    },
-    write(piece) {
-      const bytes = typeof piece === "string" ? toBytes(piece) : piece;
-      try {
-        for (let done = 0, pauseMs = FULL_PAUSE_MS.first; done < bytes.length; ) {
-          const written = writeSome(fd, bytes, done);
-          if (written === 0) pause(pauseMs);
-          pauseMs = written === 0 ? Math.min(2 * pauseMs, FULL_PAUSE_MS.last) : FULL_PAUSE_MS.first;
-          done += written;
-        }
-      } catch (error) {
-        // A failed write to standard error must not change the exit code.
-        if (fd === 1) throw error;
-      }
-    },
-  };
-}
-
-function writeSome(fd: number, bytes: Uint8Array, offset: number): number {
-  try {
-    return fs.writeSync(fd, bytes, offset);
-  } catch (error) {
-    switch ((error as NodeJS.ErrnoException).code) {
-      case "EAGAIN":
-        return 0;
-      case "EPIPE":
-        // The reader has closed the pipe: end like other Unix tools.
-        process.kill(process.pid, "SIGPIPE");
-        return process.exit(141);
-      default:
-        throw error;
-    }
-  }
-}
-
-const pause = (ms: number): void => {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
-};
 
 /** Reads from standard input, waiting for data; returns 0 at the end. */
 function readSome(buffer: Uint8Array, length: number): number {
@@ -171,6 +111,20 @@ function catchSignals(): AbortSignal {
     for (const listener of earlier) process.off(name, listener);
   }
   return controller.signal;
+}
+
+function sayIfInterrupted(err: Output, text: string): Disposable {
+  const names: NodeJS.Signals[] = isUnderNohup() ? ["SIGINT", "SIGTERM"] : ["SIGINT", "SIGTERM", "SIGHUP"];
+  const remove = (): void => {
+    for (const name of names) process.off(name, onSignal);
+  };
+  const onSignal = (name: NodeJS.Signals): void => {
+    err.write(text);
+    remove();
+    process.kill(process.pid, name);
+  };
+  for (const name of names) process.on(name, onSignal);
+  return { [Symbol.dispose]: remove };
 }
 
 function timestamp(): string {

@@ -1,5 +1,6 @@
 // Progress of long operations: a spinner with a line of text on standard error, only on terminals.
 import type { Io } from "./io.ts";
+import { addStatusLine, columnsOf, terminalStream } from "./terminal.ts";
 import { terminalText } from "./terminal-text.ts";
 
 export interface Progress {
@@ -23,24 +24,47 @@ const silent: Progress = { update() {}, stop() {} };
 
 export async function startProgress(io: Pick<Io, "err" | "env">, text: string): Promise<Progress> {
   // If the terminal's width is unknown, ora redraws the wrong number of lines.
-  if (!io.err.isTerminal || io.env["TERM"] === "dumb" || !process.stderr.columns) return silent;
+  if (!io.err.isTerminal || io.env["TERM"] === "dumb" || !columnsOf(2)) return silent;
   const { default: ora } = await import("ora");
   const color = io.env["NO_COLOR"] ? {} : ({ color: "cyan" } as const);
   // Standard input may contain data that the command is about to read.
-  const spinner = ora({ text: terminalText(text), stream: process.stderr, discardStdin: false, ...color });
+  const spinner = ora({ text: terminalText(text), stream: terminalStream(2), discardStdin: false, ...color });
   const start = performance.now();
-  const show = setTimeout(() => spinner.start(), SHOW_AFTER_MS);
+  let isHidden = false;
+  let isStopped = false;
+  const draw = (): void => {
+    if (isHidden || isStopped) return;
+    if (spinner.isSpinning) spinner.render();
+    else spinner.start();
+  };
+  const drawIfDue = (): void => {
+    if (performance.now() - start >= SHOW_AFTER_MS) draw();
+  };
+  // clear() and stop() write control characters even if the spinner was never shown.
+  const erase = (how: "clear" | "stop"): void => {
+    if (spinner.isSpinning) spinner[how]();
+  };
+  const show = setTimeout(draw, SHOW_AFTER_MS);
+  const remove = addStatusLine({
+    clear: () => erase("clear"),
+    setHidden(next) {
+      if (next === isHidden) return;
+      isHidden = next;
+      if (isHidden) erase("stop");
+      else drawIfDue();
+    },
+  });
   return {
     update(next) {
       spinner.text = terminalText(next);
       // During synchronous work, the timers of the spinner do not fire.
-      if (spinner.isSpinning) spinner.render();
-      else if (performance.now() - start >= SHOW_AFTER_MS) spinner.start();
+      drawIfDue();
     },
     stop() {
+      isStopped = true;
       clearTimeout(show);
-      // stop() writes control characters even if the spinner was never shown.
-      if (spinner.isSpinning) spinner.stop();
+      remove();
+      erase("stop");
     },
   };
 }

@@ -1,10 +1,12 @@
 // Runs a tool as a Unix process that treats signals as etcd's tools do.
 import os from "node:os";
 import tty from "node:tty";
-import { inheritedDescriptors, isUnderNohup, runChild } from "./child.ts";
+import { inheritedDescriptors, runChild } from "./child.ts";
 import { ERROR } from "./exit.ts";
 import type { Io } from "./io.ts";
+import { isUnderNohup } from "./nohup.ts";
 import { processIo } from "./process-io.ts";
+import { releaseLostTerminal } from "./terminal.ts";
 
 /** Go ignores these. Node would open its debugger at the first, and end at the others. */
 const IGNORED = ["SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
@@ -14,7 +16,8 @@ export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
   const io = processIo(process.argv.slice(2));
   if (process.platform === "win32") return run(io);
   for (const name of IGNORED) process.on(name, () => {});
-  if (isUnderNohup(process.env)) process.on("SIGHUP", () => {});
+  process.on("exit", releaseLostTerminal);
+  if (isUnderNohup()) process.on("SIGHUP", () => {});
   return process.pid === 1 ? runAsChild(io) : run(io);
 }
 

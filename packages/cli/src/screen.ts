@@ -1,6 +1,7 @@
 // Draws on the whole terminal and reads keys. Restores the terminal whenever the process ends or is suspended.
 import tty from "node:tty";
 import type { Output, Screen, ScreenEvent } from "./io.ts";
+import { hasHungUp, terminalStream } from "./terminal.ts";
 
 /** Switches to the alternate screen, hides the cursor, and cuts lines at the right edge instead of wrapping them. */
 const ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l";
@@ -18,7 +19,8 @@ const RESUME_AFTER_MS = 100;
 
 /** Implements `Io.openScreen` for the real process. */
 export function openScreen(out: Output, onEvent: (event: ScreenEvent) => void): Screen {
-  const { stdin, stdout } = process;
+  const { stdin } = process;
+  const stdout = terminalStream(1);
   const hasKeys = tty.isatty(0);
   let isShown = false;
   let resuming: NodeJS.Timeout | undefined;
@@ -30,12 +32,8 @@ export function openScreen(out: Output, onEvent: (event: ScreenEvent) => void): 
   const restore = (): void => {
     if (!isShown) return;
     isShown = false;
-    try {
-      out.write(LEAVE);
-      if (hasKeys) stdin.setRawMode(false);
-    } catch {
-      // The terminal is gone.
-    }
+    out.write(LEAVE);
+    if (hasKeys && !hasHungUp(0)) stdin.setRawMode(false);
   };
   const onResize = (): void => onEvent({ kind: "resize" });
   const suspend = (): void => {
@@ -88,6 +86,8 @@ export function openScreen(out: Output, onEvent: (event: ScreenEvent) => void): 
     },
     draw(lines) {
       if (!isShown) return;
+      // A view has no work to finish without its terminal.
+      if (hasHungUp(1)) onEndingSignal("SIGHUP");
       const last = lines.length - 1;
       out.write(HOME + lines.map((line, i) => (i === last ? CLEAR_BELOW : CLEAR_LINE) + line).join("\r\n"));
     },

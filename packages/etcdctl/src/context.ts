@@ -22,6 +22,8 @@ export interface Connected<C extends CallClient = CallClient> extends AsyncDispo
 }
 
 export interface ConnectOptions {
+  /** Returns whether data has arrived. The command then does not say that it waits for an endpoint. */
+  readonly hasAnswered?: () => boolean;
   /** Logger name in the client's log lines. */
   readonly logger?: string;
   /** Replaces the endpoints given by flags. */

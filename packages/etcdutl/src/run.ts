@@ -46,6 +46,7 @@ export async function runCli(io: ToolIo): Promise<number> {
   program.program = {
     contextOf(command, flags) {
       chosen = command;
+      io.treatOutputAs?.(command.outputKind(flags) ?? "result");
       return { command, flags, io, logger: consoleLogger(io) };
     },
     showHelp: (command) => (explainUnknownCommand(io, command) ? undefined : printHelp(io, command)),

@@ -9,6 +9,7 @@ const RANGE_WARNING =
 
 export const del = () =>
   command("del", "[options] <key> [range_end]")
+    .prints((flags) => (flags.bool("prev-kv") ? "result" : "report"))
     .group("Keys", 5)
     .suggestedFor("rm", "remove")
     .summary("Delete a key or a range of keys")

@@ -7,6 +7,7 @@ import type { Printer } from "../print/printer.ts";
 
 export const elect = () =>
   command("elect", "<election-name> [proposal]")
+    .prints("result")
     .group("Coordination", 3)
     .readsOnlyWith("listen")
     .summary("Campaign in a leader election, or observe it")

@@ -14,6 +14,7 @@ export const lease = () =>
 
 const leaseGrant = () =>
   command("grant", "<ttl>")
+    .prints("result")
     .summary("Create a lease")
     .examples("etcdctl lease grant 60")
     .run(async (context, args) => {
@@ -81,6 +82,7 @@ const leaseList = () =>
 
 const leaseKeepAlive = () =>
   command("keep-alive", "[options] <leaseID>")
+    .prints("log")
     .summary("Renew a lease until interrupted")
     .examples("etcdctl lease keep-alive 694d81417ca7d303", "etcdctl lease keep-alive --once 694d81417ca7d303")
     .completes("lease")

@@ -11,6 +11,7 @@ const CONSEQUENCE = "Another process may have taken it.";
 /** Holds the lock while a command runs, or until a signal. As in etcd's tool, the session's lease is left to expire. */
 export const lock = () =>
   command("lock", "<lockname> [exec-command arg1 arg2 ...]")
+    .prints("result")
     .group("Coordination", 2)
     .summary("Hold a named lock until a signal or while a command runs")
     .examples("etcdctl lock mylock", "etcdctl lock mylock -- sh -c 'echo $ETCD_LOCK_KEY'")

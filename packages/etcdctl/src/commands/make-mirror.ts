@@ -22,6 +22,7 @@ const COPY_ATTEMPTS = 5;
 
 export const makeMirror = () =>
   command("make-mirror", "[options] <destination>")
+    .prints("log")
     .group("Cluster", 12)
     .readsOnly() // It asks for permission itself, before a change.
     .summary("Copy keys to another cluster and follow changes")

@@ -6,6 +6,7 @@ import { parseLeaseId } from "../args/lease-id.ts";
 
 export const put = () =>
   command("put", "[options] <key> <value> (<value> can also be given from stdin)")
+    .prints((flags) => (flags.bool("prev-kv") ? "result" : "report"))
     .group("Keys", 3)
     .suggestedFor("set")
     .summary("Put a key")

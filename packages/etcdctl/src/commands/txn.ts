@@ -28,6 +28,7 @@ const invalid = (message: string): ExitError => new ExitError(INVALID_INPUT, mes
 
 export const txn = () =>
   command("txn", "[options]")
+    .prints("result")
     .group("Keys", 6)
     .readsOnly() // It asks for permission itself, before a change.
     .summary("Run a transaction: comparisons, then requests")

@@ -47,6 +47,7 @@ export function makeContext(
   io: Io,
   trace: Trace = { step: "arguments" },
 ): CommandContext {
+  io.treatOutputAs?.(command.outputKind(flags) ?? "result");
   let isPrepared = false;
   /** Applies the environment once, and only for commands that need it. */
   const prepare = (): void => {
@@ -75,6 +76,7 @@ export function makeContext(
   };
   let permission: Promise<void> | undefined;
   const permit = (): Promise<void> => {
+    io.treatOutputAs?.(command.outputKind(flags) ?? "report");
     permission ??= permitChangeInUse({ savedContext, flags, io }, givenEndpoints);
     return permission;
   };
@@ -201,7 +203,7 @@ export function makeContext(
       if (io.err.isTerminal && !options?.isProbe) {
         const { explainOutage } = await import("../failure/failure.ts");
         // Not awaited: the diagnosis runs concurrently with the command.
-        explainOutage(io, flags.string("color"), trace).catch(() => {});
+        explainOutage(io, flags.string("color"), trace, options?.hasAnswered).catch(() => {});
       }
       return connected;
     },

@@ -118,9 +118,9 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
 }
 
 /** Prints a diagnosis if no endpoint is usable. Streams would otherwise wait silently and without a timeout. */
-export async function explainOutage(io: Io, color: string, trace: Trace): Promise<void> {
+export async function explainOutage(io: Io, color: string, trace: Trace, hasAnswered?: () => boolean): Promise<void> {
   const found = await findings(trace);
-  if (found.length === 0 || found.includes(undefined)) return;
+  if (found.length === 0 || found.includes(undefined) || hasAnswered?.()) return;
   trace.isExplained = true;
   const colors = await openColors(color, io.err.isTerminal, io.env);
   io.err.write("Waiting for a usable endpoint:\n");

@@ -8,6 +8,7 @@ import { runJob } from "../run-job.ts";
 
 export const backup = () =>
   command("backup")
+    .prints("report")
     .group("Snapshots and backups", 8)
     .summary("Copy a stopped member into a new cluster of one (legacy)")
     .examples("etcdutl backup --data-dir /var/lib/etcd --backup-dir /backup/copy --with-v3")

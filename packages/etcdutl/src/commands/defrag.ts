@@ -23,6 +23,7 @@ function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string |
 
 export const defrag = () =>
   command("defrag")
+    .prints("report")
     .group("Files of a stopped member", 5)
     .summary("Defragment the database of a stopped member")
     .examples("etcdutl defrag --data-dir /var/lib/etcd")

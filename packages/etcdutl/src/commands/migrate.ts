@@ -8,6 +8,7 @@ import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
+    .prints("report")
     .group("Files of a stopped member", 6)
     .summary("Prepare a stopped member to upgrade or roll back its etcd version, or convert its database")
     .examples(

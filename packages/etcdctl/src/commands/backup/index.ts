@@ -18,6 +18,7 @@ export const backup = () =>
 
 const backupRun = () =>
   command("run", "[options] <repository>")
+    .prints((flags) => (flags.bool("once") ? "report" : "log"))
     .readsOnly()
     .summary("Write snapshots and all changes to a repository")
     .descriptionLines(
@@ -93,6 +94,7 @@ const backupVerify = () =>
 
 const backupPrune = () =>
   command("prune", "[options] <repository>")
+    .prints("report")
     .summary("Remove old restore points")
     .descriptionLines(
       "Keeps each restore point that a --keep flag selects. --keep-daily and longer",

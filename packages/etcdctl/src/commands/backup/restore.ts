@@ -8,6 +8,7 @@ const repositoryFlags = () =>
 
 export const backupRestore = () =>
   command("restore", "[options] <repository>")
+    .prints("report")
     .summary("Restore a point in time into a new data directory")
     .descriptionLines(
       "Runs etcdutl snapshot restore, and exits with its code. Does not contact",

@@ -14,6 +14,7 @@ const DISTRIBUTION_ENDPOINT = "https://127.0.0.1:2379";
 
 export const contextAdd = () =>
   command("add", "<name>")
+    .prints("report")
     .summary("Save the flags that reach a cluster under a name")
     .descriptionLines(
       "Saves --endpoints, --cacert, --cert, --key, --user, --password-file, --insecure-transport and",

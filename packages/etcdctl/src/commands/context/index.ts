@@ -14,6 +14,7 @@ export const context = () =>
 
 const contextUse = () =>
   command("use", "<name>")
+    .prints("report")
     .summary("Use a context whenever --context is not set")
     .examples("etcdctl context use prod", "etcdctl context use --none")
     .completes("context")
@@ -58,6 +59,7 @@ const contextList = () =>
 
 const contextRemove = () =>
   command("remove", "<name>")
+    .prints("report")
     .summary("Remove a context, but not its certificate files")
     .examples("etcdctl context remove staging")
     .completes("context")

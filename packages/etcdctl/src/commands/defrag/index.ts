@@ -23,6 +23,7 @@ const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
 
 export const defrag = () =>
   command("defrag")
+    .prints("report")
     .group("Cluster", 9)
     .longJob()
     .summary("Defragment members and release disk space")

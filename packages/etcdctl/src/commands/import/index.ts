@@ -8,6 +8,7 @@ import { INVALID_INPUT } from "../../exit.ts";
 
 export const importKeys = () =>
   command("import", "[options] <file>")
+    .prints("report")
     .group("Backup and recovery", 6)
     .longJob()
     .summary("Import keys from the output of export")

@@ -30,6 +30,7 @@ const RETRY_PAUSE_MS = 500;
 
 export const memberReplace = () =>
   command("replace", "<memberID or name> [options]")
+    .prints("report")
     .longJob()
     .summary("Replace a failed member")
     .descriptionLines(

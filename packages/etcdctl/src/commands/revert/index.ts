@@ -5,6 +5,7 @@ import { fromFlags } from "../../sources/flags.ts";
 
 export const revert = () =>
   command("revert", "[options] [key]")
+    .prints("report")
     .group("Backup and recovery", 4)
     .longJob()
     .summary("Restore keys to an earlier revision")

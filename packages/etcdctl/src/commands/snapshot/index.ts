@@ -19,6 +19,7 @@ const originalFlags = () => restoreFlags().filter(({ isExtra }) => !isExtra);
  */
 const snapshotRestore = () =>
   command("restore", "<filename> [options]")
+    .prints("report")
     .summary("Restore a snapshot into a data directory (use etcdutl)")
     .examples("etcdutl snapshot restore backup.db --data-dir=default.etcd")
     .completes("file")

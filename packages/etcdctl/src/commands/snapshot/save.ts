@@ -29,6 +29,7 @@ const PROBE_AFTER_MS = 1_000;
 /** Writes to FILE.part, checks the SHA-256 at the end, syncs and renames; a failure leaves no file behind. */
 export const snapshotSave = () =>
   command("save", "<filename>")
+    .prints((_, [file]) => (file === "-" ? "result" : "report"))
     .readsOnly()
     .summary("Save a snapshot of a member's database to a file")
     .description(
@@ -59,8 +60,10 @@ export const snapshotSave = () =>
         throw new ExitError(INTERRUPTED, `${file} is a directory: name a file in it`);
       const patience = new Patience(context);
       const endpoints = listed.length === 1 ? listed : [await patience.retry(listed, () => healthyEndpoint(context))];
-      await using connected = await patience.retry(endpoints, () => connect(context, { endpoints, logger: "client" }));
-      const source = { ...connected, patience };
+      const check = new EndingHash();
+      const options: ConnectOptions = { endpoints, logger: "client", hasAnswered: () => check.size > 0 };
+      await using connected = await patience.retry(endpoints, () => connect(context, options));
+      const source = { ...connected, patience, check };
       if (file === "-") {
         await save(context, source, (piece) => io.out.write(piece));
         return;
@@ -79,14 +82,13 @@ export const snapshotSave = () =>
         io.err.write("Note: despite its name, the file is not compressed. For gzip, add --compress.\n");
     });
 
-type Source = Connected<CtlClient> & { readonly patience: Patience };
+type Source = Connected<CtlClient> & { readonly patience: Patience; readonly check: EndingHash };
 
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */
 async function save(context: CommandContext, source: Source, write: (piece: Uint8Array) => void): Promise<number> {
-  const check = new EndingHash();
-  const pieces = download(context, source, check);
+  const pieces = download(context, source);
   for await (const piece of context.flags.bool("compress") ? compressed(pieces) : pieces) write(piece);
-  return check.size;
+  return source.check.size;
 }
 
 /** Unlike other commands, this one has a single exit code for all failures of the client. */
@@ -99,8 +101,7 @@ const connect = (context: CommandContext, options: ConnectOptions): Promise<Conn
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
   context: CommandContext,
-  { client, timeoutMs, tls, patience }: Source,
-  check: EndingHash,
+  { client, timeoutMs, tls, patience, check }: Source,
 ): AsyncGenerator<Uint8Array> {
   const { flags, io } = context;
   const isRequired = flags.bool("require-leader");
@@ -145,8 +146,6 @@ async function* download(
       progress.update(`Saving ${bar(check.size, total)}  ${humanBytes(check.size)} of ${humanBytes(total)}`);
     }
   } catch (error) {
-    // Stop the spinner before writing log lines.
-    progress.stop();
     if (error instanceof ExitError) throw error;
     const isAnswered = error instanceof Error && error.name === "EtcdError";
     if (check.size === 0 && isAnswered) reportOpened();

@@ -22,6 +22,7 @@ import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./reco
 
 export const spaceRecover = () =>
   command("recover")
+    .prints("report")
     .longJob()
     .summary("Free space and disarm the NOSPACE alarm")
     .descriptionLines(

@@ -7,6 +7,7 @@ const PORT_MAX = 65_535;
 
 export const ui = () =>
   command("ui", "[options] [prefix]")
+    .prints("result")
     .group("Keys", 9)
     .readsOnly() // It asks for permission itself, before a change.
     .summary("Browse keys, their past and the cluster in a web page")

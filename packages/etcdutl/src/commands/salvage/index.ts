@@ -52,6 +52,7 @@ async function votersOfOldData({ files, damage }: Salvaged): Promise<string | un
 
 export const salvage = () =>
   command("salvage", "<data dir or filename>")
+    .prints("report")
     .group("Files of a stopped member", 3)
     .summary("Write a snapshot from a member that will not start, or that has lost its quorum")
     .description(

@@ -32,6 +32,7 @@ export const snapshotRestore = () =>
       "etcdutl snapshot restore backup.db --data-dir restored.etcd",
     )
     .completes("file")
+    .prints((flags) => (flags.bool("print-commands") ? "result" : "report"))
     .run(async (context, args) => {
       const { command, flags } = context;
       if (flags.bool("replace") || flags.bool("all") || strayDataDir(command) !== undefined)

@@ -9,6 +9,7 @@ import { reportSize } from "./restore-size.ts";
 
 export const snapshotSave = () =>
   command("save", "<filename>")
+    .prints("report")
     .summary("Save a snapshot of a stopped member or a backup")
     .flags(
       flag.string("data-dir", "data directory of a stopped member", { isPath: true, isExtra: true }),
