@@ -44,6 +44,12 @@ export const BLOCKING_SAVE_CALLERS_MAX = 16;
 export const BLOCKING_SAVE_QUIET_MS = 100;
 export const BLOCKING_SAVE_BYTES_MAX = 32 * 1024;
 
+/** How long another member's proposal waits for a leader. Its request times out later than that. Not from etcd. */
+export const FORWARDED_PROPOSAL_WAIT_MS = 5_000;
+
+/** Total size of those proposals; further ones are dropped. Not from etcd. */
+export const FORWARDED_PROPOSAL_BYTES_MAX = budgetBytes(64 * 1024 * 1024);
+
 /** Peer messages queued for the raft loop; further ones are dropped, which raft tolerates. */
 export const WAITING_MESSAGES_MAX = 4096;
 

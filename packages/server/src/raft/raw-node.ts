@@ -305,6 +305,11 @@ export class RawNode {
     return this.#raft.lead;
   }
 
+  /** Whether this leader is transferring its leadership, and so drops proposals. */
+  get isTransferring(): boolean {
+    return this.#raft.leadTransferee !== NONE;
+  }
+
   /** Whether this leader would ignore a configuration change only because it has not yet applied a committed one. */
   get isApplyingConfChange(): boolean {
     const raft = this.#raft;

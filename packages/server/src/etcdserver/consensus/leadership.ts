@@ -282,6 +282,8 @@ export class Leadership {
     try {
       if (!target) throw new EtcdError("Unhealthy");
       await this.transfer(target.id, deadline.signal);
+      // The proposals that have waited here are still on their way, and so may be others from a slow follower.
+      await clock.sleep(config.tickMs);
     } catch (error) {
       logger.warn("leadership transfer failed", { "local-member-id": hexId(this.#localId), error });
     } finally {

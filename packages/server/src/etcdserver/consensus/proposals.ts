@@ -189,7 +189,9 @@ export class Proposals {
     const applied = this.#pending.register(number, { data, request }, finish);
     observer?.proposed?.();
     this.#deps.audit?.proposed(number, ctx);
-    raft.propose({ kind: "entry", requestNumber: number, data });
+    // The member itself revokes only expired leases. A new leader extends them all, and may have confirmed a renewal.
+    const isLeaderOnly = ctx === undefined && body.leaseRevoke !== undefined;
+    raft.propose({ kind: "entry", requestNumber: number, data, isLeaderOnly });
     return applied;
   }
 
@@ -254,7 +256,6 @@ export class Proposals {
     try {
       await this.proposeLocally({ alarm: { ...alarm, action: AlarmAction.Activate } });
     } catch (error) {
-      // Raft drops proposals while the leadership is transferred.
       if (!(error instanceof EtcdError || error instanceof RaftError)) throw error;
     }
   }

@@ -8,7 +8,7 @@ import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, Message, MessageType } from "../../pb/raftpb.ts";
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, MemoryStorage, RawNode } from "../../raft/index.ts";
-import { BLOCKING_SAVE_BYTES_MAX } from "../limits.ts";
+import { BLOCKING_SAVE_BYTES_MAX, FORWARDED_PROPOSAL_BYTES_MAX, FORWARDED_PROPOSAL_WAIT_MS } from "../limits.ts";
 import { PeerMessageError } from "./peer-message.ts";
 import { FULL_BATCH_BYTES, RaftLoop, UNFINISHED_SAVES_MAX } from "./raft-loop.ts";
 
@@ -43,6 +43,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
   /** While `applies` is set, apply() adds its `done` callbacks to it instead of calling them. */
   const slow: { applies?: (() => void)[] | undefined } = {};
   const reads: string[] = [];
+  const sent: Message[] = [];
   const dropped: number[] = [];
   const loop: RaftLoop = new RaftLoop({
     raft: {
@@ -59,7 +60,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
         saveSnapshot: () => Promise.resolve(),
       },
     },
-    transport: { send() {} },
+    transport: { send: (messages) => void sent.push(...messages) },
     sink: {
       apply(entries, done) {
         for (const entry of entries) {
@@ -89,7 +90,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
       },
     },
   });
-  return { clock, loop, node, saves, applied, slow, reads, dropped, state };
+  return { clock, loop, node, saves, applied, slow, reads, sent, dropped, state };
 }
 
 const loops: RaftLoop[] = [];
@@ -450,5 +451,75 @@ describe("RaftLoop", () => {
     await settle();
     expect(set.loop.hasTickedWithin(300)).toBe(true);
     expect(set.loop.isLeader).toBe(true);
+  });
+});
+
+describe("a leader that hands over", () => {
+  const put = (key: string, bytes = 0) =>
+    InternalRaftRequest.encode({ put: { key: utf8Bytes(key), value: new Uint8Array(bytes) } });
+
+  async function transferring() {
+    const set = setUp();
+    await elect(set);
+    set.loop.call((node) => {
+      node.applyConfChange(ConfChange.create({ type: ConfChangeType.ConfChangeAddNode, nodeId: 2n }));
+      node.transferLeadership(2n);
+    });
+    await settle();
+    const receive = (fields: Partial<Message>) => {
+      set.loop.process(Message.create({ from: 2n, to: 1n, ...fields }));
+      return settle();
+    };
+    const forward = (data: Uint8Array) => receive({ type: MessageType.MsgProp, entries: [Entry.create({ data })] });
+    /** Lets the other member lead, and returns all keys that it has been sent. */
+    const finish = async () => {
+      await receive({ type: MessageType.MsgHeartbeat, term: 9 });
+      return set.sent
+        .flatMap(({ type, entries }) => (type === MessageType.MsgProp ? entries : []))
+        .map(({ data }) => utf8Text(InternalRaftRequest.decode(data!).put!.key));
+    };
+    return { ...set, receive, forward, finish };
+  }
+
+  it("sends own and forwarded proposals to the new leader, each once", async () => {
+    const { loop, node, dropped, receive, forward, finish } = await transferring();
+    const { lastIndex } = node;
+    loop.propose({ kind: "entry", requestNumber: 1, data: put("own") });
+    await forward(put("in the transfer"));
+    await receive({ type: MessageType.MsgVote, term: 9, context: utf8Bytes("CampaignTransfer") });
+    expect(loop.leaderId).toBe(0n);
+    await forward(put("in the election"));
+    await finish();
+    expect(await finish()).toEqual(["in the transfer", "in the election", "own"]);
+    expect([dropped, node.lastIndex]).toEqual([[], lastIndex]);
+  });
+
+  it("appends the waiting proposals itself if the transfer fails", async () => {
+    const { clock, loop, node, receive, forward } = await transferring();
+    const { lastIndex, term } = node;
+    propose(loop, 1, "own");
+    await forward(put("forwarded"));
+    while (node.isTransferring) {
+      clock.advance(100);
+      await receive({ type: MessageType.MsgHeartbeatResp, term });
+    }
+    expect(node.lastIndex).toBe(lastIndex + 2);
+  });
+
+  it("drops forwarded proposals that are too old, or do not fit", async () => {
+    const { clock, forward, finish } = await transferring();
+    const half = Math.floor(FORWARDED_PROPOSAL_BYTES_MAX / 2);
+    await forward(put("too old", half));
+    clock.advance(FORWARDED_PROPOSAL_WAIT_MS);
+    await settle();
+    await forward(put("fits", half));
+    await forward(put("too much", half));
+    expect(await finish()).toEqual(["fits"]);
+  });
+
+  it("does not pass on what it has decided as leader", async () => {
+    const { loop, dropped, finish } = await transferring();
+    loop.propose({ kind: "entry", requestNumber: 1, data: put("expiry"), isLeaderOnly: true });
+    expect([await finish(), dropped]).toEqual([[], [1]]);
   });
 });

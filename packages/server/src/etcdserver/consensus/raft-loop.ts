@@ -15,6 +15,7 @@
  * Each iteration is synchronous. The promise of {@link RaftLoop.run} rejects if the disk, apply or the state machine
  * fails, which stops the member.
  */
+import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { repeat } from "../../lib/scheduling/repeat.ts";
@@ -32,6 +33,7 @@ import {
 } from "../../raft/index.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
 import { BLOCKING_SAVE_BYTES_MAX, REFUSED_MESSAGE_LOG_MS, WAITING_MESSAGES_MAX } from "../limits.ts";
+import { ForwardedProposals } from "./forwarded-proposals.ts";
 import type { MemberDisk } from "./member-disk.ts";
 import { checkAgainstLog, checkPeerMessage, PeerMessageError } from "./peer-message.ts";
 import type { Proposals } from "./proposals.ts";
@@ -40,7 +42,13 @@ import type { Environment } from "../environment.ts";
 import type { LocalRaft } from "./local-raft.ts";
 
 export type Proposal =
-  | { readonly kind: "entry"; readonly requestNumber: number; readonly data: Uint8Array }
+  | {
+      readonly kind: "entry";
+      readonly requestNumber: number;
+      readonly data: Uint8Array;
+      /** A decision of this member as leader, which must not go to another leader. */
+      readonly isLeaderOnly?: boolean;
+    }
   | { readonly kind: "confChange"; readonly requestNumber: number; readonly change: ConfChange };
 
 export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
@@ -101,6 +109,7 @@ export class RaftLoop {
   #proposals: Proposal[] = [];
   /** Total size of {@link #proposals}. */
   #proposalBytes = 0;
+  readonly #forwarded: ForwardedProposals;
   #messages: Message[] = [];
   #reads: Uint8Array[] = [];
   #calls: ((node: RawNode) => void)[] = [];
@@ -139,6 +148,7 @@ export class RaftLoop {
   constructor(deps: RaftLoopDeps) {
     this.#deps = deps;
     this.#node = deps.raft.node;
+    this.#forwarded = new ForwardedProposals(deps.env.clock);
     this.#lastTickMs = deps.env.clock.monotonicMs();
     const { hardState } = deps.raft.storage.initialState();
     this.#term = hardState.term;
@@ -258,16 +268,20 @@ export class RaftLoop {
       this.#reads.length > 0 ||
       this.#calls.length > 0 ||
       this.#hasTick ||
+      (!this.#forwarded.isEmpty && this.#hasLeader()) ||
       (this.#proposals.length > 0 && this.#hasLeader() && !this.#isBatching)
     );
   }
 
   /**
    * Returns whether there is a leader that accepts proposals. A leader that has removed itself appends none, although
-   * followers still regard it as leader for an election timeout. Proposals then wait for the next leader.
+   * followers still regard it as leader for an election timeout. Nor does one that is handing over. Proposals then wait
+   * for the next leader.
    */
   #hasLeader(): boolean {
     const leaderId = this.#leaderId;
+    // The latest inputs may have changed the leader, which the next Ready reports.
+    if (leaderId !== this.#node.lead || this.#node.isTransferring) return false;
     return leaderId !== 0n && (leaderId === this.#deps.memberId || !this.#deps.isRemoved(leaderId));
   }
 
@@ -329,6 +343,7 @@ export class RaftLoop {
       if (!this.hasTickedWithin(PAUSE_TICKS * this.#deps.tickMs)) this.#deps.listener.fellBehind?.();
       this.#lastTickMs = this.#deps.env.clock.monotonicMs();
       this.#node.tick();
+      this.#forwarded.dropExpired();
       // Without a leader, proposals stay queued. Remove those whose callers have given up, so that they do not pile up.
       if (this.#proposals.length > 0 && !this.#hasLeader()) {
         this.#proposals = this.#proposals.filter(({ requestNumber }) => this.#deps.proposals.isAwaited(requestNumber));
@@ -336,9 +351,10 @@ export class RaftLoop {
       }
     }
     for (const context of take(this.#reads)) this.#node.readIndex(context);
-    // The inputs above may have left the node without a leader. Proposals then wait for the next leader instead of
-    // being refused.
-    if (this.#proposals.length > 0 && this.#hasLeader() && this.#node.lead !== 0n && !this.#isBatching) {
+    if (!this.#forwarded.isEmpty && this.#hasLeader()) {
+      for (const message of this.#forwarded.take()) this.#step(message);
+    }
+    if (this.#proposals.length > 0 && this.#hasLeader() && !this.#isBatching) {
       this.#proposalBytes = 0;
       this.#batchingTurns = 0;
       this.#lastBatchSize = this.#proposals.length;
@@ -358,6 +374,12 @@ export class RaftLoop {
     }
     if (message.type === MessageType.MsgApp && message.commit > message.index + message.entries.length)
       this.#deps.listener.fellBehind?.();
+    const mustWait = message.type === MessageType.MsgProp && !(this.#forwarded.isEmpty && this.#hasLeader());
+    if (mustWait) this.#forwarded.add(message);
+    else this.#step(message);
+  }
+
+  #step(message: Message): void {
     if (proposesChange(message)) this.#holdChange(() => this.#node.step(message));
     else this.#node.step(message);
   }
@@ -393,6 +415,10 @@ export class RaftLoop {
       this.#rejectIfDropped(this.#node.proposeBatch(taken.map((proposal) => proposal.data)), taken);
     };
     for (const proposal of proposals) {
+      if (proposal.kind === "entry" && proposal.isLeaderOnly && !this.isLeader) {
+        this.#deps.proposals.reject(proposal.requestNumber, new EtcdError("NotLeader"));
+        continue;
+      }
       if (!this.#deps.proposals.handOver(proposal.requestNumber)) continue;
       if (proposal.kind === "entry") {
         batch.push(proposal);

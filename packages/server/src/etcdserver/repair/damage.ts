@@ -144,7 +144,7 @@ export class Damage {
     return (await transport.isSound(id)) === true;
   }
 
-  /** Hands over to a sound voter that has what is committed now: writes are dropped while it gets the rest. */
+  /** Hands over to a sound voter that has what is committed now: writes wait while it gets the rest. */
   async #handOver(): Promise<"owes a snapshot" | undefined> {
     const { cluster, leadership, storage } = this.#deps;
     const commit = this.#deps.committedIndex();
