@@ -1,10 +1,11 @@
 // The steps that defragment voters, one after the other.
-import { ERROR, humanBytes, terminalText } from "@etcd-ts/cli";
+import { ERROR, humanBytes, type Io, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
-import { exitWith } from "../errors.ts";
+import { errorText, exitWith } from "../errors.ts";
 import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
+import { decideTurn, type Turn, type TurnFacts, type TurnPolicy } from "./turn.ts";
 
 const RECHECK_AFTER_MS = 2_000;
 
@@ -14,74 +15,147 @@ export type Defragmented = {
   readonly afterBytes: number;
 };
 
-export interface DefragmentOptions {
-  readonly chosen: readonly Answering[];
+export interface DefragmentOptions extends TurnPolicy {
+  readonly io: Io;
   /** Called with a line about each member. */
   readonly log: (line: string) => void;
   /** Pause between two members. */
   readonly pauseMs?: number;
-  /** Decides at a member's turn that it is left as it is. Asked again when its size in use is exact, which can take minutes. */
-  readonly isSkipped?: (voter: Answering, sizes: { readonly areExact: boolean }) => boolean;
   /** Decides that the other members go on although this one has failed. */
   readonly isTolerated?: (voter: Answering, error: unknown) => boolean;
-  /** Called right before a member's turn. */
-  readonly prepare?: (voter: Answering, cluster: Survey) => Promise<void>;
 }
 
-/** Returns one step for each chosen voter, and the list that they fill. Whichever member leads by then comes last. */
-export function defragmentSteps(
-  cluster: MaintainedCluster,
-  { chosen, log, pauseMs = 0, isSkipped, isTolerated, prepare }: DefragmentOptions,
-): { readonly steps: readonly Step[]; readonly done: ReadonlyMap<bigint, Defragmented> } {
-  const done = new Map<bigint, Defragmented>();
-  const waiting = new Set(chosen.map(({ member }) => member.id));
-  const run = async (found: Survey): Promise<void> => {
-    const voter = found.voters.find(({ member }) => waiting.has(member.id));
-    // Otherwise the remaining members have been removed meanwhile.
-    if (!voter) return;
-    const { member, endpoint, status } = voter;
-    if (isSkipped?.(voter, { areExact: false })) return void waiting.delete(member.id);
-    const startMs = performance.now();
-    try {
-      await untilCompacted(cluster.connected, endpoint);
-      await untilSnapshotsEnd(cluster.metrics, voter, log);
-      if (isSkipped) {
-        const { client, timeoutMs } = cluster.connected;
-        await refreshSizes(cluster.connected, endpoint);
-        const exact = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
-        if (isSkipped({ ...voter, status: exact }, { areExact: true })) return void waiting.delete(member.id);
-      }
-      // The waits may have taken minutes, in which another voter can have failed.
-      if (performance.now() - startMs > RECHECK_AFTER_MS) await cluster.healthy(allVotersAnswer);
-      await prepare?.(voter, found);
-      const options = { timeoutMs: REWRITE_TIMEOUT_MS, endpoint };
-      await cluster.connected.client.call(Maintenance.methods.defragment, {}, options);
-    } catch (error) {
-      if (isTolerated?.(voter, error)) return void waiting.delete(member.id);
-      throw exitWith(ERROR, error, (reason) => terminalText(`${titleOf(member)} at ${endpoint}: ${reason}`));
+/** The turns of one command, and their results. */
+export class Defragmentation {
+  readonly done = new Map<bigint, Defragmented>();
+  readonly skipped: Answering[] = [];
+  readonly #cluster: MaintainedCluster;
+  readonly #options: DefragmentOptions;
+  #slowestMs = 0;
+
+  constructor(cluster: MaintainedCluster, options: DefragmentOptions) {
+    this.#cluster = cluster;
+    this.#options = options;
+  }
+
+  /** Returns whether the voter is left as it is, and says why. */
+  async skips(voter: Answering, sizes: TurnFacts["sizes"]): Promise<boolean> {
+    const turn = await this.#decide(voter, sizes, false);
+    if (turn.kind !== "skip") return false;
+    this.#say(`Skipping ${voter.endpoint}: ${turn.reason}.`);
+    this.skipped.push(voter);
+    return true;
+  }
+
+  /** For a dry run: announces an automatic handover that the sizes alone call for. */
+  async announceHandover(chosen: readonly Answering[], { voters }: Survey): Promise<void> {
+    const leader = chosen.find(({ isLeader }) => isLeader);
+    const turn = leader && (await this.#decide(leader, "settled", voters.length > 1));
+    if (leader && turn?.kind === "hand over" && turn.reason !== undefined) {
+      this.#say(`${leader.endpoint} would hand its leadership over first, because ${turn.reason}.`);
     }
-    waiting.delete(member.id);
-    const after = await cluster.healthy(allVotersAnswer).catch((error: unknown) => {
-      log(terminalText(`${endpoint}: defragmented`));
+  }
+
+  /**
+   * Returns one step for each chosen voter. Whichever member leads by then comes last.
+   * @param maySkip judge each member's sizes at its turn
+   */
+  steps(chosen: readonly Answering[], { maySkip }: { readonly maySkip: boolean }): readonly Step[] {
+    const { pauseMs = 0, isTolerated } = this.#options;
+    const waiting = new Set(chosen.map(({ member }) => member.id));
+    const run = async (found: Survey): Promise<void> => {
+      const voter = found.voters.find(({ member }) => waiting.has(member.id));
+      // Otherwise the remaining members have been removed meanwhile.
+      if (!voter) return;
+      const { member, endpoint } = voter;
+      const isDefragmented = await this.#takeTurn(voter, found, maySkip).catch((error: unknown) => {
+        if (isTolerated?.(voter, error)) return false;
+        throw exitWith(ERROR, error, (reason) => terminalText(`${titleOf(member)} at ${endpoint}: ${reason}`));
+      });
+      waiting.delete(member.id);
+      if (isDefragmented) await this.#record(voter);
+    };
+    const ifStopped = (): string =>
+      `stopped, with ${waiting.size} ${waiting.size === 1 ? "member" : "members"} not yet defragmented`;
+    return chosen.map((_, i) => {
+      const title = `defragmenting member ${i + 1} of ${chosen.length}`;
+      return { title, pauseMs: i > 0 ? pauseMs : 0, ifStopped, run };
+    });
+  }
+
+  /** Returns false if the voter is skipped. */
+  async #takeTurn(voter: Answering, found: Survey, maySkip: boolean): Promise<boolean> {
+    const { connected, metrics } = this.#cluster;
+    const { client, timeoutMs } = connected;
+    const { member, endpoint } = voter;
+    if (maySkip && (await this.skips(voter, "rough"))) return false;
+    const waitStartMs = performance.now();
+    await untilCompacted(connected, endpoint);
+    await untilSnapshotsEnd(metrics, voter, this.#options.log);
+    let { status } = voter;
+    if (maySkip) {
+      await refreshSizes(connected, endpoint);
+      status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+      if (await this.skips({ ...voter, status }, "exact")) return false;
+    }
+    // The waits may have taken minutes, in which another voter can have failed, or become the leader.
+    const isOutdated = performance.now() - waitStartMs > RECHECK_AFTER_MS;
+    await this.#handOverIfDue({ ...voter, status }, isOutdated ? await this.#cluster.healthy(allVotersAnswer) : found);
+    using _ = this.#options.io.sayIfInterrupted?.(stillBusyNote(`${titleOf(member)} at ${endpoint}`));
+    const startMs = performance.now();
+    await client.call(Maintenance.methods.defragment, {}, { timeoutMs: REWRITE_TIMEOUT_MS, endpoint });
+    this.#slowestMs = Math.max(this.#slowestMs, performance.now() - startMs);
+    return true;
+  }
+
+  async #handOverIfDue(voter: Answering, { voters }: Survey): Promise<void> {
+    const { client, timeoutMs } = this.#cluster.connected;
+    const { endpoint } = voter;
+    const leads = voters.some(({ member, isLeader }) => isLeader && member.id === voter.member.id);
+    const followers = voters.filter(({ isLeader }) => !isLeader);
+    // One that is done will not have to hand over again.
+    const successor = followers.find(({ member }) => this.done.has(member.id)) ?? followers[0];
+    const turn = await this.#decide(voter, "settled", leads);
+    if (!successor || turn.kind !== "hand over") return;
+    try {
+      await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
+      if (turn.reason === undefined) this.#options.log(terminalText(`${successor.endpoint}: is now the leader`));
+      else this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
+    } catch (error) {
+      if (turn.reason === undefined) throw error;
+      const risk = "short leases may expire during its turn";
+      this.#say(`Warning: ${endpoint} could not hand its leadership over (${errorText(error)}), so ${risk}.`);
+    }
+    await this.#cluster.healthy(allVotersAnswer);
+  }
+
+  async #record({ member, endpoint, status }: Answering): Promise<void> {
+    const log = (text: string): void => this.#options.log(terminalText(`${endpoint}: ${text}`));
+    const after = await this.#cluster.healthy(allVotersAnswer).catch((error: unknown) => {
+      log("defragmented");
       throw error;
     });
     const afterBytes = after.voters.find((each) => each.member.id === member.id)?.status.dbSize;
-    if (afterBytes === undefined)
-      return log(terminalText(`${endpoint}: defragmented, and removed from the cluster meanwhile`));
-    done.set(member.id, { endpoint, beforeBytes: status.dbSize, afterBytes });
-    log(terminalText(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(afterBytes)}`));
-  };
-  const ifStopped = (): string =>
-    `stopped, with ${waiting.size} ${waiting.size === 1 ? "member" : "members"} not yet defragmented`;
-  const steps = chosen.map((_, i) => {
-    return { title: `defragmenting member ${i + 1} of ${chosen.length}`, pauseMs: i > 0 ? pauseMs : 0, ifStopped, run };
-  });
-  return { steps, done };
+    if (afterBytes === undefined) return log("defragmented, and removed from the cluster meanwhile");
+    this.done.set(member.id, { endpoint, beforeBytes: status.dbSize, afterBytes });
+    log(`defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(afterBytes)}`);
+  }
+
+  async #decide(voter: Answering, sizes: TurnFacts["sizes"], canHandOver: boolean): Promise<Turn> {
+    const { quota, isOwnServer } = await this.#cluster.firstFactsOf(voter);
+    const facts = { quota, isOwnServer, status: voter.status, sizes, canHandOver, slowestMs: this.#slowestMs };
+    return decideTurn(facts, this.#options);
+  }
+
+  #say(line: string): void {
+    this.#options.io.err.write(`${terminalText(line)}\n`);
+  }
 }
 
-export const outgrowNote = (endpoint: string): string =>
-  `Skipping ${terminalText(endpoint)}: it has little to release, and etcd's defragmentation can enlarge ` +
-  "a tightly packed database beyond its quota.\n";
+/** A member does not stop a defragmentation when its caller has gone. */
+export const stillBusyNote = (member: string): string =>
+  `Interrupted: ${terminalText(member)} may still be busy, because a defragmentation goes on once it has begun. ` +
+  "Let it finish before you stop or defragment another member.\n";
 
 /** Returns a line for each learner. etcd refuses to defragment one, and the quorum does not depend on it. */
 export const learnerNotes = ({ learners, silent }: Survey): readonly string[] => [

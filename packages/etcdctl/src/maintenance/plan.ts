@@ -51,6 +51,7 @@ export class MaintainedCluster implements AsyncDisposable {
   /** --endpoints. */
   readonly #endpoints: readonly string[];
   readonly #avoidedId: bigint | undefined;
+  readonly #firstFacts = new Map<bigint, Promise<MemberFacts>>();
   /** Reaches the voters themselves: --endpoints may name only a learner, or a member that is about to go. */
   readonly connected: Connected;
   /** The state in which the command has found the cluster. */
@@ -105,6 +106,13 @@ export class MaintainedCluster implements AsyncDisposable {
       await settle(found);
       return this.healthy(requirement);
     });
+  }
+
+  /** Like {@link factsOf}, but asks each member only once. */
+  firstFactsOf(at: Answering): Promise<MemberFacts> {
+    const facts = this.#firstFacts.get(at.member.id) ?? this.factsOf(at);
+    this.#firstFacts.set(at.member.id, facts);
+    return facts;
   }
 
   async factsOf(at: Answering): Promise<MemberFacts> {

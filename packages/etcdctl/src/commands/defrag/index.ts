@@ -1,22 +1,11 @@
-import {
-  badArgs,
-  ERROR,
-  exitSilently,
-  flag,
-  longDuration,
-  shellCommand,
-  withoutPasswords,
-  writeLine,
-} from "@etcd-ts/cli";
+import { badArgs, flag, longDuration, shellCommand, withoutPasswords } from "@etcd-ts/cli";
 import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
-import { Maintenance } from "@etcd-ts/client/wire";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
-import { errorText, isTransient, withConsequence } from "../../errors.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
-import { untilDefragmented } from "../../maintenance/idle.ts";
-import { chosenEndpoints } from "../endpoint.ts";
+import { moveLeaderFlag } from "../../maintenance/turn.ts";
+import { defragmentEndpoints } from "./plain.ts";
 import { defragmentByPlan } from "./plan.ts";
 
 const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
@@ -33,7 +22,8 @@ export const defrag = () =>
       "--pause, --move-leader or --dry-run, the command also checks before each",
       "member that all voters answer, and waits for compactions and snapshot",
       "downloads. It then defragments the leader last, and skips learners. These",
-      "flags require --cluster.",
+      "flags require --cluster. With them, a leader of etcd hands over before a",
+      "long turn, so that leases are renewed; --move-leader=false prevents that.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )
@@ -48,7 +38,7 @@ export const defrag = () =>
       flag.string("data-dir", "defragment the data directory of a stopped member instead", { isPath: true }),
       flag.string("when", "defragment only members that match this rule", { isExtra: true }),
       longDuration("pause", "time to wait between two members", { isExtra: true }),
-      flag.bool("move-leader", "transfer leadership before the leader is defragmented", { isExtra: true }),
+      moveLeaderFlag(),
       flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
       metricsFlag(),
     )
@@ -68,30 +58,7 @@ export const defrag = () =>
         return runEtcdutl(context, ["defrag", "--data-dir", dataDir]);
       }
       if (flags.bool("cluster")) await warnOfSeveralClusters(context);
-      let hasFailed = false;
-      const endpoints = await chosenEndpoints(context);
-      await using connected = await context.connect({ endpoints });
-      const { client, timeoutMs } = connected;
-      for (const [at, endpoint] of endpoints.entries()) {
-        try {
-          await client.call(Maintenance.methods.defragment, {}, { timeoutMs, endpoint: endpoint.trim() });
-          writeLine(io.out, `Finished defragmenting etcd member[${endpoint}]`);
-        } catch (error) {
-          writeLine(io.err, `Failed to defragment etcd member[${endpoint}] (${errorText(error)})`);
-          hasFailed = true;
-          if (io.err.isTerminal && isTransient(error)) {
-            io.err.write("  If it has begun, the member goes on. To wait for the result, add --command-timeout=10m.\n");
-          }
-          const left = endpoints.slice(at + 1);
-          if (!flags.bool("cluster") || left.length === 0 || !isTransient(error)) continue;
-          const onWaiting = (): void =>
-            writeLine(io.err, `Waiting until ${endpoint} has finished, because two busy members can stop the cluster`);
-          await untilDefragmented(connected, endpoint.trim(), onWaiting).catch((failure: unknown) => {
-            throw withConsequence(failure, `not defragmented: ${left.join(", ")}`);
-          });
-        }
-      }
-      if (hasFailed) throw exitSilently(ERROR, "an endpoint could not be defragmented");
+      await defragmentEndpoints(context);
     });
 
 function ruleOf(text: string): Rule {

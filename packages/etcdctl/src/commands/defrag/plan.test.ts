@@ -116,11 +116,16 @@ test("defrag says which checks it could not make, and on a terminal which comman
   expect(typed.err).toContain("\n  try: etcdctl defrag --dry-run --cluster\n");
 });
 
-test("defrag --cluster says that it waits after a timeout, and goes on when the member answers again", async () => {
+/** Returns the URL of a port that accepts connections. */
+async function openPort(): Promise<string> {
   const server = net.createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");
-  const slow = `http://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  return `http://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+}
+
+test("defrag --cluster says that it waits after a timeout, and goes on when the member answers again", async () => {
+  const slow = await openPort();
   let timeouts = 2;
   const answer = () => (timeouts-- > 0 ? Promise.reject(rpcError(4, "deadline exceeded")) : {});
   const MemberList = () => ({ members: [slow, urls[1]].map((url) => ({ clientUrls: [url] })) });
@@ -131,11 +136,36 @@ test("defrag --cluster says that it waits after a timeout, and goes on when the 
 });
 
 test("only on a terminal and after a timeout, defrag names the flag that waits for the result", async () => {
-  const advises = async (error: Error, isTerminal: boolean) => {
-    const { err } = await etcdctl(["defrag"], { isTerminal, answers: { Defragment: () => Promise.reject(error) } });
+  const open = await openPort();
+  const advises = async (error: Error, isTerminal: boolean, endpoint = open) => {
+    const { err } = await etcdctl(["defrag", `--endpoints=${endpoint}`], {
+      isTerminal,
+      answers: { Defragment: () => Promise.reject(error) },
+    });
     return err.includes("--command-timeout=");
   };
   const timeout = rpcError(4, "deadline exceeded");
   expect([await advises(timeout, true), await advises(timeout, false)]).toEqual([true, false]);
   expect(await advises(rpcError(7, "permission denied"), true)).toBe(false);
+  // A member that has died does not go on, whether or not it is back.
+  expect(await advises(timeout, true, urls[0])).toBe(false);
+  expect(await advises(rpcError(14, "connection dropped"), true)).toBe(false);
+});
+
+test("defrag --when goes on without a member that is removed before its turn", async () => {
+  const cluster = fakeCluster();
+  let count = 3;
+  const answers: Answers = {
+    ...cluster,
+    MemberList: (...args) => ({
+      members: (cluster["MemberList"]!(...args) as { members: object[] }).members.slice(0, count),
+    }),
+    Defragment: (...args) => {
+      count = 2;
+      return cluster["Defragment"]!(...args);
+    },
+  };
+  const { exit, out, calls } = await etcdctl(defrag("--when", "size > 0"), { answers });
+  expect([exit, changes(calls)]).toEqual([0, ["Defragment 1", "Defragment 0"]]);
+  expect(out).toContain("on 2 of 3 members");
 });

@@ -1,13 +1,12 @@
 import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, terminalText } from "@etcd-ts/cli";
 import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
-import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
-import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
+import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
 import { refreshSizes, untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
-import type { Answering, Survey } from "../../maintenance/survey.ts";
+import type { Answering } from "../../maintenance/survey.ts";
 import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
-import { mayOutgrow } from "../../cluster/quota.ts";
+import { handoverOf } from "../../maintenance/turn.ts";
 
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -19,7 +18,13 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const printer = await context.printer();
   printer.require("report");
   await using cluster = await MaintainedCluster.open(context);
-  const { client, timeoutMs } = cluster.connected;
+  const turns = new Defragmentation(cluster, {
+    io,
+    goal: { kind: "release" },
+    handover: handoverOf(flags),
+    log: (line) => printer.note(`${line}\n`),
+    pauseMs: flags.milliseconds("pause"),
+  });
   const found = await cluster.validate(allVotersAnswer, async ({ voters }) => {
     // The sizes are final only then.
     const settle = async (voter: Answering): Promise<void> => {
@@ -32,15 +37,13 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const plan = await Promise.all(
     found.voters.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;
-      const { quota, isOwnServer, unchecked } = await cluster.factsOf(voter);
+      const { quota, unchecked } = await cluster.firstFactsOf(voter);
       if (quota === undefined && needsQuota(flags.string("when"))) {
         const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead, or ${METRICS_ADVICE}`;
         throw new ExitError(ERROR, text);
       }
       const sizes = { size, used, free: size - used, quota: quota ?? Number.NaN };
-      const isSkipped = rule(sizes) && !isOwnServer && quota !== undefined && mayOutgrow(voter.status, quota);
-      if (isSkipped) io.err.write(outgrowNote(voter.endpoint));
-      return { voter, ...sizes, unchecked, isChosen: rule(sizes) && !isSkipped };
+      return { voter, ...sizes, unchecked, isChosen: rule(sizes) && !(await turns.skips(voter, "exact")) };
     }),
   );
   const chosen = plan.filter(({ isChosen }) => isChosen);
@@ -49,8 +52,7 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     ...[humanBytes(size), humanBytes(free), percent(free, size), isChosen ? "yes" : "no"],
     `${voter.endpoint}${voter.isLeader ? " (leader)" : ""}`,
   ]);
-  const log = printer.note;
-  log(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
+  printer.note(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
   const notChecked = chosen.flatMap(({ unchecked }) => unchecked ?? []);
   io.err.write([...learnerNotes(found), ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));
   const json = {
@@ -60,25 +62,14 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     expectedBytes: expected,
     notChecked,
   };
+  const voters = chosen.map(({ voter }) => voter);
   if (flags.bool("dry-run")) {
+    await turns.announceHandover(voters, found);
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });
     return;
   }
-  /** With --move-leader, transfers leadership to a voter that is already defragmented or was not chosen. */
-  const moveLeader = async ({ endpoint, isLeader }: Answering, { voters }: Survey): Promise<void> => {
-    const successor = voters.find((voter) => !voter.isLeader);
-    if (!isLeader || !successor || !flags.bool("move-leader")) return;
-    await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
-    log(`${terminalText(successor.endpoint)}: is now the leader\n`);
-    await cluster.healthy(allVotersAnswer);
-  };
-  const { steps, done } = defragmentSteps(cluster, {
-    chosen: chosen.map(({ voter }) => voter),
-    log: (line) => log(`${line}\n`),
-    pauseMs: flags.milliseconds("pause"),
-    prepare: moveLeader,
-  });
-  await cluster.carryOut(steps, allVotersAnswer);
+  await cluster.carryOut(turns.steps(voters, { maySkip: false }), allVotersAnswer);
+  const { done } = turns;
   const defragmented = [...done.values()];
   const released = defragmented.reduce((sum, { beforeBytes, afterBytes }) => sum + beforeBytes - afterBytes, 0);
   const text = `released ${humanBytes(Math.max(0, released))} on ${done.size} of ${found.members.length} members\n`;

@@ -176,3 +176,10 @@ test("member replace quotes the new member's name for a shell", async () => {
     "is removed, add the new one: etcdctl --endpoints=127.0.0.1:2379 --discovery-srv= member add '$(id)' --peer-urls=http://m3:2380\n",
   );
 });
+
+test("member replace advises a promotion only if a learner takes the place of a voter", async () => {
+  expect((await replace(clusterOf(2), "2")).err).toContain("member promote");
+  const learner = await replace(clusterOf(3, { learners: [3] }), "3");
+  expect(changes(learner).at(-1)).toEqual(["MemberAdd", { peerUrls: ["http://m3:2380"], isLearner: true }]);
+  expect(learner.err).not.toContain("member promote");
+});

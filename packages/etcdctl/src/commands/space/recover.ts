@@ -4,7 +4,7 @@ import { disksNeedRecovery, shortDiskNotes } from "./short-disks.ts";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { errorText, isRefused, kindOf, withConsequence } from "../../errors.ts";
-import { defragmentSteps, learnerNotes, outgrowNote } from "../../maintenance/defragment.ts";
+import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
 import { compact } from "../../maintenance/idle.ts";
 import {
   allVotersAnswer,
@@ -14,9 +14,10 @@ import {
   type Step,
 } from "../../maintenance/plan.ts";
 import { type Answering, rootNeeded } from "../../maintenance/survey.ts";
+import { handoverOf, moveLeaderFlag } from "../../maintenance/turn.ts";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
-import { disarmIsEnough, haveRoom, isTight, mayExceed, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { disarmIsEnough, haveRoom, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 
@@ -37,6 +38,7 @@ export const spaceRecover = () =>
         default: String(ROOM_PERCENT),
       }),
       flag.bool("without-alarm", "compact and defragment even if there is no NOSPACE alarm"),
+      moveLeaderFlag(),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
       metricsFlag(),
     )
@@ -78,7 +80,7 @@ async function recover(context: CommandContext): Promise<void> {
   const share = flags.number("below");
   const answering = [...cluster.initial.voters, ...cluster.initial.learners];
   const facts = new Map(
-    await Promise.all(answering.map(async (each) => [each.member.id, await cluster.factsOf(each)] as const)),
+    await Promise.all(answering.map(async (each) => [each.member.id, await cluster.firstFactsOf(each)] as const)),
   );
   const quotaOf = ({ member }: Answering): number | undefined => facts.get(member.id)?.quota;
   const sizes = answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) }));
@@ -122,19 +124,6 @@ async function recover(context: CommandContext): Promise<void> {
       log(`compacted up to revision ${revision}`);
     },
   };
-  const skipped: Answering[] = [];
-  const isSkipped = (voter: Answering, { areExact }: { readonly areExact: boolean }): boolean => {
-    const { member, status, endpoint } = voter;
-    const bytesAt = (percent: number): number => ((quotaOf(voter) ?? Number.NaN) * (hasAlarm ? percent : 100)) / 100;
-    // An outage does not wait for the exact sizes of a member that has enough room.
-    if (facts.get(member.id)?.isOwnServer || !(areExact || (hasAlarm && status.dbSize < bytesAt(share)))) return false;
-    // A member beyond its quota has nothing to lose, and may gain from the gaps in its pages.
-    const isFull = status.dbSize >= bytesAt(Math.max(share, 100));
-    if (isFull || !(isTight(status) || mayExceed(status, bytesAt(share)))) return false;
-    io.err.write(outgrowNote(endpoint));
-    skipped.push(voter);
-    return true;
-  };
   const withoutRoom = new Set<bigint>();
   // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
   const isTolerated = ({ member, endpoint }: Answering, error: unknown): boolean => {
@@ -143,10 +132,13 @@ async function recover(context: CommandContext): Promise<void> {
     withoutRoom.add(member.id);
     return true;
   };
-  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, isSkipped, isTolerated });
+  const goal = { kind: "recover", alarmPercent: hasAlarm ? share : undefined } as const;
+  const turns = new Defragmentation(cluster, { io, goal, handover: handoverOf(flags), log, isTolerated });
+  const { done, skipped } = turns;
+  const steps = turns.steps(found.voters, { maySkip: true });
   let disarmed = 0;
   /** The second round for skipped members, if the cluster turns out to be full. */
-  let late: ReturnType<typeof defragmentSteps> | undefined;
+  let late: readonly Step[] | undefined;
   const lacksRoom = (voter: Answering): boolean => {
     const quota = quotaOf(voter);
     return hasAlarm && quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share);
@@ -157,7 +149,7 @@ async function recover(context: CommandContext): Promise<void> {
   /** Plans the second round. Returns false if it has no member, or is over. */
   const planLate = (isChosen: (voter: Answering) => boolean): boolean => {
     const chosen = late ? [] : skipped.filter(isChosen);
-    if (chosen.length > 0) late = defragmentSteps(cluster, { chosen, log });
+    if (chosen.length > 0) late = turns.steps(chosen, { maySkip: false });
     return chosen.length > 0;
   };
   const disarming: Step = {
@@ -192,14 +184,13 @@ async function recover(context: CommandContext): Promise<void> {
   };
   const sayWhatItWaitsFor = (step: Step): void => {
     const what = step === compaction ? `removing the history up to revision ${revision}` : step.title;
-    // On a terminal, the line replaces the spinner's.
-    const say = (text: string): void => io.err.write(`${io.err.isTerminal ? "\r\x1b[K" : ""}${terminalText(text)}\n`);
+    const say = (text: string): void => io.err.write(`${terminalText(text)}\n`);
     say(`Waiting: still ${what}.`);
     void shortDiskNotes(connected, found.voters).then((notes) => notes.forEach(say));
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover, sayWhatItWaitsFor);
-  if (late) await cluster.carryOut([...late.steps, disarming], canRecover, sayWhatItWaitsFor);
-  const defragmented = [...done.values(), ...(late?.done.values() ?? [])];
+  if (late) await cluster.carryOut([...late, disarming], canRecover, sayWhatItWaitsFor);
+  const defragmented = [...done.values()];
   const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
   const outlook =
     warnings.length > 0

@@ -1,0 +1,87 @@
+import { StatusResponse } from "@etcd-ts/client/wire";
+import { describe, expect, test, vi } from "vitest";
+import { changes, fakeCluster, urls } from "../testing/cluster.ts";
+import { type Answers, etcdctl } from "../testing/harness.ts";
+import { decideTurn, type TurnFacts, type TurnPolicy } from "./turn.ts";
+
+describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) => {
+  async function run({ turnMs = 10, usedBytes = 1_000, flags = [] as string[], isRefused = false }) {
+    let nowMs = 0;
+    using _ = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
+    const cluster = fakeCluster();
+    const answers: Answers = {
+      ...cluster,
+      Status: (...args) => ({
+        ...(cluster["Status"]!(...args) as object),
+        dbSize: 5e8,
+        dbSizeInUse: usedBytes,
+        dbSizeQuota: 2e9,
+      }),
+      MoveLeader: () => (isRefused ? Promise.reject(new Error("timed out")) : {}),
+      Defragment: () => {
+        nowMs += turnMs;
+        return {};
+      },
+    };
+    const outcome = await etcdctl([...line.split(" "), ...flags], { answers });
+    return { ...outcome, ofLeader: changes(outcome.calls).filter((each) => each.endsWith(" 0")) };
+  }
+
+  test.for([
+    ["keeps the leader of a small cluster", {}, false],
+    ["hands over after a slow follower", { turnMs: 1_100 }, true],
+    ["hands over before a large leader", { usedBytes: 101e6 }, true],
+    ["hands over on request", { flags: ["--move-leader"] }, true],
+    ["keeps a slow leader on request", { turnMs: 1_100, usedBytes: 101e6, flags: ["--move-leader=false"] }, false],
+  ] as [string, object, boolean][])("%s", async ([, options, moves]) => {
+    expect(await run(options)).toMatchObject({
+      exit: 0,
+      ofLeader: [...(moves ? ["MoveLeader 0"] : []), "Defragment 0"],
+    });
+  });
+
+  test("reports an automatic handover only on standard error", async () => {
+    const { out, err } = await run({ turnMs: 1_100 });
+    expect(err).toContain(`${urls[0]} has handed its leadership to ${urls[1]}, because another member took 1.1 s.\n`);
+    expect(out).toBe((await run({})).out);
+  });
+
+  test("goes on after a failed handover, unless the user has asked for it", async () => {
+    const automatic = await run({ turnMs: 1_100, isRefused: true });
+    expect(automatic).toMatchObject({ exit: 0, ofLeader: ["MoveLeader 0", "Defragment 0"] });
+    expect(automatic.err).toContain("could not hand its leadership over (timed out)");
+    expect(await run({ flags: ["--move-leader"], isRefused: true })).toMatchObject({
+      exit: 1,
+      ofLeader: ["MoveLeader 0"],
+    });
+  });
+
+  if (line.startsWith("defrag")) {
+    test("announces the handover of a large leader in a dry run", async () => {
+      const { err, ofLeader } = await run({ usedBytes: 101e6, flags: ["--dry-run"] });
+      expect([ofLeader, err]).toEqual([[], expect.stringContaining("would hand its leadership over")]);
+    });
+  }
+});
+
+const policy: TurnPolicy = { goal: { kind: "recover", alarmPercent: undefined }, handover: "before a long turn" };
+const tightLeader: TurnFacts = {
+  status: StatusResponse.create({ dbSize: 90e6, dbSizeInUse: 90e6 }),
+  quota: 2.1e9,
+  isOwnServer: false,
+  sizes: "exact",
+  canHandOver: true,
+  slowestMs: 5_000,
+};
+
+test("decideTurn() names the quota only for a member that is near it", () => {
+  expect(decideTurn(tightLeader, policy)).toEqual({ kind: "skip", reason: "it has little to release" });
+  expect(decideTurn({ ...tightLeader, quota: 1e8 }, policy)).toEqual({
+    kind: "skip",
+    reason: expect.stringContaining("beyond its quota"),
+  });
+});
+
+test("decideTurn() lets a slow leader of etcd-ts keep its leadership", () => {
+  expect(decideTurn({ ...tightLeader, isOwnServer: true }, policy)).toEqual({ kind: "defragment" });
+});
