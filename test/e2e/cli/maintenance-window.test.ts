@@ -15,6 +15,7 @@ const bin = realBin ?? ourBin;
 function started(...args: string[]) {
   const child = spawn(path.join(ourBin, "etcdctl"), args, { env: cleanEnvironment({}) });
   const state = {
+    child,
     output: "",
     code: undefined as number | null | undefined,
     [Symbol.dispose]: () => child.kill("SIGKILL"),
@@ -42,6 +43,25 @@ it.skipIf(!realBin)("defrag --when waits for a slow snapshot download, and write
   for await (const _ of download);
   await until("the command ends", () => defrag.code !== undefined);
   expect([defrag.code, defrag.output]).toEqual([0, expect.stringContaining("on 1 of 1 members")]);
+});
+
+it.skipIf(!realBin)("defrag waits for a busy one of its endpoints, and names it when it is interrupted", async () => {
+  using folder = temporaryFolder("window");
+  await using member = await Member.start({
+    bin,
+    dataDir: path.join(folder.path, "member"),
+    flags: ["--unsafe-no-fsync"],
+  });
+  await using client = await connect({ endpoints: member.endpoint });
+  await fillProduction(client, { bytes: 4 * PRODUCTION_BYTES.small });
+  // etcd cannot end a defragmentation during a download.
+  await client.serverStream(Maintenance.methods.snapshot, {}).next();
+  using defrag = started(`--endpoints=${member.endpoint},${member.clientUrl}`, "--command-timeout=2s", "defrag");
+  await until("the command waits", () => defrag.output.includes("Waiting until"));
+  defrag.child.kill("SIGTERM");
+  await until("the command ends", () => defrag.code !== undefined);
+  expect(defrag.child.signalCode).toBe("SIGTERM");
+  expect(defrag.output).toContain(`Interrupted: ${member.endpoint} may still be busy`);
 });
 
 it.each([...new Set([bin, ourBin])])("defrag --when measures after a running compaction (%s)", async (bin) => {

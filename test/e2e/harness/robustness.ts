@@ -15,6 +15,8 @@ export interface RobustnessOptions {
   readonly bins?: readonly string[] | undefined;
   /** Number of faults, injected one after the other. */
   readonly rounds: number;
+  /** Takes the place of the random faults. */
+  readonly fault?: (cluster: TestCluster, random: Random) => Promise<void>;
   readonly seed: number;
   readonly cluster?: Partial<ClusterOptions> | undefined;
   readonly traffic?: Partial<TrafficOptions> | undefined;
@@ -53,12 +55,15 @@ export async function robustness(options: RobustnessOptions): Promise<Robustness
       const wanted = answered() + count;
       await until(`${count} more operations have completed`, () => answered() >= wanted);
     };
-    await waitForOperations(OPERATIONS_PER_PHASE);
-    for (let round = 0; round < rounds; round++) {
+    const randomFault = async (round: number): Promise<void> => {
       const { what, heal } = await injectRandomFault(cluster, random);
       print(`fault ${round + 1}: ${what}`);
       await pause(random.below(2 * cluster.electionMs));
       await heal();
+    };
+    await waitForOperations(OPERATIONS_PER_PHASE);
+    for (let round = 0; round < rounds; round++) {
+      await (options.fault ? options.fault(cluster, random) : randomFault(round));
       await waitForOperations(OPERATIONS_PER_PHASE);
     }
     await traffic.stopClients();

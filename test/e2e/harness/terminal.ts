@@ -62,6 +62,12 @@ export class Terminal {
     );
   }
 
+  /** Takes the terminal away, as a lost connection does. */
+  async hangUp(): Promise<void> {
+    this.#child.kill("SIGKILL");
+    await once(this.#child, "exit");
+  }
+
   async end(): Promise<number> {
     if (this.#child.exitCode === null) await once(this.#child, "close");
     return this.#child.exitCode ?? -1;
