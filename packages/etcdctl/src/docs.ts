@@ -20,7 +20,7 @@ Every global flag can be set by an environment variable: \`ETCDCTL_\` and the fl
 | 4 | unknown output format, sort order, sort target or load |
 | 5 | a watch cancelled by the server; a failed snapshot; an interrupted \`revert\` or \`import\` |
 | 128 | wrong arguments, unusable certificate files |
-| 141 | the reader has closed the output |
+| 141 | the reader has closed the output; a command that only reports a change goes on instead |
 | the job's; 255 if it was killed | \`lock\` with a job. As in etcd, SIGINT and SIGTERM end neither, and the job runs on if the lock is lost. A warning on standard error reports the loss |
 
 On a terminal, etcdctl differs from the original:
