@@ -52,7 +52,7 @@ export class CurrentRows {
   readonly #newest = new KeyTable(1);
   readonly #obsolete = new PositionSet();
   #rows = 0;
-  #hasKeylessRow = false;
+  #keylessPosition = -1;
   // The positions that the second pass has yet to look up in the table.
   #uncheckedFrom = 0;
   #uncheckedTo = 0;
@@ -86,7 +86,7 @@ export class CurrentRows {
     if (isDeletion) this.#obsolete.add(position);
     if (!key.read(row)) return;
     const { start, end, hash } = key;
-    if (start === end) this.#hasKeylessRow = !isDeletion;
+    if (start === end) this.#keylessPosition = isDeletion ? -1 : position;
     if (this.#seen?.add(hash)) return;
     let at = table.find(row.valueIn, start, end, hash);
     if (at >= 0) this.#obsolete.add(table.numbers[at] as number);
@@ -122,9 +122,9 @@ export class CurrentRows {
     return position < this.#rows && !this.#obsolete.has(position);
   }
 
-  /** Whether one of the current rows is a row without a key, as a restore with a bump writes it. */
-  get hasKeylessRow(): boolean {
-    return this.#hasKeylessRow;
+  /** Position of the current row without a key, as a restore with a bump writes it; -1 if there is none. */
+  get keylessPosition(): number {
+    return this.#keylessPosition;
   }
 
   /** Reads `source` only if the second pass is needed, and calls of {@link has} have not completed it. */
@@ -141,7 +141,7 @@ export class CurrentRows {
   /** Like {@link countRows}, but leaves out a row without a key. Throws MalformedError if a row is damaged. */
   countKeys(source: KeyRows, onProgress?: JobOptions["onProgress"]): number {
     if (this.#key.damage) throw this.#key.damage;
-    return this.countRows(source, onProgress) - Number(this.hasKeylessRow);
+    return this.countRows(source, onProgress) - Number(this.#keylessPosition >= 0);
   }
 }
 

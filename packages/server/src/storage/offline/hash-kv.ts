@@ -56,19 +56,20 @@ interface HashedRows {
 }
 
 function sumOfRows(source: BucketReader, { revision, compactRevision, keep, bumps }: HashedRows): number {
+  const ignored = bumps && keep ? keep.keylessPosition : -1;
   const pending = [...(bumps ?? [])];
   let hash = crc32c(utf8Bytes("key"));
   for (let rows = source.cursor("key"), position = 0; rows.next(); position++) {
     const main = mainOfRow(rows);
     if (main > revision) break;
-    const isKept = keep?.has(rows, position) ?? true;
+    const isKept = !keep || (keep.has(rows, position) && position !== ignored);
     while (pending[0] !== undefined && pending[0] <= main)
       hash = crc32c(revisionKey(pending.shift() as number, 0), hash);
     if (bumps && rows.valueAt === rows.valueEnd) continue;
     if (main <= compactRevision && (!isKept || (main === compactRevision && isTombstoneRow(rows)))) continue;
     hash = source.rowCrc(rows, hash);
   }
-  if (!keep || keep.countRows(source) > (bumps && keep.hasKeylessRow ? 1 : 0)) return hash;
+  if (!keep || keep.countRows(source) > Number(ignored >= 0)) return hash;
   // If no key exists, etcd skips no row.
   return sumOfRows(source, { revision, compactRevision, keep: undefined, bumps });
 }
