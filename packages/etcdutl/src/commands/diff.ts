@@ -128,4 +128,6 @@ const factsJson = ({ sizeBytes, inUseBytes, revision }: DatabaseFacts) => ({ siz
 const describe = (name: string, { sizeBytes, revision }: DatabaseFacts): string =>
   `${terminalText(name)}: ${humanBytes(sizeBytes)}, revision ${revision}\n`;
 
-const fingerprint = (value: Uint8Array): number => hash("sha256", value, "buffer").readUIntBE(0, FINGERPRINT_BYTES);
+/** For a small value, a Buffer for the result would cost more than the hash. */
+const fingerprint = (value: Uint8Array): number =>
+  Number.parseInt(hash("sha256", value, "hex").slice(0, 2 * FINGERPRINT_BYTES), 16);
