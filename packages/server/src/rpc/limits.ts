@@ -44,3 +44,6 @@ export const ABANDONED_CALL_COST_BYTES = 4 * 1024;
 export const ABANDONED_HEAP_SHARE = 1 / 16;
 /** A decoded request above this size counts as large. */
 export const LARGE_REQUEST_COST_BYTES = 16 * 1024;
+
+/** How long a server that stops waits for the rest of a request. etcd waits for its request timeout. */
+export const ARRIVAL_AT_STOP_MS = 1_000;

@@ -23,6 +23,7 @@ import {
   type StreamHandler,
   type UnaryHandler,
 } from "../handlers.ts";
+import { ARRIVAL_AT_STOP_MS } from "../limits.ts";
 import { HeldRequest } from "../held-request.ts";
 import { ErrorCode, type ServerStream, type StreamEvents } from "../http2/index.ts";
 import type { RpcServerOptions } from "../server.ts";
@@ -497,8 +498,14 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   /** Ends the call when the server stops, unless it is a unary call that will be answered soon. */
   stop(waitingMethods: RpcServerOptions["waitingMethods"]): void {
-    const willBeAnswered = this.kind === "unary" && this.#hasMessage && !waitingMethods?.has(this.path);
-    if (willBeAnswered || this.over) return;
+    if (this.kind !== "unary" || waitingMethods?.has(this.path)) this.#cutOff();
+    else if (!this.#hasMessage) {
+      this.#options.clock.after(ARRIVAL_AT_STOP_MS, () => this.#hasMessage || this.#cutOff(), { unref: true });
+    }
+  }
+
+  #cutOff(): void {
+    if (this.over) return;
     if (this.#stream.queuedBytes === 0) {
       this.#fail(stoppedError());
       return;
