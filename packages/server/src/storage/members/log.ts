@@ -26,19 +26,25 @@ export interface ClusterLog {
   readonly showsDiscarded: boolean;
 }
 
+export interface LogFiles extends Pick<DataDirPaths, "snapDir" | "walDir"> {
+  /** For a member that need not start again: at its start, etcd also reads the segments before the snapshot. */
+  readonly skipsOldSegments?: boolean;
+}
+
+/** The first byte of a put, a deletion and a transaction. Decoding those would take most of the time. */
+const KEY_REQUEST_TAGS: ReadonlySet<number | undefined> = new Set([0x22, 0x2a, 0x32]);
+
 export const readOnlySnaps = (dir: string): SnapStore =>
   new SnapStore({ dir, clock: systemClock, logger: silentLogger, isReadOnly: true });
 
 /** Takes no lock and writes nothing. Throws WalError if the log is missing or damaged. */
-export async function readClusterLog(
-  { snapDir, walDir }: Pick<DataDirPaths, "snapDir" | "walDir">,
-  job?: Job,
-): Promise<ClusterLog> {
+export async function readClusterLog(files: LogFiles, job?: Job): Promise<ClusterLog> {
+  const { snapDir, walDir } = files;
   const snaps = readOnlySnaps(snapDir);
   // The log nearly always confirms the newest file, and is then read only once.
   const log = await snaps
     .newest()
-    .then((newest) => readFrom(newest, walDir, job))
+    .then((newest) => readFrom(newest, files, job))
     .catch(() => undefined);
   const storageVersion = storageVersionIn(snapDir);
   if (
@@ -49,23 +55,25 @@ export async function readClusterLog(
     return log;
   const recorded = await validSnapshots(walDir);
   const newestFile = await snaps.loadNewestAvailable(recorded);
-  return readFrom(startingSnapshot(newestFile, recorded.at(-1), storageVersion), walDir, job);
+  return readFrom(startingSnapshot(newestFile, recorded.at(-1), storageVersion), files, job);
 }
 
 async function readFrom(
   snapshot: Snapshot | undefined,
-  walDir: string,
+  { walDir, skipsOldSegments }: LogFiles,
   job: Job | undefined,
 ): Promise<ClusterLog & { readonly lastSnapshot: WalSnapshot | undefined }> {
   const start = snapshot?.metadata ?? { index: 0, term: 0 };
-  const totalBytes =
-    SEGMENT_BYTES * selectSegments(await listSegments(systemFiles, walDir, silentLogger), start.index).length;
+  const all = await listSegments(systemFiles, walDir, silentLogger);
+  const recent = selectSegments(all, start.index);
   let doneBytes = 0;
-  const { metadata, entries, hardState, end, lastSnapshot } = await skimWal(walDir, start, (entry) => {
+  const isWanted = (entry: Entry): boolean => {
     doneBytes += entry.data?.length ?? 0;
-    job?.progress("reading the log", doneBytes, totalBytes);
+    job?.progress("reading the log", doneBytes, SEGMENT_BYTES * recent.length);
     return concernsCluster(entry);
-  });
+  };
+  const segments = skipsOldSegments ? recent : all;
+  const { metadata, entries, hardState, end, lastSnapshot } = await skimWal(walDir, start, isWanted, segments);
   const { nodeId: memberId, clusterId } = Metadata.decode(metadata);
   return {
     memberId,
@@ -80,6 +88,7 @@ async function readFrom(
 
 function concernsCluster(entry: Entry): boolean {
   if (entry.type !== EntryType.EntryNormal || !entry.data?.length) return true;
+  if (KEY_REQUEST_TAGS.has(entry.data[0])) return false;
   const { v2, clusterMemberAttrSet, clusterVersionSet, downgradeInfoSet, downgradeVersionTest } =
     requestOf(entry) ?? {};
   return (v2 ?? clusterMemberAttrSet ?? clusterVersionSet ?? downgradeInfoSet ?? downgradeVersionTest) !== undefined;

@@ -4,7 +4,7 @@ import type { MemberDirs } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { compareIds, type Member } from "../schema/index.ts";
-import { readClusterLog, readOnlySnaps } from "./log.ts";
+import { type LogFiles, readClusterLog, readOnlySnaps } from "./log.ts";
 import { type KnownLog, newestMembers } from "./newest-members.ts";
 import { type MemberTable, readMemberTable } from "./table.ts";
 import type { Membership } from "./true-members.ts";
@@ -44,9 +44,7 @@ export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<Membe
   return membersOfFiles({ ...paths, database: fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile });
 }
 
-export async function membersOfFiles(
-  files: Readonly<Record<"database" | "snapDir" | "walDir", string>>,
-): Promise<MembersOfDataDir> {
+export async function membersOfFiles(files: LogFiles & { readonly database: string }): Promise<MembersOfDataDir> {
   const table = memberTableOfFile(files.database);
   const log = await readClusterLog(files).catch(() => undefined);
   const snapshot = log

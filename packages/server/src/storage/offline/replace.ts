@@ -75,7 +75,7 @@ export async function findOldMember(dirs: MemberDirs, nowMs: number): Promise<Ju
   }
   const files = { ...old, snapDir: path.join(old.memberDir, "snap"), database: old.database ?? "" };
   const unknown = { members: [], removed: new Set<bigint>(), memberId: undefined, lastIndex: 0 };
-  const read = await membersOfFiles(files).catch(() => unknown);
+  const read = await membersOfFiles({ ...files, skipsOldSegments: true }).catch(() => unknown);
   const { state } = judgeDirectory(files, { ...read, isDamaged: read === unknown });
   const lacksLog = fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir);
   if (dirs.walDir === "" && state === "damaged" && lacksLog) {

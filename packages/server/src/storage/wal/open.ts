@@ -80,7 +80,7 @@ interface ScanOptions {
   readonly toleratesTornEnd?: boolean;
   /** Whether the log may lack a snapshot record at the start. */
   readonly isStartOptional?: boolean;
-  /** Returns what to keep of an entry. */
+  /** Returns what to keep of an entry. Its data is valid only during the call. */
   readonly keep?: (entry: Entry) => Entry;
 }
 
@@ -117,9 +117,9 @@ function plainEntryIndex(data: Uint8Array): number | undefined {
 async function scan(
   segments: readonly SegmentFile[],
   start: WalStart,
-  { toleratesTornEnd = false, isStartOptional = false, keep = (entry) => entry }: ScanOptions = {},
+  { toleratesTornEnd = false, isStartOptional = false, keep }: ScanOptions = {},
 ): Promise<Scan> {
-  const reader = new RecordReader(segments);
+  const reader = new RecordReader(segments, { reusesMemory: keep !== undefined });
   const unread = segments.map(({ file }) => parseSegmentName(path.basename(file.path))?.firstIndex ?? 0);
   const end = new LogEnd();
   let entries: Entry[] = [];
@@ -176,7 +176,7 @@ async function scan(
         }
         // An entry of a later leader replaces the previous one at its index, and all entries after it.
         if (at < entries.length) entries.length = at;
-        entries.push(keep(entry));
+        entries.push(keep ? keep(entry) : entry);
         break;
       }
       case RecordType.state:
@@ -187,7 +187,7 @@ async function scan(
         if (metadata && !equalBytes(metadata, data)) {
           throw new WalError("metadataConflict", "wal: conflicting metadata found");
         }
-        metadata = data;
+        metadata = keep ? copyBytes(data) : data;
         break;
       }
       case RecordType.crc:
@@ -307,9 +307,8 @@ export async function skimWal(
   dir: string,
   start: WalStart,
   isWanted: (entry: Entry) => boolean,
+  segments: readonly SegmentName[],
 ): Promise<WalContent & Pick<Scan, "end" | "lastSnapshot">> {
-  // At its start, etcd also reads the segments before the snapshot.
-  const segments = await listSegments(systemFiles, dir, silentLogger);
   const keep = (entry: Entry): Entry => ({
     ...entry,
     data: isWanted(entry) ? copyBytes(entry.data ?? EMPTY_BYTES) : undefined,

@@ -47,11 +47,14 @@ export class RecordReader {
   /** Offset in the current file after the last valid record. */
   #validOffset = 0;
   #crc = 0;
-  /** The file's bytes from #validOffset on are at #chunk[#at...]. Chunks are immutable, because records are views. */
+  /** The file's bytes from #validOffset on are at #chunk[#at...]. Records are views of it. */
   #chunk: Uint8Array = EMPTY_BYTES;
   #at = 0;
+  readonly #reused: Buffer | undefined;
 
-  constructor(segments: readonly SegmentFile[]) {
+  /** With `reusesMemory`, a record is valid only until the next one is read. */
+  constructor(segments: readonly SegmentFile[], { reusesMemory = false } = {}) {
+    this.#reused = reusesMemory ? Buffer.allocUnsafeSlow(CHUNK_BYTES) : undefined;
     this.#segments = segments;
   }
 
@@ -168,7 +171,8 @@ export class RecordReader {
     const have = this.#chunk.length - this.#at;
     if (have >= wanted || have === segment.size - this.#validOffset) return have;
     const chunkBytes = Math.min(Math.max(CHUNK_BYTES, wanted), segment.size - this.#validOffset);
-    const chunk = Buffer.allocUnsafeSlow(Math.max(chunkBytes, have));
+    const bytes = Math.max(chunkBytes, have);
+    const chunk = this.#reused?.length === bytes ? this.#reused : Buffer.allocUnsafeSlow(bytes);
     chunk.set(this.#chunk.subarray(this.#at), 0);
     let filled = have;
     while (filled < chunk.length) {
