@@ -24,7 +24,7 @@ it.skipIf(!realBin).concurrent.each(outages)(
     const disks = site.all.map(({ has }) => has).filter(({ size }) => size > 0);
     const wanted = disks[random.below(disks.length || 1)] ?? new Set();
     const operator = new Operator(site, wanted);
-    await operator.recover().catch((cause) => Promise.reject(new Error(operator.transcript, { cause })));
+    await operator.recover().catch((cause) => Promise.reject(new Error(`${cause}\n${operator.transcript}`, { cause })));
     const { files, transcript } = operator;
     await site.write(site.all, "afterwards", 1);
     const [served = [], ...others] = await Promise.all(site.all.map(({ url }) => keysAt(url)));

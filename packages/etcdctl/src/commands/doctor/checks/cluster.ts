@@ -120,7 +120,10 @@ export function checkConnections(examination: Examination): readonly Finding[] {
     }
     let { advice } = outage;
     if (outage.silence === "not serving" && members.some(isLeader))
-      advice = "the others have a quorum, and its log says why it does not join them";
+      advice =
+        id === undefined
+          ? `the others have a quorum, but list no member at this address. Its data may be another cluster's: stop it, and run \`${INSPECT}\``
+          : "the others have a quorum, and its log says why it does not join them";
     else if (outage.silence === "not serving" && !members.some(answers))
       advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
