@@ -108,6 +108,7 @@ const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1"
 
 const outcomes = {
   "rebuilding its index": "index rebuilt",
+  "rewriting the database": "file rewritten",
   "rebuilding the database from the log": "repaired from the log",
   "repairing it from the leader": "repaired from the leader",
 };
