@@ -1,13 +1,11 @@
 // The npm scripts that only run other programs. Each installs the dependencies first if necessary.
 //
-//   npm run build                                  builds the programs and the libraries
-//   npm run libraries                              builds only the libraries
-//   npm run types                                  checks the types
-//   npm run pack -- [--pack-destination DIR]       packs the three npm packages
-//   npm run unit -- [FILE...] [-t NAME]            runs the unit tests
-//   npm run e2e -- [FILE...] [-t NAME]             runs the end-to-end tests and the recordings of etcd
-//
-// For the other flags of vitest, use `npx vitest run`.
+//   npm run build                          builds the programs and the libraries
+//   npm run libraries                      builds only the libraries
+//   npm run types                          checks the types
+//   npm run pack -- [FLAG...]              packs the three npm packages; takes the flags of `npm pack`
+//   npm run unit -- [FILE...] [FLAG...]    runs the unit tests; takes the flags of `vitest run`
+//   npm run e2e -- [FILE...] [FLAG...]     the same for the end-to-end tests and the recordings of etcd
 // @ts-check
 import { spawnSync } from "node:child_process";
 import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
@@ -18,9 +16,8 @@ const LIBRARIES = [
   "tsc -p packages/formats/tsconfig.build.json",
   "tsc -p packages/server/tsconfig.build.json",
 ];
-const TEST_FILTERS = { allowPositionals: true, options: { testNamePattern: { type: "string", short: "t" } } };
 
-/** @type {Record<string, { lines: string[], needsBuild?: boolean, accepts?: object }>} */
+/** @type {Record<string, { lines: string[], needsBuild?: boolean, forwards?: boolean }>} */
 const TASKS = {
   build: { lines: LIBRARIES, needsBuild: true },
   libraries: { lines: LIBRARIES },
@@ -28,25 +25,47 @@ const TASKS = {
   pack: {
     lines: ["npm pack -w etcd-ts -w etcd-ts-tools -w @etcd-ts/client --ignore-scripts=false --loglevel=warn"],
     needsBuild: true,
-    accepts: { options: { "pack-destination": { type: "string" } } },
+    forwards: true,
   },
-  unit: { lines: ["vitest run --project=unit --project=isolated-unit"], accepts: TEST_FILTERS },
-  e2e: { lines: ["vitest run --project=e2e --project=conformance"], accepts: TEST_FILTERS },
+  unit: { lines: ["vitest run --project=unit --project=isolated-unit"], forwards: true },
+  e2e: { lines: ["vitest run --project=e2e --project=conformance"], forwards: true },
 };
+
+/**
+ * Ends this process if the program fails.
+ * @param {string} program
+ * @param {string[]} words
+ */
+function runProgram(program, words) {
+  // npm has put node_modules/.bin on the PATH. On Windows, those programs are scripts, and need a shell.
+  const shell = process.platform === "win32";
+  const given = shell ? words.map((word) => `"${word}"`) : words;
+  const { status, error } = spawnSync(program, given, { cwd: root, stdio: "inherit", shell });
+  if (error) throw error;
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+/**
+ * Runs in this process, because vitest on its own answers a wrong flag with a stack trace.
+ * @param {string[]} words
+ */
+async function startVitest(words) {
+  process.argv.splice(2, Infinity, ...words);
+  await import(new URL("../node_modules/vitest/vitest.mjs", import.meta.url).href).catch((error) => {
+    if (error.name !== "CACError") throw error;
+    exitWithUsageError(`${error.message.replaceAll("`", "'")}; see --help`);
+  });
+}
 
 const [name = "", ...args] = process.argv.slice(2);
 const task = TASKS[name] ?? exitWithUsageError(`choose a task from ${Object.keys(TASKS).join(", ")}`);
-parseCommandLine(import.meta.url, { ...task.accepts, args });
+parseCommandLine(import.meta.url, { args, strict: !task.forwards });
 try {
   ensure({ installOnly: !task.needsBuild });
   for (const line of task.lines) {
     const [program = "", ...words] = line.split(" ");
-    // npm has put node_modules/.bin on the PATH. On Windows, those programs are scripts, and need a shell.
-    const shell = process.platform === "win32";
-    const given = shell ? args.map((word) => `"${word}"`) : args;
-    const { status, error } = spawnSync(program, [...words, ...given], { cwd: root, stdio: "inherit", shell });
-    if (error) throw error;
-    if (status !== 0) process.exit(status ?? 1);
+    if (program === "vitest") await startVitest([...words, ...args]);
+    else runProgram(program, [...words, ...args]);
   }
 } catch (error) {
   process.stderr.write(`etcd-ts: ${/** @type {Error} */ (error).message}\n`);

@@ -4,17 +4,17 @@ import { expect, test } from "vitest";
 import manifest from "../package.json" with { type: "json" };
 import { root } from "./ensure.mjs";
 
-/** These pass their flags on to the server or to biome. */
-const FORWARDING = ["start", "format", "lint"];
+/** These pass their flags on to the server, to biome or to npm. */
+const FORWARDING = ["start", "format", "lint", "pack"];
 
 /**
  * Runs the command to which npm appends the arguments. The PATH has no programs, so that it cannot publish.
  * @param {string} script
- * @param {string} word
+ * @param {string[]} given
  */
-function run(script, word) {
+function run(script, ...given) {
   const words = script.replace(/^(?:.* && )?node /, "").split(" ");
-  return spawnSync(process.execPath, [...words, word], {
+  return spawnSync(process.execPath, [...words, ...given], {
     cwd: root,
     env: { PATH: import.meta.dirname },
     encoding: "utf8",
@@ -38,4 +38,13 @@ test("npm test names the command that runs one file", () => {
     status: 2,
     stderr: expect.stringMatching(/: npx vitest run a\.test\.ts\n$/),
   });
+});
+
+test("npm run unit passes its flags on to vitest, and returns its exit code", () => {
+  expect(run(manifest.scripts.unit, "no-such-file").status).toBe(1);
+  expect(run(manifest.scripts.unit, "no-such-file", "--passWithNoTests", "--bail", "1").status).toBe(0);
+});
+
+test("npm run pack accepts the flags of npm", () => {
+  expect(run(manifest.scripts.pack, "--dry-run", "--help")).toMatchObject({ status: 0, stderr: "" });
 });
