@@ -1,6 +1,9 @@
 /** A Bloom filter of 32-bit hashes. The six bits of one lie in two adjacent words, and so cost one access to memory. */
 import { mixBits } from "@etcd-ts/formats/key-table";
 
+/** The wanted size may come from a damaged header. A smaller filter only gives more false positives. */
+const BYTES_MAX = 256 * 2 ** 20;
+
 /** A shift uses only the lowest five bits of its count. */
 const threeBits = (bits: number): number => (1 << bits) | (1 << (bits >>> 5)) | (1 << (bits >>> 10));
 
@@ -9,7 +12,7 @@ export class BloomFilter {
   readonly #pairsPerHash: number;
 
   constructor(bytes: number) {
-    const pairs = Math.floor(bytes / 8) + 1;
+    const pairs = Math.floor(Math.min(bytes, BYTES_MAX) / 8) + 1;
     this.#words = new Int32Array(2 * pairs);
     this.#pairsPerHash = pairs / 2 ** 32;
   }

@@ -87,6 +87,16 @@ it("CurrentRows stores less than 1% of the keys that have one row, even if they 
   expect(add.mock.calls.length).toBeLessThan(rows.length / 100);
 });
 
+it.each([2 ** 52, Number.POSITIVE_INFINITY])(
+  "CurrentRows reads a file whose damaged header claims %d bytes",
+  (size) => {
+    const rows = randomRows(new SeededRandom(1), false);
+    const source = sourceOf(rows, size);
+    const current = new CurrentRows(source, { firstKeysBytes: 0 });
+    expect(positionsOf(current, source)).toEqual([...newestByKey(rows, Number.POSITIVE_INFINITY).values()]);
+  },
+);
+
 it("countCurrentKeys() refuses a row whose key cannot be read", () => {
   expect(() => countCurrentKeys(sourceOf([[revisionKey(2, 0), Buffer.of(0x0a, 5, 1)]]))).toThrow("truncated field");
 });
