@@ -54,7 +54,7 @@ test("doctor names the member whose revision differs, and the command that repla
   const { exit, verdict, findings, calls } = await doctor([7, 6, 7]);
   expect([exit, verdict]).toEqual([1, "1 problem: data (m1)"]);
   expect(findings[0].text).toContain("differs from that of m0, m2: at log index 9, m1 has revision 6 and m0 has 7");
-  expect(findings[0].next).toMatch(/ member replace 2 --dry-run$/);
+  expect(findings[0].text).toContain(" member replace 2 --dry-run");
   expect(calls).not.toContain("HashKV");
 });
 
@@ -63,7 +63,7 @@ test("doctor tells members with the same name apart", async () => {
     members: urls.map((url, i) => ({ id: BigInt(i + 1), name: i < 2 ? "default" : "c", clientUrls: [url] })),
   });
   const { findings } = await doctor([7, 6, 7], [], { MemberList });
-  expect(findings.map(({ next }: { next: string }) => next)).toEqual(["etcdctl member replace 2 --dry-run"]);
+  expect(findings.map(({ next }: { next: string }) => next)).toEqual([expect.stringContaining("save 2.db")]);
 });
 
 test("doctor advises no replacement if no majority agrees", async () => {

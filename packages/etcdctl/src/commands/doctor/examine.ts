@@ -14,7 +14,7 @@ import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
-import { findSides } from "./sides.ts";
+import { clusterBehindLogin, findSides } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
@@ -145,7 +145,10 @@ async function measure(
   const [cause] = endpoint === undefined || after.status ? [] : await diagnoseAll([endpoint], connected.tls);
   // It answers again.
   if (wasSilent && (!cause || cause.step === "no leader")) after = await sample();
-  return { target, before, after, cause, calls, readError, intervalMs };
+  let { ownClusterId } = target;
+  if (endpoint !== undefined && !after.status && !cause && context.flags.string("user") !== "")
+    ownClusterId ??= await clusterBehindLogin(context, endpoint);
+  return { target: { ...target, ownClusterId }, before, after, cause, calls, readError, intervalMs };
 }
 
 function outageOf(sample: Sample, cause: Outage | undefined, loginError: unknown): Outage {

@@ -39,7 +39,7 @@ export interface Side {
   readonly keys: number | undefined;
 }
 
-/** Two members whose data is proved to differ. By revision, the second is ahead. */
+/** Two members whose data is proved to differ. */
 export interface Difference {
   /** Names need not be unique. */
   readonly ids: readonly [bigint, bigint];

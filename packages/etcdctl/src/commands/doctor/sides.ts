@@ -36,9 +36,26 @@ async function aheadOfLeader({ client, timeoutMs }: Connected, answers: readonly
 }
 
 /** Each cluster needs a login of its own. */
+const logInAt = async (context: CommandContext, endpoint: string): Promise<Connected> =>
+  (await openObserver(context, (options) => context.connect({ ...options, endpoints: [endpoint] }))).connected;
+
+/**
+ * Asks an endpoint that has not accepted the user's token. A token has a log index of its cluster, and a member of
+ * another one waits for that index without an answer.
+ */
+export async function clusterBehindLogin(context: CommandContext, endpoint: string): Promise<bigint | undefined> {
+  try {
+    await using connected = await logInAt(context, endpoint);
+    const options = { timeoutMs: connected.timeoutMs, endpoint };
+    return (await connected.client.call(Cluster.methods.memberList, { linearizable: false }, options)).header
+      ?.clusterId;
+  } catch {
+    return undefined;
+  }
+}
+
 async function ask(context: CommandContext, endpoint: string) {
-  const observer = await openObserver(context, (options) => context.connect({ ...options, endpoints: [endpoint] }));
-  await using connected = observer.connected;
+  await using connected = await logInAt(context, endpoint);
   const { client, timeoutMs } = connected;
   const options = { timeoutMs, endpoint };
   const [status, list, range] = await Promise.all([
@@ -58,7 +75,7 @@ async function sideOf(context: CommandContext, answers: readonly Answer[]): Prom
   return {
     clusterId: clusterOf(newest) ?? 0n,
     names: answers.map(({ target }) => target.name),
-    source: { name, endpoint, canSave: Boolean(status?.leader) && !status?.isLearner },
+    source: { name, endpoint, canSave: status?.leader !== 0n && !status?.isLearner },
     members: asked?.members,
     revision: status?.header?.revision,
     keys: asked?.keys,

@@ -375,8 +375,8 @@ test("a machine that runs on a copy of another member's directory is not blamed 
   ]);
 });
 
-test("a member with more writes than a majority is saved, and not replaced", () => {
-  const differences = [1n, 2n].map((id) => ({ ids: [id, 3n] as const, by: "revision" as const, evidence: "" }));
+test("a member with another revision than a majority is saved first", () => {
+  const differences = [1n, 2n].map((id) => ({ ids: [3n, id] as const, by: "revision" as const, evidence: "" }));
   expect(checks.flatMap((check) => check(examined({}, { differences })))).toMatchObject([
     { member: "c", next: "etcdctl snapshot save 3.db --endpoints http://c:2379" },
   ]);

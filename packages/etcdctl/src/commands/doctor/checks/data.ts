@@ -36,12 +36,12 @@ export function checkData(examination: Examination): readonly Finding[] {
     if (!proof || id === undefined) return [];
     const differs = `its data differs from that of ${namesOf(agreeing)}: ${proof.evidence}. `;
     const replace = `etcdctl member replace ${hexId(id)} --dry-run`;
-    if (proof.by === "hash" || proof.ids[1] !== id) {
+    if (proof.by === "hash") {
       const text = `${differs}Save a snapshot of this member, which may have writes that the others lack. Then replace it`;
       return [{ ...finding, member: name, text, next: replace }];
     }
     const text =
-      `${differs}It has more writes than they have, so you must choose. Save a snapshot of it and of another member, and compare them. ` +
+      `${differs}Each side may have writes that the other lacks, so you must choose. Save a snapshot of it and of another member, and compare them. ` +
       `If the others have lost data, as on empty disks, restore its snapshot. Otherwise replace it: \`${replace}\``;
     const next = shellCommand(["etcdctl", "snapshot", "save", `${hexId(id)}.db`, "--endpoints", member.endpoint ?? ""]);
     return [{ ...finding, member: name, text, next }];

@@ -10,6 +10,8 @@ const RECEIVED_BYTES = "etcd_network_peer_received_bytes_total";
 const isSettled = ({ status }: MemberMeasurements): boolean =>
   status !== undefined && status.first !== status.last && status.first.leader !== 0n && status.last.leader !== 0n;
 
+const answeringId = ({ id, status }: MemberMeasurements): bigint | undefined => status?.last.header?.memberId ?? id;
+
 function lacksLink({ id, metrics }: MemberMeasurements, remote: string): boolean {
   if (!metrics || id === undefined) return false;
   const { first, last } = metrics;
@@ -26,9 +28,12 @@ function lacksLink({ id, metrics }: MemberMeasurements, remote: string): boolean
 
 export function checkPeerLinks({ members }: Examination): readonly Finding[] {
   const settled = members.filter(isSettled);
-  return settled.flatMap(({ id, name, peerUrls, status }): Finding[] => {
+  return settled.flatMap((member): Finding[] => {
+    const { id, name, peerUrls } = member;
     if (id === undefined) return [];
-    const peers = settled.filter((peer) => peer.id !== id && lacksLink(peer, hexId(id))).map((peer) => peer.name);
+    const peers = settled
+      .filter((peer) => peer.id !== id && answeringId(peer) === peer.id && lacksLink(peer, hexId(id)))
+      .map((peer) => peer.name);
     if (peers.length === 0) return [];
     const finding = {
       step: "connection",
@@ -36,12 +41,12 @@ export function checkPeerLinks({ members }: Examination): readonly Finding[] {
       member: name,
       source: `metrics page: ${ACTIVE_PEERS}`,
     } as const;
-    const answering = status?.last.header?.memberId ?? id;
+    const answering = answeringId(member) ?? id;
     if (answering !== id) {
       const text =
         `${peers.join(" and ")} cannot reach it, and member ${hexId(answering)} answers at its client URL. Behind a load balancer, it may only be down. ` +
         "Otherwise its machine runs on a copy of that member's data directory: stop etcd there, restart that member, and replace this one";
-      return [{ ...finding, text, next: `etcdctl member replace ${hexId(id)} --dry-run` }];
+      return [{ ...finding, text, next: "journalctl -u etcd -n 50", nextOn: name }];
     }
     const text =
       `${peers.join(" and ")} cannot reach it at its peer URL ${peerUrls.join(",")}, so the next failure may stop the cluster. ` +

@@ -25,8 +25,9 @@ export function checkSides(examination: Examination): readonly Finding[] {
   const overview =
     `the endpoints serve different clusters. ${sides.map(sideText).join(". ")}. If one is there by mistake, correct --endpoints. ` +
     `${choice}. Then stop etcd on the machines that you give up, move their folder member away, and run doctor on the rest. `;
-  return rivals.map(({ names, source }, i): Finding => {
-    const file = `cluster-${i + 1}.db`;
+  return rivals.map(({ clusterId, names, source }, i): Finding => {
+    // With the ID, a later run overwrites no file with another cluster.
+    const file = `cluster-${i + 1}-${hexId(clusterId)}.db`;
     const next = source.canSave
       ? { next: shellCommand(["etcdctl", "snapshot", "save", file, "--endpoints", source.endpoint]) }
       : { next: `etcdutl salvage ${DATA_DIR} --output ${file}`, nextOn: `${source.name}, with etcd stopped` };
