@@ -1,6 +1,7 @@
 // Says as which user to run a command that has failed for lack of rights.
 import fs from "node:fs";
 import path from "node:path";
+import { chownCommand } from "./chown-advice.ts";
 
 function deniedPath(error: unknown): string | undefined {
   if (!(error instanceof Error)) return undefined;
@@ -24,6 +25,11 @@ export function rightsAdvice(error: unknown): string | undefined {
   const own = process.geteuid?.();
   if (!found || own === undefined || found.stat.uid === own) return undefined;
   const { uid, gid } = found.stat;
+  const folder = fs.statSync(path.dirname(found.file));
+  if (uid === 0 && folder.uid === own && /\/member(?:\/|$)/.test(found.file)) {
+    const chown = chownCommand({ owner: folder, dirs: [found.file] });
+    return `${found.file} belongs to root. If etcd runs as this user, it cannot open that either. Then run as root: ${chown}`;
+  }
   return (
     `${found.file} belongs to user ${uid} and group ${gid}, but this command runs as user ${own}. ` +
     `If that is etcd's user, run it as that user: with sudo -u '#${uid}', docker run --user ${uid}:${gid}, or runAsUser: ${uid} in a pod. ` +

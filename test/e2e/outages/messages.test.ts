@@ -72,20 +72,25 @@ async function ofFiles(): Promise<void> {
   await site.start();
   await site.write([a], "key", 10);
   await a.member?.untilSnapshot();
-  const put = () => call(a.url, "kv/put", { key: btoa("k"), value: btoa("v".repeat(100_000)) }).catch(() => {});
-  await until("the quota is reached", () => put().then(() => a.member?.log.includes("space exceeded")));
-  await logs(a.member as Member, "database space exceeded");
+  const put = () => call(a.url, "kv/put", { key: btoa("k"), value: btoa("v".repeat(100_000)) }).catch(String);
+  await until("the quota is reached", async () => String(await put()).includes("database space exceeded"));
+  seen.add("database space exceeded");
+  await a.member?.stop();
   const intact = fs.readFileSync(databaseOf(a));
   overwrite(databaseOf(a), 8192, intact.length - 8192);
   await logs(await site.launch(a), "go.etcd.io/bbolt");
   overwrite(databaseOf(a), 0, 8192);
   await logs(await site.launch(a), "invalid database");
   fs.rmSync(databaseOf(a));
-  await logs(await site.launch(a), "failed to recover v3 backend from snapshot");
+  await logs(await site.launch(a), "failed to recover v3 backend from snapshot", "snapshot file doesn't exist");
   expect((await runInstalled("etcdutl", ["verify", a.dataDir])).stdout).not.toMatch(/migrate|never had data/);
   fs.writeFileSync(databaseOf(a), intact);
-  overwrite(segmentOf(a), fs.readFileSync(segmentOf(a)).indexOf("/key/3/key/3"), 4);
+  const log = fs.readFileSync(segmentOf(a)).subarray(0, 2 ** 20);
+  overwrite(segmentOf(a), log.indexOf("/key/3/key/3"), 4);
   await logs(await site.launch(a), "walpb: crc mismatch");
+  fs.writeFileSync(segmentOf(a), log);
+  fs.renameSync(segmentOf(a), segmentOf(a).replace("0000.wal", "ffff.wal"));
+  await logs(await site.launch(a), "wal: file not found");
   using disk = await smallDisk(`${site.cwd}/volume`, 1e6, a.bin);
   await logs(await Member.launch({ bin: disk.bin, dataDir: `${site.cwd}/volume/etcd` }), "no space left on device");
 }
@@ -106,6 +111,15 @@ async function ofOwner(): Promise<void> {
   expect(verified.code).toBe(10);
   expect((await runInstalled("etcdutl", ["inspect", a.dataDir])).stdout).toContain(`\n  ${chown}\n  etcd `);
   await followAdvice([chown], { check: async () => (await Member.start(options)).stop() });
+  // An etcd that runs as root makes such a database with each defragmentation.
+  await using ofRoot = await Member.start({ ...a, flags: QUICK });
+  await until("it is defragmented", () => call(a.url, "maintenance/defragment"));
+  await until("the log is written later", async () => {
+    await site.write([a], "key", 1);
+    return fs.statSync(segmentOf(a)).mtimeMs > fs.statSync(databaseOf(a)).birthtimeMs;
+  });
+  await ofRoot.stop();
+  expect([fs.statSync(databaseOf(a)).uid, (await runInstalled("etcdutl", ["verify", a.dataDir])).code]).toEqual([0, 0]);
 }
 
 it.skipIf(!realBin || !hasSmallDisks || process.getuid?.() !== 0)(

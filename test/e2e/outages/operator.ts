@@ -173,9 +173,11 @@ export class Operator {
     const at = `--endpoints=${serving.map(({ url }) => url)}`;
     const reaching = (command: string) => `${command.replace(/ --endpoints=\S+/, "")} ${at}`;
     const status = await until("the others answer", () => this.#paste(reaching(ask)));
-    const [, id = "", revision = 0] = /ClusterID (\d+).*?at least (\d+)/.exec(output) ?? [];
-    const revisions = [...status.matchAll(/"Revision" : (\d+)/g)].map(([, each]) => Number(each));
-    if (status.includes(`"ClusterID" : ${id}`) && Math.max(...revisions) >= Number(revision))
+    const id = /ClusterID (\d+)/.exec(output)?.[1] ?? "";
+    const isFarEnough = [...output.matchAll(/(\w+) of at least (\d+)/g)].every(([, field, least]) =>
+      [...status.matchAll(new RegExp(`"${field}" : (\\d+)`, "g"))].some(([, each]) => Number(each) >= Number(least)),
+    );
+    if (status.includes(`"ClusterID" : ${id}`) && isFarEnough)
       return this.#join(machine, serving, printed(/ member replace [0-9a-f]+ /));
     const theirs = await this.#save(`etcdctl-ts snapshot save theirs.db --endpoints=${serving[0]?.url}`, serving);
     fs.rmSync(`${this.#site.cwd}/salvaged.db`, { force: true });

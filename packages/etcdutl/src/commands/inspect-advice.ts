@@ -112,11 +112,11 @@ function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoint
   if (voters.length > 0 && seen > voters.length / 2) return "";
   const member = copies.length === 1 ? members.find(({ id }) => id === source?.verified.memberId) : undefined;
   const known = { member, members, hasEndpoints };
-  const { revision = 0, clusterId } = source?.verified ?? {};
+  const { revision = 0, clusterId, commit } = source?.verified ?? {};
   const hasKeys = source !== undefined && !source.isKeyless;
   const proof =
     hasKeys && clusterId !== undefined
-      ? `, with the ClusterID ${clusterId} and a Revision of at least ${Math.max(revision, 2)}`
+      ? `, with the ClusterID ${clusterId}, a Revision of at least ${revision} and a RaftIndex of at least ${commit}`
       : "";
   const cure = source?.verified.judgement?.isRemoved
     ? `Only ${ADD_AGAIN}: ${addCommand(known)}`
@@ -139,12 +139,27 @@ const votersText = ({ voters, clusterId }: Inspected): string =>
 function startStep(inspected: Inspected, quorum: readonly Copy[]): NextStep {
   const { copies } = inspected;
   const lines = [`These are ${quorum.length} ${votersText(inspected)}, which is a quorum.`];
-  const unfit = copies.filter((copy) => !isOfCluster(copy) || copy.problem === "outdated");
+  const unfit = copies.filter(
+    (copy) => !isOfCluster(copy) || copy.problem === "outdated" || copy.problem === "removed",
+  );
   if (unfit.length > 0)
-    lines.push(`Keep etcd stopped on ${numbersOf(unfit, copies)}. When the others run, replace each such member.`);
+    lines.push(
+      `Keep etcd stopped on ${numbersOf(unfit, copies)}. When the others run, replace each such member, or add it again.`,
+    );
+  const damaged = copies.filter(({ problem }) => problem === "damaged");
+  if (damaged.length > 0)
+    lines.push(`If etcd does not start on ${numbersOf(damaged, copies)}, replace that member when the others run.`);
+  const doubles = copies.filter(
+    (copy) =>
+      isUsable(copy) &&
+      quorum.some(({ verified }) => verified !== copy.verified && verified.memberId === copy.verified.memberId),
+  );
+  if (doubles.length > 0)
+    lines.push(`A member is there twice, and may run only once: keep etcd stopped on ${numbersOf(doubles, copies)}.`);
   if (quorum.every(({ isKeyless }) => isKeyless))
     lines.push(
       "They have never had a key. If you expect keys, etcd has started on empty disks: look on the other machines first.",
+      "If those work, run `etcdctl member replace NAME` there.",
     );
   if (quorum.some(isArchive)) lines.push("DATA_DIR is the directory from which the archive was made.");
   lines.push("Start them with their usual flags; nothing is lost, unless one is an older copy:");

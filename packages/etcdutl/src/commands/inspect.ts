@@ -85,10 +85,12 @@ async function examine(
   job: JobOptions,
 ): Promise<{ readonly inspected: Inspected; readonly sides: readonly Side[] }> {
   const found = await inspectWith(opened, async (dir) => {
-    const verified = await verifyDataDir({ ...dir, ...job }).catch(
-      (error: unknown) =>
-        (opened.length > 1 && error instanceof NoDatabaseError && verifyBareDir(dir)) || Promise.reject(error),
-    );
+    const verified = await verifyDataDir({ ...dir, ...job }).catch((error: Error) => {
+      const bare = error instanceof NoDatabaseError ? verifyBareDir(dir) : undefined;
+      if (bare && opened.length > 1) return bare;
+      if (bare) error.message += `. The directory is empty: ${bare.findings[0]?.consequence}`;
+      throw error;
+    });
     return withoutSuspicion(verified, { ...dir, source: dir.dataDir }, job);
   });
   const counterpart = (dir: Dirs, from: readonly Dirs[], to: readonly Dirs[]): string =>
@@ -127,7 +129,7 @@ function describe(copy: Copy, i: number): string {
   const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
     damaged: `it is damaged; for details, run: ${isArchive(copy) ? salvageCommand({ source: dataDir }) : shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
-    "other cluster": `it belongs to cluster ${idText(verified.clusterId)}`,
+    "other cluster": `it belongs to a separate cluster, ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
     learner: "its member is a learner, which does not count for a quorum",
     empty: "it has never had data, as on a new disk, or where a disk is not mounted",

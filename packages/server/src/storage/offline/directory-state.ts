@@ -88,18 +88,19 @@ function hasNeverHadData(files: Files, reading: Reading, table: MemberTable | un
 }
 
 /**
- * Finds what a tool has left to root among the files of another user. A whole member of root counts only until etcd has
- * run on it, because a container's root often works in a directory of another user.
+ * Finds a database that a tool has left to root in the directory of another user. It counts only until etcd has run on
+ * it, because etcd often runs as root in such a directory, as in a container.
  */
 function lockOutOf({ memberDir, snapDir, walDir, database }: Files, isUnused: boolean): LockOut | undefined {
   const statOf = (file: string): fs.Stats | undefined => (fs.existsSync(file) ? fs.statSync(file) : undefined);
   const isInDataDir = path.basename(memberDir) === "member";
   const homes = isUnused && isInDataDir ? [snapDir, path.dirname(memberDir)] : [snapDir];
   const owner = homes.map(statOf).find((stat) => stat?.uid);
-  if (!owner) return undefined;
-  const file = [database, walDir, ...(filesIn(walDir, /\.wal$/)?.slice(-1) ?? [])].find((each) => {
-    const stat = statOf(each);
-    return stat?.uid === 0 && !isShared(stat);
-  });
-  return file === undefined ? undefined : { file, owner: { uid: owner.uid, gid: owner.gid } };
+  const stat = statOf(database);
+  if (!owner || stat?.uid !== 0 || isShared(stat)) return undefined;
+  // Only chown, a rename and the like take the time of the last change beyond that of the last write.
+  const rootsSinceMs = stat.ctimeMs > stat.mtimeMs ? stat.ctimeMs : stat.birthtimeMs;
+  const segment = statOf(filesIn(walDir, /\.wal$/)?.at(-1) ?? "");
+  const hasRunSince = !isUnused && (segment?.uid === 0 || (segment?.mtimeMs ?? 0) > rootsSinceMs);
+  return hasRunSince ? undefined : { file: database, owner: { uid: owner.uid, gid: owner.gid } };
 }

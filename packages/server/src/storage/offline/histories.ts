@@ -34,9 +34,13 @@ export interface Histories<T> {
 const isDamaged = ({ verified }: Trace): boolean => verified.judgement?.state === "damaged";
 const lists = ({ members }: Trace, id: bigint | undefined): boolean => members.some((member) => member.id === id);
 
+/** A gap in an intact log is a snapshot from a leader, which has replaced the result of all earlier entries. */
+const isInEffect = (log: LogRemains, index: number): boolean =>
+  log.isUnbroken(index - 1, log.problems.length > 0 ? index : Math.max(index, log.commit));
+
 /** Returns undefined unless both logs have the entry. Each member writes those of term 1 from its own flags. */
 function hasSameEntry({ log: a }: Trace, { log: b }: Trace, index: number): boolean | undefined {
-  if (!a?.isUnbroken(index - 1, index) || !b?.isUnbroken(index - 1, index)) return undefined;
+  if (!a || !b || !isInEffect(a, index) || !isInEffect(b, index)) return undefined;
   if (a.termOf(index) !== b.termOf(index)) return false;
   const dataOf = (log: LogRemains): Uint8Array => log.entryAt(log.countUpTo(index) - 1).data ?? EMPTY_BYTES;
   return a.termOf(index) === 1 || equalBytes(dataOf(a), dataOf(b));

@@ -2,7 +2,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterEach, expect, it } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
-import { Entry } from "../../pb/raftpb.ts";
+import { ConfState, Entry } from "../../pb/raftpb.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { lockDataDir } from "../data-dir/lock.ts";
 import {
@@ -106,6 +106,20 @@ it("inspectDataDirs() sets apart damaged copies and those of other clusters", as
     "c: other cluster",
     "b: damaged",
   ]);
+}, 120_000);
+
+it("inspectDataDirs() sees two clusters in different entries, unless a leader's snapshot has replaced them", async () => {
+  const folder = temporaryFolder();
+  await cluster(folder, ["a", "b"]);
+  const dirs = ["a", "b"].map((name) => ({ dataDir: path.join(folder, name), walDir: "" }));
+  await append(path.join(folder, "a"), 2, { last: 8, commit: 8 });
+  await append(path.join(folder, "b"), 3, { last: 30, commit: 30 });
+  expect((await inspectDataDirs(dirs, {})).clusters).toHaveLength(2);
+  const { walDir } = dataDirPaths(path.join(folder, "a"));
+  const { wal } = await openWal(walDir, { index: 5, term: 1 }, { clock: systemClock, logger });
+  await wal.saveSnapshot({ index: 20, term: 3, confState: ConfState.create({ voters: [1n] }) });
+  await wal.close();
+  expect((await inspectDataDirs(dirs, {})).clusters).toBeUndefined();
 }, 120_000);
 
 it("inspectDataDirs() refuses a running member", async () => {

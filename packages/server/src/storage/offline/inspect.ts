@@ -138,7 +138,7 @@ function compareClusters(found: readonly Found[]): Inspected {
     compareCopies(copies, (copy) => {
       if (!telling.includes(copy)) return "empty";
       if (clusters.some((other) => other !== cluster && other.includes(copy))) return "other cluster";
-      return outdated.has(copy) ? "outdated" : problemOf(copy, cluster);
+      return problemOf(copy, cluster) ?? (outdated.has(copy) ? "outdated" : undefined);
     });
   const whole = compare(found, clusters[0]);
   if (clusters.length < 2) return whole;

@@ -5,7 +5,7 @@ import type { Judgement } from "../directory-state.ts";
 import type { Report } from "./report.ts";
 
 export const CURE_OF_EMPTY =
-  "if the other members work, run `etcdctl member replace` for this one. Otherwise, run `etcdutl inspect` on their directories";
+  "if etcd runs with --wal-dir, pass that flag. If the other members work, run `etcdctl member replace` for this one. Otherwise, run `etcdutl inspect` on their directories";
 
 export function reportState(
   { state, isRemoved, lockOut }: Judgement,
