@@ -165,7 +165,7 @@ describe.skipIf(!hasScript || process.platform !== "linux")("unattended", () => 
 
   it.for([
     ["a script", "JOB </dev/null; exit $?"],
-    ["a script's exec", "exec JOB"],
+    ["a script's exec", "exec env _= JOB"],
     ["another of our programs", "etcdctl lock outer -- JOB </dev/null; exit $?"],
   ] as const)("nohup works behind %s", async ([, script]) => {
     const job = "etcdctl lock inner -- sh -c 'kill -HUP $PPID'";
