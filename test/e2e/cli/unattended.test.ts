@@ -153,6 +153,13 @@ describe.skipIf(!hasScript || process.platform !== "linux")("unattended", () => 
     },
   );
 
+  it("member add fails if the new member's settings cannot be written", async () => {
+    await using lone = await start("lone");
+    const line = `etcdctl member add new --learner --peer-urls=http://127.0.0.1:${await freePort()}`;
+    const { code, stderr } = await shell(`ETCDCTL_ENDPOINTS=${lone.endpoint} ${line} >/dev/full`);
+    expect([code, stderr]).toEqual([1, expect.stringContaining("no space left")]);
+  });
+
   it.for(["watch key --rev=REVISION", "lock held"])("SIGHUP ends a piped %s", async (line) => {
     await client.put("key", "kept");
     const words = line.replace("REVISION", `${(await client.maintenance.status()).header?.revision}`).split(" ");

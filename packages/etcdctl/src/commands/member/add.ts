@@ -6,6 +6,7 @@ import { checkedUrls } from "./arguments.ts";
 /** The simple format also prints the environment variables for the new member. */
 export const memberAdd = () =>
   command("add", "<memberName> [options]")
+    .prints("result") // Without these settings, the new member would start a cluster of its own.
     .summary("Add a member")
     .examples(
       "etcdctl member add four --peer-urls=http://10.0.0.4:2380",
