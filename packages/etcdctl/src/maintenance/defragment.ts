@@ -25,6 +25,10 @@ export interface DefragmentOptions extends TurnPolicy {
   readonly isTolerated?: (voter: Answering, error: unknown) => boolean;
 }
 
+const LEASE_NOTE =
+  "By default, a new leader restarts the TTL of every lease. " +
+  "If you run this more often than your longest leases expire, add --move-leader=false.";
+
 /** The turns of one command, and their results. */
 export class Defragmentation {
   readonly done = new Map<bigint, Defragmented>();
@@ -53,6 +57,7 @@ export class Defragmentation {
     const turn = leader && (await this.#decide(leader, "settled", voters.length > 1));
     if (leader && turn?.kind === "hand over" && turn.reason !== undefined) {
       this.#say(`${leader.endpoint} would hand its leadership over first, because ${turn.reason}.`);
+      this.#say(LEASE_NOTE);
     }
   }
 
@@ -120,7 +125,10 @@ export class Defragmentation {
     try {
       await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
       if (turn.reason === undefined) this.#options.log(terminalText(`${successor.endpoint}: is now the leader`));
-      else this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
+      else {
+        this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
+        this.#say(LEASE_NOTE);
+      }
     } catch (error) {
       if (turn.reason === undefined) throw error;
       const risk = "short leases may expire during its turn";

@@ -43,6 +43,7 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
   test("reports an automatic handover only on standard error", async () => {
     const { out, err } = await run({ turnMs: 1_100 });
     expect(err).toContain(`${urls[0]} has handed its leadership to ${urls[1]}, because another member took 1.1 s.\n`);
+    expect(err).toMatch(/restarts the TTL of every lease.*--move-leader=false/);
     expect(out).toBe((await run({})).out);
   });
 
