@@ -126,7 +126,7 @@ export class Operator {
     if (first.startsWith("etcd ")) return site.start(namedIn(commands.join()));
     if (first.includes("SNAPSHOT"))
       return this.#restoreAll(first.replace("SNAPSHOT", "backup.db").replace("DATA_DIR", left[0]?.dataDir ?? ""));
-    if (!next.text.includes("must choose")) return this.#salvage(first);
+    if (!first.includes("--output cluster-")) return this.#salvage(first);
     const sides: Saved[] = [];
     for (const command of commands) {
       const { dataDirs } = clusters.find(({ label }: { label: string }) => command.includes(`cluster-${label}`));

@@ -127,7 +127,9 @@ function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoint
     `If they have a leader and your keys${proof}, restore nothing.`,
     cure,
     ...(hasKeys
-      ? ["If they serve other data, you must choose. First save a snapshot of theirs, and one of these files as below."]
+      ? [
+          "If they serve other data, save a snapshot of theirs, and salvage these files, before you decide which to keep.",
+        ]
       : []),
     "\nIf the cluster does not work:\n",
   ].join("\n");
