@@ -22,7 +22,8 @@ export function processOutput(): Required<Pick<Io, "out" | "err" | "treatOutputA
       process.exit(141);
     }
     if (fd === 2 || hasHungUp(fd)) return;
-    if (kind === "result") throw error;
+    // The mark tells a full output from a full disk of the job.
+    if (kind === "result") throw Object.assign(error, { isOfOutput: true });
     if (!hasWarned)
       err.write(`Warning: cannot write to standard output (${errnoText(error)}), so the report follows here\n`);
     hasWarned = true;

@@ -13,7 +13,7 @@ interface Shortage {
 
 function shortageOf(error: unknown): Shortage | undefined {
   if (error instanceof NoSpaceError) return error;
-  if (!(error instanceof Error)) return undefined;
+  if (!(error instanceof Error) || "isOfOutput" in error) return undefined;
   const { code, path: file } = error as NodeJS.ErrnoException;
   return code === "ENOSPC" || code === "EDQUOT" ? { path: file } : shortageOf(error.cause);
 }

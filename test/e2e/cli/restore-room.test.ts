@@ -121,6 +121,8 @@ it.skipIf(!realBin || !hasSmallDisks)("each refusal on a disk without a free byt
   const named = (text: string, what: string) =>
     new RegExp(`^ +(\\S+) .*${what}`, "m").exec(text)?.[1]?.replace(volume, disk.root) ?? expect.fail(text);
   expect((await utl("snapshot", "status", `${file}.gz`)).stderr).toContain("set TMPDIR");
+  const toFullOutput = await runFile("sh", ["-c", `${ourBin}/etcdutl version >/dev/full`]);
+  expect(toFullOutput.stderr).toBe("Error: write: no space left on device\n");
   const defrag = () => utl("defrag", `--data-dir=${volume}/etcd`);
   const spare = named((await defrag()).stderr, "delete it");
   expect(named((await replace(`${file}.gz`)).stderr, "delete it")).toBe(spare);
