@@ -6,7 +6,8 @@ import { Operator } from "./operator.ts";
 import { FATES, type Fate, keysAt, Site, stageOutage } from "./site.ts";
 
 const count = Number(process.env["ETCD_TS_OUTAGES"] ?? 0);
-const seeds = count > 0 ? Array.from({ length: count }, (_, i) => i + 1) : [1, 2, 3];
+// The usual seeds have two empty disks, an old majority beside a restored member, and a damaged member that is ahead.
+const seeds = count > 0 ? Array.from({ length: count }, (_, i) => i + 1) : [11, 30, 100];
 /** Intact and empty disks are the usual ones. */
 const DRAWN: readonly Fate[] = [...FATES, "intact", "intact", "empty disk"];
 

@@ -33,9 +33,24 @@ function entriesAhead(copy: Copy, other: Copy): number {
   );
 }
 
-const salvageOf = ({ dataDir, walDir }: Copy): string[] => [
-  salvageCommand({ source: dataDir, walDir, output: SALVAGED_FILE }),
-];
+const newestIntact = (copies: readonly Copy[]): Copy | undefined =>
+  bestSource(copies.filter(({ problem }) => problem !== "damaged"));
+
+/** Returns the database of an intact directory, if the log of the damaged one leads on from it. */
+function databaseFor({ logAfter, verified }: Copy, intact: Copy | undefined): string | undefined {
+  if (!intact || logAfter === undefined || isArchive(intact)) return undefined;
+  const fits =
+    logAfter <= intact.verified.consistentIndex && intact.members?.some(({ id }) => id === verified.memberId);
+  return fits ? intact.verified.database : undefined;
+}
+
+export const salvageOf = (copy: Copy, copies: readonly Copy[], output: string = SALVAGED_FILE): string =>
+  salvageCommand({
+    source: copy.dataDir,
+    walDir: copy.walDir,
+    database: databaseFor(copy, newestIntact(copies)),
+    output,
+  });
 
 /** By raft's rule for elections, this log has each committed entry that any of the others has. */
 const longestLogOf = (first: Copy, others: readonly Copy[]): Copy =>
@@ -51,20 +66,22 @@ const longestLogOf = (first: Copy, others: readonly Copy[]): Copy =>
 /** Returns how to continue from a directory that etcd cannot start a new cluster on. */
 function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
   const isDamaged = copy.problem === "damaged";
-  const intact = copies.find((each) => each.committedIndex > 0 && each.problem !== "damaged" && isOfCluster(each));
+  const intact = newestIntact(copies);
   const lines = [
     `Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
   ];
   if (intact && intact !== copy) {
     const behind = entries(entriesAhead(copy, intact));
-    lines.push(
-      `Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. If the salvage loses more than that, run inspect on it alone.`,
-    );
+    let advice = "If the salvage loses more than that, run inspect on it alone.";
+    if (databaseFor(copy, intact)) advice = "The salvage can continue its database with the newer log.";
+    else if (copy.logAfter !== undefined)
+      advice = `It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare: ${salvageOf(intact, [], "intact.db")}`;
+    lines.push(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`);
   }
   lines.push(
     "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
   );
-  return { text: lines.join("\n"), commands: salvageOf(copy) };
+  return { text: lines.join("\n"), commands: [salvageOf(copy, copies)] };
 }
 
 /** Returns the directory with the newest data; undefined if none has any. */
@@ -189,7 +206,7 @@ function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: bo
     text:
       `${situation}\nOtherwise, recover the cluster from ${choice}.\n` +
       "Write a snapshot of it. The report then prints the `snapshot restore` command for it:",
-    commands: salvageOf(source),
+    commands: [salvageOf(source, copies)],
   };
 }
 

@@ -1,8 +1,7 @@
 // Describes the several clusters that `inspect` has found, and leaves the choice to the operator.
 import { terminalText } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { salvageCommand } from "../salvage-command.ts";
-import { bestSource, idText, type NextStep, numbersOf } from "./inspect-advice.ts";
+import { bestSource, idText, type NextStep, numbersOf, salvageOf } from "./inspect-advice.ts";
 
 export interface Content {
   readonly revision: number | undefined;
@@ -58,8 +57,6 @@ export function choiceStep(sides: readonly Side[]): NextStep | undefined {
     "Keep etcd stopped. Save each cluster with the commands below, and compare the files with etcdutl's diff --keys.",
     "Then move the folder member away on the machines that you give up, and run inspect on the directories of your choice:",
   ];
-  const commands = rivals.map(({ label, source: { dataDir, walDir } }) =>
-    salvageCommand({ source: dataDir, walDir, output: `cluster-${label}.db` }),
-  );
+  const commands = rivals.map(({ label, source, cluster }) => salvageOf(source, cluster.copies, `cluster-${label}.db`));
   return { text: text.join("\n"), commands };
 }

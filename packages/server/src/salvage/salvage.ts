@@ -40,6 +40,8 @@ export interface SalvageOptions extends JobOptions {
   /** A data directory, a snapshot or a database. */
   readonly source: string;
   readonly walDir?: string | undefined;
+  /** An older database of the same cluster, which the source's log may continue. */
+  readonly database?: string | undefined;
   /** The new snapshot. Without it, only the report is made. */
   readonly output?: string | undefined;
 }
@@ -98,7 +100,7 @@ export async function salvage(options: SalvageOptions): Promise<Salvaged> {
   const { source, walDir, output } = options;
   const job = jobOf(options);
   if (output !== undefined) requireSnapshotPath(output, walDir ? [source, walDir] : [source]);
-  using remains = await findRemains(source, walDir, job);
+  using remains = await findRemains(source, walDir, job, options.database);
   const dataDir = remains.files?.dataDir;
   // The restore moves that folder away.
   if (output !== undefined && dataDir !== undefined) requireSnapshotPath(output, [path.join(dataDir, "member")]);

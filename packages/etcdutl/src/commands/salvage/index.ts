@@ -13,6 +13,7 @@ const FORMATS = new Set(["simple", "json"]);
 interface Request {
   readonly source: string;
   readonly walDir: string | undefined;
+  readonly database: string | undefined;
   readonly output: string | undefined;
 }
 
@@ -66,6 +67,9 @@ export const salvage = () =>
       flag.string("output", "write the snapshot to this new file", { isPath: true }),
       flag.bool("dry-run", "only report what can be salvaged"),
       flag.string("data-dir", "data directory, in place of the argument", { isPath: true }),
+      flag.string("database", "also try this database of another member, and continue it with the log", {
+        isPath: true,
+      }),
       flag.string("wal-dir", "separate WAL directory", { isPath: true }),
     )
     .completes("file")
@@ -79,7 +83,12 @@ export const salvage = () =>
       if (named === undefined && !isDryRun) throw badArgs("salvage requires --output FILE or --dry-run");
       if (named === "-") throw badArgs("--output names a file: salvage cannot write to standard output");
       requireFormat(context, FORMATS);
-      const request = { source, walDir: flags.string("wal-dir") || undefined, output: isDryRun ? undefined : named };
+      const request = {
+        source,
+        walDir: flags.string("wal-dir") || undefined,
+        database: flags.string("database") || undefined,
+        output: isDryRun ? undefined : named,
+      };
       const found = await salvageSource(context, request);
       const { keys } = await findV2Keys({ dataDir: source, walDir: request.walDir ?? "" });
       if (keys.length > 0) {

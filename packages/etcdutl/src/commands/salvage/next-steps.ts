@@ -24,6 +24,7 @@ export interface Steps {
 interface Run {
   readonly source: string;
   readonly walDir: string | undefined;
+  readonly database?: string | undefined;
   readonly output: string | undefined;
   readonly isDryRun: boolean;
   /** Whether ETCDCTL_ENDPOINTS is set, beside which etcdctl refuses the flag. */

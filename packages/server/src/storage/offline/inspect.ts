@@ -36,6 +36,8 @@ export interface Copy extends MemberDirs {
   readonly members?: readonly Member[];
   /** Whether no key was ever written. @internal */
   readonly isKeyless?: boolean;
+  /** Set if the database is damaged, and the log cannot rebuild it: the log has all entries after this index. @internal */
+  readonly logAfter?: number | undefined;
 }
 
 export interface Inspected {
@@ -121,6 +123,12 @@ function mayWriteAfter(log: LogRemains, index: number): boolean {
   }
 }
 
+function logAfterOf({ revision, log }: Found): number | undefined {
+  if (revision !== undefined || !log) return undefined;
+  const after = log.indexes.findLast((index) => !log.isUnbroken(index - 2, index)) ?? Number.POSITIVE_INFINITY;
+  return after === 1 && log.isFromEmpty ? undefined : after - 1;
+}
+
 const hasData = (cluster: readonly Found[]): boolean => cluster.some(({ isKeyless }) => !isKeyless);
 
 function compareClusters(found: readonly Found[]): Inspected {
@@ -163,7 +171,17 @@ function compareCopies(found: readonly Found[], problemFor: (copy: Found) => Cop
     const name = members.find(({ id }) => id === verified.memberId)?.name ?? "";
     // The database contains only committed changes, even if the log does not show yet that they were committed.
     const committedIndex = Math.max(provenIndex, verified.consistentIndex);
-    return { dataDir, walDir, verified, members, isKeyless, name, problem: problemFor(copy), committedIndex };
+    return {
+      dataDir,
+      walDir,
+      verified,
+      members,
+      isKeyless,
+      logAfter: logAfterOf(copy),
+      name,
+      problem: problemFor(copy),
+      committedIndex,
+    };
   });
   copies.sort(
     (a, b) =>

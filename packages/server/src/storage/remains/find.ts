@@ -7,8 +7,9 @@ import type { Job } from "../convert/job.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { refuseIfDatabaseInUse, refuseIfInUse } from "../data-dir/lock.ts";
 import { realPath } from "../file-system.ts";
+import { memberTableOfFile } from "../members/read.ts";
 import { hasRightHashMeanwhile } from "../offline/database-file.ts";
-import { DATABASE_HEAD_BYTES, databaseHead, notADatabase } from "../offline/identify.ts";
+import { DATABASE_HEAD_BYTES, databaseHead, identifyDatabase, notADatabase } from "../offline/identify.ts";
 import { readFully } from "../pages/page-file.ts";
 import { decodeV2Store } from "../schema/index.ts";
 import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
@@ -63,15 +64,24 @@ function openDatabase(file: string): DatabaseRemains | undefined {
   return undefined;
 }
 
-/** Throws if the source does not exist, is in use, or is nothing that etcd has written. */
-export async function findRemains(source: string, walDir: string | undefined, job: Job): Promise<Remains> {
+/**
+ * Throws if the source does not exist, is in use, or is nothing that etcd has written.
+ * @param database one of another member, which is read beside the source's own
+ */
+export async function findRemains(
+  source: string,
+  walDir: string | undefined,
+  job: Job,
+  database?: string,
+): Promise<Remains> {
   const files = locateMember(source, walDir);
+  if (database !== undefined && !files) throw new OfflineError(`${source} has no log that could continue ${database}`);
   const opened: Disposable[] = [];
   const dispose = (): void => {
     for (const each of opened.splice(0)) each[Symbol.dispose]();
   };
   try {
-    const found = files ? await ofMember(files, job, opened) : await ofFile(source, job, opened);
+    const found = files ? await ofMember(files, job, opened, database) : await ofFile(source, job, opened);
     return { ...found, [Symbol.dispose]: dispose };
   } catch (error) {
     dispose();
@@ -98,8 +108,12 @@ async function ofFile(file: string, job: Job, opened: Disposable[]): Promise<Fou
   return { ...none, files: undefined, databases: [database], hasRightHash, log };
 }
 
-async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Promise<Found> {
+async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borrowed?: string): Promise<Found> {
   await refuseIfInUse(paths);
+  if (borrowed !== undefined) {
+    identifyDatabase(borrowed);
+    await refuseIfDatabaseInUse(borrowed);
+  }
   const names = fs.existsSync(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
   const problems: string[] = [];
   const inSnapDir = (name: string): string => path.join(paths.snapDir, name);
@@ -108,7 +122,7 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Pro
     (name) => name === "db" || name.endsWith(".snap.db") || name.startsWith(IMPORTED_DATABASE),
   );
   const seen = new Set<string>();
-  const databases = [own, ...others.map(inSnapDir)].flatMap((file) => {
+  const databases = [own, ...others.map(inSnapDir), ...(borrowed === undefined ? [] : [borrowed])].flatMap((file) => {
     const isFile = fs.statSync(file, { throwIfNoEntry: false })?.isFile();
     if (isFile && seen.has(realPath(file))) return [];
     seen.add(realPath(file));
@@ -120,6 +134,10 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[]): Pro
   });
   const log = await LogRemains.read(segmentsIn(paths.walDir), job);
   opened.push(log);
+  if (borrowed !== undefined && !memberTableOfFile(borrowed)?.members.has(log.memberId ?? 0n))
+    throw new OfflineError(
+      `${borrowed} does not list the member of ${paths.walDir}, so it may be from another cluster`,
+    );
   if (log.indexes.length === 0) {
     if (databases.length === 0)
       throw new OfflineError(`${paths.memberDir} has neither a database nor a log that can be read`);
