@@ -34,7 +34,7 @@ function entriesAhead(copy: Copy, other: Copy): number {
 }
 
 const newestIntact = (copies: readonly Copy[]): Copy | undefined =>
-  bestSource(copies.filter(({ problem }) => problem !== "damaged"));
+  copies.find((each) => each.committedIndex > 0 && each.problem !== "damaged" && isOfCluster(each));
 
 /** Returns the database of an intact directory, if the log of the damaged one leads on from it. */
 function databaseFor({ logAfter, verified }: Copy, intact: Copy | undefined): string | undefined {
