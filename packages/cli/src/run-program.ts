@@ -17,8 +17,12 @@ export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
   if (process.platform === "win32") return run(io);
   for (const name of IGNORED) process.on(name, () => {});
   process.on("exit", releaseLostTerminal);
-  if (isUnderNohup()) process.on("SIGHUP", () => {});
-  return process.pid === 1 ? runAsChild(io) : run(io);
+  const isDetached = isUnderNohup();
+  if (isDetached) process.on("SIGHUP", () => {});
+  return (process.pid === 1 ? runAsChild(io) : run(io)).finally(() => {
+    // An end without exit() drops the handler first, and a logout in that time would turn a success into 129.
+    if (isDetached) process.once("beforeExit", () => process.exit());
+  });
 }
 
 /**
