@@ -1,4 +1,5 @@
 /** Each row of the table in docs/operating/recovery.md, by the printed commands alone, on members of the real etcd. */
+import { createHash } from "node:crypto";
 import fs from "node:fs";
 import { connect } from "@etcd-ts/client";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
@@ -250,7 +251,9 @@ it.skipIf(!realBin)(
     await site.start();
     const contentOf = async (machine: Machine) => {
       await using client = await site.connect(machine);
-      return JSON.stringify([...(await client.getAll(PRODUCTION_PREFIX).strings())]);
+      const hash = createHash("sha256");
+      for await (const { key, value } of client.getAll(PRODUCTION_PREFIX)) hash.update(key).update(value);
+      return hash.digest("hex");
     };
     {
       await using client = await site.connect(survivor);
@@ -273,7 +276,7 @@ it.skipIf(!realBin)(
       code: 0,
       stdout: expect.stringContaining("3 of 3"),
     });
-    for (const machine of all) expect((await contentOf(machine)) === content).toBe(true);
+    for (const machine of all) expect(await contentOf(machine)).toBe(content);
     const hashes = (await ctl(all, "endpoint", "hashkv")).stdout.match(/\d+$/gm);
     expect(hashes).toEqual(Array(3).fill(hashes?.[0]));
   },
