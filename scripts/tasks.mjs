@@ -9,7 +9,7 @@
 // @ts-check
 import { spawnSync } from "node:child_process";
 import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
-import { ensure, root } from "./ensure.mjs";
+import { ensure } from "./ensure.mjs";
 
 const LIBRARIES = [
   "node packages/client/build.mjs",
@@ -40,7 +40,7 @@ function runProgram(program, words) {
   // npm has put node_modules/.bin on the PATH. On Windows, those programs are scripts, and need a shell.
   const shell = process.platform === "win32";
   const given = shell ? words.map((word) => `"${word}"`) : words;
-  const { status, error } = spawnSync(program, given, { cwd: root, stdio: "inherit", shell });
+  const { status, error } = spawnSync(program, given, { stdio: "inherit", shell });
   if (error) throw error;
   if (status !== 0) process.exit(status ?? 1);
 }
