@@ -452,7 +452,7 @@ describe("migrateEngine()", () => {
     const { findings, verdict } = await verifyDataDir({ dataDir, walDir: "" });
     expect(verdict).toBe("repairable");
     expect(findings.find(({ path: p }) => p === boltFile)?.consequence).toMatch(/do not remove it.*db.lmdb away/);
-    expect(findings.map(({ consequence }) => consequence).join()).not.toMatch(/restore a snapshot/);
+    expect(findings.map(({ consequence }) => consequence).join()).not.toMatch(/etcdutl inspect/);
     expect(fs.existsSync(memberDir)).toBe(true);
   });
 
@@ -585,7 +585,7 @@ describe("verifyDataDir()", () => {
 
   it.each([
     [2, "repairable", /Move .*db\.lmdb away/],
-    [1, "lost", /neither is complete.*restore a snapshot/],
+    [1, "lost", /neither is complete.*member replace/],
   ])("for an unused database at index %d and a snapshot at 2, the verdict is %s", async (index, verdict, advice) => {
     const dataDir = await writeMember(temporaryFolder(), "bbolt");
     const { boltFile } = dataDirPaths(dataDir);
