@@ -1,13 +1,10 @@
 /** Checks a database in another thread, so that a start can read its log meanwhile. */
 import fs from "node:fs";
-import { TaskThread } from "../../convert/tasks.ts";
+import { TaskThread, THREAD_BYTES_MIN } from "../../convert/tasks.ts";
 import { isDamage } from "../../convert/store.ts";
 import { requireKnownFormat } from "../../lmdb/format-version.ts";
 import { LmdbFile } from "../../lmdb/walk.ts";
 import { findLmdbDamage, type LmdbDamage } from "./lmdb-file.ts";
-
-/** A smaller file is checked in less time than a thread needs to start. */
-const THREAD_BYTES_MIN = 32 * 2 ** 20;
 
 /** Like {@link findLmdbDamage}. For the file of a later release, it throws before it returns. */
 export function startFindingDamage(file: string, hasThreads: boolean): Promise<LmdbDamage | undefined> {
