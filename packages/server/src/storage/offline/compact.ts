@@ -1,4 +1,5 @@
 /** A view of a database without its history, as after a compaction at its latest revision. */
+import { MalformedError } from "../../pb/malformed.ts";
 import { currentRevision, changedCursor, type Store, withCursors } from "../convert/store.ts";
 import { FilterCursor, type Row, type RowCursor } from "../pages/rows.ts";
 import { metaKeys } from "../schema/meta.ts";
@@ -14,6 +15,8 @@ export function withoutHistory(store: Store, find?: () => CurrentRows): Store {
   const revision = currentRevision(store);
   if (revision === 0) return store;
   const current = find?.() ?? new CurrentRows(store, { revision });
+  // The search has ended at a row that is newer than the last one, so all rows from there on would be left out.
+  if (current.hasLaterRows) throw new MalformedError("keys out of order");
   // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
   const keptKeys = (): RowCursor => {
     let position = 0;
