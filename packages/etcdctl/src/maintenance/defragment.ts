@@ -3,6 +3,7 @@ import { ERROR, humanBytes, type Io, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { errorText, exitWith } from "../errors.ts";
 import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
+import { reasonToKeepLeader } from "./long-leases.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
 import { decideTurn, type Turn, type TurnFacts, type TurnPolicy } from "./turn.ts";
@@ -120,7 +121,7 @@ export class Defragmentation {
     const followers = voters.filter(({ isLeader }) => !isLeader);
     // One that is done will not have to hand over again.
     const successor = followers.find(({ member }) => this.done.has(member.id)) ?? followers[0];
-    const turn = await this.#decide(voter, "settled", leads);
+    const turn = await this.#decide(voter, "settled", leads && successor !== undefined);
     if (!successor || turn.kind !== "hand over") return;
     try {
       await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
@@ -152,7 +153,15 @@ export class Defragmentation {
   async #decide(voter: Answering, sizes: TurnFacts["sizes"], canHandOver: boolean): Promise<Turn> {
     const { quota, isOwnServer } = await this.#cluster.firstFactsOf(voter);
     const facts = { quota, isOwnServer, status: voter.status, sizes, canHandOver, slowestMs: this.#slowestMs };
-    return decideTurn(facts, this.#options);
+    const turn = decideTurn(facts, this.#options);
+    if (turn.kind !== "hand over" || turn.reason === undefined) return turn;
+    const reason = await reasonToKeepLeader(this.#cluster.connected, voter.endpoint);
+    if (reason === undefined) return turn;
+    this.#say(
+      `${voter.endpoint} keeps its leadership, because ${reason}. ` +
+        "Short leases may expire during its turn. To hand over all the same, add --move-leader.",
+    );
+    return { kind: "defragment" };
   }
 
   #say(line: string): void {

@@ -4,8 +4,16 @@ import { changes, fakeCluster, urls } from "../testing/cluster.ts";
 import { type Answers, etcdctl } from "../testing/harness.ts";
 import { decideTurn, type TurnFacts, type TurnPolicy } from "./turn.ts";
 
+const DAY = 86_400;
+
 describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) => {
-  async function run({ turnMs = 10, usedBytes = 1_000, flags = [] as string[], isRefused = false }) {
+  async function run({
+    turnMs = 10,
+    usedBytes = 1_000,
+    flags = [] as string[],
+    isRefused = false,
+    ttls = [10, 3_660] as number[] | Error,
+  }) {
     let nowMs = 0;
     using _ = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
     const cluster = fakeCluster();
@@ -17,6 +25,9 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
         dbSizeInUse: usedBytes,
         dbSizeQuota: 2e9,
       }),
+      LeaseLeases: () =>
+        ttls instanceof Error ? Promise.reject(ttls) : { leases: ttls.map((ttl) => ({ id: BigInt(ttl) })) },
+      LeaseTimeToLive: ({ id }) => ({ id, grantedTtl: Number(id) }),
       MoveLeader: () => (isRefused ? Promise.reject(new Error("timed out")) : {}),
       Defragment: () => {
         nowMs += turnMs;
@@ -32,6 +43,8 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     ["hands over after a slow follower", { turnMs: 1_100 }, true],
     ["hands over before a large leader", { usedBytes: 101e6 }, true],
     ["hands over on request", { flags: ["--move-leader"] }, true],
+    ["hands over without leases", { turnMs: 1_100, ttls: [] }, true],
+    ["hands over on request despite a long lease", { flags: ["--move-leader"], ttls: [DAY] }, true],
     ["keeps a slow leader on request", { turnMs: 1_100, usedBytes: 101e6, flags: ["--move-leader=false"] }, false],
   ] as [string, object, boolean][])("%s", async ([, options, moves]) => {
     expect(await run(options)).toMatchObject({
@@ -45,6 +58,20 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     expect(err).toContain(`${urls[0]} has handed its leadership to ${urls[1]}, because another member took 1.1 s.\n`);
     expect(err).toMatch(/restarts the TTL of every lease.*--move-leader=false/);
     expect(out).toBe((await run({})).out);
+  });
+
+  test("keeps the leader for one long lease among many, and reads only some of them", async () => {
+    const ttls = [...Array.from({ length: 5_000 }, (_, i) => i + 1), DAY];
+    const { exit, err, ofLeader, calls } = await run({ turnMs: 1_100, ttls });
+    expect([exit, ofLeader]).toEqual([0, ["Defragment 0"]]);
+    expect(err).toMatch(/keeps its leadership.*lease 15180 \(86400 s\).*add --move-leader\./);
+    expect(calls.filter(({ method }) => method === "LeaseTimeToLive")).toHaveLength(100);
+  });
+
+  test("keeps the leader and goes on if the leases cannot be read", async () => {
+    const { exit, err, ofLeader } = await run({ turnMs: 1_100, ttls: new Error("permission denied") });
+    expect([exit, ofLeader]).toEqual([0, ["Defragment 0"]]);
+    expect(err).toContain("cannot be read (permission denied)");
   });
 
   test("goes on after a failed handover, unless the user has asked for it", async () => {
@@ -61,6 +88,12 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     test("announces the handover of a large leader in a dry run", async () => {
       const { err, ofLeader } = await run({ usedBytes: 101e6, flags: ["--dry-run"] });
       expect([ofLeader, err]).toEqual([[], expect.stringContaining("would hand its leadership over")]);
+    });
+
+    test("announces no handover in a dry run if a lease is long", async () => {
+      const { err } = await run({ usedBytes: 101e6, flags: ["--dry-run"], ttls: [DAY] });
+      expect(err).toContain("keeps its leadership");
+      expect(err).not.toContain("would hand");
     });
   }
 });
