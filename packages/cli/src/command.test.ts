@@ -190,11 +190,13 @@ test.each([
   ["\u00a0--dry-run", "--dry-run"],
   ["\u2013user=a:secret", "--user"],
   ["\u2013u", "--user"],
-])("only a command without operands refuses %s in place of %s", async (word, meant) => {
+])("a command refuses %s in place of %s, unless it is a plausible operand", async (word, meant) => {
   const message = expect.stringMatching(`^unexpected argument "[^=]+": did you mean the flag ${meant}`);
   for (const synopsis of ["[flags]", "[options] [flags]"])
     await expect(operandsOf(synopsis, word)).rejects.toMatchObject({ exitCode: 128, message });
-  expect(await operandsOf("[key] [flags]", word)).toEqual([word]);
+  const withOperands = operandsOf("[key] [flags]", word);
+  if (word === "dry-run") expect(await withOperands).toEqual([word]);
+  else await expect(withOperands).rejects.toMatchObject({ exitCode: 128, message });
 });
 
 test.each(["true", "u", "dry", "", "-"])("a command without operands accepts the stray word %j", async (word) => {

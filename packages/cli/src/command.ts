@@ -78,6 +78,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   /** True if the command gains nothing from a client that starts quickly, and so gets the full client library. */
   isLongJob = false;
   #output: OutputKind | ((flags: Flags, args: readonly string[]) => OutputKind) | undefined;
+  /** The arguments before `--`. */
+  #argsAmongFlags: readonly string[] = [];
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
   /** Flags that are accepted, but not listed. The action warns that they have no effect. */
@@ -205,10 +207,15 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return (this.findFlag(plain.replace(/^-*/, "--")) ?? this.findFlag(plain))?.flag;
   }
 
-  /** A command without operands ignores stray words, as in etcd's tools. That must not turn a dry run into a real one. */
+  /**
+   * As in etcd's tools, a stray word is ignored or taken as an operand. That must not turn a dry run into a real one.
+   * Operands can be any data, so they count only in a command that has a dry run, with a leading dash, and before `--`.
+   */
   #refuseMisspeltFlag(): void {
-    if (this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "") return;
-    for (const word of this.args) {
+    const hasOperands = this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "";
+    if (hasOperands && !this.findFlag("--dry-run")) return;
+    const hasDash = (word: string): boolean => word.replace(DASHES, "-").trim().startsWith("-");
+    for (const word of hasOperands ? this.#argsAmongFlags.filter(hasDash) : this.args) {
       const meant = this.flagSpeltBy(word)?.long;
       if (meant === undefined) continue;
       // The value may be a password.
@@ -298,6 +305,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     // Reversed, because shift() takes linear time on the millions of words that a line of `txn` can have.
     const rest = argv.toReversed();
     const args: string[] = [];
+    this.#argsAmongFlags = args;
     for (let word = rest.pop(); word !== undefined; word = rest.pop()) {
       if (word === "--") return [...args, ...rest.reverse()];
       if (word.startsWith("--")) this.#readLong(word, rest);

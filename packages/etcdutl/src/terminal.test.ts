@@ -69,8 +69,9 @@ test.each(["--replace", "--all"])("snapshot restore %s does not guess the data d
 });
 
 test("snapshot restore takes neither a second file nor a misspelt flag for the data directory", async () => {
-  for (const word of [import.meta.filename, "\u2013dry-run"])
+  for (const word of [import.meta.filename, "dry-run"])
     expect((await etcdutl(["snapshot", "restore", "s.db", word])).err).toMatch(/exactly one argument\nUsage: /);
+  expect((await etcdutl(["snapshot", "restore", "s.db", "\u2013dry-run"])).err).toContain("the flag --dry-run?");
 });
 
 test.each(["ls", "get", "export", "history"])("%s prints its usage if the source follows the key", async (name) => {
