@@ -36,6 +36,14 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
       await ctl(member, "put", "key", "kept");
       await member.stop();
     }
+    fs.writeFileSync(`${cwd}/etcdutl-of-owner`, as(OWNER, "node/node checkout/bin/etcdutl"), { mode: 0o755 });
+    for (const ofRoot of ["member/snap/db", "member"]) {
+      execFileSync("chown", ["-R", "0:0", `${dataDir}/${ofRoot}`]);
+      const { stderr } = await runFile(`${cwd}/etcdutl-of-owner`, ["verify", "data"], { cwd });
+      expect(stderr).toContain("run as root: chown ");
+      execFileSync("sh", ["-c", stderr.split("run as root: ")[1] ?? "false"]);
+      await expectServed();
+    }
     const advice = new RegExp(`belongs to user ${OWNER} .* --user ${OWNER}:${OWNER}`);
     for (const command of ["verify", "defrag"]) expect((await utl(command, "--data-dir=data")).stderr).toMatch(advice);
     allowGroup("rX");
