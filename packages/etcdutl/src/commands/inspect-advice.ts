@@ -36,13 +36,14 @@ function entriesAhead(copy: Copy, other: Copy): number {
 const newestIntact = (copies: readonly Copy[]): Copy | undefined =>
   copies.find((each) => each.committedIndex > 0 && each.problem !== "damaged" && isOfCluster(each));
 
-/** Returns the database of an intact directory, if the log of the damaged one leads on from it. */
-function databaseFor({ logAfter, verified }: Copy, intact: Copy | undefined): string | undefined {
-  if (!intact || logAfter === undefined || isArchive(intact)) return undefined;
-  const fits =
-    logAfter <= intact.verified.consistentIndex && intact.members?.some(({ id }) => id === verified.memberId);
-  return fits ? intact.verified.database : undefined;
-}
+/** Returns whether the log of a damaged directory leads on from the database of an intact one. */
+const canContinue = ({ logAfter, verified }: Copy, intact: Copy): boolean =>
+  logAfter !== undefined &&
+  logAfter <= intact.verified.consistentIndex &&
+  intact.members?.some(({ id }) => id === verified.memberId) === true;
+
+const databaseFor = (copy: Copy, intact: Copy | undefined): string | undefined =>
+  intact && canContinue(copy, intact) && !isArchive(intact) ? intact.verified.database : undefined;
 
 export const salvageOf = (copy: Copy, copies: readonly Copy[], output: string = SALVAGED_FILE): string =>
   salvageCommand({
@@ -74,6 +75,9 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
     const behind = entries(entriesAhead(copy, intact));
     let advice = "If the salvage loses more than that, run inspect on it alone.";
     if (databaseFor(copy, intact)) advice = "The salvage can continue its database with the newer log.";
+    else if (canContinue(copy, intact))
+      advice =
+        "It may have keys that the damage has taken. First unpack it, and run inspect again with its directory, so that the salvage keeps them.";
     else if (copy.logAfter !== undefined)
       advice = `It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare: ${salvageOf(intact, [], "intact.db")}`;
     lines.push(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`);

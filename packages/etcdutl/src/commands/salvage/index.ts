@@ -36,7 +36,8 @@ async function salvageSource(context: CommandContext, request: Request): Promise
       isLossKnown: found.isLossKnown && problem === undefined,
       damage: found.damage.map(renamed),
       doubts: [...(problem === undefined ? [] : [`${name} ${problem}`]), ...found.doubts.map(renamed)],
-      database: found.database && { ...found.database, path: name },
+      database:
+        found.database && found.database.path !== request.database ? { ...found.database, path: name } : found.database,
     };
   });
 }

@@ -108,12 +108,21 @@ async function ofFile(file: string, job: Job, opened: Disposable[]): Promise<Fou
   return { ...none, files: undefined, databases: [database], hasRightHash, log };
 }
 
+async function requireBorrowable(file: string): Promise<void> {
+  const { hasHash } = identifyDatabase(file);
+  await refuseIfDatabaseInUse(file);
+  // A member's database may still end with the sha256 of the snapshot that it once was.
+  const isSnapshot = hasHash && !path.resolve(file).endsWith(path.join(path.sep, "snap", "db"));
+  if (isSnapshot && !(await hasRightHashMeanwhile(file))) {
+    throw new OfflineError(
+      `${file} is damaged: its sha256 does not match its content. To use it anyway, name it as the source, and the log with --wal-dir`,
+    );
+  }
+}
+
 async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borrowed?: string): Promise<Found> {
   await refuseIfInUse(paths);
-  if (borrowed !== undefined) {
-    identifyDatabase(borrowed);
-    await refuseIfDatabaseInUse(borrowed);
-  }
+  if (borrowed !== undefined) await requireBorrowable(borrowed);
   const names = fs.existsSync(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
   const problems: string[] = [];
   const inSnapDir = (name: string): string => path.join(paths.snapDir, name);
