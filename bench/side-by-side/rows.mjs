@@ -193,6 +193,7 @@ export const rows = {
     goal: 100,
     goalIs: "limit",
   },
+  "restart-10m": restart("10m", { title: "restart to first linearizable read, 10 million keys" }),
   "restart-1m": restart("1m", {
     title: "restart to first linearizable read, 1 million keys",
     goal: 0.25,
@@ -341,6 +342,7 @@ export const fixtures = {
   "10k": { keys: 10_000, valueBytes: VALUE_BYTES, perTxn: 1 },
   "100k": { keys: 100_000, valueBytes: VALUE_BYTES, perTxn: 1 },
   "1m": { keys: 1_000_000, valueBytes: VALUE_BYTES, perTxn: 1 },
+  "10m": { keys: 10_000_000, valueBytes: 64, perTxn: 125 },
   "500k-1kb": { keys: 500_000, valueBytes: 1000, perTxn: 50 },
   history: { keys: 200_000, revisionsPerKey: 100, valueBytes: 900, perTxn: 50 },
   "1m-history": { keys: 1_020_000, revisionsPerKey: 1.02, valueBytes: VALUE_BYTES, perTxn: 50 },
