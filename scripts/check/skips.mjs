@@ -8,6 +8,7 @@ const CAUSES = [
   ["this machine has no FUSE device", /e2e\/power\//, !fs.existsSync("/dev/fuse")],
   ["this machine has no loop device", /restore-room\.test.*\broot\b/, !fs.existsSync("/dev/loop-control")],
   ["this machine has no cgroups of version 1", /e2e\/containers\//, !fs.existsSync("/sys/fs/cgroup/memory")],
+  ["this copy is no git repository", /tools of the git URL/, !fs.existsSync(new URL("../../.git", import.meta.url))],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
   ["the scripts of the Go raft library are not in this repository", /golden files of the Go library/],
 ];

@@ -5,7 +5,9 @@
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import { pathToFileURL } from "node:url";
 import { expect } from "vitest";
+import { repoRoot } from "../harness/processes.ts";
 import { registryEnvironment, tarballsIn } from "../harness/tarballs.ts";
 
 export const archive = process.env["ETCD_TS_ARCHIVE"];
@@ -23,6 +25,19 @@ export function installFromNpm(folder: string): string {
   exec("npm", ["install", "--global", "--prefer-offline", "--prefix", prefix, tarballsIn(folder).tools], folder);
   expect(fs.readdirSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/deploy`)).toContain("etcd-backup.service");
   return path.join(prefix, "bin");
+}
+
+export const isGitCheckout = fs.existsSync(path.join(repoRoot, ".git"));
+
+/** Installs the last commit, as docs/operating/deploy.md says. */
+export function installFromGit(folder: string): string {
+  exec("npm", ["install", "--prefer-offline", "--prefix", folder, `git+${pathToFileURL(repoRoot)}`], folder);
+  const bin = path.join(folder, "bin");
+  fs.mkdirSync(bin);
+  for (const name of ["etcdctl", "etcdutl"]) {
+    fs.symlinkSync(path.join(folder, "node_modules/.bin", name), path.join(bin, `${name}-ts`));
+  }
+  return bin;
 }
 
 export function installFromArchive(folder: string): string {

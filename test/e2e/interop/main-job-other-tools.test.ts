@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { it, vi } from "vitest";
 import { ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
-import { archive, installFromDeb, installFromNpm } from "./installs.ts";
+import { archive, installFromDeb, installFromGit, installFromNpm, isGitCheckout } from "./installs.ts";
 import { mainJob } from "./main-job.ts";
 
 const real = realBin ?? "";
@@ -17,6 +17,7 @@ it.skipIf(!real || !archive)("the main job works with the archive's tools on etc
 
 it.for([
   ["npm package", installFromNpm, real],
+  ["git URL", installFromGit, real && isGitCheckout],
   [".deb", installFromDeb, real && archive],
 ] as const)("the main job works with the tools of the %s on etcd", async ([, install, canRun], { skip }) => {
   skip(!canRun);
