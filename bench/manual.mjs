@@ -1,4 +1,4 @@
-// Measures every row of docs/performance.md, beside the real etcd. Needs Linux, a quiet machine, 6 GB of memory and
+// Measures every row of docs/performance.md, beside the real etcd. Needs Linux, a quiet machine, 8 GB of memory and
 // 20 GB of disk.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
