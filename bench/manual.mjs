@@ -1,8 +1,8 @@
-// Measures every row of docs/performance.md, beside the real etcd. Needs Linux, a quiet machine, 8 GB of memory and
-// 20 GB of disk.
+// Measures every row of docs/performance.md, beside the real etcd. Needs a quiet Linux machine with 8 GB of memory,
+// 20 GB of disk, `script` and `gzip`. It builds the standalone programs, as `npm run release -- --archives` does.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
-//     --data DIR                        keeps the data sets for later runs
+//     --data DIR                        keeps the data sets for later runs; empty it after a change of the storage
 // @ts-check
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
@@ -55,7 +55,10 @@ const only = (names) => `--only=^(${names.join("|").replace(/[()]/g, "\\$&")})$`
 /** @type {(script: string, ...args: string[]) => void} */
 function measure(script, ...args) {
   const file = path.join(import.meta.dirname, script);
-  if (spawnSync(process.execPath, [file, ...args], { stdio: "inherit" }).status !== 0) process.exit(1);
+  const { status, signal } = spawnSync(process.execPath, [file, ...args], { stdio: "inherit" });
+  if (status === 0) return;
+  console.error(`bench/${script} ended with ${signal ?? `exit code ${status}`}`);
+  process.exit(1);
 }
 
 ensure();
