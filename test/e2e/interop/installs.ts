@@ -31,7 +31,9 @@ export const isGitCheckout = fs.existsSync(path.join(repoRoot, ".git"));
 
 /** Installs the last commit, as docs/operating/deploy.md says. */
 export function installFromGit(folder: string): string {
-  exec("npm", ["install", "--prefer-offline", "--prefix", folder, `git+${pathToFileURL(repoRoot)}`], folder);
+  // `npm test` passes on `ignore-scripts` of this checkout's .npmrc, with which npm would not build the clone.
+  const flags = ["--ignore-scripts=false", "--prefer-offline", "--prefix", folder];
+  exec("npm", ["install", ...flags, `git+${pathToFileURL(repoRoot)}`], folder);
   const bin = path.join(folder, "bin");
   fs.mkdirSync(bin);
   for (const name of ["etcdctl", "etcdutl"]) {
