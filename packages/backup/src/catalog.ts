@@ -1,5 +1,5 @@
 // What a repository has, and which revisions and times can be restored from it. Reads no segment, and needs no key.
-import { REPOSITORY_FILE } from "@etcd-ts/cli";
+import { mapBounded, REPOSITORY_FILE } from "@etcd-ts/cli";
 import type { Alarm } from "./frame.ts";
 import { type Coverage, parseName, type Segment, segmentPattern, WRITERS, writerNames } from "./names.ts";
 import { hasExited, type Presence, silenceMs } from "./presence.ts";
@@ -163,12 +163,9 @@ export async function readCatalog(repository: Repository): Promise<Catalog> {
 async function readChains(repository: Repository, readBase: (name: string) => Promise<Base | undefined>) {
   const chains = new Map<number, Chain>();
   const objects = await repository.store.list();
-  const names = objects.flatMap(({ name }) => (parseName(name)?.kind === "base" ? name : [])).values();
+  const names = objects.flatMap(({ name }) => (parseName(name)?.kind === "base" ? name : []));
   const bases = new Map<string, Base | undefined>();
-  const readSome = async (): Promise<void> => {
-    for (const name of names) bases.set(name, await readBase(name));
-  };
-  await Promise.all(Array.from({ length: BASES_READ_AT_ONCE }, readSome));
+  await mapBounded(names, BASES_READ_AT_ONCE, async (name) => bases.set(name, await readBase(name)));
   for (const object of objects) {
     const named = parseName(object.name);
     if (!named) continue;

@@ -61,6 +61,7 @@ export {
 } from "./prefixes.ts";
 export { encryptionFlag, type ObjectOptions, objectFlags, objectOptions } from "./kubernetes-flags.ts";
 export * as inputLimits from "./limits.ts";
+export { mapBounded } from "./map-bounded.ts";
 export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";

@@ -1,4 +1,4 @@
-// Limits on what etcdctl reads; docs/reference/limits.md lists them.
+// Limits on what etcdctl reads and sends; docs/reference/limits.md lists them.
 
 /** One object of a JSON file. A value of 10 MiB, the largest that etcd recommends, fits even if every byte is escaped. */
 export const JSON_OBJECT_BYTES_MAX = 64 * 2 ** 20;
@@ -12,3 +12,9 @@ export const TXN_LINES_MAX = 200_000;
 export const TXN_BYTES_MAX = 32 * 2 ** 20;
 export const PASSWORD_FILE_BYTES_MAX = 2 ** 20;
 export const CONTEXTS_FILE_BYTES_MAX = 2 ** 20;
+
+/**
+ * Small calls that a command may have under way, such as one for each lease. A follower of etcd opens a connection to
+ * the leader for each call about a lease.
+ */
+export const CALLS_AT_ONCE_MAX = 64;

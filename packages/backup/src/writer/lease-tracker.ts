@@ -2,6 +2,7 @@
 // after deletions and every few seconds.
 import { setTimeout as delay } from "node:timers/promises";
 import type { LeaseRecord } from "../index.ts";
+import { mapBounded } from "@etcd-ts/cli";
 import type { Client } from "@etcd-ts/client";
 import { Lease } from "@etcd-ts/client/wire";
 import type { Batch } from "./follower.ts";
@@ -66,22 +67,18 @@ export class LeaseTracker {
     for (const id of ids) this.#unasked.add(id);
     const granted: Record<string, number> = {};
     const endMs = performance.now() + ROUND_MS_MAX;
-    const waiting = ids.values();
-    const askNext = async (): Promise<void> => {
-      for (let next = waiting.next(); !next.done && performance.now() < endMs; next = waiting.next()) {
-        const id = next.value;
-        const { grantedTtl } = await this.#client.call(
-          Lease.methods.leaseTimeToLive,
-          { id },
-          { timeoutMs: 2 * ROUND_MS_MAX },
-        );
-        this.#unasked.delete(id);
-        if (grantedTtl <= 0) continue;
-        this.#recorded.add(id);
-        granted[String(id)] = grantedTtl;
-      }
-    };
-    await Promise.allSettled(Array.from({ length: PARALLEL_CALLS }, askNext));
+    let failures = 0;
+    await mapBounded(ids, PARALLEL_CALLS, async (id) => {
+      if (performance.now() >= endMs || failures >= PARALLEL_CALLS) return;
+      const lease = await this.#client
+        .call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs: 2 * ROUND_MS_MAX })
+        .catch(() => void failures++);
+      if (!lease) return;
+      this.#unasked.delete(id);
+      if (lease.grantedTtl <= 0) return;
+      this.#recorded.add(id);
+      granted[String(id)] = lease.grantedTtl;
+    });
     return granted;
   }
 }

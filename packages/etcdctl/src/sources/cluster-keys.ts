@@ -1,6 +1,6 @@
 // The keys of a cluster. etcd refuses a whole range if the user may not read all of it; listings and searches then read
 // the parts that the user's roles permit.
-import { ERROR, ExitError, type Flags, type Io, quote, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, type Flags, type Io, mapBounded, quote, terminalText } from "@etcd-ts/cli";
 import { Auth, KV, Lease, PermissionType, type ResponseHeader } from "@etcd-ts/client/wire";
 import {
   CompactedError,
@@ -18,6 +18,7 @@ import { isOpen, listableRange, rangeText } from "../args/keys.ts";
 import { throttled } from "../bulk/throttle.ts";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied, isTransient, kindOf } from "../errors.ts";
+import { CALLS_AT_ONCE_MAX } from "../limits.ts";
 
 export interface ClusterKeys extends StateSource {
   /** The ranges that the user may read, in order; undefined unless the cluster has refused a request. */
@@ -66,9 +67,9 @@ export function memberKeys({ client, timeoutMs }: Connection, options: MemberOpt
       }
     },
     grantedTtls: (leases) =>
-      Promise.all(
-        leases.map(async (id) => (await client.call(Lease.methods.leaseTimeToLive, { id }, callOptions)).grantedTtl),
-      ),
+      mapBounded(leases, CALLS_AT_ONCE_MAX, async (id) => {
+        return (await client.call(Lease.methods.leaseTimeToLive, { id }, callOptions)).grantedTtl;
+      }),
   };
 }
 
@@ -185,7 +186,9 @@ async function userName(flags: Flags, { tls }: Connection): Promise<string> {
 async function readableSpans(flags: Flags, connection: Connection): Promise<readonly KeySpan[]> {
   const { client, timeoutMs } = connection;
   const { roles } = await client.call(Auth.methods.userGet, { name: await userName(flags, connection) }, { timeoutMs });
-  const granted = await Promise.all(roles.map((role) => client.call(Auth.methods.roleGet, { role }, { timeoutMs })));
+  const granted = await mapBounded(roles, CALLS_AT_ONCE_MAX, (role) =>
+    client.call(Auth.methods.roleGet, { role }, { timeoutMs }),
+  );
   const sorted = granted
     .flatMap(({ perm }) => perm.filter(({ permType }) => permType !== PermissionType.Write).map(listableRange))
     .sort((a, b) => Buffer.compare(a.key, b.key));

@@ -1,5 +1,5 @@
 // Checks that what restored objects refer to is still there: namespaces, definitions of custom resources, and volumes.
-import { shellCommand } from "@etcd-ts/cli";
+import { mapBounded, shellCommand } from "@etcd-ts/cli";
 import { clusterPlace, keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
 import { fieldAt, listAt, textAt } from "../values.ts";
 import { isNamespace } from "./moment.ts";
@@ -7,6 +7,8 @@ import { type Outcome, orExclude } from "./outcome.ts";
 import { stillTerminating } from "./select.ts";
 import { groupBy, listText, type Stored } from "./stored.ts";
 import { deletableVolumes, isDeletedWhenReleased, retainCommand } from "./volumes.ts";
+
+const READS_AT_ONCE = 8;
 
 export async function checkNamespaces(outcome: Outcome): Promise<void> {
   const { puts, problems, warnings } = outcome;
@@ -41,7 +43,7 @@ export async function checkDefinitions(outcome: Outcome): Promise<void> {
       const services = outcome.cluster.keysOf({ prefix, resource: "apiservices" });
       const group = resource.slice(resource.indexOf("."));
       const own = services.filter(({ place }) => place.name.slice(place.name.indexOf(".")) === group);
-      const served = await Promise.all(own.map((each) => outcome.cluster.wholeObject(each.key)));
+      const served = await mapBounded(own, READS_AT_ONCE, (each) => outcome.cluster.wholeObject(each.key));
       if (served.some((each) => fieldAt(each, "spec", "service"))) continue;
       const cure = `install it, bring it back with --object crd/${resource}, ${orOmit}`;
       outcome.refuse(objects, `the CustomResourceDefinition ${resource} of ${names} is missing: ${cure}`);

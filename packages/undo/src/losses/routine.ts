@@ -6,19 +6,14 @@ import { type Deleted, labelOf } from "./scan.ts";
 
 /** Keys come and go in a folder that has had this many generations of them. Those that lived about as long are routine. */
 const CHURN = { generationsMin: 3, ageFactor: 10, keysPerRevisionMax: 4 };
-const LEASES_AT_ONCE = 64;
 
 /** Returns 0 for each lease that has ended. */
 export type GrantedTtls = (leases: readonly bigint[]) => Promise<readonly number[]>;
 
 export async function endedLeases(leases: readonly bigint[], grantedTtls: GrantedTtls): Promise<Set<bigint>> {
-  const [left, ended] = [[...new Set(leases)], new Set<bigint>()];
-  while (left.length > 0) {
-    const part = left.splice(-LEASES_AT_ONCE);
-    const ttls = await grantedTtls(part);
-    for (const [at, lease] of part.entries()) if (!ttls[at]) ended.add(lease);
-  }
-  return ended;
+  const distinct = [...new Set(leases)];
+  const ttls = distinct.length === 0 ? [] : await grantedTtls(distinct);
+  return new Set(distinct.filter((_, at) => !ttls[at]));
 }
 
 const ageOf = (step: Step): number => step.reduce((age, each) => Math.max(age, each.revision - each.createRevision), 0);

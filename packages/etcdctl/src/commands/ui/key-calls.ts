@@ -1,5 +1,5 @@
 // The calls with which the page lists and searches keys.
-import { keyText, PrefixSums } from "@etcd-ts/cli";
+import { keyText, mapBounded, PrefixSums } from "@etcd-ts/cli";
 import {
   countKeys,
   eachKey,
@@ -23,7 +23,7 @@ const PAGE_KEYS = 200;
 const SCAN_MS = 1_000;
 const TREEMAP_PREFIXES = 150;
 const LARGEST_KEYS = 10;
-const REQUESTS_AT_ONCE = 8;
+export const REQUESTS_AT_ONCE = 8;
 
 /** A part of the keys under a prefix. Revision 0 is the latest. */
 export interface Part extends Compared {
@@ -42,15 +42,6 @@ const spanOf = ({ prefix, from }: Part): KeySpan => ({
   ...prefixRange(keyOf(prefix)),
   ...(from && { key: keyOf(from) }),
 });
-
-/** Like `Promise.all` of a `map`, without sending the member hundreds of requests at once. */
-export async function mapInTurns<T, R>(items: readonly T[], map: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = [];
-  for (let at = 0; at < items.length; at += REQUESTS_AT_ONCE) {
-    results.push(...(await Promise.all(items.slice(at, at + REQUESTS_AT_ONCE).map(map))));
-  }
-  return results;
-}
 
 /** A text with `*` or `?` is a glob for the whole key; any other is a part of the key. */
 export function globOf(text: string, ignoresCase: boolean): string {
@@ -98,7 +89,7 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
       );
       const [end] = levels.flatMap(({ next }) => (next ? latin1(next) : [])).sort();
       const names = [...new Set([...then.keys(), ...now.keys()])].filter((name) => !end || name < end).sort();
-      const entries = await mapInTurns(names, async (name) => {
+      const entries = await mapBounded(names, REQUESTS_AT_ONCE, async (name) => {
         const [before, after] = [then.get(name), now.get(name)];
         const key = Buffer.from(name, "latin1");
         const isKey = (before?.stored ?? after?.stored) !== undefined;

@@ -1,5 +1,5 @@
 // The calls with which the page reads values and leases: those of one key, or of a folder's table.
-import { hex16, keyText, textOf } from "@etcd-ts/cli";
+import { hex16, keyText, mapBounded, textOf } from "@etcd-ts/cli";
 import { Lease } from "@etcd-ts/client/wire";
 import { isApiServerValue } from "@etcd-ts/kubernetes";
 import { countKeys, type Entry, eachKey, keyAfter, listLevel, readKey, type StoredKey } from "@etcd-ts/sources";
@@ -7,7 +7,7 @@ import type { Connected, CtlClient } from "../../context.ts";
 import { forEditing } from "../edit/layout.ts";
 import { type Compared, type Comparison, ignoringUnreadable } from "./comparison.ts";
 import { difference } from "./difference.ts";
-import { mapInTurns, type Part } from "./key-calls.ts";
+import { type Part, REQUESTS_AT_ONCE } from "./key-calls.ts";
 import { isSensitive } from "./masking.ts";
 import { keyOf } from "./names.ts";
 import type { Shown } from "./source.ts";
@@ -99,7 +99,7 @@ export function valueCalls(
       const options = { prefix: keyOf(prefix), separator, limit: TABLE.rows, from: from ? keyOf(from) : undefined };
       const { entries, next, revision } = await listLevel(keys, { ...options, revision: wanted });
       const folders = entries.filter(({ stored }) => !stored);
-      const counts = await mapInTurns(folders, ({ key }) => countKeys(keys, key, revision));
+      const counts = await mapBounded(folders, REQUESTS_AT_ONCE, ({ key }) => countKeys(keys, key, revision));
       const rows: (ReturnType<typeof rowOf> | { key: string; keys: number; stored: undefined })[] = [];
       let bytes = 0;
       for (let at = 0; at < entries.length; at++) {
@@ -122,7 +122,7 @@ export function valueCalls(
     /** Returns the seconds that leases of the live cluster have left; -1 for one that has ended. */
     async ttls({ leases }: { leases: readonly string[] }, signal: AbortSignal) {
       const ask = async (lease: string) => [lease, (await timeToLive(lease, false, signal)).ttl] as const;
-      return Object.fromEntries(await mapInTurns(leases.slice(0, TABLE.rows), ask));
+      return Object.fromEntries(await mapBounded(leases.slice(0, TABLE.rows), REQUESTS_AT_ONCE, ask));
     },
 
     async lease({ lease }: { lease: string }, signal: AbortSignal) {
