@@ -1,14 +1,16 @@
 // The steps that defragment voters, one after the other.
-import { ERROR, humanBytes, type Io, terminalText } from "@etcd-ts/cli";
+import { ERROR, hexId, humanBytes, type Io, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { errorText, exitWith } from "../errors.ts";
 import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
-import { reasonToKeepLeader } from "./long-leases.ts";
+import { findLongLease } from "./long-leases.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
 import { decideTurn, type Turn, type TurnFacts, type TurnPolicy } from "./turn.ts";
 
 const RECHECK_AFTER_MS = 2_000;
+/** A leader that stays because of a long lease is the ordinary case on Kubernetes. Only a turn this slow endangers locks. */
+const RISKY_TURN_MS = 5_000;
 
 export type Defragmented = {
   readonly endpoint: string;
@@ -25,10 +27,6 @@ export interface DefragmentOptions extends TurnPolicy {
   /** Decides that the other members go on although this one has failed. */
   readonly isTolerated?: (voter: Answering, error: unknown) => boolean;
 }
-
-const LEASE_NOTE =
-  "By default, a new leader restarts the TTL of every lease. " +
-  "If you run this more often than your longest leases expire, add --move-leader=false.";
 
 /** The turns of one command, and their results. */
 export class Defragmentation {
@@ -57,8 +55,8 @@ export class Defragmentation {
     const leader = chosen.find(({ isLeader }) => isLeader);
     const turn = leader && (await this.#decide(leader, "settled", voters.length > 1));
     if (leader && turn?.kind === "hand over" && turn.reason !== undefined) {
-      this.#say(`${leader.endpoint} would hand its leadership over first, because ${turn.reason}.`);
-      this.#say(LEASE_NOTE);
+      const proviso = this.#options.goal.kind === "recover" ? " The compaction may make that unnecessary." : "";
+      this.#say(`${leader.endpoint} would hand its leadership over first, because ${turn.reason}.${proviso}`);
     }
   }
 
@@ -121,15 +119,15 @@ export class Defragmentation {
     const followers = voters.filter(({ isLeader }) => !isLeader);
     // One that is done will not have to hand over again.
     const successor = followers.find(({ member }) => this.done.has(member.id)) ?? followers[0];
+    const startMs = performance.now();
     const turn = await this.#decide(voter, "settled", leads && successor !== undefined);
+    // Reading many leases takes time, in which another voter can have failed.
+    if (performance.now() - startMs > RECHECK_AFTER_MS) await this.#cluster.healthy(allVotersAnswer);
     if (!successor || turn.kind !== "hand over") return;
     try {
       await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
       if (turn.reason === undefined) this.#options.log(terminalText(`${successor.endpoint}: is now the leader`));
-      else {
-        this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
-        this.#say(LEASE_NOTE);
-      }
+      else this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
     } catch (error) {
       if (turn.reason === undefined) throw error;
       const risk = "short leases may expire during its turn";
@@ -155,13 +153,24 @@ export class Defragmentation {
     const facts = { quota, isOwnServer, status: voter.status, sizes, canHandOver, slowestMs: this.#slowestMs };
     const turn = decideTurn(facts, this.#options);
     if (turn.kind !== "hand over" || turn.reason === undefined) return turn;
-    const reason = await reasonToKeepLeader(this.#cluster.connected, voter.endpoint);
-    if (reason === undefined) return turn;
-    this.#say(
-      `${voter.endpoint} keeps its leadership, because ${reason}. ` +
-        "Short leases may expire during its turn. To hand over all the same, add --move-leader.",
-    );
-    return { kind: "defragment" };
+    return (await this.#hasOnlyShortLeases(voter)) ? turn : { kind: "defragment" };
+  }
+
+  /** A new leader restarts the TTL of every lease, so a regular job that moves the leader could keep long ones alive. */
+  async #hasOnlyShortLeases({ endpoint }: Answering): Promise<boolean> {
+    const sayItStays = (leases: string): void =>
+      this.#say(
+        `${endpoint} keeps its leadership, because a new leader may restart the TTL of ${leases}. ` +
+          "Short leases may expire during its turn. To hand over all the same, add --move-leader.",
+      );
+    try {
+      const long = await findLongLease(this.#cluster.connected, endpoint);
+      if (long && this.#slowestMs > RISKY_TURN_MS) sayItStays(`lease ${hexId(long.id)} (${long.grantedTtl} s)`);
+      return long === undefined;
+    } catch (error) {
+      sayItStays(`long leases, and the leases cannot be read (${errorText(error)})`);
+      return false;
+    }
   }
 
   #say(line: string): void {

@@ -5,6 +5,7 @@ import { type Answers, etcdctl } from "../testing/harness.ts";
 import { decideTurn, type TurnFacts, type TurnPolicy } from "./turn.ts";
 
 const DAY = 86_400;
+const SHORT = Array.from({ length: 300 }, (_, i) => i + 1);
 
 describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) => {
   async function run({
@@ -12,7 +13,7 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     usedBytes = 1_000,
     flags = [] as string[],
     isRefused = false,
-    ttls = [10, 3_660] as number[] | Error,
+    ttls = [10, 300] as number[] | Error,
   }) {
     let nowMs = 0;
     using _ = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
@@ -45,6 +46,8 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     ["hands over on request", { flags: ["--move-leader"] }, true],
     ["hands over without leases", { turnMs: 1_100, ttls: [] }, true],
     ["hands over on request despite a long lease", { flags: ["--move-leader"], ttls: [DAY] }, true],
+    ["keeps the leader for a lease of over five minutes", { turnMs: 1_100, ttls: [10, 301] }, false],
+    ["keeps the leader for a long lease that is about to expire", { turnMs: 1_100, ttls: [DAY, ...SHORT] }, false],
     ["keeps a slow leader on request", { turnMs: 1_100, usedBytes: 101e6, flags: ["--move-leader=false"] }, false],
   ] as [string, object, boolean][])("%s", async ([, options, moves]) => {
     expect(await run(options)).toMatchObject({
@@ -56,16 +59,20 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
   test("reports an automatic handover only on standard error", async () => {
     const { out, err } = await run({ turnMs: 1_100 });
     expect(err).toContain(`${urls[0]} has handed its leadership to ${urls[1]}, because another member took 1.1 s.\n`);
-    expect(err).toMatch(/restarts the TTL of every lease.*--move-leader=false/);
     expect(out).toBe((await run({})).out);
   });
 
-  test("keeps the leader for one long lease among many, and reads only some of them", async () => {
-    const ttls = [...Array.from({ length: 5_000 }, (_, i) => i + 1), DAY];
-    const { exit, err, ofLeader, calls } = await run({ turnMs: 1_100, ttls });
-    expect([exit, ofLeader]).toEqual([0, ["Defragment 0"]]);
-    expect(err).toMatch(/keeps its leadership.*lease 15180 \(86400 s\).*add --move-leader\./);
-    expect(calls.filter(({ method }) => method === "LeaseTimeToLive")).toHaveLength(100);
+  test("stops reading leases when it has found a long one", async () => {
+    const { ofLeader, calls } = await run({ turnMs: 1_100, ttls: [...SHORT, DAY] });
+    expect(ofLeader).toEqual(["Defragment 0"]);
+    expect(calls.filter(({ method }) => method === "LeaseTimeToLive").length).toBeLessThan(100);
+  });
+
+  test("says that the leader stays only after a turn of over five seconds", async () => {
+    const kubernetes = { usedBytes: 101e6, ttls: [15, 3_660] };
+    expect((await run({ ...kubernetes, turnMs: 5_000 })).err).toBe((await run({})).err);
+    const { err } = await run({ ...kubernetes, turnMs: 5_100 });
+    expect(err).toMatch(/keeps its leadership.*lease e4c \(3660 s\).*add --move-leader\./);
   });
 
   test("keeps the leader and goes on if the leases cannot be read", async () => {
@@ -84,18 +91,15 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     });
   });
 
-  if (line.startsWith("defrag")) {
-    test("announces the handover of a large leader in a dry run", async () => {
-      const { err, ofLeader } = await run({ usedBytes: 101e6, flags: ["--dry-run"] });
-      expect([ofLeader, err]).toEqual([[], expect.stringContaining("would hand its leadership over")]);
-    });
+  test("announces the handover of a large leader in a dry run", async () => {
+    const { err, ofLeader } = await run({ usedBytes: 101e6, flags: ["--dry-run"] });
+    expect([ofLeader, err]).toEqual([[], expect.stringContaining("would hand its leadership over")]);
+  });
 
-    test("announces no handover in a dry run if a lease is long", async () => {
-      const { err } = await run({ usedBytes: 101e6, flags: ["--dry-run"], ttls: [DAY] });
-      expect(err).toContain("keeps its leadership");
-      expect(err).not.toContain("would hand");
-    });
-  }
+  test("announces no handover in a dry run if a lease is long", async () => {
+    const { err } = await run({ usedBytes: 101e6, flags: ["--dry-run"], ttls: [DAY] });
+    expect(err).not.toContain("leadership");
+  });
 });
 
 const policy: TurnPolicy = { goal: { kind: "recover", alarmPercent: undefined }, handover: "before a long turn" };

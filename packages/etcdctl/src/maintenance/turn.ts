@@ -63,9 +63,13 @@ function reasonToSkip({ status, sizes, quota = Number.NaN }: TurnFacts, goal: Tu
 }
 
 export const moveLeaderFlag = () =>
-  flag.bool("move-leader", "hand the leadership over before the leader's turn; if not set, only before a long one", {
-    isExtra: true,
-  });
+  flag.bool(
+    "move-leader",
+    "transfer leadership before the leader's turn; if not set, only before a long turn, and if all leases are short",
+    {
+      isExtra: true,
+    },
+  );
 
 export function handoverOf(flags: Flags): TurnPolicy["handover"] {
   if (!flags.changed("move-leader")) return "before a long turn";

@@ -22,8 +22,9 @@ export const defrag = () =>
       "--pause, --move-leader or --dry-run, the command also checks before each",
       "member that all voters answer, and waits for compactions and snapshot",
       "downloads. It then defragments the leader last, and skips learners. These",
-      "flags require --cluster. With them, a leader of etcd hands over before a",
-      "long turn, so that leases are renewed; --move-leader=false prevents that.",
+      "flags require --cluster. With them, an etcd leader transfers leadership",
+      "before a long turn, so that leases can be renewed. It stays the leader if a",
+      "lease has a TTL of over 5 minutes, because a new leader restarts every TTL.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )

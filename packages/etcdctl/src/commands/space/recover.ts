@@ -107,7 +107,18 @@ async function recover(context: CommandContext): Promise<void> {
   const warnings = fullLearnerWarnings(found, quotaOf);
   const notChecked = [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []);
   io.err.write([...learnerNotes(found), ...[...notChecked, ...warnings].map((text) => `Warning: ${text}\n`)].join(""));
+  const withoutRoom = new Set<bigint>();
+  // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
+  const isTolerated = ({ member, endpoint }: Answering, error: unknown): boolean => {
+    if (!facts.get(member.id)?.isOwnServer || !errorText(error).includes("no space left on device")) return false;
+    io.err.write(noRoomNote(endpoint));
+    withoutRoom.add(member.id);
+    return true;
+  };
+  const goal = { kind: "recover", alarmPercent: hasAlarm ? share : undefined } as const;
+  const turns = new Defragmentation(cluster, { io, goal, handover: handoverOf(flags), log, isTolerated });
   if (flags.bool("dry-run")) {
+    await turns.announceHandover(found.voters, found);
     printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
   }
@@ -124,16 +135,6 @@ async function recover(context: CommandContext): Promise<void> {
       log(`compacted up to revision ${revision}`);
     },
   };
-  const withoutRoom = new Set<bigint>();
-  // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
-  const isTolerated = ({ member, endpoint }: Answering, error: unknown): boolean => {
-    if (!facts.get(member.id)?.isOwnServer || !errorText(error).includes("no space left on device")) return false;
-    io.err.write(noRoomNote(endpoint));
-    withoutRoom.add(member.id);
-    return true;
-  };
-  const goal = { kind: "recover", alarmPercent: hasAlarm ? share : undefined } as const;
-  const turns = new Defragmentation(cluster, { io, goal, handover: handoverOf(flags), log, isTolerated });
   const { done, skipped } = turns;
   const steps = turns.steps(found.voters, { maySkip: true });
   let disarmed = 0;
