@@ -2,12 +2,15 @@
 // descriptors, undo `nohup`, and replace bytes that are not UTF-8.
 import type { ChildProcess, StdioOptions } from "node:child_process";
 import fs from "node:fs";
+import path from "node:path";
+import tty from "node:tty";
 import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import type { ChannelChild, Child, ChildChannel, ChildEnd } from "./io.ts";
 import { isUnderNohup, NOHUP_VARIABLE } from "./nohup.ts";
 
 const DESCRIPTORS = "/proc/self/fd";
+const NOHUP = "/usr/bin/nohup";
 const RAW_BYTE = /[\udc80-\udcff]/gu;
 
 /**
@@ -44,20 +47,50 @@ function rawVariables(): readonly string[] {
   return all.filter((each) => /^[A-Za-z_]\w*=/.test(each) && each.match(RAW_BYTE));
 }
 
-/** Lets a shell do what `spawn` cannot, if anything of that is needed. */
-function withShell({ words, env }: Child): readonly string[] {
+function isExecutable(file: string): boolean {
+  try {
+    fs.accessSync(file, fs.constants.X_OK);
+    return fs.statSync(file).isFile();
+  } catch {
+    return false;
+  }
+}
+
+function canStart(program: string): boolean {
+  if (program.includes("/")) return isExecutable(program);
+  return (process.env.PATH ?? "/usr/bin:/bin").split(":").some((folder) => isExecutable(path.join(folder, program)));
+}
+
+/** Lets another program do what `spawn` cannot, if anything of that is needed. */
+function withLauncher({ words, env, hasInput }: Child): readonly string[] {
   if (process.platform === "win32") return words;
   const variables = rawVariables().filter((each) => !Object.hasOwn(env, each.slice(0, each.indexOf("="))));
-  const ignoresHangup = isUnderNohup();
-  const isNeeded = ignoresHangup || variables.length > 0 || words.some((word) => word.match(RAW_BYTE));
-  if (!isNeeded || !fs.existsSync("/bin/sh")) return words;
+  if (variables.length > 0 || words.some((word) => word.match(RAW_BYTE))) return withShell(words, variables);
+  // A launcher would report a missing program in its own words, and with the exit code 127.
+  if (!isUnderNohup() || !canStart(words[0] ?? "")) return words;
+
+  // Unlike a shell, nohup leaves the environment as it is. But it redirects a terminal, and on macOS it leaves the session.
+  const hasTerminal = (hasInput ? [0, 1, 2] : [1, 2]).some((fd) => tty.isatty(fd));
+  const canUseNohup = process.platform === "linux" && !hasTerminal && isExecutable(NOHUP);
+  return canUseNohup ? [NOHUP, ...words] : withShell(words, []);
+}
+
+/** @param variables NAME=VALUE for those that `spawn` would alter */
+function withShell(words: readonly string[], variables: readonly string[]): readonly string[] {
+  // dash drops exported functions, and variables with a dot or a hyphen. With -p, bash passes them on without running any.
+  const shell = isExecutable("/bin/bash") ? ["/bin/bash", "--norc", "-p"] : ["/bin/sh"];
+  if (!isExecutable(shell[0] as string)) return words;
+
   const printed = (byte: string): string => `'"$(printf '\\${(byte.charCodeAt(0) & 0xff).toString(8)}')"'`;
   const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''").replace(RAW_BYTE, printed)}'`;
+  // The script is one argument, and Linux limits each to 128 kB. So it holds the words only up to the last raw byte.
+  const spelt = words.findLastIndex((word) => word.match(RAW_BYTE)) + 1;
   const steps = [
-    ...(ignoresHangup ? ["trap '' HUP", `export ${NOHUP_VARIABLE}=1`] : []),
+    ...(isUnderNohup() ? ["trap '' HUP"] : []),
     ...variables.map((each) => `export ${quoted(each)}`),
+    `exec ${words.slice(0, spelt).map(quoted).join(" ")} "$@"`,
   ];
-  return ["/bin/sh", "-c", [...steps, `exec ${words.map(quoted).join(" ")}`].join("\n")];
+  return [...shell, "-c", steps.join("\n"), "sh", ...words.slice(spelt)];
 }
 
 export async function runChild(
@@ -67,7 +100,8 @@ export async function runChild(
   channel?: { readonly isFed: boolean },
 ): Promise<ChildEnd> {
   const { spawn } = await import("node:child_process");
-  const [command = "", ...args] = withShell(given);
+  const [command = "", ...args] = withLauncher(given);
+  const env = { ...process.env, ...(isUnderNohup() && { [NOHUP_VARIABLE]: "1" }), ...given.env };
   const further = Array.from({ length: (descriptors.at(-1) ?? 2) - 2 }, (_, i) =>
     descriptors.includes(i + 3) ? i + 3 : "ignore",
   );
@@ -85,7 +119,7 @@ export async function runChild(
     };
     let child: ChildProcess;
     try {
-      child = spawn(command, args, { stdio, serialization: "advanced", env: { ...process.env, ...given.env } });
+      child = spawn(command, args, { stdio, serialization: "advanced", env });
     } catch (error) {
       // Node reports only some failures as an event, and throws the others.
       fail(error as NodeJS.ErrnoException);

@@ -18,7 +18,7 @@ const FOLDERS = [
 /** Leaves out decrements and the variables of CSS. */
 const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-]|\.[\w#]|":)/g;
 /** Flags of other programs. */
-const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--wait"];
+const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--norc", "--wait"];
 /** A family of flags, a field of the web page, and a mistake in a message of etcd. */
 const OTHER_WORDS = ["--keep", "--time", "--revision-bump"];
 

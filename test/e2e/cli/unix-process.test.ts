@@ -50,6 +50,31 @@ describe.for([
     expect(shell("nohup etcdctl lock l -- sh -c 'kill -HUP $$; echo alive'; true")).toBe("alive\n");
   });
 
+  /** `job` prints its variable, and shows that it ignores SIGHUP. */
+  const ODD_ENVIRONMENT = `my-job() { kill -HUP $$; printenv db.host; }; export -f my-job; trap '' HUP`;
+
+  test("passes its whole environment to a job under nohup", () => {
+    const start = `${ODD_ENVIRONMENT}; export SHELLOPTS; env db.host=there PS1=prompt`;
+    const variablesOf = (line: string) =>
+      shell(`${start} ${line}; true`)
+        .split("\0")
+        .filter((each) => !/^ETCD(_LOCK|TS)_/.test(each))
+        .sort();
+    expect(variablesOf("etcdctl lock l -- env -0")).toEqual(variablesOf("env -0"));
+  });
+
+  it.skipIf(!bin || !hasScript)("leaves a job its terminal and its functions if SIGHUP is ignored", async () => {
+    const script = `${ODD_ENVIRONMENT}; env db.host=there etcdctl lock l -- bash -c 'test -t 1 && my-job'; exit $?`;
+    const variables = { ETCDCTL_ENDPOINTS: member.endpoint, PATH: `${bin}:${process.env["PATH"]}` };
+    const terminal = new Terminal(["bash", "-c", script], variables);
+    expect([await terminal.end(), terminal.shown]).toEqual([0, expect.stringContaining("there")]);
+  });
+
+  test("under nohup, starts a job with long arguments, and exits with 1 for a missing one", () => {
+    expect(shell("nohup etcdctl lock l -- sh -c 'echo $#' - $(seq 40000); true")).toBe("40000\n");
+    expect(shell("nohup etcdctl lock l -- no-such-job; echo $?")).toBe("1\n");
+  });
+
   test("ignores SIGUSR1 and SIGUSR2", () => {
     const job = "sh -c 'kill -USR1 $PPID; kill -USR2 $PPID; etcdctl get k'";
     expect(shell(`etcdctl lock l -- ${job} 2>&1; echo $?`)).toBe("k\nv\n0\n");
