@@ -80,6 +80,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   #output: OutputKind | ((flags: Flags, args: readonly string[]) => OutputKind) | undefined;
   /** The arguments before `--`. */
   #argsAmongFlags: readonly string[] = [];
+  #rangeAt: number | undefined;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
   /** Flags that are accepted, but not listed. The action warns that they have no effect. */
@@ -115,6 +116,12 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   completes(...kinds: readonly string[]): this {
     this.argumentKinds = kinds;
+    return this;
+  }
+
+  /** Declares that the operand at this position is a key, and that the next one is the end of its range. */
+  takesRangeAt(position: number): this {
+    this.#rangeAt = position;
     return this;
   }
 
@@ -186,7 +193,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
       if (!program) throw new Error(`${this.fullName} belongs to no program`);
       const flags = new Flags(this);
       if (flags.bool("help")) return program.showHelp(this);
-      this.#refuseMisspeltFlag();
+      this.refuseMisspeltFlag();
       this.requireFlags(this.options.filter(({ isRequired }) => isRequired).map((each) => each.name()));
       return run(program.contextOf(this, flags) as WithFlags<Context, Known>, this.args);
     });
@@ -208,23 +215,31 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   }
 
   /**
-   * As in etcd's tools, a stray word is ignored or taken as an operand. That must not turn a dry run into a real one.
-   * Operands can be any data, so they count only in a command that has a dry run, with a leading dash, and before `--`.
+   * As in etcd's tools, a stray word is ignored or taken as an operand. That must not turn a dry run into a real one, or
+   * one key into a range of nearly all. Call it after {@link readFlags} for a line that {@link run} does not get.
+   * @throws ExitError 128
    */
-  #refuseMisspeltFlag(): void {
-    const hasOperands = this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "";
-    if (hasOperands && !this.findFlag("--dry-run")) return;
-    const hasDash = (word: string): boolean => word.replace(DASHES, "-").trim().startsWith("-");
-    for (const word of hasOperands ? this.#argsAmongFlags.filter(hasDash) : this.args) {
+  refuseMisspeltFlag(): void {
+    for (const word of this.#suspectWords()) {
       const meant = this.flagSpeltBy(word)?.long;
       if (meant === undefined) continue;
       // The value may be a password.
-      const typed = quote(word.replace(/=.*/s, ""));
-      throw badArgs(
-        `unexpected argument ${typed}: did you mean the flag ${meant}?`,
-        `${meant}, with two plain hyphens`,
-      );
+      const question = `unexpected argument ${quote(word.replace(/=.*/s, ""))}: did you mean the flag ${meant}?`;
+      if (/^\s/.test(word))
+        throw badArgs(`${question} It begins with a space`, `${meant}, without the space before it`);
+      throw badArgs(question, `${meant}, with two plain hyphens`);
     }
+  }
+
+  /** Operands can be any data. They count only with a leading dash, before `--`, and in a range or beside a dry run. */
+  #suspectWords(): readonly string[] {
+    const hasOperands = this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "";
+    if (!hasOperands) return this.args;
+
+    const hasDash = (word: string): boolean => word.replace(DASHES, "-").trim().startsWith("-");
+    if (this.findFlag("--dry-run")) return this.#argsAmongFlags.filter(hasDash);
+    const range = this.#rangeAt === undefined ? [] : this.#argsAmongFlags.slice(this.#rangeAt, this.#rangeAt + 2);
+    return range.length === 2 ? range.filter(hasDash) : [];
   }
 
   /** The commands from the root to this one. */

@@ -94,7 +94,7 @@ test("role get prints single keys, ranges, prefixes and open-ended ranges", asyn
 });
 
 const permission = async (...words: string[]) => {
-  const answers = { RoleGrantPermission: done, RoleRevokePermission: done };
+  const answers = { RoleGrantPermission: done, RoleRevokePermission: done, RoleGet: () => ({ perm: [] }) };
   return etcdctl(["role", ...words], { answers });
 };
 
@@ -119,6 +119,29 @@ test("role grant-permission and revoke-permission parse ranges the same way", as
   expect((await permission("revoke-permission", "r", "", "--prefix")).out).toBe(
     "Permission of range [, <open ended> is revoked from role r\n",
   );
+});
+
+test("role grant-permission warns only if the role allows more on the same range, or cannot be read", async () => {
+  const grantRead = (RoleGet: () => unknown) =>
+    etcdctl(["role", "grant-permission", "--", "r", "read", "-a", "b"], {
+      answers: { RoleGrantPermission: done, RoleGet },
+    });
+  const keeping = (permType: number, end: string) => () => ({
+    perm: [{ permType, key: Buffer.from("-a"), rangeEnd: Buffer.from(end) }],
+  });
+  const updated = { exit: 0, out: "Role r updated\n" };
+
+  for (const harmless of [keeping(0, "b"), keeping(2, "")])
+    expect(await grantRead(harmless)).toMatchObject({ ...updated, err: "" });
+  for (const wider of [keeping(1, "b"), keeping(2, "b")])
+    expect(await grantRead(wider)).toMatchObject({
+      ...updated,
+      err: expect.stringContaining("revoke-permission -- r -a b\n"),
+    });
+  expect(await grantRead(() => Promise.reject(new Error("no leader")))).toMatchObject({
+    ...updated,
+    err: expect.stringMatching(/it is unknown .*: no leader/),
+  });
 });
 
 test.each([

@@ -15,6 +15,7 @@ export const del = () =>
     .summary("Delete a key or a range of keys")
     .examples("etcdctl del foo", "etcdctl del --prefix /tmp/ --dry-run", "etcdctl del a c --range --prev-kv")
     .completes("key", "key")
+    .takesRangeAt(0)
     .flags(
       flag.bool("prefix", "delete all keys that start with KEY"),
       flag.bool("prev-kv", "print the deleted key-value pairs"),

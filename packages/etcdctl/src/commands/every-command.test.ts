@@ -267,7 +267,11 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   ),
   row(["role list"], { RoleList: () => ({ header: header(5), roles: ["r", "root"] }) }, "r\nroot\n"),
   row(["role delete", "r"], { RoleDelete: done }, "Role r deleted\n"),
-  row(["role grant-permission", "r", "read", "k"], { RoleGrantPermission: done }, "Role r updated\n"),
+  row(
+    ["role grant-permission", "r", "read", "k"],
+    { RoleGrantPermission: done, RoleGet: () => ({ perm: [] }) },
+    "Role r updated\n",
+  ),
   row(
     ["role revoke-permission", "r", "k"],
     { RoleRevokePermission: done },

@@ -38,6 +38,7 @@ export const get = () =>
       "etcdctl get /registry/pods/default/web -w yaml",
     )
     .completes("key", "key")
+    .takesRangeAt(0)
     .flags(
       consistencyFlag(),
       flag.string("order", "sort order: ASCEND (default) or DESCEND", { values: ["ASCEND", "DESCEND"] }),

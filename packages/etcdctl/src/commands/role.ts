@@ -3,6 +3,7 @@ import { prefixRangeEnd } from "@etcd-ts/client";
 import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
 import { changeAuth } from "./auth.ts";
+import { warnOfLeftover } from "./role-leftover.ts";
 
 export const role = () =>
   command("role", "<subcommand>")
@@ -63,6 +64,7 @@ const roleGrantPermission = () =>
       "etcdctl role grant-permission owner readwrite a c",
     )
     .completes("role", "permission", "key", "key")
+    .takesRangeAt(2)
     .flags(...rangeFlags())
     .run(async (context, args) => {
       const [role, type, ...range] = args;
@@ -73,7 +75,10 @@ const roleGrantPermission = () =>
       if (permType === undefined) throw badArgs(`invalid permission type: ${type}`);
       const { key, rangeEnd } = permissionRange(context.flags, range);
       const perm = { permType, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };
-      await changeAuth(context, Auth.methods.roleGrantPermission, { name: role, perm }, `Role ${role} updated`);
+      await using connected = await context.connect();
+      const { header } = await connected.client.call(Auth.methods.roleGrantPermission, { name: role, perm });
+      connected.printer.print("authChange", { header, message: `Role ${role} updated` });
+      await warnOfLeftover(context, connected, { role, perm, range });
     });
 
 const roleRevokePermission = () =>
@@ -81,6 +86,7 @@ const roleRevokePermission = () =>
     .summary("Revoke a permission on keys from a role")
     .examples("etcdctl role revoke-permission reader --prefix /config/")
     .completes("role", "key", "key")
+    .takesRangeAt(1)
     .flags(...rangeFlags())
     .run(async (context, args) => {
       const [role, ...range] = args;

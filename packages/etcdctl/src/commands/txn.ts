@@ -166,6 +166,7 @@ async function parseRequest(line: string, err: Output): Promise<Init<RequestOp>>
     err.write(`${usageText(request)}\n`);
     throw invalid(`invalid txn request: ${line}`);
   }
+  request.refuseMisspeltFlag();
   switch (name) {
     case "get":
       return { request: { kind: "requestRange", value: rangeRequest(flags, args) } };

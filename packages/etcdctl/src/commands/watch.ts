@@ -35,6 +35,7 @@ export const watch = () =>
       "etcdctl watch -i",
     )
     .completes("key", "key")
+    .takesRangeAt(0)
     .flags(
       flag.bool("interactive", "read watch requests from standard input", { short: "i" }),
       flag.bool("prefix", "watch all keys that start with KEY"),
@@ -237,6 +238,7 @@ async function runInteractive(context: CommandContext, environment: readonly str
         const request = watch();
         const { keys, command } = interactiveWords(request, rest, environment);
         try {
+          request.refuseMisspeltFlag();
           open(createRequest(new Flags(request), keys), command);
         } catch (error) {
           writeLine(io.err, `Invalid command ${line} (${errorText(error)})`);
