@@ -146,6 +146,29 @@ it("a cluster that does not answer is named with the cause, in one line", async 
   }
 });
 
+it("a backup with a password waits for a cluster that is down, and ends if the password is wrong", async () => {
+  const place = { dataDir: inFolder("early"), clientPort: await freePort(), peerPort: await freePort() };
+  await using before = await Member.start({ ...place, flags: ["--bcrypt-cost=4"] });
+  for (const line of ["user add root:secret", "auth enable"])
+    await must("etcdctl", [`--endpoints=${before.endpoint}`, ...line.split(" ")]);
+  await before.stop();
+
+  const start = (name: string, password: string) =>
+    new Backup([inFolder(name), `--endpoints=${before.endpoint}`, `--user=root:${password}`]);
+  await using right = start("early-right", "secret");
+  await using wrong = start("early-wrong", "mistyped");
+  await using stopped = start("early-stopped", "secret");
+  for (const each of [right, wrong, stopped]) await each.logs(`warning: no answer from ${before.endpoint}`);
+  expect([await stopped.end("SIGTERM"), stopped.log]).toEqual([5, expect.stringContaining("stopped before")]);
+
+  await using _again = await Member.start(place);
+  await right.logs("saved the base");
+  await wrong.logs("Error: etcdserver: authentication failed");
+  const login = [`--endpoints=${before.endpoint}`, "--user=root:mistyped", "--dial-timeout=1m"];
+  expect((await backup("run", inFolder("never"), ...login)).stderr).toContain("authentication failed");
+  expect(fs.existsSync(inFolder("never"))).toBe(false);
+});
+
 it("a running backup says what it needs once authentication is on, and ends in order while the cluster is down", async () => {
   await using other = await Member.start({ dataDir: inFolder("auth"), flags: ["--bcrypt-cost=4"] });
   await using admin = await connect({ endpoints: other.endpoint });

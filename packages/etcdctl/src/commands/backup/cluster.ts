@@ -1,4 +1,5 @@
 // Connects the backup's writer to the cluster.
+import { setTimeout as delay } from "node:timers/promises";
 import type { Alarm } from "@etcd-ts/backup";
 import { type Cluster, WATCH_BYTES_MAX } from "@etcd-ts/backup/writer";
 import { ExitError } from "@etcd-ts/cli";
@@ -15,8 +16,33 @@ import { clusterSource } from "../../sources/cluster.ts";
 import { compressed } from "../snapshot/gzip.ts";
 import { outageText } from "./outage.ts";
 
+type OpenCluster = Cluster & AsyncDisposable;
+
+const LOGIN_PAUSE_MS = 1_000;
+
+/**
+ * Tries to log in until the cluster answers. Returns undefined if it is told to stop first.
+ * @throws ExitError if the cluster refuses the login
+ */
+export async function waitForCluster(
+  context: CommandContext,
+  stop: AbortSignal,
+  warn: (error: unknown) => void,
+): Promise<OpenCluster | undefined> {
+  for (;;) {
+    await delay(LOGIN_PAUSE_MS, undefined, { signal: stop }).catch(() => {});
+    if (stop.aborted) return undefined;
+    try {
+      return await openCluster(context);
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      warn(error);
+    }
+  }
+}
+
 /** With --user, this logs in, and so fails if the cluster does not answer. */
-export async function openCluster(context: CommandContext): Promise<Cluster & AsyncDisposable> {
+export async function openCluster(context: CommandContext): Promise<OpenCluster> {
   const { flags } = context;
   if (!flags.changed("max-recv-bytes")) {
     flags.setFromEnvironment("max-recv-bytes", String(Math.max(WATCH_BYTES_MAX, flags.number("max-request-bytes"))));

@@ -5,10 +5,10 @@ import { badArgs, ERROR, ExitError, readerFlags, shellCommand, storeFlag, termin
 import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { absoluteLocation } from "../../sources/flags.ts";
-import { errorText } from "../../errors.ts";
+import { errorText, isTransient } from "../../errors.ts";
 import { givenFlags } from "../../etcdutl.ts";
 import { INTERRUPTED } from "../../exit.ts";
-import { openCluster } from "./cluster.ts";
+import { openCluster, waitForCluster } from "./cluster.ts";
 import { warnOfOverridden } from "./flags.ts";
 import { serveMetrics } from "./metrics.ts";
 import { retentionOf } from "./prune.ts";
@@ -73,7 +73,13 @@ export async function runBackup(context: CommandContext, location: string): Prom
   if (!verification) keys.identityFile = "";
   const figures = newFigures();
   using _metrics = await serveMetrics(flags.string("listen-metrics"), figures);
-  await using cluster = await openCluster(context);
+  // A wrong password must fail before the repository is created, and a wrong repository before any wait.
+  let outage: unknown;
+  await using reached = await openCluster(context).catch((error: unknown) => {
+    if (isOnce || !isTransient(error)) throw error;
+    outage = error;
+    return undefined;
+  });
   const place = { location, s3Endpoint: flags.string("s3-endpoint") };
   const repository = await Repository.openForWriting(place, keys);
   if (verification && repository.isEncrypted && keys.identityFile === "") {
@@ -90,6 +96,13 @@ export async function runBackup(context: CommandContext, location: string): Prom
     logged = { text, atMs: io.now() };
     log(`warning: ${text}`);
   };
+
+  if (!reached) warn(outage);
+  await using awaited = reached ? undefined : await waitForCluster(context, stop, warn);
+  const cluster = reached ?? awaited;
+  if (!cluster && isStandby) return;
+  if (!cluster) throw new ExitError(INTERRUPTED, "stopped before the cluster answered");
+
   const onMassDeletion: WriterOptions["onMassDeletion"] = ({ keys, revision, timeMs }) => {
     figures.massDeletions++;
     const since = `--since=${new Date(timeMs - DELETION_LEAD_MS).toISOString()}`;
