@@ -31,7 +31,8 @@ test("followAdvice() runs what an installed tool prints, and then the check", as
 
 test.each([
   ["a stock name", ["etcdctl version"], /ended with 127/],
-  ["a misspelled flag", ["0 3 * * 6  /usr/local/bin/etcdctl-ts version --clutser"], /unknown flag/],
+  ["a misspelled flag", ["etcdctl-ts version --clutser"], /unknown flag/],
+  ["a cron line that does not find Node", ["0 3 * * 6  /usr/local/bin/etcdctl-ts version"], /node: not found/],
   ["a cron line without a path", ["0 3 * * 6  etcdctl-ts version"], /ended with 127/],
   ["an output without a command", "All is well.", /no command/],
 ])("followAdvice() fails for %s", async (_, advice, message) => {

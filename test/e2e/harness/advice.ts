@@ -10,9 +10,9 @@ import path from "node:path";
 import { type Ended, must, ourBin, repoRoot, type RunOptions, runFile, temporaryFolder, until } from "./processes.ts";
 
 const TOOLS = ["etcdctl", "etcdutl"] as const;
-/** Where the manual expects the tools. */
-const INSTALL_FOLDER = "/usr/local/bin/";
-const CRON_PATH = ["/usr/bin", "/bin"];
+/** Where Node's own archive puts Node, and where npm then installs the tools. */
+const INSTALL_FOLDER = "/usr/local/bin";
+const CRON_PATH = "/usr/bin:/bin";
 const SCHEDULE = /^(?:[\d*][\d*/,-]* +){5}/;
 const TOOL = String.raw`(?:[A-Z_]+=\S* )*(?:/\S*/)?etcd[cu]tl(?:-ts)? `;
 const SHELL_PROGRAM = "(?:mv|cp|rm|mkdir|chown|chmod) ";
@@ -40,28 +40,42 @@ export interface FollowOptions extends Pick<RunOptions, "cwd" | "env" | "stdin">
 
 const joinContinued = (text: string): string => text.replaceAll(/ *\\\n\s*/g, " ");
 
-/** Returns the indented command lines and cron lines of a page. The tests of the pages run the fenced blocks. */
+/** The tests of the pages run the fenced blocks. */
+const unfencedText = (page: string): string =>
+  fs.readFileSync(path.resolve(repoRoot, page), "utf8").replaceAll(/^```[\s\S]*?^```$/gm, "");
+
+/** Returns the first indented block of a page that matches, unchanged. */
+export function indentedScript(page: string, pattern: RegExp): string {
+  const block = unfencedText(page)
+    .match(/(?:^ {4}.*\n)+/gm)
+    ?.find((each) => pattern.test(each));
+  if (block === undefined) throw new Error(`no block of ${page} matches ${pattern}`);
+  return block;
+}
+
+/** Returns the indented command lines and cron lines of a page. */
 export function indentedCommands(page: string): string[] {
-  const text = fs.readFileSync(path.resolve(repoRoot, page), "utf8").replaceAll(/^```[\s\S]*?^```$/gm, "");
-  const lines = joinContinued(text).match(/(?<=^ {3,})\S.*/gm) ?? [];
+  const lines = joinContinued(unfencedText(page)).match(/(?<=^ {3,})\S.*/gm) ?? [];
   return lines.filter((line) => SCHEDULE.test(line) || new RegExp(`^${TOOL}`).test(line));
 }
 
-/** Returns the commands of the advice. A reader adds `-ts` to those of the manual; a program must print it. */
+/** Returns the commands of the advice. A reader adds `-ts` to what they type; a program and a cron line must have it. */
 export function commandsIn(advice: Advice): readonly string[] {
   if (typeof advice === "string") return [...joinContinued(advice).matchAll(PRINTED)].map((m) => m.slice(1).join(""));
   if (!("page" in advice)) return advice;
-  return indentedCommands(advice.page).map((line) => line.replaceAll(/\betcd[cu]tl(?= )/g, "$&-ts"));
+  return indentedCommands(advice.page).map((line) =>
+    SCHEDULE.test(line) ? line : line.replaceAll(/\betcd[cu]tl(?= )/g, "$&-ts"),
+  );
 }
 
-/** Links the tools into `tools`. The folder `system` has Node, and hides any stock tools of this machine. */
-function install(): Disposable & { readonly tools: string; readonly system: string } {
+/** Links the tools and Node into `tools`. The folder `system` hides the Node and any stock tools of this machine. */
+function install(): Disposable & { readonly [Folder in "path" | "tools" | "system"]: string } {
   const folder = temporaryFolder("installed");
   const [tools, system] = [path.join(folder.path, "tools"), path.join(folder.path, "system")];
   for (const each of [tools, system]) fs.mkdirSync(each);
-  fs.symlinkSync(process.execPath, path.join(system, "node"));
-  for (const name of TOOLS) {
-    fs.symlinkSync(path.join(ourBin, name), path.join(tools, `${name}-ts`));
+  fs.symlinkSync(process.execPath, path.join(tools, "node"));
+  for (const name of TOOLS) fs.symlinkSync(path.join(ourBin, name), path.join(tools, `${name}-ts`));
+  for (const name of [...TOOLS, "node"]) {
     fs.writeFileSync(path.join(system, name), `#!/bin/sh\necho ${name}: not found >&2\nexit 127\n`, { mode: 0o755 });
   }
   return { ...folder, tools, system };
@@ -86,8 +100,16 @@ export const shellLineOf = (line: string): string =>
         .replaceAll("\\%", "%")
     : line;
 
+/** Returns the PATH that the crontab of a cron line sets, or else cron's own. */
+function cronPathOf(advice: Advice, line: string): string {
+  if (typeof advice === "string" || !("page" in advice)) return CRON_PATH;
+  const [above = ""] = joinContinued(unfencedText(advice.page)).split(line);
+  return /\n +PATH=(\S+)\n +$/.exec(above)?.[1] ?? CRON_PATH;
+}
+
 /**
- * Runs the commands of the advice in order, and then the check. Returns their output. A cron line gets cron's PATH.
+ * Runs the commands of the advice in order, and then the check. Returns their output. A cron line gets only what cron
+ * sets: the PATH of its crontab, SHELL, and HOME, which is `env.HOME`.
  * `env.PATH` adds folders, for stand-ins of programs such as `ssh`.
  * @throws if the advice has no command, or one fails
  */
@@ -96,16 +118,19 @@ export async function followAdvice(advice: Advice, options: FollowOptions): Prom
   const commands = commandsIn(advice).filter((command) => only.test(command));
   if (commands.length === 0) throw new Error(`no command matches ${only} in ${JSON.stringify(advice)}`);
   using installed = install();
-  const replacements = Object.entries({ ...values, [INSTALL_FOLDER]: `${installed.tools}/` });
+  const replacements = Object.entries({ ...values, [INSTALL_FOLDER]: installed.tools });
   let output = "";
   for (const command of commands) {
     await options.before?.(command);
     const line = replacements.reduce((text, [name, value]) => text.replaceAll(name, () => value), shellLineOf(command));
-    const folders = [env["PATH"] ?? [], SCHEDULE.test(command) ? [] : installed.tools, installed.system, CRON_PATH];
-    const ended = await runFile("/bin/sh", ["-c", line], {
-      ...options,
-      env: { ...env, PATH: folders.flat().join(":") },
-    });
+    const isCron = SCHEDULE.test(command);
+    const own = isCron ? cronPathOf(advice, command) : `${INSTALL_FOLDER}:${CRON_PATH}`;
+    const folders = own
+      .split(":")
+      .flatMap((each) => (each === INSTALL_FOLDER ? installed.tools : [installed.system, each]));
+    const PATH = [env["PATH"] ?? [], folders].flat().join(":");
+    const variables = isCron ? ["-i", "SHELL=/bin/sh", `HOME=${env["HOME"] ?? installed.path}`] : [];
+    const ended = await runFile("/usr/bin/env", [...variables, `PATH=${PATH}`, "/bin/sh", "-c", line], options);
     output += ended.stdout + ended.stderr;
     if (!exitCodes.includes(ended.code ?? -1)) {
       throw new Error(`${line}\nended with ${ended.code ?? ended.signal}:\n${output}`);

@@ -97,7 +97,7 @@ describe.skipIf(!realBin)("beside etcd", () => {
     await followAdvice([command, command.replace(" --dry-run", "")], { check: () => serves(slot) });
     expect(await size()).toBeLessThan(500_000);
 
-    const env = { XDG_CONFIG_HOME: cwd, PATH: cwd };
+    const env = { HOME: cwd, XDG_CONFIG_HOME: `${cwd}/.config`, PATH: `${cwd}:${bin}` };
     await followAdvice(
       { page: "docs/operating/defragment.md" },
       {
@@ -105,19 +105,37 @@ describe.skipIf(!realBin)("beside etcd", () => {
         check: (output) => expect(output).toContain("of 1 members"),
       },
     );
-    // A login on the other machine has the tools on its PATH.
-    fs.writeFileSync(path.join(cwd, "ssh"), '#!/bin/sh\nPATH=$1:$PATH exec sh -c "$2"\n', { mode: 0o755 });
+    fs.writeFileSync(path.join(cwd, "ssh"), '#!/bin/sh\nexec sh -c "$2"\n', { mode: 0o755 });
     await followAdvice(
       { page: "docs/operating/nightly-backup.md" },
       {
         ...{ env, cwd, only: /context add|ssh/ },
-        values: { "--from kubeadm": `--endpoints ${slot.endpoint}`, "ssh backup": "ssh /usr/local/bin/" },
+        values: { "--from kubeadm": `--endpoints ${slot.endpoint}` },
         async check() {
           const saved = fs.readdirSync(cwd).find((name) => /^etcd-\w+\.gz$/.test(name));
           expect(await must("etcdutl", ["get", `${saved}`, "k"], { cwd })).toBe("k\nv\n");
         },
       },
     );
+  });
+
+  it("a grant that leaves a role its write permission warns, and the printed commands remove that", async () => {
+    await using cluster = await start(1, "--bcrypt-cost=4");
+    const [slot] = cluster.slots as [Slot];
+    const as = (user: string, line: string) => ctl(slot, `--user=${user}:secret`, ...line.split(" "));
+    const grant = "role grant-permission app";
+    for (const line of [
+      ...["user add root:secret", "user add app:secret", "role add app", "user grant-role app app"],
+      ...[`${grant} readwrite /app/`, `${grant} readwrite /app/ --prefix`, "auth enable"],
+    ])
+      await must("etcdctl", [`--endpoints=${slot.endpoint}`, ...line.split(" ")], { bin });
+
+    const { code, stdout, stderr } = await as("root", `${grant} read /app/ --prefix`);
+    expect([code, stdout, (await as("app", "put /app/k v")).code]).toEqual([0, "Role app updated\n", 0]);
+    const output = await followAdvice(stderr, { values: { "--user=root": "--user=root:secret" } });
+    expect(output).not.toContain("Warning");
+    expect((await as("app", "put /app/k w")).stderr).toContain("permission denied");
+    expect((await as("app", "get /app/k")).stdout).toBe("/app/k\nv\n");
   });
 
   it("the hints of an offline defragmentation lead to one that works", async () => {
