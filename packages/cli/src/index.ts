@@ -73,7 +73,15 @@ export {
   revisionFlag,
   storeFlag,
 } from "./repository-flags.ts";
-export { backendFlag, compactFlag, DEFAULT_PEER_URL, quotaFlag, restoreFlags } from "./restore-flags.ts";
+export {
+  backendFlag,
+  compactFlag,
+  DEFAULT_MEMBER_NAME,
+  DEFAULT_PEER_URL,
+  DEFAULT_TOKEN,
+  quotaFlag,
+  restoreFlags,
+} from "./restore-flags.ts";
 export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";

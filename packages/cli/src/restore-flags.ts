@@ -3,6 +3,8 @@ import { flag, inGroup } from "./flag.ts";
 import { momentFlags, revisionFlag } from "./repository-flags.ts";
 
 export const DEFAULT_PEER_URL = "http://localhost:2380";
+export const DEFAULT_MEMBER_NAME = "default";
+export const DEFAULT_TOKEN = "etcd-cluster";
 
 export const backendFlag = () =>
   flag.string("backend", "database format to write: bbolt (default) for any etcd, lmdb for etcd-ts only", {
@@ -43,17 +45,17 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
       "initial-cluster",
       "members of the new cluster: NAME=URL, comma separated; --replace and --all read them from the data",
       {
-        default: `default=${DEFAULT_PEER_URL}`,
+        default: `${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`,
       },
     ),
     flag.string(
       "initial-cluster-token",
       "token that distinguishes the new cluster from others; --replace and --all generate one",
       {
-        default: "etcd-cluster",
+        default: DEFAULT_TOKEN,
       },
     ),
-    flag.string("name", "name of this member; --replace reads it from the old data", { default: "default" }),
+    flag.string("name", "name of this member; --replace reads it from the old data", { default: DEFAULT_MEMBER_NAME }),
     flag.string("initial-advertise-peer-urls", "peer URLs of this member; --replace reads them from the old data", {
       default: DEFAULT_PEER_URL,
     }),

@@ -1,9 +1,13 @@
 // Builds every restore command that etcdutl prints.
-import { shellCommand } from "@etcd-ts/cli";
+import { type Flag, type restoreFlags, shellCommand } from "@etcd-ts/cli";
+import type { GlobalFlag } from "./global-flags.ts";
 import { asOperand } from "./print.ts";
 
+type NameOf<Known> = Known extends Flag<infer Name> ? Name : never;
+export type RestoreFlag = NameOf<ReturnType<typeof restoreFlags>[number] | GlobalFlag>;
+
 /** Flags by name. `true` has no value, `undefined` is left out, and a value in a list is a word of its own. */
-export type RestoreFlags = Readonly<Record<string, string | readonly [string] | true | undefined>>;
+export type RestoreFlags = { readonly [Name in RestoreFlag]?: string | readonly [string] | true | undefined };
 
 export function restoreCommandLine(snapshot: string, flags: RestoreFlags): string {
   const words = Object.entries(flags).flatMap(([name, value]) => {

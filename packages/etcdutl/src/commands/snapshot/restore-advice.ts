@@ -1,89 +1,103 @@
-// What to type after a restore has failed or succeeded.
+// Refuses command lines that contradict themselves, and says what to type after a restore has failed or succeeded.
 import fs from "node:fs";
 import path from "node:path";
-import { DEFAULT_PEER_URL, ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
+import { badArgs, DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
 import { DataDirLockedError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
 import { RestoreRefusal } from "@etcd-ts/server/tools";
-import type { CommandContext } from "../../context.ts";
 import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
-
-/** Returns the directory that a plain restore writes. */
-export const dataDirOf = ({ flags }: CommandContext): string =>
-  flags.string("data-dir") || `${flags.string("name")}.etcd`;
+import { requireSnapshotFile } from "./restore-commands.ts";
+import { clusterText } from "./restore-members.ts";
+import type { Options } from "./restore-options.ts";
+import type { Restore } from "./restore-source.ts";
 
 /** Returns the user's command with other flags. */
-export function restoreCommand(context: CommandContext, changes: RestoreFlags): string {
-  const { command, flags } = context;
-  const typed = command.options
-    .filter((each) => flags.isTyped(each.name()) && flags.text(each.name()) !== each.defaultText)
-    .map((each) => [each.name(), each.type === "bool" || flags.text(each.name())] as const);
-  // That flag has no effect, and etcdctl adds it.
-  const unused = { "initial-memory-map-size": undefined };
-  const required = changes["replace"] || changes["all"] ? { "data-dir": dataDirOf(context) } : {};
-  return restoreCommandLine(command.args[0] ?? "", {
-    ...required,
-    ...Object.fromEntries(typed),
-    ...unused,
+export const restoreCommand = ({ snapshotName, dataDir, typed }: Options, changes: RestoreFlags): string =>
+  restoreCommandLine(snapshotName, {
+    ...((changes.replace || changes.all) && { "data-dir": dataDir }),
+    ...typed,
+    // That flag has no effect, and etcdctl adds it.
+    "initial-memory-map-size": undefined,
     ...changes,
   });
+
+export function refuseConflicts(options: Options): void {
+  const { mode, printsCommands, markCompacted, bumpRevision = 0n } = options;
+  if (mode === "single") {
+    if (printsCommands)
+      throw badArgs("--print-commands requires --all or --replace", restoreCommand(options, { all: true }));
+    if (bumpRevision > 0n === markCompacted) return;
+    const advice = markCompacted
+      ? "add --bump-revision with the amount, or omit --mark-compacted"
+      : restoreCommand(options, { "mark-compacted": true });
+    throw badArgs("--mark-compacted required if --revision-bump > 0", advice);
+  }
+  if (mode === "replace") {
+    if (options.dataDir === "") throw badArgs("--replace requires the member's --data-dir");
+    if (!options.isForAll || printsCommands) return;
+    const text = "--replace restores the member of one machine, so --all requires --print-commands with it";
+    throw badArgs(text, restoreCommand(options, { "print-commands": true }));
+  }
+  for (const [flag, value] of Object.entries({ name: options.name, "initial-advertise-peer-urls": options.peerUrls }))
+    if (value !== undefined) throw badArgs(`--${flag} applies to a single member and cannot be used with --all`);
+  if (printsCommands) requireSnapshotFile(options.snapshotName);
+  else if (options.walDir !== undefined)
+    throw badArgs("--wal-dir can be used with --all only together with --print-commands");
 }
 
 /** Adds advice to those of etcd's errors that do not say what to do. Returns other errors unchanged. */
-export function withAdvice(context: CommandContext, error: unknown): unknown {
-  if (error instanceof DataDirLockedError && context.flags.bool("replace")) {
-    return new ExitError(ERROR, `${error.message}; nothing was changed. Stop etcd first, or add --dry-run`, {
-      cause: error,
-    });
+export function withAdvice(options: Options, error: unknown): unknown {
+  if (error instanceof DataDirLockedError && options.mode === "replace") {
+    const text = `${error.message}; nothing was changed. Stop etcd first, or add --dry-run`;
+    return new ExitError(ERROR, text, { cause: error });
   }
   if (!(error instanceof RestoreRefusal)) return error;
-  const advice = { unknownName: nameAdvice, otherPeerUrls: peerUrlAdvice, notEmpty: directoryAdvice }[error.kind](
-    context,
-    error.cause,
-  );
+  const adviser = { unknownName: nameAdvice, otherPeerUrls: peerUrlAdvice, notEmpty: directoryAdvice }[error.kind];
+  const advice = adviser(options, error.cause);
   return advice === undefined ? error : new ExitError(ERROR, error.message, { cause: error, advice });
 }
 
-function nameAdvice(context: CommandContext): string {
-  const { flags } = context;
-  if (flags.changed("initial-cluster")) {
-    const names = [...parseInitialCluster(flags.string("initial-cluster")).keys()];
-    return `--name with one of the members in --initial-cluster (${names.join(", ")}), or --all to restore all of them`;
-  }
-  const urls = flags.string("initial-advertise-peer-urls").split(",");
-  const cluster = urls.map((url) => `${flags.string("name")}=${url}`).join(",");
-  return `${restoreCommand(context, { "initial-cluster": cluster })}  # list every member there`;
+function nameAdvice(options: Options): string {
+  const { initialCluster, name = DEFAULT_MEMBER_NAME, peerUrls = DEFAULT_PEER_URL } = options;
+  if (initialCluster === undefined)
+    return `${restoreCommand(options, { "initial-cluster": clusterText(name, peerUrls.split(",")) })}  # list every member there`;
+  const names = [...parseInitialCluster(initialCluster).keys()];
+  return `--name with one of the members in --initial-cluster (${names.join(", ")}), or --all to restore all of them`;
 }
 
-function peerUrlAdvice(context: CommandContext): string | undefined {
-  const { flags } = context;
-  if (!flags.changed("initial-cluster")) return nameAdvice(context);
-  if (flags.string("initial-advertise-peer-urls") !== DEFAULT_PEER_URL) return undefined;
-  const urls = parseInitialCluster(flags.string("initial-cluster")).get(flags.string("name"));
-  return restoreCommand(context, { "initial-advertise-peer-urls": urls?.join(",") });
+function peerUrlAdvice(options: Options): string | undefined {
+  const { initialCluster, name = DEFAULT_MEMBER_NAME, peerUrls = DEFAULT_PEER_URL } = options;
+  if (initialCluster === undefined) return nameAdvice(options);
+  if (peerUrls !== DEFAULT_PEER_URL) return undefined;
+  return restoreCommand(options, {
+    "initial-advertise-peer-urls": parseInitialCluster(initialCluster).get(name)?.join(),
+  });
 }
 
-function directoryAdvice(context: CommandContext, cause: unknown): string {
-  const { flags } = context;
-  const dataDir = path.resolve(dataDirOf(context));
+function directoryAdvice(options: Options, cause: unknown): string {
   if (cause !== undefined) return `another --data-dir: this one cannot be read (${offlineErrorText(cause)})`;
-  if (!fs.existsSync(path.join(dataDir, "member"))) {
-    if (flags.bool("all")) return "a new --data-dir: this one is not empty";
-    return `${restoreCommand(context, { replace: true })}  # it has other files, which stay; or choose a new --data-dir`;
+  if (!fs.existsSync(path.resolve(options.dataDir, "member"))) {
+    if (options.isForAll) return "a new --data-dir: this one is not empty";
+    return `${restoreCommand(options, { replace: true })}  # it has other files, which stay; or choose a new --data-dir`;
   }
-  const command = restoreCommand(context, { replace: true, "print-commands": flags.bool("all") || undefined });
+  const command = restoreCommand(options, { replace: true, "print-commands": options.isForAll || undefined });
   return `${command}  # it holds a member: stop that first, or choose a new --data-dir`;
 }
 
 /** Returns the lines that end a single restore on a terminal. */
-export function nextStepText({ flags }: CommandContext, restored: { dataDir: string; revision: number }): string {
+export function nextStepText({ options, plan }: Restore, restored: { dataDir: string; revision: number }): string {
   const { dataDir, revision } = restored;
-  const given = ["name", "wal-dir", "initial-advertise-peer-urls"].filter((name) => flags.changed(name));
+  const { name, walDir, peerUrls } = options;
+  const flags = Object.entries({
+    "data-dir": dataDir,
+    name,
+    "wal-dir": walDir,
+    "initial-advertise-peer-urls": peerUrls,
+  });
   const start = shellCommand([
     "etcd",
-    `--data-dir=${dataDir}`,
-    ...given.map((name) => `--${name}=${flags.text(name)}`),
+    ...flags.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)),
   ]);
-  const others = parseInitialCluster(flags.string("initial-cluster")).size > 1;
+  const others = parseInitialCluster(plan.members.value).size > 1;
   const first = others ? "Restore the other members in the same way. Then start this one" : "Start the member";
   return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n`;
 }

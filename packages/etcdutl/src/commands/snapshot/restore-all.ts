@@ -1,69 +1,46 @@
 // `snapshot restore --all`: restores a whole cluster, or prints the command for each machine.
 import fs from "node:fs";
-import { alignColumns, badArgs, isRepository, terminalText } from "@etcd-ts/cli";
+import { alignColumns, isRepository, terminalText } from "@etcd-ts/cli";
 import { restoreCluster } from "@etcd-ts/server/storage";
 import { chownCommand, chownText } from "../../chown-advice.ts";
-import type { CommandContext } from "../../context.ts";
 import { hex, isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
-import {
-  type ClusterPlan,
-  checkForOtherMachines,
-  chosenToken,
-  commandsFor,
-  firstMemberOf,
-  optionsOf,
-  requireSnapshotFile,
-} from "./restore-commands.ts";
-import { chooseMembers } from "./restore-members.ts";
-import { chosenBump, type RestoreSource } from "./restore-revision.ts";
+import { refuseMomentFlags } from "../../snapshot-input.ts";
+import { checkForOtherMachines, printCommands } from "./restore-commands.ts";
+import { memberJson } from "./restore-members.ts";
+import type { RestoreContext } from "./restore-options.ts";
+import { bumpReason } from "./restore-revision.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
-import { reportContent, reportKeys } from "./restore-warning.ts";
+import { planFor, type Restore, storageOptions } from "./restore-source.ts";
+import { reportContent, reportKeys, warnOfMembers } from "./restore-warning.ts";
 
-/** Flags that describe a single member. */
-const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
-
-export async function restoreAll(context: CommandContext, snapshotName: string): Promise<void> {
-  const { flags, io } = context;
-  for (const name of MEMBER_FLAGS)
-    if (flags.changed(name)) throw badArgs(`--${name} applies to a single member and cannot be used with --all`);
-  if (flags.bool("print-commands")) {
-    requireSnapshotFile(snapshotName);
-    const { text, json } = commandsFor(context, await examine(context, snapshotName));
-    if (isJson(context)) printJson(context, json);
-    else io.out.write(text);
-    return;
+export async function restoreAll(context: Restore): Promise<void> {
+  const { io, plan, options } = context;
+  const { isDryRun, dataDir } = options;
+  const storage = storageOptions(context);
+  if (plan.printsCommands) {
+    await checkForOtherMachines(storage);
+    reportMembers(context);
+    return printCommands(context);
   }
-  if (flags.changed("wal-dir")) throw badArgs("--wal-dir can be used with --all only together with --print-commands");
-  const isDryRun = flags.bool("dry-run");
-  const { clusterId, revision, backend, dbSize, members, pendingChown, bump, initialClusterToken } = await withDatabase(
-    context,
-    snapshotName,
-    { dataDir: flags.string("data-dir"), wrongHash: flags.bool("skip-hash-check") ? "ignore" : "caller" },
-    async (file, chosen) => {
-      const source = { name: snapshotName, file, chosen };
-      const plan = planFor(context, source);
-      const options = optionsOf(context, plan, file);
-      const restored = await runJob(context, (job) => restoreCluster({ ...job, ...options }));
-      plan.reportMembers();
-      if (isDryRun || io.err.isTerminal) await reportKeys(context, file, options.facts);
-      await reportContent(context, source, restored, { bump: plan.bump.amount, isPlan: isDryRun });
-      warnOfLogRoom(context, source, { ...restored, dataDir: flags.string("data-dir") });
-      return { ...plan, ...restored };
-    },
-  );
-  if (members.length > 1) warnOfTypedToken(context, bump.amount);
+
+  const restored = await runJob(context, (job) => restoreCluster({ ...job, ...storage }));
+  const { clusterId, revision, backend, dbSize, members, pendingChown } = restored;
+  reportMembers(context);
+  if (isDryRun || io.err.isTerminal) await reportKeys(context, context.file, storage.facts);
+  await reportContent(context, restored, isDryRun);
+  warnOfLogRoom(context, { ...restored, dataDir });
+  if (members.length > 1) warnOfTypedToken(context);
   if (isJson(context)) {
     printJson(context, {
       ...(isDryRun ? { dryRun: true } : {}),
       clusterId: hex(clusterId),
-      initialClusterToken,
+      initialClusterToken: plan.token.value,
       backend,
       revision,
       dbSize,
-      bumpRevision: Number(bump.amount),
-      members: members.map(({ id, name, peerUrls, dataDir }) => ({ id: hex(id), name, peerURLs: peerUrls, dataDir })),
+      bumpRevision: Number(plan.bump.value),
+      members: members.map((member) => ({ ...memberJson(member), dataDir: member.dataDir })),
       ...(pendingChown && { chown: chownCommand(pendingChown) }),
     });
     return;
@@ -73,52 +50,37 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     `${done} ${members.length} ${members.length === 1 ? "member" : "members"} of the new cluster ${hex(clusterId)}:\n`,
   );
   const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), terminalText(`${dataDir}  ${peerUrls.join(",")}`)]);
-  io.out.write(`${alignColumns(rows)}revision ${revision}: ${bump.reason}\n`);
+  io.out.write(`${alignColumns(rows)}revision ${revision}: ${bumpReason(plan.bump)}\n`);
   if (isDryRun) return;
   io.out.write("Move each directory to its machine, and start etcd on it with the name and URLs of the member.\n");
   if (pendingChown) io.out.write(chownText(pendingChown));
 }
 
 /** The token alone decides the IDs, on which scripts rely. So another run gives the same cluster another revision. */
-function warnOfTypedToken({ flags, io }: CommandContext, bump: bigint): void {
-  if (!flags.changed("initial-cluster-token") || flags.changed("bump-revision")) return;
+function warnOfTypedToken({ io, plan: { token, bump } }: Restore): void {
+  if (token.origin !== "the flags" || bump.origin === "the flags") return;
   io.err.write(
     "Warning: take all directories from this one run. Those of another run with this token would join them with different data. " +
-      `To run this command on each machine, add --bump-revision ${bump} on all of them.\n`,
+      `To run this command on each machine, add --bump-revision ${bump.value} on all of them.\n`,
   );
 }
 
-function planFor(context: CommandContext, source: RestoreSource): ClusterPlan & { reportMembers(): void } {
-  const { initialCluster, origin, warn } = chooseMembers(context, source.file);
-  return {
-    ...{ snapshotName: source.name, chosen: source.chosen, initialCluster },
-    ...{ initialClusterToken: chosenToken(context), bump: chosenBump(context, source) },
-    dropsAlarms: context.flags.bool("drop-alarms"),
-    reportMembers() {
-      if (origin !== "the flags") context.io.err.write(`The members come from ${origin}.\n`);
-      warn();
-    },
-  };
+function reportMembers({ io, plan }: Restore): void {
+  if (plan.members.origin !== "the flags") io.err.write(`The members come from ${plan.members.origin}.\n`);
+  warnOfMembers(io, plan.lists);
 }
 
-/** Reads the source for --print-commands. A snapshot file need not be on the machine that prints them. */
-async function examine(context: CommandContext, name: string): Promise<ClusterPlan> {
-  const { flags, io } = context;
-  if (!isRepository(name)) {
-    refuseMomentFlags(context, name);
-    if (!fs.statSync(name, { throwIfNoEntry: false })?.isFile()) {
-      const risk = flags.changed("bump-revision")
-        ? "."
-        : ", and its revision is unknown. If it comes from a restored cluster, these commands start too far ahead for a later restore: print them where the snapshot is.";
-      io.err.write(`Warning: ${terminalText(name)} is not a file here, so nothing is checked${risk}\n`);
-      return planFor(context, { name, file: undefined, chosen: undefined });
-    }
-  }
-  const skipHashCheck = flags.bool("skip-hash-check");
-  return withDatabase(context, name, { wrongHash: skipHashCheck ? "ignore" : "caller" }, async (file, chosen) => {
-    const plan = planFor(context, { name, file, chosen });
-    await checkForOtherMachines({ ...optionsOf(context, plan, file), ...firstMemberOf(plan) });
-    plan.reportMembers();
-    return plan;
-  });
+/** A snapshot file need not be on the machine that prints the commands. */
+export const isElsewhere = (name: string): boolean =>
+  !isRepository(name) && !fs.statSync(name, { throwIfNoEntry: false })?.isFile();
+
+export function printUnchecked(context: RestoreContext): void {
+  const { io, options } = context;
+  refuseMomentFlags(context, options.snapshotName);
+  const risk =
+    options.bumpRevision === undefined
+      ? ", and its revision is unknown. If it comes from a restored cluster, these commands start too far ahead for a later restore: print them where the snapshot is."
+      : ".";
+  io.err.write(`Warning: ${terminalText(options.snapshotName)} is not a file here, so nothing is checked${risk}\n`);
+  printCommands({ ...context, plan: planFor(options, {}) });
 }

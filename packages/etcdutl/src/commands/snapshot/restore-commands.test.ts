@@ -2,8 +2,10 @@ import fs from "node:fs";
 import { restoreFlags } from "@etcd-ts/cli";
 import { expect, it, vi } from "vitest";
 import type { CommandContext } from "../../context.ts";
+import { restoreCommandLine } from "../../restore-command.ts";
 import { run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
-import { commandsFor, requireSnapshotFile } from "./restore-commands.ts";
+import { requireSnapshotFile } from "./restore-commands.ts";
+import { readOptions } from "./restore-options.ts";
 
 const MEMBERS = [1, 2].map((n) => ({ name: `m${n}`, peerURLs: [`http://127.0.0.1:${n}`] }));
 const PASSED_ON = [
@@ -48,20 +50,12 @@ it.each([
 
 it("the command of each machine gets the flags that open a repository", () => {
   const typed = new Map(OF_REPOSITORY.map((flag) => flag.slice(2).split("=") as [string, string]));
-  const flags = {
-    changed: (name: string) => typed.has(name),
-    text: (name: string) => typed.get(name),
-    string: () => "d",
-  };
-  const plan = {
-    snapshotName: "s3://bucket",
-    chosen: undefined,
-    initialCluster: "a=http://127.0.0.1:1",
-    initialClusterToken: "t",
-    bump: { amount: 0n, reason: "" },
-    dropsAlarms: false,
-  };
-  expect(commandsFor({ flags } as unknown as CommandContext, plan).text).toContain(` ${OF_REPOSITORY.join(" ")}\n`);
+  const read = (name: string) => typed.get(name) ?? "";
+  const changed = (name: string) => typed.has(name);
+  const flags = { changed, text: read, string: read, bool: read, bigint: read, number: read };
+  const context = { flags, command: { options: [] }, io: { env: {} } } as unknown as CommandContext;
+  const line = restoreCommandLine("s3://bucket", readOptions(context, "s3://bucket").passedOn);
+  expect(line).toBe(`etcdutl snapshot restore s3://bucket ${OF_REPOSITORY.join(" ")}`);
 });
 
 it("each flag of a restore is either passed on to the printed commands, or decided when they are printed", () => {

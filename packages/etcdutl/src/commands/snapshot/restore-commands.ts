@@ -4,71 +4,11 @@ import os from "node:os";
 import path from "node:path";
 import { badArgs, terminalText } from "@etcd-ts/cli";
 import { parseInitialCluster, type RestoreOptions, restoreSnapshot } from "@etcd-ts/server/storage";
-import { SnapshotFacts } from "@etcd-ts/server/tools";
-import { chosenBackend } from "../../backend-flag.ts";
-import type { CommandContext } from "../../context.ts";
-import type { Chosen } from "../../repository/moment.ts";
+import { isJson, printJson } from "../../print.ts";
 import { restoreCommandLine } from "../../restore-command.ts";
-import { skipsHashCheck } from "../../snapshot-input.ts";
-import type { Bump } from "./restore-revision.ts";
-
-export interface ClusterPlan {
-  readonly snapshotName: string;
-  readonly chosen: Chosen | undefined;
-  readonly initialCluster: string;
-  readonly initialClusterToken: string;
-  readonly bump: Bump;
-  readonly dropsAlarms: boolean;
-  /** Set if the commands replace members in place. */
-  readonly snapshotRevision?: number;
-}
-
-const PASSED = ["wal-dir", "backend", "compact", "quota-backend-bytes", "skip-hash-check", "identity", "s3-endpoint"];
-
-export const chosenToken = ({ flags }: CommandContext): string =>
-  flags.changed("initial-cluster-token")
-    ? flags.string("initial-cluster-token")
-    : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
-
-const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
-
-/** Returns whether the token is one that no cluster had before its commands were printed. */
-export const isGenerated = (token: string): boolean => GENERATED_TOKEN.test(token);
-
-/** Returns whether the command line alone decides the IDs and the revision, so that it gives equal results on all machines. */
-export const isAgreed = ({ flags }: CommandContext): boolean =>
-  flags.changed("initial-cluster-token") && flags.changed("bump-revision");
-
-/** Members with one token form one cluster, even if their revisions differ. So each revision needs its own token. */
-function printedToken(context: CommandContext, { initialCluster, initialClusterToken, bump }: ClusterPlan): string {
-  const keepsIds = isAgreed(context) || parseInitialCluster(initialCluster).size === 1;
-  return keepsIds ? initialClusterToken : `${initialClusterToken}-${bump.amount}`;
-}
-
-/** Returns the options for a restore that prints its own result, which the log lines would bury. */
-export function optionsOf(context: CommandContext, plan: ClusterPlan, snapshotPath: string) {
-  const { flags, logger } = context;
-  const { snapshotName, initialCluster, initialClusterToken, bump } = plan;
-  return {
-    ...{ snapshotName, snapshotPath, initialCluster, initialClusterToken },
-    bumpRevision: bump.amount,
-    markCompacted: bump.amount > 0n,
-    dataDir: flags.string("data-dir"),
-    skipHashCheck: skipsHashCheck(context, snapshotName, snapshotPath),
-    initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
-    backend: chosenBackend(context),
-    compacts: flags.bool("compact"),
-    dropsAlarms: plan.dropsAlarms,
-    logger: { ...logger, info: () => {} },
-    isDryRun: flags.bool("dry-run"),
-    facts: new SnapshotFacts(),
-  } satisfies Partial<RestoreOptions>;
-}
-
-export function firstMemberOf({ initialCluster }: ClusterPlan): { name: string; initialAdvertisePeerUrls: string } {
-  const [[name, peerUrls] = ["", []]] = parseInitialCluster(initialCluster);
-  return { name, initialAdvertisePeerUrls: peerUrls.join() };
-}
+import type { RestoreContext } from "./restore-options.ts";
+import { bumpReason } from "./restore-revision.ts";
+import type { Restore, Source } from "./restore-source.ts";
 
 /** Checks only the snapshot and the members, because the directories and disks are those of other machines. */
 export const checkForOtherMachines = (options: Omit<RestoreOptions, "walDir">): ReturnType<typeof restoreSnapshot> =>
@@ -89,40 +29,46 @@ export function requireSnapshotFile(snapshotName: string): void {
   );
 }
 
+/** What the dry run of `--replace` has found. */
+interface Checked {
+  readonly snapshotRevision: number;
+  readonly hasAlarms: boolean;
+  /** Printed before the commands. */
+  readonly text: string;
+  readonly json: object;
+}
+
 /**
- * Returns a shell script of comments and one command for each member. Without our own flags, the commands also work with
+ * Prints a shell script of comments and one command for each member. Without our own flags, the commands also work with
  * etcdutl 3.5 and 3.6.
  */
-export function commandsFor(
-  context: CommandContext,
-  plan: ClusterPlan,
-): { readonly text: string; readonly json: object } {
-  const { flags } = context;
-  const { bump, initialCluster, snapshotRevision } = plan;
-  const initialClusterToken = printedToken(context, plan);
-  const replaces = snapshotRevision !== undefined;
-  const passed = [...PASSED, ...(replaces ? ["timeout"] : [])].filter((flag) => flags.changed(flag));
-  const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({
+export function printCommands(context: RestoreContext & Source & Pick<Restore, "plan">, checked?: Checked): void {
+  const { io, options, plan, point } = context;
+  const { members, token, bump, dropsAlarms } = plan;
+  const replaces = plan.mode === "replace";
+  // Without alarms, the commands need no flag that earlier releases lack.
+  const needsFlag = dropsAlarms.value && checked?.hasAlarms !== false;
+  const commands = [...parseInitialCluster(members.value)].map(([name, peerUrls]) => ({
     name,
-    command: restoreCommandLine(plan.snapshotName, {
-      "data-dir": [flags.string("data-dir")],
+    command: restoreCommandLine(options.snapshotName, {
+      "data-dir": [options.dataDir],
       replace: replaces || undefined,
       name: [name],
       "initial-advertise-peer-urls": [peerUrls.join()],
-      "initial-cluster": [initialCluster],
-      "initial-cluster-token": [initialClusterToken],
-      "bump-revision": bump.amount > 0n || replaces ? [String(bump.amount)] : undefined,
-      "mark-compacted": bump.amount > 0n || undefined,
-      ...(replaces && { "snapshot-revision": [String(snapshotRevision)], yes: flags.bool("yes") || undefined }),
-      "drop-alarms":
-        plan.dropsAlarms || (replaces && flags.changed("drop-alarms") ? flags.text("drop-alarms") : undefined),
-      ...plan.chosen?.selection,
-      ...Object.fromEntries(passed.map((flag) => [flag, flags.text(flag)])),
+      "initial-cluster": [members.value],
+      "initial-cluster-token": [token.value],
+      "bump-revision": bump.value > 0n || replaces ? [String(bump.value)] : undefined,
+      "mark-compacted": bump.value > 0n || undefined,
+      "snapshot-revision": checked && [String(checked.snapshotRevision)],
+      yes: (replaces && options.isConfirmed) || undefined,
+      "drop-alarms": needsFlag || (replaces ? options.dropsAlarms?.toString() : undefined),
+      ...point?.selection,
+      ...options.passedOn,
     }),
   }));
+  const json = { ...checked?.json, initialClusterToken: token.value, bumpRevision: Number(bump.value), commands };
+  const comment = `${checked?.text ?? ""}The new revision is ${bumpReason(bump)}\n`.replaceAll(/^(?=.)/gm, "# ");
   const lines = commands.map(({ name, command }) => `\n# on the machine of ${terminalText(name)}:\n${command}\n`);
-  return {
-    text: `# The new revision is ${bump.reason.replace("\n", "\n# ")}\n${lines.join("")}`,
-    json: { initialClusterToken, bumpRevision: Number(bump.amount), commands },
-  };
+  if (isJson(context)) printJson(context, json);
+  else io.out.write(comment + lines.join(""));
 }

@@ -1,16 +1,21 @@
 // Chooses the members of a restored cluster: from the flags, else from the old data, else from the snapshot.
-import { badArgs, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import { membersOfSnapshot } from "@etcd-ts/server/tools";
-import type { CommandContext } from "../../context.ts";
+import { DEFAULT_PEER_URL } from "@etcd-ts/cli";
+import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
 import { hex } from "../../print.ts";
+import type { Options } from "./restore-options.ts";
 
-export type Origin = "the flags" | "the old data" | "the snapshot";
+export interface Decided<T> {
+  readonly value: T;
+  readonly origin: "the flags" | "the old data" | "the snapshot" | "the clock" | "the default";
+}
 
-export interface NewMembers {
-  /** The value for --initial-cluster. */
-  readonly initialCluster: string;
-  readonly origin: Origin;
+/** The voters in the form of --initial-cluster, and all members as they were stored. */
+export type MemberList = Decided<string> & { readonly stored: readonly Member[] };
+
+export interface LocalMember {
+  readonly name: Decided<string>;
+  /** Comma-separated. */
+  readonly peerUrls: Decided<string>;
 }
 
 /** Returns the name, or the ID if the name is unknown or not unique. A member publishes its own name at each start. */
@@ -28,99 +33,44 @@ export const votersText = (members: readonly Member[]): string =>
     .sort()
     .join();
 
-const urlsOf = (cluster: string): string =>
-  cluster
-    .split(",")
-    .map((part) => part.replace(/^.*?=/, ""))
-    .filter(Boolean)
-    .sort()
-    .join();
+export const memberJson = ({ id, name, peerUrls }: Member) => ({ id: hex(id), name, peerURLs: peerUrls });
 
-/**
- * Warns if the next source in that order has other peer URLs, and of members that need the operator's attention.
- * @param file the snapshot; undefined if it is not on this machine
- * @param old the members in the data that is replaced
- */
-export function chooseMembers(
-  { flags, io }: CommandContext,
-  file: string | undefined,
-  old: readonly Member[] = [],
-): NewMembers & { readonly warn: () => void } {
-  const stored = (origin: Origin, members: readonly Member[]) =>
-    votersText(members) === "" ? [] : [{ origin, members, initialCluster: votersText(members) }];
-  const typed = { origin: "the flags", members: [], initialCluster: flags.string("initial-cluster") } as const;
-  const [chosen, next] = [
-    ...(flags.changed("initial-cluster") ? [typed] : []),
-    ...stored("the old data", old),
-    ...stored("the snapshot", file === undefined ? [] : membersOfSnapshot(file)),
+/** Returns the lists that name any member, the one with the highest priority first. */
+export function memberLists(typed: string | undefined, old: readonly Member[], saved: readonly Member[]): MemberList[] {
+  const lists: MemberList[] = [
+    { origin: "the old data", value: votersText(old), stored: old },
+    { origin: "the snapshot", value: votersText(saved), stored: saved },
   ];
-  if (!chosen) {
-    // A file that is no whole snapshot has a more exact error.
-    if (file !== undefined) identifyDatabase(file, { acceptsDamagedHash: flags.bool("skip-hash-check") });
-    const flag = flags.bool("all") ? "--all" : "--replace";
-    throw badArgs(`${flag} requires --initial-cluster NAME=URL,..., because no members can be read from the snapshot`);
-  }
-  const { origin, initialCluster, members } = chosen;
-  const warn = (): void => {
-    if (next && urlsOf(next.initialCluster) !== urlsOf(initialCluster)) {
-      io.err.write(
-        `Warning: the peer URLs differ from those in ${next.origin}. Members reach each other only at the restored URLs.\n` +
-          `  restored, from ${origin}: ${terminalText(initialCluster)}\n  in ${next.origin}: ${terminalText(next.initialCluster)}\n`,
-      );
-    }
-    for (const member of members) {
-      const title = terminalText(`${nameIn(members, member)} at ${member.peerUrls.join()}`);
-      if (member.isLearner) {
-        io.err.write(
-          `Warning: the learner ${title} is left out. Stop it, and later add it again with an empty data directory.\n`,
-        );
-      } else if (member.name === "" && members.length > 1) {
-        io.err.write(
-          `Warning: ${origin} has no name for the member ${title}. If it has never run, leave it out with --initial-cluster.\n`,
-        );
-      }
-    }
-  };
-  return { origin, initialCluster, warn };
-}
-
-export interface LocalMember {
-  readonly name: string;
-  /** Comma-separated. */
-  readonly initialAdvertisePeerUrls: string;
-  readonly initialCluster: string;
-  readonly origins: Readonly<Record<"name" | "peerURLs" | "members", Origin>>;
+  const usable = lists.filter(({ value }) => value !== "");
+  return typed === undefined ? usable : [{ origin: "the flags", value: typed, stored: [] }, ...usable];
 }
 
 /**
- * Returns the member of this machine; undefined if nothing tells which one that is.
+ * Finds the member of this machine in the list. The only member of a stored list takes the name and URLs of the flags.
  * @param own the member of the old data
  */
 export function chooseLocalMember(
-  { flags }: CommandContext,
-  { initialCluster, origin }: NewMembers,
+  typed: Pick<Options, "name" | "peerUrls">,
+  list: Decided<string>,
   own: Member | undefined,
-): LocalMember | undefined {
-  const typed = (flag: string): string | undefined => (flags.changed(flag) ? flags.string(flag) : undefined);
-  const [typedName, typedUrls] = [typed("name"), typed("initial-advertise-peer-urls")];
-  const cluster = [...parseInitialCluster(initialCluster)];
+): { readonly local: LocalMember | undefined; readonly members: Decided<string> } {
+  const { origin } = list;
+  const cluster = [...parseInitialCluster(list.value)];
   const named = (wanted: string | undefined) => cluster.find(([name]) => name === wanted);
   const at = (wanted: readonly string[] = []) => cluster.find(([, urls]) => urls.some((url) => wanted.includes(url)));
   const ofOwn = at(own?.peerUrls) ?? named(own?.name);
   // A learner must not become a second copy of the only voter.
   const only = cluster.length === 1 && (origin === "the flags" || !own?.isLearner) ? cluster[0] : undefined;
-  const listed = named(typedName) ?? at(typedUrls?.split(",")) ?? ofOwn ?? only;
-  const name = typedName ?? listed?.[0];
-  if (name === undefined) return undefined;
-  const urls = typedUrls ?? listed?.[1].join() ?? flags.string("initial-advertise-peer-urls");
+  const listed = named(typed.name) ?? at(typed.peerUrls?.split(",")) ?? ofOwn ?? only;
+  const name = typed.name ?? listed?.[0];
+  if (name === undefined) return { local: undefined, members: list };
+
+  const urls = typed.peerUrls ?? listed?.[1].join() ?? DEFAULT_PEER_URL;
   return {
-    name,
-    initialAdvertisePeerUrls: urls,
-    initialCluster: only && origin !== "the flags" ? clusterText(name, urls.split(",")) : initialCluster,
-    origins: {
-      name: typedName === undefined ? origin : "the flags",
-      peerURLs: typedUrls === undefined ? origin : "the flags",
-      members: origin,
+    local: {
+      name: { value: name, origin: typed.name === undefined ? origin : "the flags" },
+      peerUrls: { value: urls, origin: typed.peerUrls === undefined ? origin : "the flags" },
     },
+    members: only && origin !== "the flags" ? { value: clusterText(name, urls.split(",")), origin } : list,
   };
 }

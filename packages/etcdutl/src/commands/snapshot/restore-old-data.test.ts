@@ -1,14 +1,9 @@
 import { computeMemberId } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
-import type { CommandContext } from "../../context.ts";
-import { chosenToken } from "./restore-commands.ts";
-import { checkAgainstOldData } from "./restore-old-data.ts";
+import { checkAgainstOldData, generateToken } from "./restore-old-data.ts";
+import type { Restore } from "./restore-source.ts";
 
-/** The flags of a printed command that keeps the revision, so that only its token tells of an earlier run. */
-const context = {
-  flags: { changed: (name: string) => name === "snapshot-revision", number: () => 5 },
-} as unknown as CommandContext;
-
+/** Checks a printed command that keeps the revision, so that only its token tells of an earlier run. */
 function repeat(token: string, tokenOfOld: string, lastIndex: number): void {
   const peerUrls = ["http://a:1"];
   const own = {
@@ -18,27 +13,16 @@ function repeat(token: string, tokenOfOld: string, lastIndex: number): void {
     clientUrls: [],
     isLearner: false,
   };
-  const plan = {
-    snapshotName: "s.db",
-    chosen: undefined,
-    initialCluster: `a=${peerUrls}`,
-    initialClusterToken: token,
-    bump: { amount: 0n, reason: "" },
-    dropsAlarms: false,
-    snapshotRevision: 5,
+  const restore = {
+    options: { snapshotName: "s.db", token, snapshotRevision: 5n },
+    plan: { members: { value: `a=${peerUrls}` }, bump: { value: 0n } },
+    old: { memberDir: "m", database: undefined, revision: 9, members: [own], own, lastIndex },
   };
-  checkAgainstOldData(context, plan, {
-    memberDir: "m",
-    database: undefined,
-    revision: 9,
-    members: [own],
-    own,
-    lastIndex,
-  });
+  checkAgainstOldData(restore as unknown as Restore, 5);
 }
 
 it("a printed command is refused only if etcd has run on its own result", () => {
-  const token = chosenToken(context);
+  const token = generateToken();
   expect(() => repeat(token, token, 2)).toThrow("already");
   expect(() => repeat(`${token}-1000`, `${token}-1000`, 2)).toThrow("already");
   expect(() => repeat(token, token, 1)).not.toThrow();

@@ -2,10 +2,10 @@
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import { computeMemberId, type Member, parseInitialCluster } from "@etcd-ts/server/storage";
 import { findOldMember } from "@etcd-ts/server/tools";
-import type { CommandContext } from "../../context.ts";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
-import { type ClusterPlan, isGenerated } from "./restore-commands.ts";
+import type { Options } from "./restore-options.ts";
+import type { Restore } from "./restore-source.ts";
 
 /** Any part of it may be unreadable. */
 export interface OldData {
@@ -20,57 +20,50 @@ export interface OldData {
   readonly isEmpty?: boolean;
 }
 
-export type ReplacePlan = ClusterPlan & { readonly snapshotRevision: number };
+export const generateToken = (): string =>
+  `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
 
-export const dirsOf = ({ flags }: CommandContext) => ({
-  dataDir: flags.string("data-dir"),
-  walDir: flags.string("wal-dir"),
-});
+/** Matches a token that no cluster had before its commands were printed. */
+const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
 
-export async function readOldData(context: CommandContext): Promise<OldData | undefined> {
-  const found = await findOldMember(dirsOf(context), Date.now());
+export async function readOldData({ dataDir, walDir = "" }: Options): Promise<OldData | undefined> {
+  const found = await findOldMember({ dataDir, walDir }, Date.now());
   if (!found) return undefined;
   const { memberDir, database, members, memberId, lastIndex, state } = found;
   const revision = database === undefined ? undefined : revisionOf(database);
-  return {
-    memberDir,
-    database,
-    revision,
-    members,
-    lastIndex,
-    isEmpty: state === "empty",
-    own: members.find(({ id }) => id === memberId),
-  };
+  const own = members.find(({ id }) => id === memberId);
+  return { memberDir, database, revision, members, lastIndex, isEmpty: state === "empty", own };
 }
 
 /** Returns whether the old data is the result of this very restore, and etcd has added to it. */
-function hasRunOnResult(plan: ReplacePlan, old: OldData): boolean {
-  const { initialClusterToken: token, bump, snapshotRevision } = plan;
-  const ids = [...parseInitialCluster(plan.initialCluster).values()].map((urls) => computeMemberId(urls, { token }));
+function hasRunOnResult({ options: { token }, plan }: Restore, old: OldData, start: bigint): boolean {
+  if (token === undefined) return false;
+  const ids = [...parseInitialCluster(plan.members.value).values()].map((urls) => computeMemberId(urls, { token }));
   // A restore writes one entry for each member.
   if (old.lastIndex <= ids.length || !old.members.some(({ id }) => ids.includes(id))) return false;
   // The cluster may have had a typed token all along.
-  const start = snapshotRevision + Number(bump.amount);
-  return isGenerated(token) || (bump.amount > 0n && old.database !== undefined && wasBumpedTo(old.database, start));
+  if (GENERATED_TOKEN.test(token)) return true;
+  return plan.bump.value > 0n && old.database !== undefined && wasBumpedTo(old.database, Number(start));
 }
 
 /** Refuses a printed command that meets another snapshot, its own result, or a cluster that has been restored since. */
-export function checkAgainstOldData({ flags, io }: CommandContext, plan: ReplacePlan, old: OldData | undefined): void {
-  const { snapshotName, snapshotRevision, bump } = plan;
-  const isPrinted = flags.changed("snapshot-revision");
-  if (isPrinted && flags.number("snapshot-revision") !== snapshotRevision) {
+export function checkAgainstOldData(context: Restore, snapshotRevision: number): void {
+  const { io, options, old } = context;
+  const { bump } = context.plan;
+  const isPrinted = options.snapshotRevision !== undefined;
+  if (isPrinted && options.snapshotRevision !== BigInt(snapshotRevision)) {
     throw new ExitError(
       ERROR,
-      `${sourceName(snapshotName)} has revision ${snapshotRevision}, but this command is for a snapshot with revision ` +
-        `${flags.text("snapshot-revision")}: copy the same snapshot to every machine`,
+      `${sourceName(options.snapshotName)} has revision ${snapshotRevision}, but this command is for a snapshot with revision ` +
+        `${options.snapshotRevision}: copy the same snapshot to every machine`,
     );
   }
   if (!old) return;
-  const start = BigInt(snapshotRevision) + bump.amount;
+  const start = BigInt(snapshotRevision) + bump.value;
   // No client has seen the revision of a member that ran the command of another output, and so found no quorum.
   const isUnused = isPrinted && old.members.length > 1 && old.lastIndex === old.members.length;
-  const goesBack = bump.amount > 0n && start < (old.revision ?? 0) && !isUnused;
-  if (hasRunOnResult(plan, old)) {
+  const goesBack = bump.value > 0n && start < (old.revision ?? 0) && !isUnused;
+  if (hasRunOnResult(context, old, start)) {
     const text = `this command has restored ${old.memberDir} already, and etcd has run on the result`;
     if (isPrinted || goesBack) {
       throw new ExitError(
@@ -84,7 +77,7 @@ export function checkAgainstOldData({ flags, io }: CommandContext, plan: Replace
   if (!goesBack) return;
   throw new ExitError(
     ERROR,
-    `--bump-revision ${bump.amount} leads to revision ${start}, below the revision ${old.revision} of the old data, ` +
+    `--bump-revision ${bump.value} leads to revision ${start}, below the revision ${old.revision} of the old data, ` +
       "so clients would miss changes: run the command without --bump-revision and --initial-cluster-token",
   );
 }

@@ -1,9 +1,6 @@
 // Chooses the revision at which a restored cluster starts. A snapshot does not tell which revisions clients have seen since,
 // nor whether the cluster has been restored before. So the revision follows the clock, faster than a cluster can write.
-import fs from "node:fs";
-import type { CommandContext } from "../../context.ts";
-import { revisionOf } from "../../database.ts";
-import type { Chosen } from "../../repository/moment.ts";
+import type { Plan } from "./restore-plan.ts";
 
 /** With these two, a revision has at most 14 digits until 2056. Lua prints no more than that, and a double holds 15. */
 const CLOCK_START_MS = Date.UTC(2025, 0, 1);
@@ -40,51 +37,17 @@ export function newRevision({ revision, takenMs, highest = 0, nowMs }: RevisionF
   return { amount: BigInt(start - revision), aheadUntilMs };
 }
 
-export interface RestoreSource {
-  /** What the user has named. */
-  readonly name: string;
-  /** The database; undefined if it cannot be read. */
-  readonly file: string | undefined;
-  readonly chosen: Chosen | undefined;
-  /** The revision of the data that the restore replaces. */
-  readonly replacedRevision?: number | undefined;
-}
-
-export function newRevisionFor({ name, file, chosen, replacedRevision = 0 }: RestoreSource): NewRevision {
-  const nowMs = Date.now();
-  const modifiedMs = chosen?.timeMs ?? (name === "-" ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
-  // If the read fails, so does the restore, which reports a wrong hash first.
-  const revision = file === undefined ? 0 : (revisionOf(file) ?? 0);
-  const highest = Math.max(chosen?.highestRevision ?? 0, replacedRevision);
-  return newRevision({ revision, takenMs: modifiedMs ?? nowMs, highest, nowMs });
-}
-
-export interface Bump {
-  readonly amount: bigint;
-  /** Explains the amount. */
-  readonly reason: string;
-}
-
-export function chosenBump({ flags }: CommandContext, source: RestoreSource): Bump {
-  if (flags.changed("bump-revision")) {
-    const amount = flags.bigint("bump-revision");
-    return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "the same as in the snapshot" };
-  }
-  const { amount, aheadUntilMs } = newRevisionFor(source);
-  if (aheadUntilMs === undefined) {
-    const reason =
-      "The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.";
-    return { amount, reason: `${amount} above the snapshot. ${reason}` };
-  }
+/** Explains the amount. */
+export function bumpReason({ value, origin, aheadUntilMs }: Plan["bump"]): string {
+  if (value === 0n) return "the same as in the snapshot";
+  const amount = `${value} above the snapshot`;
+  if (origin !== "the clock") return amount;
+  if (aheadUntilMs === undefined)
+    return `${amount}. The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.`;
   // A date has at most four digits for the year.
-  const until = new Date(Math.min(aheadUntilMs + 60_000, Date.UTC(9999, 0)))
-    .toISOString()
-    .slice(0, 16)
-    .replace("T", " ");
-  return {
-    amount,
-    reason:
-      `${amount} above the snapshot. After an earlier restore, this is ahead of the clock.\n` +
-      `Until ${until} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`,
-  };
+  const until = new Date(Math.min(aheadUntilMs + 60_000, Date.UTC(9999, 0))).toISOString().slice(0, 16);
+  return (
+    `${amount}. After an earlier restore, this is ahead of the clock.\n` +
+    `Until ${until.replace("T", " ")} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`
+  );
 }

@@ -1,17 +1,20 @@
 import { badArgs, onlyArgument, restoreFlags } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { refuseKeptFolder } from "@etcd-ts/server/tools";
-import { chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
-import { type CommandContext, command } from "../../context.ts";
+import { command } from "../../context.ts";
 import { strayDataDir } from "../../operand-advice.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { skipsHashCheck, withDatabase } from "../../snapshot-input.ts";
-import { dataDirOf, nextStepText, restoreCommand, withAdvice } from "./restore-advice.ts";
-import { restoreAll } from "./restore-all.ts";
+import { withDatabase } from "../../snapshot-input.ts";
+import { nextStepText, refuseConflicts, withAdvice } from "./restore-advice.ts";
+import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
+import { memberJson } from "./restore-members.ts";
+import { readOldData } from "./restore-old-data.ts";
+import { type RestoreContext, readOptions } from "./restore-options.ts";
 import { restoreInPlace } from "./restore-replace.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
+import { planFor, type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
@@ -37,69 +40,52 @@ export const snapshotRestore = () =>
       const { command, flags } = context;
       if (flags.bool("replace") || flags.bool("all") || strayDataDir(command) !== undefined)
         command.requireFlags(["data-dir"]);
-      const snapshotName = onlyArgument(args, "snapshot restore requires exactly one argument");
-      if (flags.changed("snapshot-revision") && !flags.bool("replace"))
+      const options = readOptions(context, onlyArgument(args, "snapshot restore requires exactly one argument"));
+      if (options.snapshotRevision !== undefined && options.mode !== "replace")
         throw badArgs("--snapshot-revision requires --replace");
-      refuseKeptFolder(dataDirOf(context));
-      const restore = flags.bool("replace") ? restoreInPlace : flags.bool("all") ? restoreAll : restoreOne;
-      await restore(context, snapshotName).catch((error: unknown) => {
-        throw withAdvice(context, error);
+      if (options.dataDir !== "") refuseKeptFolder(options.dataDir);
+      refuseConflicts(options);
+      await restore({ ...context, options }).catch((error: unknown) => {
+        throw withAdvice(options, error);
       });
     });
 
-async function restoreOne(context: CommandContext, snapshotName: string): Promise<void> {
-  const { flags, io, logger } = context;
-  if (flags.bool("print-commands"))
-    throw badArgs("--print-commands requires --all or --replace", restoreCommand(context, { all: true }));
-  const bumpRevision = flags.bigint("bump-revision");
-  const markCompacted = flags.bool("mark-compacted");
-  if (bumpRevision > 0n !== markCompacted) {
-    const advice = markCompacted
-      ? "add --bump-revision with the amount, or omit --mark-compacted"
-      : restoreCommand(context, { "mark-compacted": true });
-    throw badArgs("--mark-compacted required if --revision-bump > 0", advice);
-  }
-  const isDryRun = flags.bool("dry-run");
-  const options = {
-    dataDir: dataDirOf(context),
-    walDir: flags.string("wal-dir"),
-    name: flags.string("name"),
-    initialCluster: flags.string("initial-cluster"),
-    initialClusterToken: flags.string("initial-cluster-token"),
-    initialAdvertisePeerUrls: flags.string("initial-advertise-peer-urls"),
-    skipHashCheck: flags.bool("skip-hash-check"),
-    bumpRevision,
-    markCompacted,
-    compacts: flags.bool("compact"),
-    dropsAlarms: flags.bool("drop-alarms"),
-    initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
-    backend: chosenBackend(context),
-    logger,
-    isDryRun,
+const EXECUTE = { single: restoreOne, all: restoreAll, replace: restoreInPlace };
+
+async function restore(context: RestoreContext): Promise<void> {
+  const { options } = context;
+  const onlyPrints = options.mode === "all" && options.printsCommands;
+  if (onlyPrints && isElsewhere(options.snapshotName)) return printUnchecked(context);
+
+  const old = options.mode === "replace" ? await readOldData(options) : undefined;
+  const wrongHash = options.skipHashCheck ? "ignore" : "caller";
+  const place = onlyPrints ? {} : { dataDir: options.dataDir };
+  await withDatabase(context, options.snapshotName, { ...place, wrongHash }, (file, point) => {
+    const source = { file, point, old };
+    return EXECUTE[options.mode]({ ...context, ...source, plan: planFor(options, source) });
+  });
+}
+
+async function restoreOne(context: Restore): Promise<void> {
+  const { io, options } = context;
+  const { isDryRun, snapshotName } = options;
+  // The size that a dry run prints leaves out the hash only if that run checks it.
+  const storage = {
+    ...storageOptions(context),
     chownFields,
+    ...(isDryRun && { skipHashCheck: options.skipHashCheck }),
   };
-  const { pendingChown, clusterId, memberId, members, ...rest } = await withDatabase(
-    context,
-    snapshotName,
-    { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
-    async (snapshotPath, chosen) => {
-      // The size that a dry run prints leaves out the hash only if that run checks it.
-      const skipHashCheck = isDryRun ? options.skipHashCheck : skipsHashCheck(context, snapshotName, snapshotPath);
-      const restored = await runJob(context, (job) =>
-        restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName, skipHashCheck }),
-      );
-      warnOfLostMembers(context, snapshotPath);
-      const source = { name: snapshotName, file: snapshotPath, chosen };
-      await reportContent(context, source, restored, { bump: bumpRevision, isPlan: isDryRun });
-      warnOfLogRoom(context, source, restored);
-      return restored;
-    },
-  );
+  const restored = await runJob(context, (job) => restoreSnapshot({ ...job, ...storage }));
+  warnOfLostMembers(context);
+  await reportContent(context, restored, isDryRun);
+  warnOfLogRoom(context, restored);
+
+  const { pendingChown, clusterId, memberId, members, ...rest } = restored;
   const json = {
     ...rest,
     clusterId: hex(clusterId),
     memberId: hex(memberId),
-    members: members.map(({ id, name, peerUrls }) => ({ id: hex(id), name, peerURLs: peerUrls })),
+    members: members.map(memberJson),
   };
   if (io.err.isTerminal && !isDryRun && !isJson(context)) io.err.write(nextStepText(context, rest));
   else

@@ -1,0 +1,81 @@
+// Decides what a restore does. It reads nothing and prints nothing. docs/reference/restore.md has these rules as a table.
+import { DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, DEFAULT_TOKEN } from "@etcd-ts/cli";
+import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
+import { type Decided, chooseLocalMember, type LocalMember, type MemberList, memberLists } from "./restore-members.ts";
+import type { OldData } from "./restore-old-data.ts";
+import type { Mode, Options } from "./restore-options.ts";
+import { newRevision, type RevisionFacts } from "./restore-revision.ts";
+
+export interface Facts extends RevisionFacts {
+  readonly snapshotMembers: readonly Member[];
+  readonly old: Pick<OldData, "members" | "own"> | undefined;
+  /** A token that no cluster has had. */
+  readonly newToken: string;
+}
+
+export interface Plan {
+  readonly mode: Mode;
+  /** Whether to print a command for each machine, and restore nothing here. */
+  readonly printsCommands: boolean;
+  /** In the form of --initial-cluster. */
+  readonly members: Decided<string>;
+  /** The list that the members come from, and then those that it has overruled. */
+  readonly lists: readonly MemberList[];
+  /** The member of this machine; undefined for `all`, and if nothing tells which one that is. */
+  readonly local: LocalMember | undefined;
+  readonly token: Decided<string>;
+  /** What is added to the snapshot's revision. Any bump also compacts the history. */
+  readonly bump: Decided<bigint> & { readonly aheadUntilMs?: number | undefined };
+  readonly dropsAlarms: Decided<boolean>;
+}
+
+const given = <T>(value: T | undefined): Decided<T> | undefined =>
+  value === undefined ? undefined : { value, origin: "the flags" };
+const byDefault = <T>(value: T): Decided<T> => ({ value, origin: "the default" });
+
+/** Returns undefined if neither the flags nor any data name the members. A flag always wins. */
+export function planRestore(options: Options, facts: Facts): Plan | undefined {
+  const { mode } = options;
+  // As with etcd's tool, only flags raise the revision or drop the alarms.
+  if (mode === "single") {
+    return {
+      mode,
+      printsCommands: false,
+      members: given(options.initialCluster) ?? byDefault(`${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`),
+      lists: [],
+      local: {
+        name: given(options.name) ?? byDefault(DEFAULT_MEMBER_NAME),
+        peerUrls: given(options.peerUrls) ?? byDefault(DEFAULT_PEER_URL),
+      },
+      token: given(options.token) ?? byDefault(DEFAULT_TOKEN),
+      bump: given(options.bumpRevision) ?? byDefault(0n),
+      dropsAlarms: given(options.dropsAlarms) ?? byDefault(false),
+    };
+  }
+
+  const lists = memberLists(options.initialCluster, facts.old?.members ?? [], facts.snapshotMembers);
+  if (!lists[0]) return undefined;
+  const { local, members } =
+    mode === "replace" ? chooseLocalMember(options, lists[0], facts.old?.own) : { local: undefined, members: lists[0] };
+
+  // --all and --replace raise the revision, unless --bump-revision is 0.
+  const { amount, aheadUntilMs } = newRevision(facts);
+  const bump = given(options.bumpRevision) ?? { value: amount, origin: "the clock", aheadUntilMs };
+
+  // Several machines get equal members only if the command line fixes both the IDs and the revision.
+  const isAlone = parseInitialCluster(members.value).size === 1;
+  const isFixed = options.token !== undefined && options.bumpRevision !== undefined;
+  const needsAgreement = !isAlone && !isFixed;
+  const printsCommands = options.printsCommands || (mode === "replace" && (needsAgreement || !local));
+
+  // Members with one token form one cluster even if their revisions differ, so each revision gets its own token.
+  const base = given(options.token) ?? byDefault(facts.newToken);
+  const token = printsCommands && needsAgreement ? { ...base, value: `${base.value}-${bump.value}` } : base;
+
+  // Only --replace drops the alarms by itself. It keeps them if the other machines may run the same command line with
+  // a tool that keeps them, because members with different alarms apply different writes.
+  const mayMixTools = !isAlone && isFixed;
+  const dropsAlarms = given(options.dropsAlarms) ?? byDefault(mode === "replace" && !mayMixTools);
+
+  return { mode, printsCommands, members, lists, local, token, bump, dropsAlarms };
+}

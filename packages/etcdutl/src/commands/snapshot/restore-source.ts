@@ -1,0 +1,68 @@
+// Reads the facts that the plan needs, and turns the plan into the options of the storage.
+import fs from "node:fs";
+import { badArgs } from "@etcd-ts/cli";
+import { identifyDatabase, parseInitialCluster, type RestoreOptions } from "@etcd-ts/server/storage";
+import { membersOfSnapshot, SnapshotFacts } from "@etcd-ts/server/tools";
+import { revisionOf } from "../../database.ts";
+import type { Chosen } from "../../repository/moment.ts";
+import { skipsHashCheck } from "../../snapshot-input.ts";
+import { generateToken, type OldData } from "./restore-old-data.ts";
+import type { Options, RestoreContext } from "./restore-options.ts";
+import { type Facts, type Plan, planRestore } from "./restore-plan.ts";
+
+export interface Source {
+  /** The database; absent if it is not on this machine. */
+  readonly file?: string;
+  readonly point?: Chosen | undefined;
+  readonly old?: OldData | undefined;
+}
+
+/** All that is needed to execute or print a plan. */
+export type Restore = RestoreContext & Required<Source> & { readonly plan: Plan };
+
+export function readFacts({ snapshotName: name }: Options, { file, point, old }: Source): Facts {
+  const nowMs = Date.now();
+  const takenMs = point?.timeMs ?? (name === "-" ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
+  return {
+    // If the read fails, so does the restore, which reports a wrong hash first.
+    revision: file === undefined ? 0 : (revisionOf(file) ?? 0),
+    snapshotMembers: file === undefined ? [] : membersOfSnapshot(file),
+    takenMs: takenMs ?? nowMs,
+    highest: Math.max(point?.highestRevision ?? 0, old?.revision ?? 0),
+    old,
+    nowMs,
+    newToken: generateToken(),
+  };
+}
+
+export function planFor(options: Options, source: Source): Plan {
+  // The plan of a single restore needs nothing from the snapshot, whose hash is not checked yet.
+  const plan = planRestore(options, readFacts(options, options.mode === "single" ? {} : source));
+  if (plan) return plan;
+  // A file that is no whole snapshot has a more exact error.
+  if (source.file !== undefined) identifyDatabase(source.file, { acceptsDamagedHash: options.skipHashCheck });
+  const flag = options.isForAll ? "--all" : "--replace";
+  throw badArgs(`${flag} requires --initial-cluster NAME=URL,..., because no members can be read from the snapshot`);
+}
+
+/** Without a member of this machine, the options are those of the first member. */
+export function storageOptions(restore: Restore) {
+  const { options, plan, file, logger } = restore;
+  const [[firstName, firstUrls] = ["", []]] = plan.local ? [] : parseInitialCluster(plan.members.value);
+  return {
+    ...options,
+    snapshotPath: file,
+    walDir: options.walDir ?? "",
+    name: plan.local?.name.value ?? firstName,
+    initialAdvertisePeerUrls: plan.local?.peerUrls.value ?? firstUrls.join(),
+    initialCluster: plan.members.value,
+    initialClusterToken: plan.token.value,
+    bumpRevision: plan.bump.value,
+    markCompacted: plan.bump.value > 0n,
+    dropsAlarms: plan.dropsAlarms.value,
+    skipHashCheck: skipsHashCheck(restore, options.snapshotName, file),
+    // --all and --replace print their own result, which the log lines would bury.
+    logger: plan.mode === "single" ? logger : { ...logger, info: () => {} },
+    facts: new SnapshotFacts(),
+  } satisfies RestoreOptions;
+}
