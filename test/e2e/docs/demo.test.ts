@@ -45,7 +45,7 @@ it("the demo prints what the README shows, and ignores the user's cluster", asyn
   cluster.close();
   const [shown = ""] = codeBlocks("README.md", "console");
   const shapesOf = (text: string) => text.split("\n").map(shapeOf);
-  expect(shapesOf(demo.output)).toEqual(expect.arrayContaining(shapesOf(shown)));
+  expect(shapesOf(demo.output)).toEqual(expect.arrayContaining(shapesOf(shown).filter((line) => line !== "...")));
   expect([connections, fs.readdirSync(temporary.path)]).toEqual([0, []]);
 });
 
