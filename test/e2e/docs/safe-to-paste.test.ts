@@ -23,7 +23,7 @@ const NEEDED: Record<string, string[]> = {
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
   // Both files were written by earlier steps of the page.
-  "moving.md": ["rm /etc/systemd/system/etcd.service.d/program.conf", "rm /etc/kubernetes/manifests/etcd.yaml"],
+  "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf &&", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };
 
 /** Returns the lines of fenced and of indented blocks. */

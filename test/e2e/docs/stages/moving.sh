@@ -4,13 +4,13 @@ cluster a b c
 export ETCDCTL_ENDPOINTS=${CLIENT[a]},${CLIENT[b]},${CLIENT[c]}
 etcdctl put /config/color blue
 
-## One member after the other
+## Move one member at a time
 for HERE in c b a; do
   @block
 done
 etcdctl put /config/color green
 
-## And back
+## Move back to etcd
 for HERE in c b a; do
   @block
 done
