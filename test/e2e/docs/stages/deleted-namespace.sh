@@ -7,6 +7,11 @@ store namespaces/shop v1 Namespace ',"deletionTimestamp":"2026-01-01T00:00:00Z"'
 etcdctl del /registry/deployments/shop/web
 etcdctl del /registry/namespaces/shop
 
+## 3. Preview, then restore
+# Pasted again after the compaction, step 2 must keep the snapshot that has the history.
+etcdctl compaction 6
+@page deleted-namespace.md#2. Save the history
+
 ## Restore by name
 etcdctl del /registry/deployments/shop/web
 

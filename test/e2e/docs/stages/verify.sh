@@ -12,8 +12,13 @@ cp -rH a/var/lib/etcd row.etcd
 LC_ALL=C sed -i 's/value 5/value X/' row.etcd/member/snap/db.lmdb
 etcdutl verify --data-dir row.etcd || true
 
+## Save a stopped member
+mv a/var/lib/etcd/member/wal a/wal
+ln -s $HOME/a/wal a/var/lib/etcd/member/wal
+
 ## Repair a damaged database
 [ ! -L a/var/lib/etcd.* ]
+[ ! -L a/var/lib/etcd.*/member/wal ]
 
 #> "rename it to db.lmdb.damaged, and start the member"
 #> "/var/lib/etcd/member/snap/db.lmdb (lmdb): 11 rows, revision 6, index "
