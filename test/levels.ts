@@ -26,7 +26,7 @@ export const SLOW_UNIT: readonly string[] = [
   "scripts/usage.test.mjs",
 ];
 
-/** Only `--long` runs these, and those of {@link LONG_E2E}. docs/internals/testing.md lists both. */
+/** Only `--long` runs these, and those of {@link LONG_E2E}. */
 export const LONG_UNIT: readonly string[] = [
   "packages/server/src/{auth/auth.model,raft/sim/sim}.test.ts",
   "packages/server/src/storage/offline/{faults.variants,properties}.test.ts",
