@@ -51,6 +51,7 @@ const MAY_IMPORT = {
   "formats/src/cluster-id": [],
   "formats/src/disk-space": [],
   "formats/src/key-table": [],
+  "formats/src/publish": ["formats/src/go"],
   "cli/src/table": ["cli/src"],
   "kubernetes/src": ["kubernetes/src/churn", "cli/src", "formats/src/go", "client/src/wire"],
   "kubernetes/src/churn": ["cli/src"],
@@ -131,7 +132,13 @@ const MAY_IMPORT = {
 };
 
 /** Modules that every module may import, except these themselves and raft. */
-const EVERYWHERE = ["client/src/text", "client/src/net", "formats/src/cluster-id", "formats/src/disk-space"];
+const EVERYWHERE = [
+  "client/src/text",
+  "client/src/net",
+  "formats/src/cluster-id",
+  "formats/src/disk-space",
+  "formats/src/publish",
+];
 
 /** Small modules without an index.ts, whose files may be imported directly. */
 const WITHOUT_INDEX = new Set(["formats/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
