@@ -20,6 +20,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
+      # The checkout belongs to another user than the container's root, and a test installs the tools from its git URL.
+      - run: git config --system --add safe.directory '*'
       - run: bash .ci/run ${{ matrix.level }}
 
   readme:
