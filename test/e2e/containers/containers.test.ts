@@ -124,6 +124,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
       await follow(defragment);
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
+      expect(await sh("etcdutl get $(ls before-stop-*.db.gz | head -1) key --print-value-only")).toBe("later\n");
       const members = () => eventually("etcdctl --endpoints etcd:2379 member list");
       const before = await members();
       await follow(replace);

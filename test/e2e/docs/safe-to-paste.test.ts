@@ -3,7 +3,8 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { repoRoot } from "../harness/processes.ts";
+import { codeBlocks } from "../harness/doc-blocks.ts";
+import { repoRoot, temporaryFolder } from "../harness/processes.ts";
 
 const DESTRUCTIVE =
   /(?:^|[\s;&|(])(?:rm|kill|pkill|killall|dd|truncate|shred)\s|\b(?:etcdctl|as \w+)\b[^|#]*\s(?:put|del|compaction|member remove|lease revoke)\b/;
@@ -45,4 +46,20 @@ it("the restores of containers.md end at the first failure, and then start no me
   const steps = lines.filter((line) => /^(each|restore)\(\)|each restore/.test(line));
   const programs = "grep() { :; }; on() { echo on $1; false; }; docker() { echo $1; }; kubectl() { echo $1; }";
   expect(String(spawnSync("bash", ["-c", [programs, ...steps].join("\n")]).stdout)).toBe("on 0\nstop\non etcd1\n");
+});
+
+it("stop_etcd stops no ready member without a snapshot or a claim, and a failed save keeps the earlier file", () => {
+  using work = temporaryFolder("stop-etcd");
+  const [functions] = codeBlocks("docs/operating/containers.md", "bash");
+  const stop = (failing: string, before = "") => {
+    const kubectl = `kubectl() { case "$*" in ${failing}) return 1;; *readyReplicas*) echo 3;; scale*) echo scaled;; esac; }`;
+    const script = [functions, kubectl, "tools_pod() { :; }", before, "stop_etcd"].join("\n");
+    return String(spawnSync("bash", ["-c", script], { cwd: work.path }).stdout).includes("scaled");
+  };
+  fs.writeFileSync(`${work.path}/backup.db.gz`, "earlier");
+
+  expect(stop("*snapshot*", "save backup.db.gz")).toBe(false);
+  expect(fs.readFileSync(`${work.path}/backup.db.gz`, "utf8")).toBe("earlier");
+  expect([stop("*pvc*"), stop("*snapshot*", "SKIP_SNAPSHOT=yes"), stop("nothing")]).toEqual([false, true, true]);
+  expect(fs.readdirSync(work.path).filter((name) => /^before-stop-.*\.gz$/.test(name))).toHaveLength(1);
 });

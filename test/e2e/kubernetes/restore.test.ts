@@ -4,10 +4,11 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { stopsWithoutLosingClaims } from "./stateful-set.ts";
 import { ControlPlane, hasKubernetes } from "./control-plane.ts";
 
 it.skipIf(!hasKubernetes || !realBin)(
-  "a controller manager that keeps running acts on a new Deployment after each of two restores",
+  "a controller manager that keeps running acts on a new Deployment after each of two restores, and stop_etcd keeps claims",
   async () => {
     using folder = temporaryFolder("kubernetes-restore");
     const at = (...names: string[]) => path.join(folder.path, ...names);
@@ -84,6 +85,8 @@ it.skipIf(!hasKubernetes || !realBin)(
       const keys = await ctl("get", "/registry/deployments/default/", "--prefix", "--keys-only");
       expect(keys.match(/\w+$/gm)).toEqual([round, "saved"].toSorted());
     }
+
+    await stopsWithoutLosingClaims(plane, folder.path);
   },
   600_000,
 );

@@ -5,6 +5,7 @@ metadata: { name: etcd }
 spec:
   replicas: 3
   podManagementPolicy: Parallel
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Delete }
   selector:
     matchLabels: { app: etcd }
   volumeClaimTemplates:
