@@ -33,6 +33,8 @@ export {
   saturate,
 } from "@etcd-ts/formats/go/strconv";
 export { closingQuote, splitWords } from "@etcd-ts/formats/go/words";
+export { lastCopyAdvice } from "./last-copy.ts";
+export { PartFile } from "./part-file.ts";
 export { HeldOutput } from "./held-output.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export {
@@ -68,6 +70,7 @@ export { commandReference } from "./reference.ts";
 export {
   isRepository,
   momentFlags,
+  walDirFlag,
   REPOSITORY_FILE,
   readerFlags,
   revisionFlag,

@@ -25,6 +25,11 @@ export const readerFlags = () => [
   }),
 ];
 
+/** For the commands that read the keys of a stopped member. */
+export const walDirFlag = (
+  usage = "separate WAL directory of a stopped member, to check that its database has all writes",
+) => flag.string("wal-dir", usage, { isExtra: true, isPath: true });
+
 export const revisionFlag = (usage = "read this revision (default: the latest)") =>
   flag.int64("rev", usage, { isExtra: true });
 

@@ -28,7 +28,7 @@ export interface TemporaryFile extends Disposable {
 export interface TemporaryFileOptions {
   /** Default: TMPDIR. */
   readonly folder?: string;
-  /** Other code opens the file by its path. On a system without /proc, the file then has a name until it is closed. */
+  /** Other code opens the file by its path. On SMB, or on a system without /proc, the file then has a name until it is closed. */
   readonly needsPath?: boolean;
   /** Returns the space that the file may take. Default: what {@link spareBytesReader} allows. */
   readonly freeBytes?: ((folder: string) => number) | undefined;
@@ -47,18 +47,41 @@ export function cannotWriteTemporary(error: unknown, folder: string): ExitError 
 export const temporaryFileError = (error: unknown, folder: string = os.tmpdir()): unknown =>
   NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWriteTemporary(error, folder) : error;
 
-/** @throws ExitError that names the folder, and TMPDIR if that selects it */
-export function openTemporaryFile(options: TemporaryFileOptions = {}): TemporaryFile {
-  const { folder = os.tmpdir(), needsPath, freeBytes = spareBytesReader() } = options;
+interface Created {
+  readonly descriptor: number;
+  /** Undefined if the file has been deleted. */
+  readonly name: string | undefined;
+}
+
+function create(folder: string, { keepsName }: { readonly keepsName: boolean }): Created {
   const name = path.join(folder, `.etcd-${randomUUID()}`);
-  const keepsName = needsPath === true && !fs.existsSync(OWN_DESCRIPTORS);
-  let descriptor: number;
   try {
-    descriptor = fs.openSync(name, "wx+", 0o600);
+    const descriptor = fs.openSync(name, "wx+", 0o600);
     if (!keepsName) fs.unlinkSync(name);
+    return { descriptor, name: keepsName ? name : undefined };
   } catch (error) {
     throw cannotWriteTemporary(error, folder);
   }
+}
+
+/** The file keeps its name only if a deleted one cannot be opened again. */
+function createWithPath(folder: string): Created {
+  if (fs.existsSync(OWN_DESCRIPTORS)) {
+    const deleted = create(folder, { keepsName: false });
+    try {
+      fs.closeSync(fs.openSync(`${OWN_DESCRIPTORS}/${deleted.descriptor}`, "r"));
+      return deleted;
+    } catch {
+      fs.closeSync(deleted.descriptor);
+    }
+  }
+  return create(folder, { keepsName: true });
+}
+
+/** @throws ExitError that names the folder, and TMPDIR if that selects it */
+export function openTemporaryFile(options: TemporaryFileOptions = {}): TemporaryFile {
+  const { folder = os.tmpdir(), needsPath, freeBytes = spareBytesReader() } = options;
+  const { descriptor, name } = needsPath ? createWithPath(folder) : create(folder, { keepsName: false });
   let size = 0;
   let allowedBytes = 0;
   const requireRoom = (sizeBytes: number): void => {
@@ -79,7 +102,7 @@ export function openTemporaryFile(options: TemporaryFileOptions = {}): Temporary
   };
   return {
     descriptor,
-    path: keepsName ? name : `${OWN_DESCRIPTORS}/${descriptor}`,
+    path: name ?? `${OWN_DESCRIPTORS}/${descriptor}`,
     append(bytes) {
       write(size, bytes);
       size += bytes.length;
@@ -98,7 +121,7 @@ export function openTemporaryFile(options: TemporaryFileOptions = {}): Temporary
     },
     [Symbol.dispose]() {
       fs.closeSync(descriptor);
-      if (keepsName) fs.rmSync(name, { force: true });
+      if (name !== undefined) fs.rmSync(name, { force: true });
     },
   };
 }

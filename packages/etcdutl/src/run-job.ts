@@ -1,5 +1,6 @@
 // Runs long commands with a progress display, and stops them on a signal.
 import { ExitError } from "@etcd-ts/cli";
+import { lastCopyOf } from "@etcd-ts/formats/publish";
 import type { JobOptions } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { withProgress } from "./progress.ts";
@@ -21,7 +22,7 @@ export async function runJob<T>({ io }: Pick<CommandContext, "io">, run: (job: J
   try {
     return await withProgress(io, (onProgress) => run({ signal: controller.signal, onProgress }));
   } catch (error) {
-    if (!received) throw error;
+    if (!received || lastCopyOf(error)) throw error;
     throw new ExitError(EXIT_CODES[received], "interrupted: nothing was changed", { cause: error });
   } finally {
     process.off("SIGINT", onSignal);

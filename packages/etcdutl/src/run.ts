@@ -9,6 +9,7 @@ import {
   FlagError,
   Flags,
   isCompletionRequest,
+  lastCopyAdvice,
   mistakeText,
   openColors,
   otherToolAdvice,
@@ -66,7 +67,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     const exitCode = await reportFailure(io, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
-    const ways = spaceAdvice(error, chosen);
+    const ways = lastCopyAdvice(error) + spaceAdvice(error, chosen);
     if (ways !== "") io.err.write(ways);
     return exitCode;
   }

@@ -27,6 +27,8 @@ export interface InputOptions {
   readonly dataDir?: string;
   /** Accept a data directory, whose member must be stopped. */
   readonly takesDataDir?: boolean;
+  /** The `--wal-dir` of that member. */
+  readonly walDir?: string | undefined;
   /**
    * What a wrong sha256 at the end of a plain file leads to; `caller`: the command checks it. Packed and piped input is
    * refused unless this is `ignore`.
@@ -48,7 +50,9 @@ export async function withDatabase<T>(
   use: (file: string, chosen?: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const selection = typeof source === "string" ? restorePointOf(context, source) : source;
-  if (!isRepository(selection.location)) return withFile(context, selection.location, options, use);
+  if (!isRepository(selection.location)) {
+    return withFile(context, selection.location, { ...options, walDir: selection.walDir }, use);
+  }
   const { withMoment } = await import("./repository/moment.ts");
   return withMoment(context, selection, placeFor(options.dataDir)(0), use);
 }
@@ -61,7 +65,10 @@ export async function withFile<T>(
   use: (file: string) => T | Promise<T>,
 ): Promise<T> {
   const { logger } = context;
+  const { walDir } = options;
+  const log = options.takesDataDir ? { walDir } : undefined;
   if (!isPlainSource(source)) {
+    if (walDir !== undefined) throw badArgs(`--wal-dir requires a data directory: unpack ${sourceName(source)} first`);
     return withUnpacked(context, source, options, ({ file, isVerified }) => {
       if (options.wrongHash !== "ignore" && !isVerified) requireRightHash(file);
       return use(file);
@@ -69,8 +76,8 @@ export async function withFile<T>(
   }
   const stat = fs.statSync(source, { throwIfNoEntry: false });
   if (stat?.isDirectory() && options.takesDataDir) {
-    await using member = await lockMemberDatabase(source);
-    await refuseIfBehindLog(member.file, logger);
+    await using member = await lockMemberDatabase(source, walDir);
+    await refuseIfBehindLog(member.file, logger, log);
     return await use(member.file);
   }
   if (stat?.isFile()) await refuseIfDatabaseInUse(source);
@@ -78,7 +85,7 @@ export async function withFile<T>(
   else if (options.wrongHash === "warn" && stat && hasWrongHash(source, { acceptsDamagedHash: true })) {
     logger.warn("the snapshot is damaged: its sha256 does not match its content", { path: source });
   }
-  await refuseIfBehindLog(source, logger);
+  await refuseIfBehindLog(source, logger, log);
   return use(source);
 }
 

@@ -38,7 +38,15 @@ export {
   searchKeys,
 } from "./search.ts";
 export { searchFlags, searchPatterns } from "./search-flags.ts";
-export { type Needs, type Selection, selectedRevision, selectionOf, sourceName } from "./selection.ts";
+export {
+  type Needs,
+  type Selection,
+  selectedRevision,
+  memberSelectionOf,
+  selectionOf,
+  walDirOf,
+  sourceName,
+} from "./selection.ts";
 export { indented } from "./shown-text.ts";
 export { readSorted, type SortedKeys, withoutValue } from "./sorted-keys.ts";
 export {

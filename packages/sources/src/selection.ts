@@ -1,11 +1,13 @@
 // The flags with which every command selects a snapshot or a backup, and a revision of it.
-import { badArgs, type Flags, isRepository, type momentFlags, type revisionFlag } from "@etcd-ts/cli";
+import { badArgs, type Flags, isRepository, type momentFlags, type revisionFlag, type walDirFlag } from "@etcd-ts/cli";
 import type { KeySpan } from "@etcd-ts/client/internal";
 
 /** A database file or a repository, and the newest revision of it that a command reads. */
 export interface Selection {
   /** A file, `-` for standard input, a data directory, or a repository. */
   readonly location: string;
+  /** The `--wal-dir` of the member whose data directory or database this is. */
+  readonly walDir?: string | undefined;
   /** Undefined for the latest. */
   readonly revision?: number | undefined;
   /** As the user wrote it. */
@@ -39,6 +41,25 @@ export function selectedRevision(flags: SelectionFlags): number | undefined {
   if (!flags.changed("to-revision")) return flags.number("rev") > 0 ? flags.number("rev") : undefined;
   if (flags.changed("rev")) throw badArgs("--rev and --to-revision cannot be set at the same time, choose one");
   return flags.number("to-revision");
+}
+
+/** Like {@link selectionOf}, for a command that also reads data directories. @throws ExitError */
+export function memberSelectionOf(
+  flags: SelectionFlags & Flags<ReturnType<typeof walDirFlag>>,
+  location: string,
+): Selection {
+  const selection = selectionOf(flags, location);
+  const walDir = walDirOf(flags, location);
+  return walDir === undefined ? selection : { ...selection, walDir };
+}
+
+/** Returns --wal-dir. @throws ExitError if the source is a repository */
+export function walDirOf(flags: Flags<ReturnType<typeof walDirFlag>>, location: string): string | undefined {
+  const walDir = flags.string("wal-dir");
+  if (walDir === "") return undefined;
+  if (isRepository(location))
+    throw badArgs(`--wal-dir requires a data directory, but ${location} is a backup repository`);
+  return walDir;
 }
 
 /** Reads the flags of `momentFlags`. @throws ExitError if one does not apply to the source */

@@ -1,4 +1,5 @@
 /** `etcdctl snapshot save` obeys the rule of durability of the offline commands. */
+import { execSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import { afterEach, expect, it, vi } from "vitest";
@@ -16,7 +17,8 @@ function save(file: string, flags: readonly string[] = [], bytes = 4_096) {
 
 /** Records the file operations as `FaultyFiles` does. The first one that equals `failing` fails with EIO. */
 function recordOperations(failing?: string): string[] {
-  const { openSync, writeSync, fsync, fsyncSync, renameSync } = fs;
+  const { openSync, writeSync, fsync, open } = fs;
+  const { rename } = fs.promises;
   const operations: string[] = [];
   const names = new Map<number, string>();
   const record = (operation: string) => {
@@ -37,14 +39,14 @@ function recordOperations(failing?: string): string[] {
   });
   // A sync counts once it has finished.
   vi.spyOn(fs, "fsync").mockImplementation((fd, done) => fsync(fd, () => done(record(syncOf(fd)))));
-  vi.spyOn(fs, "fsyncSync").mockImplementation((fd) => {
-    fsyncSync(fd);
-    const error = record(syncOf(fd));
-    if (error) throw error;
-  });
-  vi.spyOn(fs, "renameSync").mockImplementation((from, to) => {
+  vi.spyOn(fs, "open").mockImplementation(((name: string, flags: string, done: (error: unknown, fd: number) => void) =>
+    open(name, flags, (error, fd) => {
+      names.set(fd, `${name}`);
+      done(error, fd);
+    })) as typeof fs.open);
+  vi.spyOn(fs.promises, "rename").mockImplementation((from, to) => {
     record(`rename ${from} ${to}`);
-    renameSync(from, to);
+    return rename(from, to);
   });
   return operations;
 }
@@ -89,4 +91,23 @@ it.each([
   const operations = recordOperations();
   await save(`${folder.path}/s.db`, [], bytes);
   expect(operations.filter((operation) => operation.startsWith("sync "))).toHaveLength(count);
+});
+
+it("snapshot save keeps the new snapshot if the rename deletes the old one and fails, and its command works", async () => {
+  using folder = temporaryFolder("save");
+  const file = `${folder.path}/last night.db`;
+  fs.writeFileSync(file, "earlier");
+  const { rename } = fs.promises;
+  vi.spyOn(fs.promises, "rename").mockImplementation(async (from, to) => {
+    if (to !== file) return rename(from, to);
+    fs.rmSync(to, { force: true });
+    throw Object.assign(new Error("injected"), { code: "EIO", syscall: "rename" });
+  });
+
+  const { exit, err } = await save(file);
+  expect([exit, fs.readdirSync(folder.path)]).toEqual([5, ["last night.db.part.kept"]]);
+  expect((await save(file)).exit).toBe(5);
+
+  execSync(/^ {2}(mv .*)$/m.exec(err)?.[1] ?? "false");
+  expect([fs.readdirSync(folder.path), fs.statSync(file).size]).toEqual([["last night.db"], 4_096 + 32]);
 });

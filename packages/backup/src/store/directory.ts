@@ -6,6 +6,7 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
+import { lastCopyOf, linkSafely, renameSafely, syncDirectory } from "@etcd-ts/formats/publish";
 import { isOwnFolder, WRITERS } from "../names.ts";
 import {
   type Content,
@@ -44,14 +45,6 @@ const closing = (handle: fs.FileHandle): AsyncDisposable => ({ [Symbol.asyncDisp
 
 async function writeAll(handle: fs.FileHandle, content: Content): Promise<void> {
   for await (const piece of content instanceof Uint8Array ? [content] : content) await handle.writeFile(piece);
-}
-
-async function syncFolder(folder: string): Promise<void> {
-  if (process.platform === "win32") return;
-  const handle = await fs.open(folder);
-  await using _closing = closing(handle);
-  // Some SMB and FUSE mounts cannot sync a folder.
-  await sync(handle).catch(ignoring("EINVAL", "ENOTSUP", "ENOSYS", "EBADF"));
 }
 
 const hasEntries = async (folder: string): Promise<boolean> => (await fs.readdir(folder).catch(() => [])).length > 0;
@@ -108,7 +101,7 @@ export class DirectoryStore implements ObjectStore {
   }
 
   write(name: string, content: Content): Promise<void> {
-    return this.#publish(name, content, fs.rename);
+    return this.#publish(name, content, replace);
   }
 
   async create(name: string, content: Uint8Array): Promise<boolean> {
@@ -126,14 +119,14 @@ export class DirectoryStore implements ObjectStore {
       const file = path.join(this.#root, name);
       const temporary = path.join(this.#root, UNFINISHED, randomUUID());
       // If the repository's disk is not mounted, its path must not be filled on the disk below.
-      if (name === REPOSITORY_FILE && give !== fs.rename) await fs.mkdir(this.#root, { recursive: true, mode: 0o700 });
+      if (name === REPOSITORY_FILE && give !== replace) await fs.mkdir(this.#root, { recursive: true, mode: 0o700 });
       else
         await fs.access(path.join(this.#root, WRITERS)).catch(() => fs.access(path.join(this.#root, REPOSITORY_FILE)));
       const adopt = await this.#adopter();
       for (const folder of [path.dirname(temporary), path.dirname(file)]) {
         if (!(await fs.mkdir(folder, { mode: 0o700 }).then(() => true, ignoring("EEXIST")))) continue;
         await adopt((uid, gid) => fs.lchown(folder, uid, gid));
-        await syncFolder(this.#root);
+        await syncDirectory(this.#root);
       }
       try {
         const handle = await fs.open(temporary, "wx", 0o600);
@@ -142,10 +135,12 @@ export class DirectoryStore implements ObjectStore {
         await writeAll(handle, content);
         await sync(handle);
         await give(temporary, file);
-      } finally {
-        await fs.rm(temporary, { force: true });
+      } catch (error) {
+        if (!lastCopyOf(error)) await fs.rm(temporary, { force: true });
+        throw error;
       }
-      await syncFolder(path.dirname(file));
+      await fs.rm(temporary, { force: true });
+      await syncDirectory(path.dirname(file));
     });
   }
 
@@ -181,9 +176,12 @@ export class DirectoryStore implements ObjectStore {
   }
 }
 
+/** A file that must be kept leaves the folder of unfinished files, which the next writer empties. */
+const replace = (from: string, to: string): Promise<void> => renameSafely(from, to, { keepAs: `${to}.kept` });
+
 /** Gives a file a second name, unless that exists. Some network file systems have no links. */
 async function linkOrCopy(from: string, to: string): Promise<void> {
-  await fs.link(from, to).catch(async (error: unknown) => {
+  await linkSafely(from, to).catch(async (error: unknown) => {
     ignoring("EPERM", "ENOTSUP", "ENOSYS")(error);
     await fs.copyFile(from, to, fs.constants.COPYFILE_EXCL);
   });

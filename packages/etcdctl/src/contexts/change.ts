@@ -4,6 +4,7 @@ import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, ERROR, ExitError, type Io, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
+import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { type Contexts, contextsPath, FORMAT_VERSION, readContexts } from "./file.ts";
 
 const LOCK_ATTEMPTS = 100;
@@ -33,9 +34,9 @@ export async function changeContexts(env: Io["env"], change: (before: Contexts) 
       const { uid, gid } = fs.statSync(fs.existsSync(file) ? file : path.dirname(file));
       if (process.getuid?.() === 0) fs.fchownSync(fd, uid, gid);
       fs.fsyncSync(fd);
-      fs.renameSync(next, file);
+      await publish(next, file);
     } catch (error) {
-      fs.rmSync(next);
+      if (!lastCopyOf(error)) fs.rmSync(next, { force: true });
       throw error;
     } finally {
       fs.closeSync(fd);

@@ -9,6 +9,7 @@ import {
   type Flags,
   type Io,
   isPerson,
+  lastCopyAdvice,
   mistakeText,
   openColors,
   otherToolAdvice,
@@ -96,6 +97,8 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.
   const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
   if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}\n`);
+  const lastCopy = lastCopyAdvice(error);
+  if (lastCopy !== "") io.err.write(lastCopy);
   if (!io.err.isTerminal) return exitCode;
   const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
   if (error instanceof ExitError && error.advice !== undefined) {

@@ -1,4 +1,5 @@
 import { hash } from "node:crypto";
+import fs from "node:fs";
 import {
   alignColumns,
   badArgs,
@@ -49,6 +50,21 @@ async function selections(context: CommandContext, before: string, after: string
   return [hasOwn || isRepository(after) ? { ...select(before), time, revision } : select(before), select(after)];
 }
 
+/** Gives each data directory, or each member's database, its WAL directory. */
+function withWalDirs(sources: [Selection, Selection], walDirs: readonly string[]): [Selection, Selection] {
+  if (walDirs.length === 0) return sources;
+
+  const isMember = ({ location }: Selection): boolean =>
+    !isRepository(location) && (fs.existsSync(`${location}/.`) || /snap[\\/]db(?:\.lmdb)?$/.test(location));
+  const members = sources.filter(isMember);
+  if (members.length !== walDirs.length) {
+    throw badArgs(`--wal-dir needs one value for each data directory: got ${walDirs.length} for ${members.length}`);
+  }
+
+  const withOwn = (source: Selection): Selection => ({ ...source, walDir: walDirs[members.indexOf(source)] });
+  return [withOwn(sources[0]), withOwn(sources[1])];
+}
+
 export const diff = () =>
   command("diff", "<old> <new>")
     .group("Snapshots and backups", 7)
@@ -64,6 +80,9 @@ export const diff = () =>
       flag.bool("keys", "list the keys instead of prefixes"),
       ...prefixFlags(),
       encryptionFlag(),
+      flag.strings("wal-dir", "separate WAL directories, one for each data directory and in the same order", {
+        isPath: true,
+      }),
       ...momentFlags("revision in a backup repository: of NEW, or of OLD if only that is one"),
       flag.string("from-time", "point in time of OLD, if both sources are backup repositories"),
       flag.uint("from-revision", "revision of OLD, if both sources are backup repositories"),
@@ -88,7 +107,7 @@ export const diff = () =>
           table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
           table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
         });
-      const [oldSelection, newSelection] = await selections(context, before, after);
+      const [oldSelection, newSelection] = withWalDirs(await selections(context, before, after), flags.list("wal-dir"));
       const old = await read(oldSelection, 0);
       const fresh = await read(newSelection, SECOND);
       const keys: string[] = [];

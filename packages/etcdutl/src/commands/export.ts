@@ -1,8 +1,20 @@
 import fs from "node:fs";
-import { badArgs, flag, momentFlags, revisionFlag, toBytes } from "@etcd-ts/cli";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  PartFile,
+  flag,
+  momentFlags,
+  revisionFlag,
+  toBytes,
+  walDirFlag,
+} from "@etcd-ts/cli";
 import { withPathInError } from "@etcd-ts/server/storage";
-import { leasedKeys, onlyKey, prefixSpan, selectionOf, writeExportLines } from "@etcd-ts/sources";
+import { leasedKeys, onlyKey, prefixSpan, memberSelectionOf, writeExportLines } from "@etcd-ts/sources";
 import { command } from "../context.ts";
+import { runJob } from "../run-job.ts";
 import { withSource } from "../sources/open.ts";
 
 export const exportKeys = () =>
@@ -20,6 +32,7 @@ export const exportKeys = () =>
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.string("output", "write to this new file instead of standard output", { isPath: true }),
       revisionFlag(),
+      walDirFlag(),
       ...momentFlags(),
     )
     .run(async (context, args) => {
@@ -29,24 +42,33 @@ export const exportKeys = () =>
         throw badArgs("export requires a source, and takes at most one key");
       const scope = (flags.bool("prefix") || name === "" ? prefixSpan : onlyKey)(toBytes(name));
       const path = flags.string("output");
-      await withSource(
-        context,
-        selectionOf(flags, location),
-        { scope, use: "state", acceptsDamage: true },
-        async (source) => {
-          const descriptor = path === "" ? undefined : withPathInError({ path }, () => fs.openSync(path, "wx", 0o600));
-          try {
-            const write = (text: string): void =>
-              descriptor === undefined
-                ? io.out.write(text)
-                : withPathInError({ path }, () => fs.writeFileSync(descriptor, text));
-            for await (const { keys } of leasedKeys(source, scope, 0)) writeExportLines(keys, write);
-          } catch (error) {
-            if (descriptor !== undefined) fs.rmSync(path);
-            throw error;
-          } finally {
-            if (descriptor !== undefined) fs.closeSync(descriptor);
-          }
-        },
-      );
+      const selection = memberSelectionOf(flags, location);
+      if (path !== "") refuseExisting(path);
+
+      await withSource(context, selection, { scope, use: "state", acceptsDamage: true }, async (source) => {
+        const pages = leasedKeys(source, scope, 0);
+        if (path !== "") return runJob(context, ({ signal }) => exportToFile(pages, path, signal));
+        for await (const { keys } of pages) writeExportLines(keys, (text) => io.out.write(text));
+      });
     });
+
+function refuseExisting(path: string): void {
+  const existing = withPathInError({ call: "open", path }, () => fs.lstatSync(path, { throwIfNoEntry: false }));
+  if (existing) throw new ExitError(ERROR, `open ${path}: file exists`);
+}
+
+/** `import` cannot tell that an export is cut off, so the file gets its name only when it is complete. */
+async function exportToFile(pages: ReturnType<typeof leasedKeys>, path: string, signal?: AbortSignal): Promise<void> {
+  await using part = await PartFile.create(path, { name: "export", exitCode: ERROR });
+  for await (const { keys } of pages) {
+    writeExportLines(keys, (text) => part.write(Buffer.from(text)));
+    // A signal arrives only between turns of the event loop.
+    await nextTurn();
+    signal?.throwIfAborted();
+  }
+
+  await part.sync();
+  signal?.throwIfAborted();
+  refuseExisting(path);
+  await part.publish();
+}

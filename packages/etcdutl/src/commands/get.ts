@@ -12,6 +12,7 @@ import {
   isTty,
   terminalText,
   toBytes,
+  walDirFlag,
 } from "@etcd-ts/cli";
 import {
   onlyKey,
@@ -20,7 +21,7 @@ import {
   searchFlags,
   searchKeys,
   searchPatterns,
-  selectionOf,
+  memberSelectionOf,
   type StoredKey,
 } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../context.ts";
@@ -53,6 +54,7 @@ export const get = () =>
       ...searchFlags(),
       ...objectFlags(),
       revisionFlag(),
+      walDirFlag(),
       ...momentFlags(),
     )
     .run(async (context, args) => {
@@ -71,7 +73,7 @@ export const get = () =>
       const filter = await openFilter(patterns);
       const scope = (isPrefix ? prefixSpan : onlyKey)(toBytes(name));
       const needs = { scope, use: "state", acceptsDamage: true, omitsValues: keysOnly && !filter.needsValues } as const;
-      await withSource(context, selectionOf(flags, location), needs, async (source) => {
+      await withSource(context, memberSelectionOf(flags, location), needs, async (source) => {
         const { last: revision } = await source.revisions();
         const layout = await layoutOf(context, revision);
         const readValue =

@@ -1,8 +1,9 @@
-import { flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
+import { flag, momentFlags, onlyArgument, walDirFlag } from "@etcd-ts/cli";
 import { snapshotHashKv } from "@etcd-ts/server/storage";
+import { walDirOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { printAnswer, requireFormat } from "../print.ts";
-import { withDatabase } from "../snapshot-input.ts";
+import { restorePointOf, withDatabase } from "../snapshot-input.ts";
 
 export const hashKv = () =>
   command("hashkv", "<filename>")
@@ -11,6 +12,7 @@ export const hashKv = () =>
     .examples("etcdutl hashkv backup.db --rev 1234")
     .flags(
       flag.uint("rev", "maximum revision to hash (default: latest revision)"),
+      walDirFlag(),
       ...momentFlags("revision in a backup repository (default: the latest)"),
     )
     .description(
@@ -24,7 +26,7 @@ export const hashKv = () =>
       requireFormat(context);
       const { hash, hashRevision, compactRevision } = await withDatabase(
         context,
-        file,
+        { ...restorePointOf(context, file), walDir: walDirOf(context.flags, file) },
         { takesDataDir: true, wrongHash: "warn" },
         (readable) => snapshotHashKv(readable, context.flags.number("rev")),
       );

@@ -1,5 +1,5 @@
-import { badArgs, flag, isRepository, momentFlags, revisionFlag } from "@etcd-ts/cli";
-import { historyFilter, historyFlags, selectionOf } from "@etcd-ts/sources";
+import { badArgs, flag, isRepository, momentFlags, revisionFlag, walDirFlag } from "@etcd-ts/cli";
+import { historyFilter, historyFlags, memberSelectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { isJson, requireFormat } from "../print.ts";
 
@@ -27,6 +27,7 @@ export const history = () =>
       ...historyFlags({ limit: 0, isWhole: true }),
       flag.bool("oneline", "print one line for each change, without the changed fields"),
       revisionFlag("omit changes after this revision"),
+      walDirFlag(),
       ...momentFlags(),
     )
     .run(async (context, args) => {
@@ -38,7 +39,7 @@ export const history = () =>
         throw badArgs("history requires a source and a key");
       }
       requireFormat(context, FORMATS);
-      const selection = selectionOf(flags, location);
+      const selection = memberSelectionOf(flags, location);
       const { parseTime } = await import("@etcd-ts/backup");
       const timeOf = isRepository(location)
         ? (text: string, name: string) => parseTime(text, Date.now(), name)

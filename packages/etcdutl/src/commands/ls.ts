@@ -1,5 +1,5 @@
-import { badArgs, momentFlags, openColors, revisionFlag } from "@etcd-ts/cli";
-import { lsFlags, lsOptions, prefixSpan, printListing, selectionOf } from "@etcd-ts/sources";
+import { badArgs, momentFlags, openColors, revisionFlag, walDirFlag } from "@etcd-ts/cli";
+import { lsFlags, lsOptions, prefixSpan, printListing, memberSelectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { withSource } from "../sources/open.ts";
 
@@ -15,7 +15,7 @@ export const ls = () =>
     )
     .completes("file")
     .extra()
-    .flags(...lsFlags(), revisionFlag(), ...momentFlags())
+    .flags(...lsFlags(), revisionFlag(), walDirFlag(), ...momentFlags())
     .run(async (context, [file, prefix = "", ...surplus]) => {
       const { flags, io } = context;
       if (file === undefined || surplus.length > 0) {
@@ -29,5 +29,7 @@ export const ls = () =>
         acceptsDamage: true,
         omitsValues: true,
       } as const;
-      await withSource(context, selectionOf(flags, file), needs, (source) => printListing(source, options, io, colors));
+      await withSource(context, memberSelectionOf(flags, file), needs, (source) =>
+        printListing(source, options, io, colors),
+      );
     });

@@ -10,8 +10,9 @@ import {
   prefixSums,
   revisionFlag,
   terminalText,
+  walDirFlag,
 } from "@etcd-ts/cli";
-import { selectionOf } from "@etcd-ts/sources";
+import { memberSelectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { withRows } from "../database.ts";
 import { KeyTable } from "@etcd-ts/formats/key-table";
@@ -46,7 +47,7 @@ export const space = () =>
     )
     .completes("file")
     .extra()
-    .flags(...prefixFlags(), revisionFlag(), ...momentFlags())
+    .flags(...prefixFlags(), revisionFlag(), walDirFlag(), ...momentFlags())
     .run(async (context, args) => {
       const { flags, io } = context;
       const source = onlyArgument(args, "space requires exactly one argument");
@@ -54,7 +55,7 @@ export const space = () =>
       const sums = prefixSums(flags, 4);
       const table = new KeyTable(3);
       let tombstones = 0;
-      const facts = await withRows(context, selectionOf(flags, source), ({ key, rowBytes, isDeletion }) => {
+      const facts = await withRows(context, memberSelectionOf(flags, source), ({ key, rowBytes, isDeletion }) => {
         const at = table.at(key);
         const { numbers } = table;
         numbers[at + STORED] = (numbers[at + STORED] as number) + rowBytes;

@@ -1,5 +1,6 @@
 // Finds the log that belongs to the database in an archive of a data directory.
 import fs from "node:fs";
+import os from "node:os";
 import path from "node:path";
 import type { TemporaryFile } from "@etcd-ts/cli";
 import { KEPT_PREFIX } from "@etcd-ts/server/tools";
@@ -49,6 +50,16 @@ export function remainsOfMember(database: Unpacked, files: readonly Unpacked[]):
  */
 export function linkMemberFiles(own: readonly Unpacked[], parent: string): string | undefined {
   if (!own.some(isSegment)) return undefined;
+  try {
+    return linkIn(parent, own);
+  } catch (error) {
+    // SMB and exFAT have no symbolic links. The links take no space, so TMPDIR will do.
+    if ((error as NodeJS.ErrnoException).syscall !== "symlink" || parent === os.tmpdir()) throw error;
+    return linkIn(os.tmpdir(), own);
+  }
+}
+
+function linkIn(parent: string, own: readonly Unpacked[]): string {
   const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
   const linkOf = (entry: string): string =>
     path.join(folder, entry.endsWith(".snap") ? "snap" : "wal", path.posix.basename(entry));

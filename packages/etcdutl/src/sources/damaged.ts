@@ -36,19 +36,19 @@ async function withRemains(
 ): Promise<never> {
   const { isAboutDamage, salvage } = await import("@etcd-ts/server/salvage");
   if (!isAboutDamage(error)) throw error;
-  const { location } = selection;
+  const { location, walDir } = selection;
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-salvage-"));
   const remove = (): void => fs.rmSync(folder, { recursive: true, force: true });
   const output = path.join(folder, "snapshot");
   try {
     const found = await runJob(tool, (job) =>
-      salvage({ ...job, source: location, output }).catch(() => Promise.reject(error)),
+      salvage({ ...job, source: location, walDir, output }).catch(() => Promise.reject(error)),
     );
     tool.logger.warn("reading what is left of a damaged database", { path: location, damage: found.damage[0] });
-    const report = salvageCommand({ source: location });
+    const report = salvageCommand({ source: location, walDir });
     const loss = found.isComplete ? "but no key is lost" : "so keys may be missing or outdated";
     const damage = `${location} is damaged, ${loss}; for details, run: ${report}`;
-    await withFileSource(tool, { ...selection, location: output }, needs, (source) => {
+    await withFileSource(tool, { ...selection, location: output, walDir: undefined }, needs, (source) => {
       // The open file needs no name, and without one it cannot be left behind.
       if (process.platform !== "win32") remove();
       return use({ ...source, about: { ...source.about, name: location, damage } });

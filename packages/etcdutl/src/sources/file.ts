@@ -22,12 +22,12 @@ import { requireInScope, View } from "./view.ts";
 /** Calls `use` with the source. Refuses a member that is running. Changes nothing. */
 export function withFileSource<T>(
   tool: Tool,
-  { location, revision: selected }: Selection,
+  { location, walDir, revision: selected }: Selection,
   { scope, use: purpose, omitsValues }: Needs,
   use: (source: Source) => Promise<T>,
 ): Promise<T> {
   const name = sourceName(location);
-  return withFile(tool, location, { takesDataDir: true, wrongHash: "warn" }, async (file) => {
+  return withFile(tool, location, { takesDataDir: true, walDir, wrongHash: "warn" }, async (file) => {
     using database = openDatabase(file);
     const { store, kind, facts } = database;
     if (selected !== undefined) requireRevision(name, facts, selected);

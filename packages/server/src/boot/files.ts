@@ -21,7 +21,6 @@ import {
   dataDirPaths,
   importBolt,
   indexOfDatabase,
-  lockDataDir,
   openBackend,
   prepareDataDir,
   prepareMemberFiles,
@@ -33,7 +32,14 @@ import {
   walMetrics,
   writeMigrationNote,
 } from "../storage/index.ts";
-import { findV2Keys, type Markers, markersIn, v2KeysText } from "../storage/internal.ts";
+import {
+  findV2Keys,
+  finishReplacement,
+  lockForServer,
+  type Markers,
+  markersIn,
+  v2KeysText,
+} from "../storage/internal.ts";
 import { linkOptions, peerClient } from "./peers.ts";
 import type { Start } from "./types.ts";
 
@@ -55,8 +61,9 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   const isInline = start.backendCommits === "inline";
   const paths = dataDirPaths(config.dataDir, config.walDir);
   await prepareDataDir(paths, logger, config.unsafeNoFsync);
-  const lock = await lockDataDir(paths);
+  const lock = await lockForServer(paths);
   start.onClose(() => lock.release());
+  await finishReplacement(paths, systemFiles, logger);
   const { isRestored } = await prepareMemberFiles(paths);
   const markers = markersIn(paths.snapDir);
   await importBoltFileOnce(paths, markers, start);

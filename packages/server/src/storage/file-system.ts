@@ -6,9 +6,13 @@ import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import path from "node:path";
 import { promisify } from "node:util";
+import { syncDirectory } from "@etcd-ts/formats/publish";
 
 /** The directory that a freshly formatted disk has. */
 export const LOST_AND_FOUND = "lost+found";
+
+/** Returns whether this is the name under which NFS or FUSE keeps a deleted file until it is closed. */
+export const isDeletedName = (name: string): boolean => /^\.(?:nfs|fuse_hidden)[0-9a-f]{16,}$/i.test(name);
 
 export interface OpenFile {
   readonly path: string;
@@ -154,26 +158,12 @@ async function makeDirectories(dir: string, permissions: number, noSync = false)
   if (!noSync) await syncParent(dir, systemFiles);
 }
 
-/** Makes the name of `file` durable, unless its parent is unreadable or on a read-only file system. */
+/** Makes the name of `file` durable, unless its parent is on a read-only file system. */
 export async function syncParent(file: string, files: FileSystem): Promise<void> {
   try {
     await files.syncDirectory(path.dirname(path.resolve(file)));
   } catch (error) {
-    if (!["EACCES", "EROFS", "EINVAL"].some((code) => hasCode(error, code))) throw error;
-  }
-}
-
-async function syncDirectory(dir: string): Promise<void> {
-  if (process.platform === "win32") return;
-  // A descriptor, because the FileHandle of Yarn's Plug'n'Play has no sync().
-  const fd = await open(dir, "r");
-  try {
-    await fsync(fd);
-  } catch (error) {
-    // Some network file systems have no such call.
-    if (!hasCode(error, "EINVAL") && !hasCode(error, "ENOTSUP")) throw error;
-  } finally {
-    await close(fd);
+    if (!hasCode(error, "EROFS")) throw error;
   }
 }
 
@@ -233,6 +223,12 @@ export function realPath(file: string): string {
     const parent = path.dirname(absolute);
     return parent === absolute ? absolute : path.join(realPath(parent), path.basename(absolute));
   }
+}
+
+/** Returns the file to which a link leads, whether that exists or not. Returns any other path as it is. */
+export function linkTarget(file: string): string {
+  if (!isLink(file)) return file;
+  return realPath(path.resolve(realPath(path.dirname(file)), fs.readlinkSync(file)));
 }
 
 /** Returns the path of `file` relative to `dir` if it is `dir` or lies below it, following links. */

@@ -1,11 +1,13 @@
 /** What only the server uses. `index.ts` is a public entry of the package, whose exports must stay for ever. */
 export { DEFRAG_STAMP, isKeptFolder, isMemberFolder, KEPT_PREFIX, refuseKeptFolder } from "./data-dir/data-dir.ts";
+export { lockForServer } from "./data-dir/lock.ts";
 export { AUDIT_STATE, type Marker, type Markers, markersIn, PEER_RELEASES } from "./data-dir/marker.ts";
 export { NoSpaceError, usedBytesOfLmdb } from "./offline/space.ts";
 export { defragBeforeStart } from "./offline/defrag.ts";
 export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
+export { finishReplacement } from "./convert/leftovers.ts";
 export { tryImport, tryImportInWorker } from "./convert/import.ts";
 export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";

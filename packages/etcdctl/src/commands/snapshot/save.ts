@@ -3,6 +3,7 @@ import {
   badArgs,
   bar,
   EndingHash,
+  PartFile,
   ExitError,
   flag,
   humanBytes,
@@ -20,7 +21,7 @@ import { Patience } from "./busy-member.ts";
 import { compressed } from "./gzip.ts";
 import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
 import { checkLeader } from "./leader-check.ts";
-import { PartFile, refuseSpecialFile } from "./part-file.ts";
+import { refuseSpecialFile } from "./special-file.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
 /** Time without any data after which the command checks that the member answers at all. */
@@ -69,13 +70,13 @@ export const snapshotSave = () =>
         return;
       }
       const start = io.now();
-      await using part = new PartFile(file);
+      await using part = await PartFile.create(file, { name: "snapshot save", exitCode: INTERRUPTED });
       writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part.path });
       const size = await save(context, source, (piece) => part.write(piece));
       await part.sync();
       const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
       writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
-      part.publish();
+      await part.publish();
       writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       io.out.write(`Snapshot saved at ${file}\n`);
       if (io.err.isTerminal && /\.(?:t?gz|gzip|zip|zst|xz|bz2)$/i.test(file) && !context.flags.changed("compress"))

@@ -1,10 +1,20 @@
 import path from "node:path";
-import { badArgs, compactFlag, flag, momentFlags, onlyArgument, quotaFlag, revisionFlag } from "@etcd-ts/cli";
+import {
+  badArgs,
+  compactFlag,
+  flag,
+  momentFlags,
+  onlyArgument,
+  quotaFlag,
+  revisionFlag,
+  walDirFlag,
+} from "@etcd-ts/cli";
 import { identifyDatabase, saveSnapshot } from "@etcd-ts/server/storage";
+import { walDirOf } from "@etcd-ts/sources";
 import { command } from "../../context.ts";
 import { printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
+import { refuseMomentFlags, restorePointOf, withDatabase } from "../../snapshot-input.ts";
 import { reportSize } from "./restore-size.ts";
 
 export const snapshotSave = () =>
@@ -14,6 +24,7 @@ export const snapshotSave = () =>
     .flags(
       flag.string("data-dir", "data directory of a stopped member", { isPath: true, isExtra: true }),
       flag.string("from", "backup repository, or a snapshot that may be packed", { isPath: true, isExtra: true }),
+      walDirFlag(),
       compactFlag(),
       quotaFlag(),
       revisionFlag("revision in a backup repository (default: the latest)"),
@@ -39,19 +50,25 @@ export const snapshotSave = () =>
       if (from !== "" && path.resolve(from) === path.resolve(snapshotPath)) {
         throw badArgs(`${from} is both the source and the new file: choose another name`);
       }
-      const options = { dataDir, snapshotPath, logger, compacts: flags.bool("compact") };
+      const walDir = walDirOf(flags, from || dataDir);
+      const options = { dataDir, walDir, snapshotPath, logger, compacts: flags.bool("compact") };
       const save = (databasePath?: string) =>
         runJob(context, (job) => saveSnapshot({ ...job, ...options, databasePath }));
       if (from === "") refuseMomentFlags(context, dataDir);
       const { saved, chosen } =
         from === ""
           ? { saved: await save(), chosen: undefined }
-          : await withDatabase(context, from, { wrongHash: "refuse", takesDataDir: true }, async (file, chosen) => {
-              if (!identifyDatabase(file).hasHash && file === from) {
-                context.io.err.write(`Warning: ${from} has no sha256, so damage to its values cannot be detected.\n`);
-              }
-              return { saved: await save(file), chosen };
-            });
+          : await withDatabase(
+              context,
+              { ...restorePointOf(context, from), walDir },
+              { wrongHash: "refuse", takesDataDir: true },
+              async (file, chosen) => {
+                if (!identifyDatabase(file).hasHash && file === from) {
+                  context.io.err.write(`Warning: ${from} has no sha256, so damage to its values cannot be detected.\n`);
+                }
+                return { saved: await save(file), chosen };
+              },
+            );
       reportSize(context, saved.sizeBytes, chosen);
       printDone(context, saved);
     });

@@ -4,10 +4,11 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { publish } from "@etcd-ts/formats/publish";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
-import { type Backend, systemFiles } from "../../storage/index.ts";
+import type { Backend } from "../../storage/index.ts";
 import type { PeerRelease } from "../transport.ts";
 
 export type Releases = ReadonlyMap<bigint, PeerRelease>;
@@ -87,8 +88,7 @@ export class PeerReleases {
     // A start removes what a crash has left under such a name.
     const temporary = path.join(dir, "tmp-releases");
     await fs.promises.writeFile(temporary, text, { mode: 0o600, flush: true });
-    await fs.promises.rename(temporary, this.#file);
-    await systemFiles.syncDirectory(dir);
+    await publish(temporary, this.#file);
     this.#storedText = text;
   }
 }

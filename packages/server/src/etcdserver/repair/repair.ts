@@ -13,6 +13,7 @@
  * After a crash at any step, the database is still damaged, missing or behind the log, and the repair runs again.
  */
 import fs from "node:fs";
+import { publish } from "@etcd-ts/formats/publish";
 import { DamageError, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { StartError } from "../../lib/start-error.ts";
@@ -209,8 +210,7 @@ async function repair(
   await disk.saveSnapshot(state.snapshot, { ...stateAt(state.snapshot, hardState), commit }, []);
   const converted = await received.convert(index);
   await setAside(deps);
-  await systemFiles.rename(converted, paths.backendFile);
-  await systemFiles.syncDirectory(paths.snapDir);
+  await publish(converted, paths.backendFile, { files: systemFiles });
   await markers.unverified.clear();
   return { isRepaired: true };
 }
@@ -221,8 +221,7 @@ const keptFile = ({ backendFile }: DataDirPaths): string => `${backendFile}.dama
 async function setAside({ env, knownDamage, paths }: RepairDeps): Promise<void> {
   if (!hasContent(paths.backendFile)) return;
   const kept = keptFile(paths);
-  await systemFiles.rename(paths.backendFile, kept);
-  await systemFiles.syncDirectory(paths.snapDir);
+  await publish(paths.backendFile, kept, { files: systemFiles });
   const which = knownDamage instanceof DivergenceError ? "old" : "damaged";
   env.logger.warn(`renamed the ${which} database; it is not used any more and can be deleted`, { path: kept });
 }

@@ -670,6 +670,7 @@ async function bundledWriter(): Promise<string> {
     external: [/^node:/, "lmdb"],
     resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     logLevel: "silent",
+    transform: { target: "node20.19" },
   });
   await build.write({ file, format: "esm" });
   await build.close();

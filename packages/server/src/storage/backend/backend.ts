@@ -20,6 +20,8 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { lastCopyOf, renameSafely } from "@etcd-ts/formats/publish";
+import { removeWorkFiles } from "../convert/leftovers.ts";
 import { assert } from "../../lib/assert.ts";
 import { copyBytes, copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
@@ -514,13 +516,19 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   /**
    * Renames the new file over the old one. Commits must be paused. The caller must {@link adopt} the new file in the
    * same turn in which this resolves.
+   * @param move renames the database file itself
    */
-  async rename(name: string): Promise<void> {
+  async rename(name: string, move = () => renameSafely(name, this.path, { files: systemFiles })): Promise<void> {
     assert(!this.#committing, "cannot replace the file during a commit");
-    fs.renameSync(name, this.path);
+    await move().catch((error: unknown) => {
+      // The open file has lost its name, so that no further commit would last.
+      const lost = lastCopyOf(error);
+      if (lost) this.#fail(lost);
+      throw error;
+    });
     try {
       // The lock file must be renamed together with its environment, because LMDB finds it by name.
-      fs.renameSync(`${name}-lock`, `${this.path}-lock`);
+      await renameSafely(`${name}-lock`, `${this.path}-lock`, { files: systemFiles });
       // Until the rename is durable, no batch may be reported as durable: a crash could leave the new file unlinked.
       await systemFiles.syncDirectory(path.dirname(this.path));
     } catch (error) {
@@ -685,9 +693,10 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 export async function openBackend(options: BackendOptions): Promise<Backend> {
   verifyBackendFile(options.path);
   const folder = path.dirname(options.path);
-  const leftover = `${path.basename(options.path)}.tmp`;
-  for (const name of fs.readdirSync(folder)) {
-    if (name.startsWith(leftover)) fs.rmSync(path.join(folder, name), { recursive: true, force: true });
+  for (const spared of await removeWorkFiles(options.path, systemFiles)) {
+    options.logger.warn("kept the file of an interrupted job, because it has data that the database lacks", {
+      path: spared,
+    });
   }
   createDatabaseAtomically(options.path);
   prepareEnvironmentFiles(options.path);

@@ -5,7 +5,9 @@
  */
 import fs from "node:fs";
 import { failpoint } from "../../lib/failpoint.ts";
+import { replaceDatabaseFile } from "../data-dir/replacement.ts";
 import { logDefragmentation } from "../defrag-log.ts";
+import { systemFiles } from "../file-system.ts";
 import type { LmdbBackend } from "./backend.ts";
 import type { Committer } from "./committer.ts";
 import { type DatabaseFile, NO_SPACE, openDatabaseFile, writeFailureReason } from "./database-file.ts";
@@ -71,9 +73,11 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
     fresh = await openDatabaseFile(temporary, options);
     await copyWhileServing(backend, fresh);
     failpoint("defragBeforeRename");
-    await backend.rename(temporary);
+    await backend.rename(temporary, () =>
+      replaceDatabaseFile({ from: temporary, database: backend.path }, systemFiles),
+    );
   } catch (error) {
-    // The old file is still in use.
+    // The old file is still in use. If it has lost its name, the backend has failed, and the next start takes the new one.
     backend.resume();
     const reason = writeFailureReason(error as Error, backend.path);
     await fresh?.close();

@@ -21,7 +21,7 @@ import type { BackendKind } from "./member-dir.ts";
 import { allBuckets, type Changes, changedCursor, type Store, unknownBuckets, withBoundedNames } from "./store.ts";
 import { SortThread } from "./tasks.ts";
 
-const BOLT_PAGE_BYTES = 4096;
+export const BOLT_PAGE_BYTES = 4096;
 
 /** Warns about buckets of a bbolt file that an LMDB backend cannot store. For commands that keep the source file. */
 export function warnSkippedBuckets(store: Store, to: BackendKind, logger: Logger): void {

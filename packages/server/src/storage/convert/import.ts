@@ -1,5 +1,5 @@
 /** Builds a member's LMDB backend from a bbolt file: a snapshot from the leader, or the database of a stopped etcd. */
-import path from "node:path";
+import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { assert } from "../../lib/assert.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
@@ -54,11 +54,10 @@ export async function importStore(
       syncIntervalBytes: SYNC_INTERVAL_BYTES,
     });
     const revision = latestRevision(source) ?? 1;
-    await files.rename(temporary, backendPath);
-    await files.syncDirectory(path.dirname(backendPath));
+    await publish(temporary, backendPath, { files });
     return { revision, rows };
   } catch (error) {
-    await files.removeTree(temporary);
+    if (!lastCopyOf(error)) await files.removeTree(temporary);
     if (!hasCode(error, "ENOSPC")) throw error;
     const text = `cannot convert ${source.path} to ${backendPath}: no space left on device; the new file needs up to twice the old one's size`;
     throw Object.assign(new Error(text, { cause: error }), { code: "ENOSPC" });

@@ -2,10 +2,11 @@
 import fs from "node:fs";
 import path from "node:path";
 import { type DataDirPaths, pathsToRead } from "../data-dir/data-dir.ts";
-import { type FileSystem, hasCode, realPath } from "../file-system.ts";
+import { hasCode, realPath } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { NoDatabaseError, OfflineError, offlineErrorText } from "./errors.ts";
+import { refuseIfDisplaced } from "./leftovers.ts";
 import { kindOfFile, openStore } from "./store.ts";
 
 export type BackendKind = "lmdb" | "bbolt";
@@ -32,6 +33,7 @@ function exists(file: string): boolean {
  * converted from; for an exception see {@link newerUnusedDatabase}.
  */
 export function backendKind(paths: DataDirPaths): BackendKind {
+  refuseIfDisplaced(paths);
   if (exists(paths.backendFile)) return "lmdb";
   if (exists(paths.boltFile)) return "bbolt";
   throw new NoDatabaseError(`open ${paths.boltFile}: no such file or directory`);
@@ -86,8 +88,11 @@ export function refuseIfUnusedIsNewer(paths: DataDirPaths, active: BackendKind):
 }
 
 /** Locks a stopped member for reading, and returns the path of its current database. */
-export async function lockMemberDatabase(dataDir: string): Promise<{ readonly file: string } & AsyncDisposable> {
-  const paths = pathsToRead(dataDir);
+export async function lockMemberDatabase(
+  dataDir: string,
+  walDir?: string,
+): Promise<{ readonly file: string } & AsyncDisposable> {
+  const paths = pathsToRead(dataDir, walDir);
   const kind = backendKind(paths);
   refuseIfUnusedIsNewer(paths, kind);
   const lock = await lockForReading(paths);
@@ -118,13 +123,5 @@ export function refuseIfSuperseded(file: string): void {
     throw new OfflineError(
       `${file} is at index ${index}, but ${other} is newer, at index ${otherIndex}: use that file`,
     );
-  }
-}
-
-/** Removes the temporary files that an interrupted run left beside a database. */
-export async function removeWorkFiles(database: string, files: FileSystem): Promise<void> {
-  const folder = path.dirname(database);
-  for (const name of await files.list(folder)) {
-    if (name.startsWith(`${path.basename(database)}.tmp.`)) await files.removeTree(path.join(folder, name));
   }
 }

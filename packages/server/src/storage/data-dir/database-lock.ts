@@ -7,15 +7,27 @@
  */
 import fs from "node:fs/promises";
 import path from "node:path";
-import { type FileSystem, writeFully } from "../file-system.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import { linkSafely } from "@etcd-ts/formats/publish";
+import { type FileSystem, isDeletedName, writeFully } from "../file-system.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { requireReplaceable } from "./access.ts";
-import { boltDatabaseOf, openLocked } from "./file-locks.ts";
-import { type DataDirLock, DataDirLockedError, type LockTarget, lockDataDir, lockOrCheck } from "./lock.ts";
+import { boltDatabaseOf, isOnSmb, openLocked } from "./file-locks.ts";
+import {
+  type DataDirLock,
+  DataDirLockedError,
+  type LockTarget,
+  lockDataDir,
+  lockOrCheck,
+  refuseIfFilesAreLocked,
+} from "./lock.ts";
+import { replaceDatabaseFile } from "./replacement.ts";
 
 /** Covers both meta pages at bbolt's largest page size. */
 const HEAD_BYTES = 128 * 1024;
 const COPY_BYTES = 4 * 1024 * 1024;
+/** An etcd that waits for the lock tries it every 50 ms. */
+const WAITER_WAKES_MS = 250;
 
 export interface JobLock extends DataDirLock {
   /** Durably gives the name of the database to a new file in its directory. */
@@ -43,12 +55,22 @@ async function withDatabaseLock(directory: DataDirLock, target: LockTarget, writ
     if (handle === "taken") throw new DataDirLockedError(`${file} is locked by another process`);
     if (handle) held.push(handle);
   };
-  const release = async (): Promise<void> => {
+  const close = async (): Promise<void> => {
     for (const handle of held.splice(0)) {
       if (writes) await spoilIfDeleted(handle);
       await handle.close();
     }
+  };
+  const release = async (): Promise<void> => {
+    await close();
     await directory.release();
+  };
+  /** For file systems that replace no open file. An etcd that was waiting then takes the old file, and must keep it. */
+  const closeEarly = async (): Promise<void> => {
+    if (held.length === 0) return;
+    await close();
+    await delay(WAITER_WAKES_MS);
+    await refuseIfFilesAreLocked(target);
   };
   try {
     const database = await boltDatabaseOf(target);
@@ -64,18 +86,30 @@ async function withDatabaseLock(directory: DataDirLock, target: LockTarget, writ
     setDirectory: (memberDir) => directory.setDirectory(memberDir),
     async replaceDatabase(from, to, files) {
       const rename = async (source: string): Promise<void> => {
-        await files.rename(source, to);
+        await replaceDatabaseFile({ from: source, database: to }, files, closeEarly);
         await files.syncDirectory(path.dirname(to));
       };
+      // SMB would delete the open file, and then refuse the rename.
+      if (await isOnSmb(to)) await closeEarly();
       const [old] = held;
       if (old) await hold(from);
       if (!old || !(await isAwaited(old))) return rename(from);
       // The name has a complete database at every step.
       const awaited = `${to}.tmp.awaited`;
-      await fs.link(to, awaited);
-      await rename(from);
-      await overwrite(awaited, to, files);
-      await rename(awaited);
+      const isLinked = await linkSafely(to, awaited).then(
+        () => true,
+        () => false,
+      );
+      try {
+        await rename(from);
+        // Without a second name, the old file is gone, and the waiting etcd fails once.
+        if (!isLinked || held.length === 0) return;
+        await overwrite(awaited, to, files);
+        await rename(awaited);
+      } finally {
+        // The database, or the file that was kept in its place, has the same rows.
+        await files.removeTree(awaited);
+      }
     },
   };
 }
@@ -129,7 +163,10 @@ async function overwrite(file: string, source: string, files: FileSystem): Promi
 /** The job has succeeded or failed by now, so an error here changes nothing about its result. */
 async function spoilIfDeleted(handle: fs.FileHandle): Promise<void> {
   try {
-    if ((await handle.stat()).nlink === 0) await handle.write(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
+    const { nlink } = await handle.stat();
+    const name = path.basename(await fs.readlink(`/proc/self/fd/${handle.fd}`).catch(() => ""));
+    if (nlink === 0 || (nlink === 1 && name.startsWith(".nfs") && isDeletedName(name)))
+      await handle.write(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
   } catch {
     // The user may not write to it.
   }

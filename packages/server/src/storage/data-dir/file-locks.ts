@@ -11,11 +11,14 @@ import path from "node:path";
 import { hasCode } from "../file-system.ts";
 import type { LockTarget } from "./lock.ts";
 
-/** Flags that make open() fail on a locked file: O_SHLOCK, and libuv's UV_FS_O_EXLOCK. Node exports neither. */
+/** Flags that make open() fail on a locked file: O_SHLOCK, O_EXLOCK, and libuv's UV_FS_O_EXLOCK. Node exports none. */
 const O_SHLOCK = 0x10;
+const O_EXLOCK = 0x20;
 const WINDOWS_EXCLUSIVE = 0x10000000;
-/** Types in statfs(2) of file systems that other machines may share: NFS, SMB, CIFS, SMB2, Ceph, FUSE, 9p. */
-const SHARED_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x65735546, 0x01021997];
+/** Types in statfs(2) on Linux: SMB, CIFS, SMB2. */
+const SMB_FILE_SYSTEMS = [0x517b, 0xff534d42, 0xfe534d42];
+/** File systems that other machines may share: also NFS, Ceph, FUSE, 9p. */
+const SHARED_FILE_SYSTEMS = [...SMB_FILE_SYSTEMS, 0x6969, 0x00c36400, 0x65735546, 0x01021997];
 const FIRST_PID_NAMESPACE = "pid:[4026531836]";
 
 /** Returns an error message if another program has locked one of the member's files, or if that cannot be ruled out. */
@@ -58,10 +61,15 @@ export async function boltDatabaseOf({ memberDir }: LockTarget): Promise<string 
  * Opens a file with a shared lock, which lasts until it is closed. Returns `taken` if another process prevents that, and
  * undefined if it cannot try.
  * @param options.writes open it for writing too, if the user may
+ * @param options.isExclusive take an exclusive lock instead
  */
-export async function openLocked(file: string, { writes = false } = {}): Promise<fs.FileHandle | "taken" | undefined> {
+export async function openLocked(
+  file: string,
+  { writes = false, isExclusive = false } = {},
+): Promise<fs.FileHandle | "taken" | undefined> {
   const isLinux = process.platform === "linux";
-  const flags = process.platform === "win32" ? WINDOWS_EXCLUSIVE : isLinux ? 0 : O_SHLOCK | fs.constants.O_NONBLOCK;
+  const bsdFlags = (isExclusive ? O_EXLOCK : O_SHLOCK) | fs.constants.O_NONBLOCK;
+  const flags = process.platform === "win32" ? WINDOWS_EXCLUSIVE : isLinux ? 0 : bsdFlags;
   let handle: fs.FileHandle;
   try {
     handle = await fs.open(file, (writes ? fs.constants.O_RDWR : fs.constants.O_RDONLY) | flags);
@@ -73,13 +81,18 @@ export async function openLocked(file: string, { writes = false } = {}): Promise
   }
   if (!isLinux) return handle;
   // The lock belongs to the open file, so it outlasts flock(1).
-  const { status, stderr } = spawnSync("flock", ["-n", "-s", "0"], {
+  const { status, stderr } = spawnSync("flock", ["-n", isExclusive ? "-x" : "-s", "0"], {
     stdio: [handle.fd, "ignore", "pipe"],
     env: { PATH: ["/usr/bin:/bin", process.env["PATH"]].filter(Boolean).join(":") },
   });
   if (status === 0) return handle;
   await handle.close();
   return status === 1 && stderr.length === 0 ? "taken" : undefined;
+}
+
+export async function isOnSmb(file: string): Promise<boolean> {
+  const found = await fs.statfs(path.dirname(file)).catch(() => undefined);
+  return found !== undefined && SMB_FILE_SYSTEMS.includes(found.type >>> 0);
 }
 
 /** Returns whether `/proc/locks` would list a lock of an etcd on these files. Every namespace sees those on segments. */

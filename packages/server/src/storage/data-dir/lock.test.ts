@@ -1,13 +1,14 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
+import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { rolldown } from "rolldown";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { lockForReading } from "./database-lock.ts";
-import { DataDirLockedError, lockDataDir } from "./lock.ts";
+import { DataDirLockedError, lockDataDir, lockForServer, refuseIfInUse } from "./lock.ts";
 import { commandInNamespace } from "../testing/namespaces.ts";
 
 let dir: string;
@@ -29,7 +30,11 @@ beforeAll(async () => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "lock-test-program-"));
   program = path.join(folder, "program.mjs");
   fs.writeFileSync(path.join(folder, "source.mjs"), PROGRAM);
-  const build = await rolldown({ input: path.join(folder, "source.mjs"), platform: "node" });
+  const build = await rolldown({
+    input: path.join(folder, "source.mjs"),
+    platform: "node",
+    resolve: { conditionNames: ["etcd-ts-source"] },
+  });
   await build.write({ file: program, format: "esm" });
   await build.close();
 });
@@ -189,3 +194,23 @@ it.skipIf(process.platform === "win32")("any user can probe the socket of a kill
   await kill(other.child);
   expect(fs.readdirSync(dir).map((name) => fs.statSync(path.join(dir, name)).mode & 0o777)).toEqual([0o666]);
 });
+
+it.runIf(process.platform === "linux")(
+  "without sockets, the tools exclude each other and the server refuses",
+  async () => {
+    using _listen = vi.spyOn(net.Server.prototype, "listen").mockImplementation(function (this: net.Server, address) {
+      // As on exfat-fuse.
+      fs.writeFileSync(String(address), "");
+      process.nextTick(() => this.emit("error", Object.assign(new Error("injected"), { code: "EIO" })));
+      return this;
+    });
+    const lock = await lockDataDir(target());
+    await expect(lockDataDir(target())).rejects.toThrow("is in use by another process");
+    await expect(refuseIfInUse(target())).rejects.toThrow("is in use by another process");
+    await lock.release();
+
+    await expect(lockForServer(target())).rejects.toThrow("creating a socket failed");
+    await (await lockDataDir(target())).release();
+    expect(fs.readdirSync(dir)).toEqual([]);
+  },
+);

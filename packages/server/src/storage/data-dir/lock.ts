@@ -15,6 +15,9 @@
  *
  * Progress: if candidates find each other, the one whose name sorts first waits for the others to give up.
  *
+ * SMB, exFAT and some FUSE file systems cannot hold a socket. There the tools take flock(2) on the directory itself, which
+ * has the same reach, and leaves no file. The server does not start there.
+ *
  * On Windows, the lock is a named pipe: only one process on the machine can create a pipe with a given name.
  */
 import { createHash, randomBytes } from "node:crypto";
@@ -23,7 +26,8 @@ import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { findLockedFile } from "./file-locks.ts";
+import { renameSafely } from "@etcd-ts/formats/publish";
+import { findLockedFile, openLocked } from "./file-locks.ts";
 import { hasCode } from "../file-system.ts";
 import { DataDirError, isKeptFolder } from "./data-dir.ts";
 
@@ -40,6 +44,8 @@ const ATTEMPTS_MAX = 20;
 /** Maximum number of polls while waiting for the other candidates to give up (10 s in total). */
 const CANDIDATE_POLLS_MAX = 500;
 const POLL_INTERVAL_MS = 20;
+/** How file systems refuse a socket. exfat-fuse creates a regular file, for which the kernel reports EIO. */
+const NO_SOCKETS = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EIO", "EINVAL", "EACCES"];
 
 /** Another process uses the directory. */
 export class DataDirLockedError extends Error {
@@ -63,10 +69,15 @@ export interface LockTarget {
 export const isLockFile = (name: string): boolean => /^lock\.[0-9a-f]+\.(?:sock|new)$/.test(name);
 
 /** Locks the directory. Rejects with {@link DataDirLockedError} if another member or a real etcd uses it. */
-export async function lockDataDir(target: LockTarget): Promise<DataDirLock> {
+export const lockDataDir = (target: LockTarget): Promise<DataDirLock> => takeLock(target, { needsSocket: false });
+
+/** Like {@link lockDataDir}, but refuses the file systems without sockets: they cannot replace the server's open database. */
+export const lockForServer = (target: LockTarget): Promise<DataDirLock> => takeLock(target, { needsSocket: true });
+
+async function takeLock(target: LockTarget, { needsSocket }: { readonly needsSocket: boolean }): Promise<DataDirLock> {
   const lock = new LockSocket(await fs.realpath(target.memberDir));
   try {
-    await (process.platform === "win32" ? lock.lockPipe() : lock.lockDirectory());
+    await (process.platform === "win32" ? lock.lockPipe() : lock.lockDirectory(needsSocket));
     await refuseIfFilesAreLocked(target);
   } catch (error) {
     await lock.release();
@@ -99,6 +110,16 @@ async function isWritable(dir: string): Promise<boolean> {
 /** Rejects if a member or a real etcd uses the directory. For tools that must not write anything there. */
 export async function refuseIfInUse(target: LockTarget): Promise<void> {
   const dir = await fs.realpath(target.memberDir);
+  await refuseIfAnswered(dir);
+  if (process.platform !== "win32") {
+    const probing = await openLocked(dir).catch(() => undefined);
+    if (probing === "taken") throw inUseError(dir);
+    await probing?.close();
+  }
+  await refuseIfFilesAreLocked(target);
+}
+
+async function refuseIfAnswered(dir: string): Promise<void> {
   const sockets =
     process.platform === "win32" ? [pipeName(dir)] : (await lockSockets(dir)).map((name) => ({ dir, name }));
   for (const socket of sockets) {
@@ -106,7 +127,6 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
     if (answer.state === "forbidden" && typeof socket !== "string") throw forbiddenError(socket);
     if (answer.state !== "dead") throw inUseError(dir, answer.pid);
   }
-  await refuseIfFilesAreLocked(target);
 }
 
 /** Calls {@link refuseIfInUse} if `file` is a member's database, by its name or through a link. */
@@ -130,6 +150,8 @@ class LockSocket implements DataDirLock {
   #dir: string;
   readonly #id = randomBytes(ID_BYTES).toString("hex");
   #isHolder = false;
+  /** Holds the lock in place of the socket. */
+  #lockedDirectory: fs.FileHandle | undefined;
   readonly #server = net.createServer((socket) => {
     socket.on("error", () => {});
     // Destroy it once the text is sent: a client that never closes its side must not delay the release.
@@ -140,16 +162,21 @@ class LockSocket implements DataDirLock {
     this.#dir = dir;
   }
 
-  async lockDirectory(): Promise<void> {
+  async lockDirectory(needsSocket: boolean): Promise<void> {
     const temporary = { dir: this.#dir, name: temporaryName(this.#id) };
     const errorCode = await withSocketPath(temporary, (address) => this.#listen(address));
-    if (errorCode)
-      throw new DataDirLockedError(`cannot lock data directory ${this.#dir}: creating a socket failed: ${errorCode}`);
+    if (errorCode) {
+      await fs.rm(path.join(this.#dir, temporary.name), { force: true }).catch(() => {});
+      const problem = `cannot lock data directory ${this.#dir}: creating a socket failed: ${errorCode}`;
+      const lacksSockets = NO_SOCKETS.includes(errorCode) && (await isWritable(this.#dir));
+      if (needsSocket || !lacksSockets) throw new DataDirLockedError(problem);
+      return this.#lockWithoutSocket(problem);
+    }
     try {
       // Connecting needs write permission, and other users must be able to find out that this process has died. The
       // directory's permissions decide who can reach the socket.
       await fs.chmod(path.join(this.#dir, temporary.name), 0o666);
-      await fs.rename(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
+      await renameSafely(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
     } catch (error) {
       // Only a process that has just got the lock removes the temporary names of others.
       if (hasCode(error, "ENOENT")) throw inUseError(this.#dir);
@@ -161,6 +188,15 @@ class LockSocket implements DataDirLock {
     for (const name of await fs.readdir(this.#dir)) {
       if (isLockFile(name) && name.endsWith(".new")) await fs.rm(path.join(this.#dir, name), { force: true });
     }
+  }
+
+  async #lockWithoutSocket(problem: string): Promise<void> {
+    const handle = await openLocked(this.#dir, { isExclusive: true });
+    if (handle === "taken") throw inUseError(this.#dir);
+    if (!handle) throw new DataDirError(`${problem}; on a file system without sockets, install flock (util-linux)`);
+    this.#lockedDirectory = handle;
+    // The refusal may apply to this process only, so that a member has a socket here.
+    await refuseIfAnswered(this.#dir);
   }
 
   /** Returns whether there are other candidates that will give up. Rejects if this candidate has to give up. */
@@ -203,6 +239,8 @@ class LockSocket implements DataDirLock {
   }
 
   async release(): Promise<void> {
+    await this.#lockedDirectory?.close();
+    this.#lockedDirectory = undefined;
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
     if (process.platform !== "win32") await fs.rm(path.join(this.#dir, socketName(this.#id)), { force: true });
   }

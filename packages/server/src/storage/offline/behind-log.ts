@@ -1,4 +1,5 @@
 /** Keeps tools from reading a member's database that lacks writes of its log, as it does after a crash. */
+import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -11,16 +12,52 @@ import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
 import { type NamedPath, refuseIfInstalling } from "./installing.ts";
-import { OfflineError } from "../convert/errors.ts";
+import { OfflineError, withPathInError } from "../convert/errors.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
 import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
 
-/** Calls {@link compareWithLog} if `file` is the database of a member whose log is in `member/wal`. */
-export async function refuseIfBehindLog(file: string, logger: Logger): Promise<void> {
+/** Where the WAL of a member is, for a command that has `--wal-dir`. */
+export interface LogPlace {
+  /** Undefined or empty if the flag is missing. */
+  readonly walDir: string | undefined;
+}
+
+/**
+ * Calls {@link compareWithLog} if `file` is the database of a member, or if a WAL directory is given. With `place`, it
+ * warns about a member without a WAL.
+ */
+export async function refuseIfBehindLog(file: string, logger: Logger, place?: LogPlace): Promise<void> {
   const real = realPath(file);
-  if (!/^db(?:\.lmdb)?$/.test(path.basename(real)) || path.basename(path.dirname(real)) !== "snap") return;
-  const walDir = path.join(real, "..", "..", "wal");
+  // `snap`, or the database itself, may be a link to another disk.
+  const own = [real, path.resolve(file)].find(isMemberDatabase);
+  const walDir = place?.walDir || (own && path.join(own, "..", "..", "wal"));
+  if (walDir === undefined) return;
+
+  if (place?.walDir && !hasSegments(walDir)) {
+    throw new OfflineError(`${walDir} has no WAL files: pass the --wal-dir with which etcd runs`);
+  }
   await compareWithLog({ path: real, name: file }, { path: walDir, name: walDir }, logger);
+
+  if (!place || place.walDir || !fs.existsSync(real) || showsSegments(walDir)) return;
+  logger.warn(
+    "found no WAL, so the last writes may be missing if the member was killed; if etcd runs with --wal-dir, pass that flag",
+    { path: file, "wal-dir": walDir },
+  );
+}
+
+const isMemberDatabase = (file: string): boolean =>
+  /^db(?:\.lmdb)?$/.test(path.basename(file)) && path.basename(path.dirname(file)) === "snap";
+
+const hasSegments = (walDir: string): boolean =>
+  withPathInError({ call: "open", path: walDir }, () => fs.readdirSync(walDir)).some((name) => name.endsWith(".wal"));
+
+/** A directory that cannot be listed is no reason to fail, and counts as one without a WAL. */
+function showsSegments(walDir: string): boolean {
+  try {
+    return hasSegments(walDir);
+  } catch {
+    return false;
+  }
 }
 
 /** Throws if the log has requests that the member would apply at its next start. Warns if it may have some. */

@@ -1,7 +1,8 @@
 /**
  * Defragments the database of a stopped member. All rows are copied to a new file beside the old one, which is replaced
  * once the new file is durable. Until then the old file is not modified, so an interruption leaves it intact, plus at
- * most a temporary file, which the next run or the next server start removes.
+ * most a temporary file, which the next run or the next server start removes. If the old file is lost in the rename, they
+ * put the new one in place instead.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -12,19 +13,15 @@ import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
-import { isLink, type OpenFile, realPath } from "../file-system.ts";
+import { linkTarget, type OpenFile, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
-import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { lockDataDir, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { replaceDatabaseFile } from "../data-dir/replacement.ts";
+import { finishReplacement, freeWorkNames, isDisplaced } from "../convert/leftovers.ts";
 import { convert, plannedDbSize, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
-import {
-  type BackendKind,
-  backendKind,
-  databaseFile,
-  refuseIfUnusedIsNewer,
-  removeWorkFiles,
-} from "../convert/member-dir.ts";
+import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore } from "../convert/store.ts";
 
@@ -49,16 +46,19 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const { logger } = options;
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir);
+  if (!options.isDryRun && isDisplaced(paths)) {
+    await using _finishing = await lockDataDir(paths);
+    await finishReplacement(paths, job.files, logger);
+  }
   const backend = backendKind(paths);
-  const named = databaseFile(paths, backend);
   // A link stays, and the database remains on the disk that it points to.
-  const file = isLink(named) ? realPath(named) : named;
+  const file = linkTarget(databaseFile(paths, backend));
   await using _reading = options.isDryRun ? await lockForReading(paths) : undefined;
   await using lock = options.isDryRun ? undefined : await lockForWriting(paths);
   refuseIfUnusedIsNewer(paths, backend);
   const before = sizesOf(file, backend);
   const result = { path: file, backend, beforeBytes: before.fileBytes, beforeInUseBytes: before.inUseBytes };
-  if (!options.isDryRun) await removeWorkFiles(file, job.files);
+  if (!options.isDryRun) await freeWorkNames(file, job.files);
   // A rewritten LMDB file never has more pages than were in use before.
   const needed =
     backend === "lmdb"
@@ -86,11 +86,11 @@ export async function defragBeforeStart(
   const job = jobOf(options);
   const file = realPath(named);
   const before = sizesOf(file, "lmdb");
-  await removeWorkFiles(file, job.files);
+  await freeWorkNames(file, job.files);
   requireSpace(path.dirname(file), before.inUseBytes, options);
   await rewrite({ file, backend: "lmdb", beforeBytes: before.fileBytes }, job, async (temporary) => {
     await beforeRename();
-    await job.files.rename(temporary, file);
+    await replaceDatabaseFile({ from: temporary, database: file }, job.files);
     await job.files.syncDirectory(path.dirname(file));
   });
 }

@@ -1,6 +1,7 @@
 /** Finds the files of a data directory that can make room on its disk. */
 import fs from "node:fs";
 import path from "node:path";
+import { mayBeLastCopy } from "../convert/leftovers.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { MemberSwap } from "./member-swap.ts";
@@ -11,8 +12,10 @@ export interface Dispensable {
   readonly what: string;
 }
 
-function leftoverText(name: string): string | undefined {
-  if (/^db(?:\.lmdb)?\.tmp\./.test(name)) return "left by an interrupted job: delete it while etcd is stopped";
+function leftoverText(snapDir: string, name: string): string | undefined {
+  if (/^db(?:\.lmdb)?\.(?:tmp\.|replacement$)/.test(name) && !mayBeLastCopy(path.join(snapDir, name))) {
+    return "left by an interrupted job: delete it while etcd is stopped";
+  }
   const isReplaced = name === IMPORTED_DATABASE || name === "db.lmdb.damaged";
   return isReplaced ? "an earlier database: move it to another disk" : undefined;
 }
@@ -26,7 +29,7 @@ export function dispensableFiles(dirs: MemberDirs): Dispensable[] {
   const names = fs.existsSync(snapDir) ? fs.readdirSync(snapDir) : [];
   return [
     ...each(swap.spareSegments(), "an empty spare file of etcd: delete it while etcd is stopped"),
-    ...names.flatMap((name) => each([path.join(snapDir, name)], leftoverText(name))),
+    ...names.flatMap((name) => each([path.join(snapDir, name)], leftoverText(snapDir, name))),
     ...each(swap.earlierKept(), "the data from before an earlier restore: move it to another disk"),
   ];
 }

@@ -13,9 +13,11 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { renameSafely } from "@etcd-ts/formats/publish";
 import { utf8Bytes } from "../../lib/bytes.ts";
 import {
   type FileSystem,
+  isDeletedName,
   isLink,
   LOST_AND_FOUND,
   pathWithin,
@@ -53,8 +55,8 @@ const MEMBER: FreshNames = {
 };
 const INSIDE_MEMBER: FreshNames = { ...MEMBER, final: "", moved: ["snap"] };
 
-/** Matches the folders in which etcdutl unpacks its input. */
-const INPUT_FOLDER = /^\.etcdutl-\w{6}$/;
+/** Matches the folders in which etcdutl unpacks its input, and its temporary files if they need a name. */
+const INPUT_NAME = /^\.(?:etcdutl-\w{6}|etcd-[0-9a-f-]{36})$/;
 
 /** Returns the names in a directory; none if it is missing. */
 export const namesIn = (dir: string): string[] => (fs.existsSync(dir) ? fs.readdirSync(dir) : []);
@@ -127,7 +129,8 @@ export class FreshMember {
     const foreignIn = (dir: string): string[] =>
       fs.readdirSync(dir).flatMap((name) => {
         const file = path.join(dir, name);
-        if (isLockFile(name) || name === LOST_AND_FOUND || name === UNFINISHED || INPUT_FOLDER.test(name)) return [];
+        if (isLockFile(name) || name === LOST_AND_FOUND || name === UNFINISHED) return [];
+        if (INPUT_NAME.test(name) || isDeletedName(name)) return [];
         if (dir === memberDir && name === DEFRAG_STAMP) return [];
         if (dir === dataDir && isOwnCache(file)) return [];
         if (isInterrupted && isLogFile(name) && realPath(dir) === realPath(log)) return [];
@@ -268,7 +271,7 @@ export class FreshMember {
     const { final, moved } = this.#names;
     const finalDir = path.join(this.#parent, final);
     for (const name of moved ?? [""]) {
-      await this.#files.rename(path.join(this.unfinished, name), path.join(finalDir, name));
+      await renameSafely(path.join(this.unfinished, name), path.join(finalDir, name), { files: this.#files });
       this.#isRenamed = true;
     }
     if (!moved) this.#lock?.setDirectory(finalDir);

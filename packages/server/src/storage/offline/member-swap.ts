@@ -10,6 +10,7 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { linkSafely, renameSafely } from "@etcd-ts/formats/publish";
 import { isoTime } from "../../lib/clock.ts";
 import { OfflineError } from "../convert/errors.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
@@ -154,7 +155,7 @@ export class MemberSwap {
     await files.makeDirectory(this.#logCopy, 0o700);
     for (const name of this.#segments()) {
       const [from, to] = [path.join(this.paths.walDir, name), path.join(this.#logCopy, name)];
-      await fs.promises.link(from, to).catch(() => fs.promises.copyFile(from, to));
+      await linkSafely(from, to).catch(() => fs.promises.copyFile(from, to));
       await writeAndSync(await files.open(to, "write"), async () => {});
     }
     giveTreeTo(owner, path.dirname(this.#logCopy));
@@ -167,9 +168,9 @@ export class MemberSwap {
     const fresh = dataDirPaths(this.staged.dataDir, this.staged.walDir);
     if (this.#isWhole) {
       // Between these two, etcd would start an empty cluster.
-      if (fs.existsSync(memberDir)) await files.rename(memberDir, this.kept);
-      await files.rename(fresh.memberDir, memberDir).catch(async (error: unknown) => {
-        await files.rename(this.kept, memberDir).catch(() => {});
+      if (fs.existsSync(memberDir)) await renameSafely(memberDir, this.kept, { files });
+      await renameSafely(fresh.memberDir, memberDir, { files }).catch(async (error: unknown) => {
+        await renameSafely(this.kept, memberDir, { files }).catch(() => {});
         throw error;
       });
     } else await this.#exchangeContent(fresh, files);
@@ -185,21 +186,21 @@ export class MemberSwap {
     const leaving = namesIn(memberDir).filter((name) => !stays(name));
     const hasLog = this.#segments().length > 0;
     if (leaving.length > 0 || hasLog) {
-      await files.rename(path.dirname(this.#logCopy), this.kept);
+      await renameSafely(path.dirname(this.#logCopy), this.kept, { files });
       await files.syncDirectory(this.#home);
       for (const name of leaving) {
         const target = name === "wal" && hasLog ? "wal.unused" : name;
-        await files.rename(path.join(memberDir, name), path.join(this.kept, target));
+        await renameSafely(path.join(memberDir, name), path.join(this.kept, target), { files });
       }
       // The log may be on another disk, so only a sync orders its changes with those of this one.
       await files.syncDirectory(this.kept);
     }
     for (const name of namesIn(walDir).filter(isLogFile)) await files.remove(path.join(walDir, name));
     for (const name of namesIn(fresh.walDir))
-      await files.rename(path.join(fresh.walDir, name), path.join(walDir, name));
+      await renameSafely(path.join(fresh.walDir, name), path.join(walDir, name), { files });
     await files.syncDirectory(walDir);
-    if (fs.existsSync(memberDir)) await files.rename(fresh.snapDir, snapDir);
-    else await files.rename(fresh.memberDir, memberDir);
+    if (fs.existsSync(memberDir)) await renameSafely(fresh.snapDir, snapDir, { files });
+    else await renameSafely(fresh.memberDir, memberDir, { files });
     await files.syncDirectory(memberDir);
   }
 }

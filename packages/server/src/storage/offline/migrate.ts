@@ -13,6 +13,7 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { BUCKETS } from "../backend/types.ts";
@@ -28,6 +29,7 @@ import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-n
 import { readClusterLog } from "../members/log.ts";
 import { type Converted, convert } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
+import { freeWorkNames, removeWorkFiles } from "../convert/leftovers.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
   type BackendKind,
@@ -36,7 +38,6 @@ import {
   type MemberDirs,
   otherKind,
   refuseIfUnusedIsNewer,
-  removeWorkFiles,
 } from "../convert/member-dir.ts";
 import { v2KeysOf, v2KeysText } from "./v2-keys.ts";
 import { hideDiscardedEntries } from "./version/write.ts";
@@ -134,7 +135,7 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
 async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind, job: Job): Promise<Converted> {
   const fresh = databaseFile(paths, to);
   const temporary = `${fresh}.tmp.migrate`;
-  await removeWorkFiles(fresh, job.files);
+  await freeWorkNames(fresh, job.files);
   try {
     const converted = await convert(store, { to, path: temporary, job, what: "migrating", wantsHash: true });
     const { sizeBytes, hash } = converted;
@@ -148,8 +149,10 @@ async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind,
     keepModeAndOwner(store.path, temporary);
     // An original etcd ignores the directory's lock, and may have started meanwhile.
     await refuseIfFilesAreLocked(paths);
-    await job.files.rename(temporary, fresh);
-    await job.files.syncDirectory(path.dirname(fresh));
+    // Only a link to the old file, or an outdated database, can have this name.
+    await publish(temporary, fresh, { files: job.files }).catch((error: unknown) => {
+      throw lastCopyOf(error)?.cause ?? error;
+    });
     return converted;
   } catch (error) {
     await job.files.removeTree(temporary);

@@ -65,7 +65,10 @@ describe("defragDataDir()", () => {
     const files = new FaultyFiles();
     await defragDataDir({ dataDir: folder, logger, files });
     const rename = files.operations.findIndex((what) => what.startsWith("rename"));
-    expect(files.operations[rename]).toBe(`rename ${paths.backendFile}.tmp.defrag ${paths.backendFile}`);
+    expect(files.operations.slice(rename, rename + 2)).toEqual([
+      `rename ${paths.backendFile}.tmp.defrag ${paths.backendFile}.replacement`,
+      `rename ${paths.backendFile}.replacement ${paths.backendFile}`,
+    ]);
     expect(files.operations.slice(0, rename)).toContain(`sync ${paths.backendFile}.tmp.defrag`);
     expect(files.operations.slice(rename)).toContain(`syncDirectory ${paths.snapDir}`);
     fs.writeFileSync(paths.backendFile, before);

@@ -1,10 +1,11 @@
 /** `snapshot save` for files: writes the snapshot that `etcdctl snapshot save` would get from a running member. */
 import fs from "node:fs";
 import path from "node:path";
+import { clearPart, lastCopyOf, partOf, publishPart } from "@etcd-ts/formats/publish";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
-import { pathWithin, writeFully } from "../file-system.ts";
+import { pathWithin, realPath, writeFully } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
@@ -20,6 +21,8 @@ import { startSha256 } from "../convert/tasks.ts";
 export interface SaveOptions extends JobOptions {
   /** The directory of a stopped member; ignored with `databasePath`. */
   readonly dataDir: string;
+  /** That member's `--wal-dir`. */
+  readonly walDir?: string | undefined;
   /** A database file in either format that no member uses. */
   readonly databasePath?: string | undefined;
   /** Leaves out the history. */
@@ -35,7 +38,7 @@ export async function saveSnapshot(options: SaveOptions) {
     requireWritable(snapshotPath);
     return write(databasePath, kindOfFile(databasePath), options);
   }
-  const paths = pathsToRead(options.dataDir);
+  const paths = pathsToRead(options.dataDir, options.walDir);
   const kind = backendKind(paths);
   const source = databaseFile(paths, kind);
   requireWritable(snapshotPath);
@@ -44,7 +47,7 @@ export async function saveSnapshot(options: SaveOptions) {
   }
   await using _lock = await lockForReading(paths);
   refuseIfUnusedIsNewer(paths, kind);
-  await refuseIfBehindLog(source, logger);
+  await refuseIfBehindLog(source, logger, { walDir: options.walDir });
   return await write(source, kind, options);
 }
 
@@ -62,9 +65,14 @@ function requireWritable(snapshotPath: string): void {
 async function write(source: string, kind: BackendKind, options: SaveOptions) {
   const { snapshotPath, logger } = options;
   const job = jobOf(options);
-  const temporary = `${snapshotPath}.part`;
+  const temporary = partOf(snapshotPath);
   const folder = folderOf(snapshotPath);
   using store = openStore(source, kind);
+  // The part of an earlier run may be the source.
+  if (realPath(source) === realPath(temporary)) {
+    throw new OfflineError(`${source} is the temporary name of ${snapshotPath}: choose another name for the new file`);
+  }
+  await clearPart(snapshotPath);
   try {
     const kept = options.compacts ? withoutHistory(store) : store;
     const estimate = bytesToWrite({ path: source, from: kind, to: "bbolt" });
@@ -75,12 +83,11 @@ async function write(source: string, kind: BackendKind, options: SaveOptions) {
     const { sizeBytes, hash } = await convert(kept, { ...work, to: "bbolt", wantsHash: true });
     await appendHash(temporary, sizeBytes, job);
     job.signal?.throwIfAborted();
-    await job.files.rename(temporary, snapshotPath);
-    await job.files.syncDirectory(folder);
+    await publishPart(snapshotPath, job.files);
     logger.info("saved snapshot", { path: snapshotPath, hash });
     return { path: snapshotPath, sizeBytes, hash, revision };
   } catch (error) {
-    await job.files.removeTree(temporary);
+    if (!lastCopyOf(error)) await job.files.removeTree(temporary);
     throw damageAsError(source, error);
   }
 }

@@ -8,11 +8,13 @@ import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../../lib/go-format.ts";
 import { SUM_BYTES } from "../backend/sums.ts";
 import { BUCKETS } from "../backend/types.ts";
+import { BoltPages } from "../bolt/pages.ts";
 import { planBolt } from "../bolt/plan.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import { LONG_VALUE_BYTES, NODE_HEADER_BYTES, nodeBytesMax, PAGE_HEADER_BYTES, pagesOfValue } from "../lmdb/format.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
+import { BOLT_PAGE_BYTES, plannedDbSize } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
 import type { JobOptions } from "../convert/job.ts";
 import type { BackendKind } from "../convert/member-dir.ts";
@@ -98,10 +100,18 @@ export function bytesToWrite(rewrite: Rewrite): number {
 
 function estimate({ path: file, from, to, usedBytes }: Rewrite): number {
   if (to === "lmdb") return lmdbBytes(file, from);
-  // No bbolt file has its rows in fewer pages than ours.
-  if (from === "bbolt") return usedBytes ?? fs.statSync(file).size;
+  if (from === "bbolt") return boltBytes(file, usedBytes);
   using rows = new LmdbBuckets(file);
   return planBolt(rows, BUCKETS, {}).sizeBytes;
+}
+
+function boltBytes(file: string, usedBytes: number | undefined): number {
+  using pages = new BoltPages(file);
+  // With the same page size, no bbolt file has its rows in fewer pages than ours. Larger pages waste less at their ends.
+  if (pages.meta.pageSizeBytes <= BOLT_PAGE_BYTES) return usedBytes ?? fs.statSync(file).size;
+
+  using store = openStore(file, "bbolt");
+  return plannedDbSize(store, { to: "bbolt" });
 }
 
 /** Reads all rows, and fills pages as the writer does. */

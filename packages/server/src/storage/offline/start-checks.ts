@@ -1,6 +1,7 @@
 /** Steps of the server's start that keep it from serving old data, and keep others from reading old data. */
 import fs from "node:fs";
 import path from "node:path";
+import { publish, renameSafely } from "@etcd-ts/formats/publish";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { DataDirError, type DataDirPaths, IMPORTED_DATABASE, systemErrorText } from "../data-dir/data-dir.ts";
@@ -31,8 +32,7 @@ const isLinkToBackend = ({ boltFile, backendFile }: DataDirPaths): boolean =>
 /** Copying a snapshot onto the link `db` overwrites `db.lmdb`. Gives that file the name that was meant. */
 async function adoptOverwrittenDatabase(paths: DataDirPaths): Promise<void> {
   if (!isLinkToBackend(paths) || indexOfDatabase(paths.backendFile, "bbolt") === undefined) return;
-  await systemFiles.rename(paths.backendFile, paths.boltFile);
-  await systemFiles.syncDirectory(paths.snapDir);
+  await publish(paths.backendFile, paths.boltFile, { files: systemFiles });
 }
 
 /** Removes LMDB's lock file if a tool that ran as root has created it. It has no lasting content. */
@@ -114,7 +114,7 @@ export async function retireBoltFile(paths: DataDirPaths, lastLogIndex: number, 
   }
   let kept = path.join(snapDir, IMPORTED_DATABASE);
   for (let count = 2; fs.existsSync(kept); count++) kept = path.join(snapDir, `${IMPORTED_DATABASE}.${count}`);
-  await systemFiles.rename(boltFile, kept);
+  await renameSafely(boltFile, kept, { files: systemFiles });
   try {
     fs.symlinkSync(path.basename(backendFile), boltFile);
   } catch (error) {

@@ -3,6 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { pipeline } from "node:stream/promises";
 import { spareBytesReader } from "@etcd-ts/formats/disk-space";
+import { publish } from "@etcd-ts/formats/publish";
 import { crc32c } from "../../lib/crc32c.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { convert } from "../convert/convert.ts";
@@ -67,13 +68,12 @@ export async function writeSnapshot(
   const { sizeBytes } = await convert(store, { to: "bbolt", path: temporary, job, what: "writing" });
   await appendHash(temporary, sizeBytes, job);
   job.signal?.throwIfAborted();
-  await job.files.rename(temporary, file).catch(async (error: unknown) => {
+  await publish(temporary, file, { files: job.files }).catch(async (error: unknown) => {
     if (!hasCode(error, "EXDEV")) throw error;
     const copy = path.join(staging, "snapshot");
     const target = fs.createWriteStream(copy, { mode: 0o600, flush: true });
     await pipeline(fs.createReadStream(temporary), target, { signal: job.signal });
-    await job.files.rename(copy, file);
+    await publish(copy, file, { files: job.files });
   });
-  await job.files.syncDirectory(folder);
   return sizeBytes;
 }

@@ -5,6 +5,8 @@
  */
 import { randomBytes } from "node:crypto";
 import path from "node:path";
+import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
+import { mayBeLastCopy } from "../convert/leftovers.ts";
 import { hex16 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { crc32c } from "../../lib/crc32c.ts";
@@ -144,8 +146,7 @@ export class SnapStore {
       } finally {
         await file.close();
       }
-      await this.#files.rename(temporary, target);
-      await this.#files.syncDirectory(this.dir);
+      await publish(temporary, target, { files: this.#files });
     } catch (error) {
       logger.warn("failed to write a snap file", { path: target, error });
       throw error;
@@ -216,7 +217,7 @@ export class SnapStore {
     const names: string[] = [];
     for (const name of await this.#files.list(this.dir)) {
       if (DEFRAGMENTATION_FILE.test(name)) {
-        if (this.#options.isReadOnly) continue;
+        if (this.#options.isReadOnly || mayBeLastCopy(path.join(this.dir, name))) continue;
         logger.info("found orphaned defragmentation file; deleting", { path: name });
         await this.#removeIfExists(name);
       } else if (isSnapFile(name)) {
@@ -319,10 +320,9 @@ export class SnapStore {
         await file.close();
       }
       await check?.(temporary);
-      await this.#files.rename(temporary, target);
-      await this.#files.syncDirectory(this.dir);
+      await publish(temporary, target, { files: this.#files });
     } catch (error) {
-      await this.#files.remove(temporary).catch(() => {});
+      if (!lastCopyOf(error)) await this.#files.remove(temporary).catch(() => {});
       throw error;
     }
     logger.info("saved database snapshot to disk", { path: target, bytes: size, size: humanBytes(size) });

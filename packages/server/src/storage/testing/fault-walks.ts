@@ -9,7 +9,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import { durabilityProblems } from "./durability.ts";
-import { type Fault, FaultyFiles } from "./faulty-files.ts";
+import { type Fault, FaultyFiles, fits } from "./faulty-files.ts";
 import {
   boltContent,
   checkRestored,
@@ -44,7 +44,9 @@ type Engine = "lmdb" | "bbolt";
 /** Allows for hundreds of runs on a busy machine. */
 const WALK_LIMIT_MS = 300_000;
 
-const faults: readonly Fault[] = ["kill", "ENOSPC", "EIO", "shortWrite"];
+/** The operation has an effect, and reports EIO. */
+const PARTIAL_FAULTS: readonly Fault[] = ["lateError", "halfRename", "halfRenameForGood"];
+const faults: readonly Fault[] = ["kill", "ENOSPC", "EIO", "shortWrite", ...PARTIAL_FAULTS];
 
 /** One command under test, in its own directory. */
 interface Trial {
@@ -77,7 +79,7 @@ async function withFaults(fault: Fault, { prepare, attempt, check }: Trial): Pro
   expect(durabilityProblems(counting.operations)).toEqual([]);
   const total = counting.operations.length;
   for (let at = 1; at <= total; at++) {
-    if (fault === "shortWrite" && counting.operations[at - 1]?.startsWith("write") !== true) continue;
+    if (!fits(fault, counting.operations[at - 1] ?? "")) continue;
     await prepare();
     const files = new FaultyFiles(fault, at);
     const error = await attempt(files).then(
@@ -90,8 +92,11 @@ async function withFaults(fault: Fault, { prepare, attempt, check }: Trial): Pro
     const place = `${fault} at ${at}, ${operation}`;
     const isAheadOfNeed = /^write zeros \S*wal\/| \S*wal(?:\.restoring)?\/\d+\.tmp$|^none$/.test(operation);
     const isTidying = /^removeTree \S*\.restoring/.test(operation);
-    if (!isAheadOfNeed && !isTidying && !(fault === "shortWrite" && !operation.startsWith("write"))) {
-      expect(error?.message ?? "no error", place).toMatch(/injected|killed|write/);
+    const isRename = operation.startsWith("rename");
+    // The command finds out that the rename is done.
+    if (fault === "lateError" && isRename) expect(error, place).toBeUndefined();
+    else if (!isAheadOfNeed && !isTidying && fits(fault, operation) && (error || fault !== "halfRename")) {
+      expect(error?.message ?? "no error", place).toMatch(/injected|killed|write|input\/output error/);
     }
     await check(place);
   }
@@ -129,7 +134,7 @@ export const defragFaults = (...cases: Engine[]): void =>
             expect(result.path).toBe(file);
             expect(await content()).toEqual(whole);
             expect(fs.statSync(file).mode & 0o777).toBe(0o640);
-            expect(fs.readdirSync(paths.snapDir).filter((name) => name.includes(".tmp"))).toEqual([]);
+            expect(namesIn(paths.snapDir)).toEqual([path.basename(file)]);
           },
         };
       });
@@ -201,7 +206,7 @@ export const inPlaceFaults = (...walDirs: string[]): void =>
             )),
         };
       };
-      expect(await atEveryStep(trial, ["kill", "ENOSPC"])).toBeGreaterThan(20);
+      expect(await atEveryStep(trial, ["kill", "ENOSPC", ...PARTIAL_FAULTS])).toBeGreaterThan(20);
     },
     WALK_LIMIT_MS,
   );
@@ -280,7 +285,7 @@ export const versionChangeFaults = (...cases: Engine[]): void =>
 
 export const saveFaults = (...cases: Engine[]): void =>
   it.each(cases)(
-    "save (%s): leaves no file or a complete one",
+    "save (%s): leaves the earlier snapshot or a complete new one",
     async (backend) => {
       await atEveryStep(async () => {
         const folder = temporaryFolder();
@@ -289,10 +294,15 @@ export const saveFaults = (...cases: Engine[]): void =>
         const paths = dataDirPaths(dataDir);
         const { hash } = snapshotStatus(backend === "lmdb" ? paths.backendFile : paths.boltFile);
         return {
-          prepare: async () => fs.rmSync(snapshotPath, { force: true }),
+          prepare: async () => void (await saveSnapshot({ dataDir, snapshotPath, logger, files: plain() })),
           attempt: async (files) => void (await saveSnapshot({ dataDir, snapshotPath, logger, files })),
           check: async (place) => {
-            if (fs.existsSync(snapshotPath)) expect(snapshotStatus(snapshotPath).hash, place).toBe(hash);
+            // Not even a second run that fails may take the last copy.
+            await expect(
+              saveSnapshot({ dataDir, snapshotPath, logger, files: new FaultyFiles("EIO", 1) }),
+            ).rejects.toThrow();
+            const left = [snapshotPath, `${snapshotPath}.part.kept`].find((file) => fs.existsSync(file)) ?? "none";
+            expect(snapshotStatus(left).hash, place).toBe(hash);
             await saveSnapshot({ dataDir, snapshotPath, logger, files: plain() });
             expect(fs.readdirSync(folder).sort(), place).toEqual(["data", "s.db", "saved.db"]);
             expect(snapshotStatus(snapshotPath).hash, place).toBe(hash);
@@ -335,7 +345,7 @@ export const backupFaults = (...walDirs: string[]): void =>
             },
           };
         },
-        wal === "" ? faults : ["kill"],
+        wal === "" ? faults : ["kill", "lateError"],
       );
     },
     WALK_LIMIT_MS,

@@ -1,5 +1,6 @@
 /** Creates, opens, repairs and reads a WAL directory. */
 import path from "node:path";
+import { renameSafely } from "@etcd-ts/formats/publish";
 import { copyBytes, EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
@@ -61,7 +62,7 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   }
   // Whoever created the directory may not have synced its name.
   if (!options.unsafeNoFsync) await syncParent(dir, files);
-  await files.rename(temporary, path.join(dir, first.name));
+  await renameSafely(temporary, path.join(dir, first.name), { files });
   if (!options.unsafeNoFsync) await files.syncDirectory(dir);
   const file = await files.open(path.join(dir, first.name), "write");
   const empty = { hardState: HardState.create(), end: new LogEnd() };

@@ -1,0 +1,135 @@
+// A file that a command writes for the user. It is written as FILE.part, and gets its name only when it is whole and durable.
+import fs from "node:fs";
+import path from "node:path";
+import { promisify } from "node:util";
+import { errnoText } from "@etcd-ts/formats/go/errno";
+import { clearPart, lastCopyOf, partOf, publishPart } from "@etcd-ts/formats/publish";
+import { ExitError } from "./exit.ts";
+
+/** The disk works during the download, so that the last sync has little left to do. */
+const SYNC_INTERVAL_BYTES = 16 * 2 ** 20;
+
+/** The command that writes a file. */
+export interface PartWriter {
+  /** As in "another snapshot save". */
+  readonly name: string;
+  /** For every failure. */
+  readonly exitCode: number;
+}
+
+/** Disposing of it removes the part, unless it has been published. */
+export class PartFile implements AsyncDisposable {
+  readonly path: string;
+  readonly #file: string;
+  readonly #writer: PartWriter;
+  readonly #descriptor: number;
+  readonly #inode: bigint;
+  #isOpen = true;
+  #bytes = 0;
+  #unsyncedBytes = 0;
+  #syncing: Promise<void> | undefined;
+  /** The kernel reports a failed write to only one sync. */
+  #syncError: unknown;
+
+  static async create(file: string, writer: PartWriter): Promise<PartFile> {
+    const part = partOf(file);
+    try {
+      // A file of that name may belong to a save that still runs, and must not get the bytes of both.
+      await clearPart(file);
+      return new PartFile(file, writer);
+    } catch (error) {
+      const text = `could not open ${part} (open ${part}: ${errnoText(error)})`;
+      throw new ExitError(writer.exitCode, text, { cause: error });
+    }
+  }
+
+  private constructor(file: string, writer: PartWriter) {
+    this.#file = file;
+    this.#writer = writer;
+    this.path = partOf(file);
+    this.#descriptor = fs.openSync(this.path, "wx", 0o600);
+    this.#inode = fs.fstatSync(this.#descriptor, { bigint: true }).ino;
+  }
+
+  write(piece: Uint8Array): void {
+    try {
+      for (let done = 0; done < piece.length; ) done += fs.writeSync(this.#descriptor, piece, done);
+    } catch (error) {
+      throw new ExitError(this.#writer.exitCode, `write ${this.path}: ${errnoText(error)}`, { cause: error });
+    }
+    this.#bytes += piece.length;
+    this.#unsyncedBytes += piece.length;
+    if (this.#unsyncedBytes >= SYNC_INTERVAL_BYTES) this.#syncing ??= this.#flush();
+  }
+
+  async #flush(): Promise<void> {
+    this.#unsyncedBytes = 0;
+    await promisify(fs.fsync)(this.#descriptor).catch((error: unknown) => {
+      this.#syncError ??= error;
+    });
+    this.#syncing = undefined;
+  }
+
+  async sync(): Promise<void> {
+    await this.#syncing;
+    await this.#flush();
+    const cause = this.#syncError;
+    if (cause) throw new ExitError(this.#writer.exitCode, `sync ${this.path}: ${errnoText(cause)}`, { cause });
+  }
+
+  /** Renames the part, unless a later save to the same name has replaced it. */
+  async publish(): Promise<void> {
+    const { name, exitCode } = this.#writer;
+    if (!this.#isOwn())
+      throw new ExitError(exitCode, `another ${name} has replaced ${this.path}; this one saved nothing`);
+    try {
+      this.#close();
+      // The close may have taken long. A later save has a shorter file by now, whereas inode numbers can change.
+      if (fs.statSync(this.path).size !== this.#bytes)
+        throw new ExitError(exitCode, `${this.path} has changed meanwhile; nothing was saved`);
+      await publishPart(this.#file).catch((error: unknown) => {
+        throw new ExitError(exitCode, this.#publishingText(error), { cause: error });
+      });
+    } catch (error) {
+      if (!lastCopyOf(error)) fs.rmSync(this.path, { force: true });
+      throw error;
+    }
+  }
+
+  #publishingText(error: unknown): string {
+    const { code, syscall } = error as NodeJS.ErrnoException;
+    if (syscall !== "rename")
+      return lastCopyOf(error)?.message ?? `sync ${path.dirname(this.#file)}: ${errnoText(error)}`;
+
+    // Go reports a directory at the destination as EEXIST.
+    const reason = code === "EISDIR" ? "file exists" : errnoText(error);
+    return `could not rename ${this.path} to ${this.#file} (rename ${this.path} ${this.#file}: ${reason})`;
+  }
+
+  /** Mounted remote storage ends its upload here, and may report a failed write only now. */
+  #close(): void {
+    this.#isOpen = false;
+    try {
+      fs.closeSync(this.#descriptor);
+    } catch (error) {
+      throw new ExitError(this.#writer.exitCode, `close ${this.path}: ${errnoText(error)}`, { cause: error });
+    }
+  }
+
+  /** Valid while the file is open: until then, no other file gets its inode number. */
+  #isOwn(): boolean {
+    return fs.statSync(this.path, { bigint: true, throwIfNoEntry: false })?.ino === this.#inode;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#syncing;
+    if (!this.#isOpen) return;
+    try {
+      const isOwn = this.#isOwn();
+      using _removal = { [Symbol.dispose]: () => void (isOwn && fs.rmSync(this.path)) };
+      this.#close();
+    } catch {
+      // The save has failed already, and that error names the cause.
+    }
+  }
+}
