@@ -32,3 +32,19 @@ test("a temporary file does not grow beyond the free space", () => {
   file.write(0, Buffer.from("overwritten"));
   expect(() => file.append(Buffer.alloc(1))).toThrow(/no space left on device; set TMPDIR/);
 });
+
+test("a temporary file keeps its name where a deleted file cannot be opened again, as on SMB", () => {
+  const { openSync } = fs;
+  using _open = vi.spyOn(fs, "openSync").mockImplementation((file, ...rest) => {
+    if (String(file).startsWith("/proc/self/fd/")) throw Object.assign(new Error("injected"), { code: "ENOENT" });
+    return openSync(file, ...rest);
+  });
+  const file = openTemporaryFile({ needsPath: true });
+  file.append(Buffer.from("content"));
+  expect([path.basename(file.path), fs.readFileSync(file.path, "utf8")]).toEqual([
+    expect.stringMatching(/^\.etcd-/),
+    "content",
+  ]);
+  file[Symbol.dispose]();
+  expect(fs.existsSync(file.path)).toBe(false);
+});

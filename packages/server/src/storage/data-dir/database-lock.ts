@@ -37,12 +37,16 @@ export interface JobLock extends DataDirLock {
 /** Locks a member for a job that changes its files. Rejects with DataDirLockedError if it is in use. */
 export async function lockForWriting(target: LockTarget): Promise<JobLock> {
   for (const name of ["db", "db.lmdb"]) requireReplaceable(path.join(target.memberDir, "snap", name));
-  return lockForPatching(target);
+  return withDatabaseLock(await lockDataDir(target), target, true);
 }
 
 /** Like {@link lockForWriting}, for a job that changes the database in place, so that it keeps its owner. */
-export const lockForPatching = async (target: LockTarget): Promise<JobLock> =>
-  withDatabaseLock(await lockDataDir(target), target, true);
+export async function lockForPatching(target: LockTarget): Promise<DataDirLock> {
+  const directory = await lockDataDir(target);
+  // SMB enforces etcd's lock, also against the writes of its holder. There the job can only check that no etcd runs.
+  if (await isOnSmb(path.join(target.memberDir, "snap"))) return directory;
+  return withDatabaseLock(directory, target, true);
+}
 
 /** Like {@link lockForWriting}, and also works in a directory that the user cannot write to. */
 export const lockForReading = async (target: LockTarget): Promise<DataDirLock> =>

@@ -9,6 +9,7 @@ afterEach(removeFolders);
 it("foreignFiles() accepts our own folders, but none whose name or content only resembles theirs", () => {
   const dataDir = temporaryFolder();
   const own = [".etcdutl-abc123", ".cache/etcd-ts", "lost+found", "member/snap", "member/wal"];
+  own.push(".nfs000000000004001200000001", ".fuse_hidden0000000300000001", `.etcd-${crypto.randomUUID()}`);
   const foreign = [".etcdutl-abc123.old", "my.etcdutl-abc123", ".etcdutl-abc", "cache", "snap", "member/.cache"];
   for (const name of [...own, ...foreign]) fs.mkdirSync(path.join(dataDir, name), { recursive: true });
   const found = FreshMember.foreignFiles({ dataDir, walDir: "" }).map((file) => path.relative(dataDir, file));
