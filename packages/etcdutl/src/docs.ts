@@ -6,8 +6,8 @@ const INTRODUCTION = `# etcdutl
 
 Works on the files of a stopped member, with the commands, flags, output and exit codes of etcdutl 3.5. Commands and flags
 marked with a star are additions. It reads and writes the LMDB data directories of etcd-ts and the bbolt files of etcd
-3.4 to 3.7. For recovery, see
-[recovery](../operating/recovery.md).
+3.4 to 3.7. If something has failed, see
+[disaster recovery](../operating/recovery.md).
 
 | exit code | when |
 | --- | --- |
@@ -51,7 +51,7 @@ Packed and piped input is unpacked to a temporary file, within [limits](limits.m
 The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions.
 
 A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
-of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
+of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the WAL in \`member/wal\`,
 in a directory or an archive: start and stop the member, or get a snapshot with those writes from \`salvage\`.
 `;
 

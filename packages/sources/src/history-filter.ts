@@ -13,10 +13,14 @@ export const historyFlags = (defaults: { readonly limit: number; readonly isWhol
     default: String(defaults.limit),
   }),
   flag.bool("all", "include changes from before the key was last created", { default: String(defaults.isWhole) }),
-  flag.strings("audit", "show who made each change, from the members' audit logs: files, also compressed, or folders", {
-    isPath: true,
-    needsValue: true,
-  }),
+  flag.strings(
+    "audit",
+    "show who made each change, from the members' audit logs: files, also compressed, or directories",
+    {
+      isPath: true,
+      needsValue: true,
+    },
+  ),
   encryptionFlag(),
 ];
 

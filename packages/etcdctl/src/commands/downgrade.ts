@@ -20,7 +20,7 @@ export const downgrade = () =>
         .descriptionLines(
           "Wait until `endpoint status -w table` shows the target as the storage version",
           "of all members; then replace them one at a time with members of that version.",
-          "Members of 3.5 have no storage version. During a downgrade from 3.5, they",
+          "3.5 members have no storage version. During a downgrade from 3.5, they",
           "fail to restart until you run `downgrade cancel`.",
         )
         .examples("etcdctl downgrade enable 3.5")

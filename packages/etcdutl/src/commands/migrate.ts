@@ -33,7 +33,7 @@ export const migrate = () =>
         "writes a raft snapshot. If an obstacle remains, it changes nothing, names the remedy, and exits with 1.\n" +
         'With --dry-run, it lists the obstacles, also while the member runs. "etcdctl doctor --target-version" checks the flags.\n' +
         "--to converts the database between LMDB (etcd-ts) and bbolt (the original etcd). The old file is removed only\n" +
-        "after the new one has been read back with the same hash. In both cases, the member keeps its log and its ID.",
+        "after the new one has been read back with the same hash. In both cases, the member keeps its WAL and its ID.",
     )
     .extra()
     .run(async (context) => {

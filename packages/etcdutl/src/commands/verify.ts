@@ -85,11 +85,11 @@ export const verify = () =>
       ...readerFlags(),
     )
     .description(
-      "Reads the log, the snapshots, and the pages, rows, checksums and index of the database, and compares them. Reports\n" +
+      "Reads the WAL, the raft snapshots, and the pages, rows, checksums and index of the database, and compares them. Reports\n" +
         "each damaged record with its consequence. Of a snapshot, it checks the sha256, pages and rows. Of a backup\n" +
         "repository, it reads every object and compares a restore from each base with the cluster's hash. Changes nothing.\n" +
-        "A member of etcd has no checksums for its values, so a changed one is not found: `salvage --dry-run` compares them\n" +
-        "with the log.",
+        "An etcd member has no checksums for its values, so a changed value is not found. `salvage --dry-run` compares the\n" +
+        "values with the WAL.",
     )
     .examples("etcdutl verify backup.db.gz", "etcdutl verify --data-dir /var/lib/etcd")
     .completes("file")

@@ -83,7 +83,7 @@ const member = section("Member", [
   flag(
     "uint64",
     "experimental-snapshot-catchup-entries",
-    "Number of log entries that are kept after a snapshot, so that slow followers can catch up.",
+    "Number of raft entries that are kept after a snapshot, so that slow followers can catch up.",
     { default: "5000", fileKey: "experimental-snapshot-catch-up-entries", hidden: true },
   ),
   flag("uint", "heartbeat-interval", "Time between heartbeats, in milliseconds.", { default: "100" }),
@@ -504,7 +504,7 @@ const unsafe = section("Unsafe", [
   flag(
     "string",
     "apply-rules-of",
-    "For one start: the release, such as 3.5.16 or etcd-ts, whose results the member gives where releases disagree about an entry of its log.",
+    "For one start: the release, such as 3.5.16 or etcd-ts, whose results the member gives where releases disagree about an entry of its WAL.",
     OWN,
   ),
   flag("bool", "unsafe-no-fsync", "Disable fsync. Data can be lost if the machine crashes or loses power."),

@@ -17,7 +17,7 @@ export const defrag = () =>
     .longJob()
     .summary("Defragment members and release disk space")
     .descriptionLines(
-      "A member of etcd 3.5 does not answer while it is defragmented. So --cluster",
+      "An etcd 3.5 member does not answer while it is defragmented, so --cluster",
       "waits until one member has finished, even after a timeout. With --when,",
       "--pause, --move-leader or --dry-run, the command also checks before each",
       "member that all voters answer, and waits for compactions and snapshot",
