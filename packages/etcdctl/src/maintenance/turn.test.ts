@@ -68,6 +68,12 @@ describe.for(["defrag --cluster --when=size>0", "space recover"])("%s", (line) =
     expect(calls.filter(({ method }) => method === "LeaseTimeToLive").length).toBeLessThan(100);
   });
 
+  test("reads only the leases that expire last if there are very many", async () => {
+    const { ofLeader, calls } = await run({ turnMs: 1_100, ttls: [...Array(2_000).fill(10), ...SHORT] });
+    expect(ofLeader).toEqual(["MoveLeader 0", "Defragment 0"]);
+    expect(calls.filter(({ method }) => method === "LeaseTimeToLive")).toHaveLength(2_000);
+  });
+
   test("says that the leader stays only after a turn of over five seconds", async () => {
     const kubernetes = { usedBytes: 101e6, ttls: [15, 3_660] };
     expect((await run({ ...kubernetes, turnMs: 5_000 })).err).toBe((await run({})).err);
