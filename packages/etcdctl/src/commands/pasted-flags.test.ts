@@ -19,8 +19,7 @@ test.each([
   "del a -- \u2013dry-run",
   "del -- --prefix",
   "put a \u2013lease",
-  "role revoke-permission r \u2013prefix",
-  "role revoke-permission r a -- \u2013prefix",
+  "role revoke-permission r /app/ \u2013prefix",
 ])("%s takes its last word as an operand", async (line) => {
   const words = line.split(" ");
   const { exit, calls } = await etcdctl(words, { answers });
@@ -34,11 +33,15 @@ const refusal = expect.stringContaining("did you mean the flag --prefix?");
 test.each([
   "role grant-permission r readwrite /app/ \u2013prefix",
   "role grant-permission r readwrite \u2013prefix /app/",
-  "role revoke-permission r /app/ \u2014prefix",
   "get /app/ \u2013prefix",
   "watch /app/ \u2013prefix -- echo",
 ])("%s does not take the flag for a part of the range", async (line) => {
   expect(await etcdctl(line.split(" "), { answers })).toMatchObject({ exit: 128, calls: [], err: refusal });
+});
+
+test.each(["\u2013prefix", "/app/ -- \u2013prefix"])("role grant-permission accepts the keys %s", async (keys) => {
+  const words = `role grant-permission r readwrite ${keys}`.split(" ");
+  expect(await etcdctl(words, { answers: { RoleGrantPermission: done } })).toMatchObject({ exit: 0, err: "" });
 });
 
 test.each(["del", "get"])("%s in a transaction does not take a flag for the end of the range", async (verb) => {

@@ -81,12 +81,12 @@ const roleGrantPermission = () =>
       await warnOfLeftover(context, connected, { role, perm, range });
     });
 
+/** Accepts a flag with a long dash as a key, because a permission that was granted with one must be revocable. */
 const roleRevokePermission = () =>
   command("revoke-permission", "<role name> <key> [endkey]")
     .summary("Revoke a permission on keys from a role")
     .examples("etcdctl role revoke-permission reader --prefix /config/")
     .completes("role", "key", "key")
-    .takesRangeAt(1)
     .flags(...rangeFlags())
     .run(async (context, args) => {
       const [role, ...range] = args;
