@@ -1,5 +1,6 @@
 // The distinct keys of a database, each with a few numbers. Typed arrays take a fraction of the memory of a Map of
 // strings, and a Map is limited to 2^24 entries.
+import { type SortedBytes, sortKeys } from "./sort.ts";
 
 const FIRST_KEYS = 1 << 10;
 const FIRST_CHUNK_BYTES = 1 << 16;
@@ -115,15 +116,25 @@ export class KeyTable {
 
   /** Returns the keys' offsets in `numbers`, in the byte order of the keys. */
   sorted(): Uint32Array {
-    const order = new Uint32Array(this.#size).map((_, i) => i);
-    order.sort((a, b) => this.#compare(a, this.#chunk(b), this.#start(b), this.#field(b, END)));
-    return order.map((i) => i * this.#width);
+    const keys: SortedBytes = {
+      bytesOf: (i) => this.#chunk(i),
+      startOf: (i) => this.#start(i),
+      endOf: (i) => this.#field(i, END),
+    };
+    const order = sortKeys(keys, this.#size);
+    for (let i = 0; i < order.length; i++) order[i] = (order[i] as number) * this.#width;
+    return order;
   }
 
   /** Returns a view of the key that has this offset in `numbers`. */
   keyAt(at: number): Uint8Array {
     const i = at / this.#width;
     return this.#chunk(i).subarray(this.#start(i), this.#field(i, END));
+  }
+
+  /** Returns whether this is the key that has this offset in `numbers`. */
+  isKeyAt(at: number, key: Uint8Array): boolean {
+    return this.#compare(at / this.#width, key, 0, key.length) === 0;
   }
 
   /** Returns the hash of the key that has this offset in `numbers`. */

@@ -1,3 +1,4 @@
+import fc from "fast-check";
 import { expect, it } from "vitest";
 import { KeyTable } from "./index.ts";
 
@@ -9,6 +10,18 @@ it("KeyTable finds and sorts keys of any length while it grows", () => {
   expect(names.map((name) => table.at(Buffer.from(name)))).toEqual(offsets);
   expect(names.map((name) => table.at(Buffer.from(name)))).toEqual(offsets);
   expect(Array.from(table.sorted(), (at) => Buffer.from(table.keyAt(at)).toString())).toEqual(names.toSorted());
+});
+
+it("KeyTable sorts keys by their bytes, also those that differ only in trailing zeros", () => {
+  const key = fc.array(fc.constantFrom(0, 0, 0, 1, 0x80, 0xff), { maxLength: 12 }).map((bytes) => Buffer.from(bytes));
+  const property = fc.property(key, fc.array(key, { maxLength: 400, size: "max" }), (prefix, endings) => {
+    const table = new KeyTable(1);
+    const keys = endings.map((ending) => Buffer.concat([prefix, ending]));
+    for (const each of keys) table.at(each);
+    const sorted = Array.from(table.sorted(), (at) => Buffer.from(table.keyAt(at)).toString("hex"));
+    expect(sorted).toEqual([...new Set(keys.map((each) => each.toString("hex")))].sort());
+  });
+  fc.assert(property, { numRuns: 50 });
 });
 
 it("KeyTable tells apart keys with the same hash", () => {
