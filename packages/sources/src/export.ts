@@ -1,6 +1,7 @@
 // The command `export` of both tools, apart from where its keys come from and where its lines go.
 import { exportLine } from "@etcd-ts/cli";
 import { type KeySpan, scanPages } from "@etcd-ts/client/internal";
+import { ShortLines } from "./short-lines.ts";
 import type { StateSource, StoredKey } from "./source.ts";
 
 export interface LeasedKey {
@@ -31,14 +32,20 @@ export async function* leasedKeys(
 /** A longer text is garbage that V8 collects late. */
 const PIECE_CHARS = 64 * 1024;
 
+/** Empty between two calls of {@link writeExportLines}. */
+let shortLines: ShortLines | undefined;
+
 /** Passes the lines of some keys to `write`, a few at a time. */
 export function writeExportLines(keys: readonly LeasedKey[], write: (text: string) => void): void {
+  shortLines ??= new ShortLines(PIECE_CHARS);
+  const short = shortLines;
   let text = "";
   for (const { stored, ttl } of keys) {
-    text += exportLine(stored, ttl);
-    if (text.length < PIECE_CHARS) continue;
-    write(text);
+    if (!short.add(stored, ttl)) text += short.take() + exportLine(stored, ttl);
+    if (text.length + short.length < PIECE_CHARS) continue;
+    write(text + short.take());
     text = "";
   }
+  text += short.take();
   if (text !== "") write(text);
 }

@@ -2,6 +2,7 @@
 // exchange messages over a socket: no value is written to a named file.
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import type { KeyRequest } from "@etcd-ts/client/internal";
+import { packKeys, unpackKeys } from "./packed-keys.ts";
 import type { Needs, Selection } from "./selection.ts";
 import { type About, type Change, type ChangeRequest, CompactedError, type Source } from "./source.ts";
 
@@ -29,7 +30,10 @@ function callsOf(open: (selection: Selection, needs: Needs) => Promise<Source>) 
     announce: async (part: number, revision: number) => parts[part]!.announce?.(revision),
     keyCountMax: async (part: number) => parts[part]!.keyCountMax?.(),
     revisions: (part: number) => parts[part]!.revisions(),
-    read: (part: number, request: KeyRequest) => parts[part]!.read(request),
+    async read(part: number, request: KeyRequest) {
+      const response = await parts[part]!.read(request);
+      return { ...response, kvs: packKeys(response.kvs) };
+    },
     grantedTtls: (part: number, leases: readonly bigint[], revision: number) =>
       parts[part]!.grantedTtls(leases, revision),
     async beginChanges(part: number, iteration: number, request: ChangeRequest) {
@@ -103,8 +107,10 @@ export async function remoteSource(channel: Channel, selection: Selection, needs
   const sourceOf = ({ part, about }: { readonly part: number; readonly about: About }): Source => ({
     about,
     revisions: () => call("revisions", part),
-    read: ({ key, rangeEnd, revision, limit, keysOnly }) =>
-      call("read", part, { key, rangeEnd, revision, limit, keysOnly }),
+    async read({ key, rangeEnd, revision, limit, keysOnly }) {
+      const response = await call("read", part, { key, rangeEnd, revision, limit, keysOnly });
+      return { ...response, kvs: unpackKeys(response.kvs) };
+    },
     // The other side ends each response early.
     grantedTtls: (leases, revision) => call("grantedTtls", part, leases, revision),
     async *changes({ signal, withPrevious, ...request }) {

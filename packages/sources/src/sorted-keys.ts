@@ -4,6 +4,8 @@ import type { KeyResponse, StoredKey } from "./source.ts";
 
 /** A response ends with the key that reaches this size. */
 const RESPONSE_BYTES = 1 << 20;
+/** Counted for the objects of each key with a value. Many more of them would outlive the cheap garbage collections. */
+const OBJECT_BYTES = 512;
 
 /** Keys in byte order, by position. */
 export interface SortedKeys {
@@ -29,16 +31,13 @@ export function readSorted(keys: SortedKeys, request: KeyRequest, revision: numb
     const found = keys.storedAt(start + kvs.length);
     const stored = request.keysOnly ? withoutValue(found) : found;
     kvs.push(stored);
-    bytes += stored.key.length + stored.value.length;
+    bytes += stored.key.length + (request.keysOnly ? 0 : OBJECT_BYTES + stored.value.length);
   }
   return { revision, kvs, count };
 }
 
 const NO_VALUE = new Uint8Array(0);
 
-/** Copies the key, which as a view would keep the value in memory. */
-export const withoutValue = (stored: StoredKey): StoredKey => ({
-  ...stored,
-  key: Buffer.from(stored.key),
-  value: NO_VALUE,
-});
+/** Copies the key, which as a view would keep the value in memory. A source that keeps no values has done that. */
+export const withoutValue = (stored: StoredKey): StoredKey =>
+  stored.valueBytes === undefined ? { ...stored, key: Buffer.from(stored.key), value: NO_VALUE } : stored;
