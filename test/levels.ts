@@ -17,7 +17,7 @@ export const SLOW_UNIT: readonly string[] = [
   "packages/client/src/{failover,net/trust,range-pages,tls}.test.ts",
   "packages/etcd-ts/src/*.test.ts",
   "packages/etcdctl/src/commands/{deletions/kubernetes,revert/rescue,revert/verdict}.test.ts",
-  "packages/etcdutl/src/{data-formats,directories,etcdutl,input/input,snapshot-input}.test.ts",
+  "packages/etcdutl/src/{cold-disk,data-formats,directories,etcdutl,input/input,snapshot-input}.test.ts",
   "packages/etcdutl/src/commands/{inspect,snapshot/restore-all,snapshot/restore-replace}.test.ts",
   "packages/server/src/{boot,boot.cluster,boot.snapshot,mvcc/store.model,rpc/tls,transport/transport}.test.ts",
   "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,lmdb/intact,wal/wal}.test.ts",

@@ -7,18 +7,15 @@ import {
   damageAsError,
   databaseSizes,
   identifyDatabase,
-  isTombstoneKey,
   type JobOptions,
-  mainOfRevisionKey,
   openStore,
   readKeyValue,
   revisionKey,
   type Store,
   type StoredLease,
   storedLeases,
-  subOfRevisionKey,
 } from "@etcd-ts/server/storage";
-import { readFact, SnapshotFacts } from "@etcd-ts/server/tools";
+import { isTombstoneRow, mainOfRow, positionOfRow, readFact, SnapshotFacts, subOfRow } from "@etcd-ts/server/tools";
 import { CompactedError, type Selection, sourceName } from "@etcd-ts/sources";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
@@ -130,12 +127,14 @@ async function visitRows(
   for (let hasRow = rows.next(); hasRow; ) {
     signal?.throwIfAborted();
     for (let count = 0; hasRow && count < SLICE_ROWS; count++, hasRow = rows.next()) {
-      const { key: revisionKey, value: stored } = rows;
+      const stored = rows.value;
       const { key, value, lease } = readKeyValue(stored);
-      const rowBytes = revisionKey.length + stored.length;
+      const rowBytes = rows.keyEnd - rows.keyAt + stored.length;
       doneBytes += rowBytes;
-      const [revision, sub] = [mainOfRevisionKey(revisionKey), subOfRevisionKey(revisionKey)];
-      visit({ key, value, lease, stored, isDeletion: isTombstoneKey(revisionKey), revision, sub, rowBytes });
+      const revision = mainOfRow(rows);
+      const sub = subOfRow(rows);
+      const position = positionOfRow(rows);
+      visit({ key, value, lease, stored, isDeletion: isTombstoneRow(rows), revision, sub, rowBytes, position });
     }
     onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
     await nextTurn();

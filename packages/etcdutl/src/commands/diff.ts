@@ -112,8 +112,10 @@ export const diff = () =>
       const fresh = await read(newSelection, SECOND);
       const keys: string[] = [];
       table.forEach((key, at) => {
-        const [oldBytes = 0, oldPrint, newBytes = 0, newPrint] = table.numbers.subarray(at, at + 2 * SECOND);
-        if (oldBytes === newBytes && oldPrint === newPrint) return;
+        const { numbers } = table;
+        const oldBytes = numbers[at + BYTES]!;
+        const newBytes = numbers[at + SECOND + BYTES]!;
+        if (oldBytes === newBytes && numbers[at + FINGERPRINT] === numbers[at + SECOND + FINGERPRINT]) return;
         const [added, removed] = [oldBytes === 0 ? 1 : 0, newBytes === 0 ? 1 : 0];
         const growth = newBytes - oldBytes;
         // Add 1 to the weight, so that a change that leaves the size the same still counts.

@@ -83,15 +83,17 @@ export const get = () =>
         const out = held ?? io.out;
         let count = 0;
         for await (const { kvs } of searchKeys(source, { ...scope, filter, keysOnly, readValue })) {
-          const entries = kvs.map(({ key, value, modRevision }) => {
+          const parts: Uint8Array[] = [];
+          for (const { key, value, modRevision } of kvs) {
             const shown = keysOnly ? NOTHING : (read?.(key, value, (line) => io.err.write(`${line}\n`)) ?? value);
             const entry = layout.entry(
               { key: asBuffer(key), value: asBuffer(shown), revision: modRevision },
               count++ === 0,
             );
-            return typeof entry === "string" ? toBytes(entry) : entry;
-          });
-          if (entries.length > 0) out.write(Buffer.concat(entries));
+            if (typeof entry === "string") parts.push(toBytes(entry));
+            else parts.push(...entry);
+          }
+          if (parts.length > 0) out.write(joined(parts));
         }
         if (!isPrefix && count === 0)
           throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
@@ -102,8 +104,21 @@ export const get = () =>
       });
     });
 
-const NOTHING = new Uint8Array(0);
-const asBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+const NOTHING = Buffer.alloc(0);
+const asBuffer = (bytes: Uint8Array): Buffer =>
+  bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+/** Like `Buffer.concat`, which takes twice as long for many short parts. */
+function joined(parts: readonly Uint8Array[]): Buffer {
+  const all = Buffer.allocUnsafe(parts.reduce((bytes, part) => bytes + part.length, 0));
+  let at = 0;
+  for (const part of parts) {
+    if (part.length === 1) all[at] = part[0]!;
+    else all.set(part, at);
+    at += part.length;
+  }
+  return all;
+}
 
 interface Found {
   readonly key: Buffer;
@@ -113,7 +128,7 @@ interface Found {
 
 /** An output format, printed one key at a time. */
 interface Layout {
-  entry(found: Found, isFirst: boolean): string | Uint8Array;
+  entry(found: Found, isFirst: boolean): string | readonly Uint8Array[];
   end(isEmpty: boolean): string;
 }
 
@@ -153,7 +168,9 @@ async function layoutOf({ flags, io }: CommandContext, revision: number): Promis
     entry: ({ key, value }) =>
       isTerminal
         ? `${isValueOnly ? "" : `${terminalText(key)}\n`}${terminalText(value, { keepsLines: true })}\n`
-        : Buffer.concat([...(isValueOnly ? [] : [key, newline]), value, newline]),
+        : isValueOnly
+          ? [value, newline]
+          : [key, newline, value, newline],
     end: () => "",
   };
 }

@@ -125,23 +125,29 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
     const { store, facts } = database;
     const index = own(new RowIndex({ store, omitsValues }));
     const [leases, keys] = [new Leases(facts.leases), new KeyCount(options.span.firstRevision)];
-    const add = (row: Row, lease: bigint, isInStore: boolean): void => {
-      if (scope && !isInSpan(row.key, scope)) return;
+    /** Returns whether the key existed before; undefined if it is outside the scope. */
+    const add = (row: Row, lease: bigint, isInStore: boolean): boolean | undefined => {
+      if (scope && !isInSpan(row.key, scope)) return undefined;
       leases.keyChanged(row.key, lease);
-      index.add(row, { isInStore });
+      const existed = index.add(row, { isInStore });
       if (keeps === "nothing") index.compact(row.revision + 1);
+      return existed;
     };
     // The base lacks the earlier versions of a key, so only a table tells whether a row creates it.
-    let existing: KeyTable | undefined = new KeyTable(1);
+    let others: KeyTable | undefined = new KeyTable(1);
+    const addOther = ({ key, isDeletion }: Row): boolean => {
+      const at = others!.at(key);
+      const existed = others!.numbers[at] === 1;
+      others!.numbers[at] = isDeletion ? 0 : 1;
+      return existed;
+    };
     const bumps: number[] = [];
     await readRows(database, job, (row) => {
       if (row.stored.length === 0) bumps.push(row.revision);
-      const [at, exists] = [existing!.at(row.key), row.isDeletion ? 0 : 1];
-      keys.add(row.revision, exists - existing!.numbers[at]!);
-      existing!.numbers[at] = exists;
-      add(row, row.lease, true);
+      const existed = add(row, row.lease, true) ?? addOther(row);
+      keys.add(row.revision, Number(!row.isDeletion) - Number(existed));
     });
-    existing = undefined;
+    others = undefined;
     const compaction = (recorded: number): number =>
       Math.max(facts.compactRevision, keeps === "everything" ? -1 : (options.compactRevision ?? recorded));
     const reached = await readChanges(options, Math.max(1, facts.revision), leases, {

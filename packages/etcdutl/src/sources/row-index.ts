@@ -1,16 +1,15 @@
 // The revisions of some keys. Memory holds each key once, and 32 bytes for each row. A row itself stays in its bbolt
-// file, or else goes to a spool.
+// file, where the index remembers its place, or else goes to a spool.
 import { Spool } from "@etcd-ts/cli";
 import {
   BoltError,
   encodeKeyValue,
-  mainOfRevisionKey,
   readKeyValue,
   revisionKey,
   type Store,
-  subOfRevisionKey,
   tombstoneKey,
 } from "@etcd-ts/server/storage";
+import { mainOfRow, PlacedRows, type PlaceList, subOfRow } from "@etcd-ts/server/tools";
 import {
   type Change,
   type ChangeRequest,
@@ -29,11 +28,13 @@ export interface Row {
   readonly key: Uint8Array;
   /** The encoded KeyValue. */
   readonly stored: Uint8Array;
+  /** Where `stored` is in its bbolt file, if that is known. */
+  readonly position?: number | undefined;
 }
 
-/** Positions of rows that are not in the spool. */
-const IN_STORE = -1;
-const DROPPED = -2;
+/** A position from 0 is in the spool. For a row in the store, it is IN_STORE less the row's offset, if that is known. */
+const DROPPED = -1;
+const IN_STORE = -2;
 const NONE = -1;
 const ROWS_FIRST = 1024;
 const NO_VALUE = new Uint8Array(0);
@@ -65,6 +66,7 @@ export class RowIndex implements Disposable {
   /** The rows before this one need no further compaction. */
   #compactedCount = 0;
   readonly #store: Store | undefined;
+  readonly #placed: PlacedRows | undefined;
   readonly #omitsValues: boolean;
   #spool: Spool | undefined;
   /** Positions of dropped rows in the spool, by their room. */
@@ -74,13 +76,19 @@ export class RowIndex implements Disposable {
   /** @param options.store a bbolt file, which must stay open; an LMDB file cannot look up single rows */
   constructor(options: { readonly store?: Store | undefined; readonly omitsValues?: boolean | undefined } = {}) {
     this.#store = options.store;
+    this.#placed = options.store?.pageFile && new PlacedRows(options.store.pageFile);
     this.#omitsValues = options.omitsValues ?? false;
   }
 
-  /** Call it in the order of the revisions. @throws ExitError if the temporary file cannot be written */
-  add({ revision, sub, isDeletion, key, stored }: Row, { isInStore = false } = {}): void {
+  /**
+   * Call it in the order of the revisions. Returns whether the key existed before this row.
+   * @throws ExitError if the temporary file cannot be written
+   */
+  add({ revision, sub, isDeletion, key, stored, position = 0 }: Row, { isInStore = false } = {}): boolean {
     if (this.#count === this.#rows.sub.length) this.#makeRoom();
-    const [rows, row, at] = [this.#rows, this.#count++, this.#keys.at(key)];
+    const rows = this.#rows;
+    const row = this.#count++;
+    const at = this.#keys.at(key);
     rows.revision[row] = isDeletion ? -revision : revision;
     rows.sub[row] = sub;
     rows.key[row] = at;
@@ -88,8 +96,9 @@ export class RowIndex implements Disposable {
     this.#keys.numbers[at] = row + 1;
     this.#order = undefined;
     const kept = isInStore && this.#store ? undefined : this.#omitsValues ? withSizeAsValue(stored) : stored;
-    rows.length[row] = kept?.length ?? 0;
-    rows.position[row] = kept ? this.#write(kept) : IN_STORE;
+    rows.length[row] = (kept ?? stored).length;
+    rows.position[row] = kept ? this.#write(kept) : IN_STORE - position;
+    return this.#isPut(rows.previous[row]!);
   }
 
   #write(bytes: Uint8Array): number {
@@ -117,8 +126,7 @@ export class RowIndex implements Disposable {
     const { position, length } = this.#rows;
     if (position[row] === DROPPED) return;
     const room = roomFor(length[row]!);
-    if (position[row] !== IN_STORE && !this.#free.get(room)?.push(position[row]!))
-      this.#free.set(room, [position[row]!]);
+    if (position[row]! >= 0 && !this.#free.get(room)?.push(position[row]!)) this.#free.set(room, [position[row]!]);
     position[row] = DROPPED;
     this.#droppedCount++;
   }
@@ -155,19 +163,35 @@ export class RowIndex implements Disposable {
     return row !== NONE && this.#rows.position[row] !== DROPPED && this.#rows.revision[row]! > 0;
   }
 
-  #stored(row: number): StoredKey {
+  /** @param list has the row at `index`, and after it those that are likely to be next */
+  #stored(row: number, list = this.#listOf([row], 1), index = 0): StoredKey {
     const position = this.#rows.position[row]!;
-    if (position === IN_STORE) {
-      const bytes = this.#store?.get("key", this.#rowKey(row));
-      if (!bytes) throw new BoltError(`the row of revision ${this.#rows.revision[row]} is out of order`);
-      const stored = readKeyValue(bytes);
-      if (!this.#omitsValues) return stored;
-      return { ...stored, key: Buffer.from(stored.key), value: NO_VALUE, valueBytes: stored.value.length };
-    }
+    const placed = this.#omitsValues ? this.#placed?.readWithoutValue(list, index) : this.#placed?.read(list, index);
+    if (placed && this.#keys.isKeyAt(this.#rows.key[row]!, placed.key)) return placed;
+    // The row's place is unknown, or the file has something else there by now.
+    if (position <= IN_STORE) return this.#fromTree(row);
     const stored = readKeyValue(this.#spool!.read(position, this.#rows.length[row]!));
     return this.#omitsValues
       ? { ...stored, value: NO_VALUE, valueBytes: Buffer.from(stored.value).readUInt32BE() }
       : stored;
+  }
+
+  #listOf(rows: ArrayLike<number>, length: number): PlaceList {
+    const placeAt = (index: number) => {
+      const { position, revision, sub, length } = this.#rows;
+      const row = rows[index]!;
+      if (position[row]! >= IN_STORE) return undefined;
+      return { revision: revision[row]!, sub: sub[row]!, position: IN_STORE - position[row]!, length: length[row]! };
+    };
+    return { length, placeAt };
+  }
+
+  #fromTree(row: number): StoredKey {
+    const bytes = this.#store?.get("key", this.#rowKey(row));
+    if (!bytes) throw new BoltError(`the row of revision ${this.#rows.revision[row]} is out of order`);
+    const stored = readKeyValue(bytes);
+    if (!this.#omitsValues) return stored;
+    return { ...stored, key: Buffer.from(stored.key), value: NO_VALUE, valueBytes: stored.value.length };
   }
 
   /** Returns the keys that exist at a revision. The result is valid until a row is added. */
@@ -181,7 +205,12 @@ export class RowIndex implements Disposable {
       while (row !== NONE && Math.abs(rows.revision[row]!) > revision) row = rows.previous[row]!;
       if (this.#isPut(row)) found[length++] = row;
     }
-    return { length, keyAt: (i) => this.#keys.keyAt(rows.key[found[i]!]!), storedAt: (i) => this.#stored(found[i]!) };
+    const list = this.#listOf(found, length);
+    return {
+      length,
+      keyAt: (i) => this.#keys.keyAt(rows.key[found[i]!]!),
+      storedAt: (i) => this.#stored(found[i]!, list, i),
+    };
   }
 
   /** Returns the newest state of a key, and whether any row has named the key. */
@@ -216,10 +245,9 @@ export class RowIndex implements Disposable {
     const cursor = this.#store?.cursor("key");
     for (let row = 0; row < this.#count; row++) {
       if (position[row]! >= 0) yield [this.#rowKey(row), this.#spool!.read(position[row]!, length[row]!)];
-      while (position[row] === IN_STORE && cursor?.next()) {
-        const { key } = cursor;
-        if (mainOfRevisionKey(key) !== Math.abs(revision[row]!) || subOfRevisionKey(key) !== sub[row]) continue;
-        yield [key, cursor.value];
+      while (position[row]! <= IN_STORE && cursor?.next()) {
+        if (mainOfRow(cursor) !== Math.abs(revision[row]!) || subOfRow(cursor) !== sub[row]) continue;
+        yield [cursor.key, cursor.value];
         break;
       }
     }

@@ -50,3 +50,5 @@ export {
   v2ChangeOf,
   VERSION_PATH,
 } from "./schema/requests.ts";
+export { PlacedRows, type PlaceList, positionOfRow } from "./bolt/placed-rows.ts";
+export { isTombstoneRow, mainOfRow, subOfRow } from "./schema/revision.ts";

@@ -26,3 +26,4 @@ export {
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";
 export { findV2Keys, type Preparation, prepareForVersion, v2KeysText } from "../storage/internal.ts";
 export { bytesOnDisk, dispensableFiles, kindOfFile, NoSpaceError, verifyBareDir } from "../storage/internal.ts";
+export { isTombstoneRow, mainOfRow, PlacedRows, type PlaceList, positionOfRow, subOfRow } from "../storage/internal.ts";

@@ -2,6 +2,7 @@
 import { compareBytes, keyString, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, readUint64, viewOf } from "../pages/page-file.ts";
+import { ReadAhead } from "../pages/read-ahead.ts";
 import {
   BoltError,
   ELEMENT_BYTES,
@@ -116,6 +117,7 @@ export function listProblems(pages: BoltPages): BoltProblem[] {
   const endOf = (page: Page): number => page.number + page.bytes.length / meta.pageSizeBytes;
   const reached = new PageSet(meta.highWater);
   let free: PageSet | undefined;
+  let ahead: ReadAhead | undefined;
 
   const reach = (page: Page): boolean => {
     let isFirst = true;
@@ -171,6 +173,7 @@ export function listProblems(pages: BoltPages): BoltProblem[] {
       return;
     }
     if (!reach(page)) return;
+    if (page.flags === FLAG_LEAF) ahead?.atLeaf(number, DEPTH_MAX - depth);
     if (page.flags === FLAG_LEAF) checkLeaf(page, low, high);
     else if (page.flags === FLAG_BRANCH) checkBranch(page, low, high, depth);
     else report(`page ${number}: invalid type: ${page.flags}`);
@@ -218,7 +221,12 @@ export function listProblems(pages: BoltPages): BoltProblem[] {
     }
   };
 
-  const checkTree = (root: number): void => reportErrors(() => walk(root, undefined, undefined, DEPTH_MAX));
+  const checkTree = (root: number): void => {
+    const outer = ahead;
+    ahead = new ReadAhead(pages.layout, { root, readsOverflow: true });
+    reportErrors(() => walk(root, undefined, undefined, DEPTH_MAX));
+    ahead = outer;
+  };
 
   reportErrors(readFreelist);
   checkTree(meta.root);

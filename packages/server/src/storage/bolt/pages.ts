@@ -4,6 +4,8 @@
  */
 import fs from "node:fs";
 import { PageFile, readFully, readUint64 } from "../pages/page-file.ts";
+import { PageList, visitInFileOrder } from "../pages/read-ahead.ts";
+import type { PageLayout } from "../pages/sweep.ts";
 import {
   BoltError,
   BUCKET_HEADER_BYTES,
@@ -18,6 +20,7 @@ import {
   type Meta,
   PAGE_HEADER_BYTES,
 } from "./format.ts";
+import { boltLayout } from "./layout.ts";
 
 const DEFAULT_PAGE_BYTES = 4096;
 /** The overflow count of a larger page is compared with its content first, because the page is read into memory. */
@@ -88,6 +91,7 @@ export interface PagesOptions {
 export class BoltPages {
   readonly file: PageFile;
   readonly meta: Meta;
+  readonly layout: PageLayout;
   /** Undefined if pages may be reached twice. */
   readonly #reached: PageSet | undefined;
   // Location of the current page; set by `locate`.
@@ -102,6 +106,7 @@ export class BoltPages {
     try {
       this.meta = meta ?? readMeta(fd);
       this.file = new PageFile(fd);
+      this.layout = boltLayout(this.file, this.meta.pageSizeBytes);
       this.#reached = refusesRevisits ? new PageSet(this.meta.highWater) : undefined;
     } catch (error) {
       fs.closeSync(fd);
@@ -154,20 +159,60 @@ export class BoltPages {
   }
 
   /** Returns the number of pages of a tree. Reads only the headers of its leaves. */
-  countPages(number: number, depth = 0): number {
+  countPages(root: number): number {
+    try {
+      return this.#countByLevel(root);
+    } catch (error) {
+      if (!(error instanceof BoltError)) throw error;
+      // Name the damage that a walk finds first, as all other readers do.
+      return this.#countInKeyOrder(root, 0);
+    }
+  }
+
+  /** Reads each level in the order of the file, which takes one pass even if the file does not fit into memory. */
+  #countByLevel(root: number): number {
+    const { highWater } = this.meta;
+    let count = 0;
+    let next = new PageList();
+    const add = (number: number): void => {
+      if (number >= Math.min(highWater, 2 ** 32) || count + next.length > highWater)
+        throw new BoltError("invalid tree");
+      next.add(number);
+    };
+
+    add(root);
+    for (let depth = 0; next.length > 0; depth++) {
+      if (depth >= DEPTH_MAX) throw new BoltError("invalid tree");
+      const level = next.numbers;
+      next = new PageList();
+      visitInFileOrder(this.layout, level, (number) => {
+        count += this.#countOne(number, add);
+      });
+    }
+    if (count > highWater) throw new BoltError("invalid tree");
+    return count;
+  }
+
+  #countInKeyOrder(number: number, depth: number): number {
     if (depth >= DEPTH_MAX) throw new BoltError(`page ${number}: the tree is too deep`);
+    let below = 0;
+    const pages = this.#countOne(number, (child, own) => {
+      below += this.#countInKeyOrder(child, depth + 1);
+      if (own + below > this.meta.highWater) throw new BoltError(`page ${number}: multiple references`);
+    });
+    return pages + below;
+  }
+
+  /** Returns the number of pages of one leaf or branch. Visits each child of a branch, with that number. */
+  #countOne(number: number, visit: (child: number, pages: number) => void): number {
     const isInFile = number >= 2 && number < this.meta.highWater;
     const head = isInFile ? this.file.peek(number * this.meta.pageSizeBytes, PAGE_HEADER_BYTES) : undefined;
     const pages = (head?.readUInt32LE(12) ?? 0) + 1;
     if (head?.readUInt16LE(8) === FLAG_LEAF && number + pages <= this.meta.highWater) return pages;
     const page = this.read(number);
     if (page.flags !== FLAG_BRANCH) throw new BoltError(`page ${number}: neither branch nor leaf (${page.flags})`);
-    let count = pages;
-    for (let i = 0; i < page.count; i++) {
-      count += this.countPages(branchElement(page, i).child, depth + 1);
-      if (count > this.meta.highWater) throw new BoltError(`page ${number}: multiple references`);
-    }
-    return count;
+    for (let i = 0; i < page.count; i++) visit(branchElement(page, i).child, pages);
+    return pages;
   }
 
   /** Returns a copy of a page. */

@@ -1,6 +1,7 @@
 /** Walks the trees of a bbolt file in key order, without allocating an object per row. */
 import { utf8Text } from "../../lib/bytes.ts";
 import { compareRanges, viewOf } from "../pages/page-file.ts";
+import { ReadAhead } from "../pages/read-ahead.ts";
 import { RowCursor } from "../pages/rows.ts";
 import { BoltError, ELEMENT_BYTES, ELEMENT_IS_BUCKET, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_BYTES } from "./format.ts";
 import { type BoltPages, beyondPage, bucketRoot, DEPTH_MAX, leafElement, quotedName, type Root } from "./pages.ts";
@@ -39,6 +40,7 @@ export class LeafWalk {
   readonly #branches: Branch[] = [];
   readonly #isStrict: boolean;
   #isStarted = false;
+  #ahead: ReadAhead | undefined;
   // Current leaf, and the bounds that its parents set.
   buffer: Buffer = Buffer.alloc(0);
   at = 0;
@@ -77,6 +79,9 @@ export class LeafWalk {
         continue;
       }
       this.#child(branch);
+      // Only a tree with branches gets here, and its root is a page.
+      this.#ahead ??= new ReadAhead(this.pages.layout, { root: this.#root as number, readsOverflow: true });
+      this.#ahead.atLeaf(this.number, this.#branches.length);
       return true;
     }
   }
@@ -155,6 +160,23 @@ export function bucketRoots(pages: BoltPages, root = pages.meta.root): [name: st
   return roots;
 }
 
+/** Returns whether the keys of the current leaf ascend, and stay within the bounds that its parents set. */
+function hasKeysInOrder({ buffer, at: page, bytes, count, low, high }: LeafWalk, view: DataView): boolean {
+  let previousAt = 0;
+  let previousEnd = 0;
+  for (let i = 0; i < count; i++) {
+    const at = page + PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
+    const keyAt = at + view.getUint32(at + 4, true);
+    const keyEnd = keyAt + view.getUint32(at + 8, true);
+    if (keyEnd > page + bytes) return false;
+    if (i > 0 && compareRanges(buffer, previousAt, previousEnd, buffer, keyAt, keyEnd) >= 0) return false;
+    if (i === 0 && low.page && compareRanges(buffer, keyAt, keyEnd, low.page, low.at, low.end) < 0) return false;
+    previousAt = keyAt;
+    previousEnd = keyEnd;
+  }
+  return !high.page || compareRanges(buffer, previousAt, previousEnd, high.page, high.at, high.end) < 0;
+}
+
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
 export interface CursorOptions {
@@ -173,6 +195,8 @@ export class BoltCursor extends RowCursor {
   #next = 0;
   /** Size of the rows so far. Rows of a crafted file may overlap, so copying them could fill memory or disk. */
   #rowBytes = 0;
+  /** Whether the keys of the current leaf are in order; undefined until that is needed. */
+  #isInOrder: boolean | undefined;
 
   constructor(pages: BoltPages, root: Root, { start, allowsNested = false }: CursorOptions = {}) {
     super();
@@ -194,6 +218,7 @@ export class BoltCursor extends RowCursor {
       this.valueIn = walk.buffer;
       this.#view = viewOf(walk.buffer);
       this.#next = 0;
+      this.#isInOrder = undefined;
     }
     const view = this.#view;
     const at = walk.at + PAGE_HEADER_BYTES + this.#next++ * ELEMENT_BYTES;
@@ -209,5 +234,15 @@ export class BoltCursor extends RowCursor {
     this.#rowBytes += ELEMENT_BYTES + this.valueEnd - this.keyAt;
     if (this.#rowBytes > walk.pages.file.fileBytes) throw new BoltError(`page ${walk.number}: rows overlap`);
     return true;
+  }
+
+  /**
+   * Offset of the current value in the file. Undefined in an inline bucket, and in a leaf whose keys are out of order:
+   * a search may not find such a row, and so tells of the damage.
+   */
+  get valuePosition(): number | undefined {
+    const walk = this.#walk;
+    this.#isInOrder ??= walk.number > 0 && hasKeysInOrder(walk, this.#view);
+    return this.#isInOrder ? walk.number * walk.pages.meta.pageSizeBytes + this.valueAt - walk.at : undefined;
   }
 }

@@ -11,6 +11,7 @@ import { SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, PageFile, viewOf } from "../pages/page-file.ts";
+import type { ReadAhead } from "../pages/read-ahead.ts";
 import { INDEX_MARKER_KEY } from "../schema/index-rows.ts";
 import { RowCursor, type RowStore, type SizeVisitor } from "../pages/rows.ts";
 import {
@@ -37,6 +38,7 @@ import {
   type TreeRecord,
   VERSION,
 } from "./format.ts";
+import { readAheadOf } from "./layout.ts";
 import { isMalformed } from "../../pb/malformed.ts";
 
 const DEPTH_MAX = 32;
@@ -174,11 +176,12 @@ export class LmdbFile implements RowStore {
    * detected when they are read.
    */
   eachSize(table: string, visit: SizeVisitor): void {
-    const root = this.tables.get(table)?.root;
-    if (root !== undefined) this.#sizesBelow(root, 0, this.sumBytes(table), visit);
+    const tree = this.tables.get(table);
+    if (tree?.root === undefined) return;
+    this.#sizesBelow(tree.root, 0, this.sumBytes(table), visit, readAheadOf(this, tree, { readsOverflow: false }));
   }
 
-  #sizesBelow(number: number, depth: number, sumBytes: number, visit: SizeVisitor): void {
+  #sizesBelow(number: number, depth: number, sumBytes: number, visit: SizeVisitor, ahead: ReadAhead): void {
     const { pages, pageBytes } = this;
     this.locate(number, depth);
     const { buffer, at } = pages;
@@ -198,8 +201,9 @@ export class LmdbFile implements RowStore {
       if (isLeaf) visit(view.getUint16(node + 6, true), low - sumBytes);
       else children.push(low + view.getUint16(node + 4, true) * 0x1_0000_0000);
     }
+    if (isLeaf) ahead.atLeaf(number, depth);
     // Descend only after reading the whole page, because the recursion reuses its memory.
-    for (const child of children) this.#sizesBelow(child, depth + 1, sumBytes, visit);
+    for (const child of children) this.#sizesBelow(child, depth + 1, sumBytes, visit, ahead);
   }
 
   /** Returns the key of a table's last row, following the last child of each branch. */
@@ -257,6 +261,7 @@ export class TreeCursor extends RowCursor {
   readonly #visit: PageVisitor | undefined;
   readonly #compare: typeof compareRanges;
   readonly #branches: Branch[] = [];
+  readonly #ahead: ReadAhead;
   #isStarted = false;
   // Current leaf.
   #buffer: Buffer = Buffer.alloc(0);
@@ -289,6 +294,7 @@ export class TreeCursor extends RowCursor {
     this.#sumBytes = sumBytes;
     this.#root = tree.root;
     this.#visit = visit;
+    this.#ahead = readAheadOf(file, tree, { readsOverflow: true });
     this.#compare = tree === file.meta.free ? compareTransactions : compareRanges;
   }
 
@@ -354,6 +360,7 @@ export class TreeCursor extends RowCursor {
     const count = lower / 2;
     if (flags === PAGE_LEAF) {
       this.#visit?.(number, 1);
+      this.#ahead.atLeaf(number, this.#branches.length);
       this.leafPages++;
       this.#buffer = buffer;
       this.#at = at;
@@ -461,6 +468,7 @@ export class TreeCursor extends RowCursor {
       fail(number, "its header is invalid");
     }
     this.#visit?.(number, count);
+    this.#ahead.atPage(number);
     this.overflowPages += count;
     this.longPage = number;
     this.valueIn = buffer;

@@ -37,6 +37,7 @@ export class PageFile {
   at = 0;
   readonly #page: Buffer;
   #isPageTaken = false;
+  #hasFailedAside = false;
 
   constructor(fd: number) {
     this.#fd = fd;
@@ -114,6 +115,27 @@ export class PageFile {
   peek(position: number, length: number): Buffer | undefined {
     const buffer = this.#largeBuffer(length);
     return readFully(this.#fd, buffer, 0, length, position) === length ? buffer : undefined;
+  }
+
+  /** Reads into new memory, and so leaves cursors valid. Returns fewer bytes at the end of the file. */
+  copy(position: number, length: number): Buffer {
+    const buffer = Buffer.allocUnsafe(length);
+    const got = readFully(this.#fd, buffer, 0, length, position);
+    return got === length ? buffer : buffer.subarray(0, got);
+  }
+
+  /**
+   * Reads for a read-ahead, into the caller's memory. Returns false if that fails, and from then on does not try again:
+   * a bad sector can take many seconds each time, and only a reader that needs it should report it.
+   */
+  readAside(into: Buffer, length: number, position: number): boolean {
+    if (this.#hasFailedAside) return false;
+    try {
+      this.#hasFailedAside = readFully(this.#fd, into, 0, length, position) < length;
+    } catch {
+      this.#hasFailedAside = true;
+    }
+    return !this.#hasFailedAside;
   }
 
   /** Computes the checksum of bytes that {@link locate} found. */

@@ -79,13 +79,18 @@ export function encodeTombstone(key: Uint8Array): Buffer {
  * Skips unknown fields; an empty row (written by `restore --bump-revision`) has an empty key.
  */
 export function readKeyValue(stored: Uint8Array): KeyValue {
+  return readKeyValueAt(stored, 0);
+}
+
+/** Like {@link readKeyValue} for the bytes from `start`. */
+export function readKeyValueAt(stored: Uint8Array, start: number): KeyValue {
   let key = EMPTY_BYTES;
   let createRevision = 0;
   let modRevision = 0;
   let version = 0;
   let value = EMPTY_BYTES;
   let lease = 0n;
-  const cursor = new VarintCursor(stored);
+  const cursor = new VarintCursor(stored, start);
   while (!cursor.isAtEnd) {
     const tag = cursor.next();
     switch (tag) {

@@ -86,3 +86,7 @@ export const isTombstoneRow = ({ keyIn, keyAt, keyEnd }: RowCursor): boolean =>
 /** Like {@link mainOfRevisionKey} for the row of a cursor. Only a damaged key needs a view, which ends the read. */
 export const mainOfRow = (row: RowCursor): number =>
   row.keyEnd - row.keyAt < REVISION_BYTES ? mainOfRevisionKey(row.key) : readCounter(row.keyIn, row.keyAt);
+
+/** Like {@link subOfRevisionKey} for the row of a cursor. */
+export const subOfRow = (row: RowCursor): number =>
+  row.keyEnd - row.keyAt < REVISION_BYTES ? subOfRevisionKey(row.key) : readCounter(row.keyIn, row.keyAt + 9);
