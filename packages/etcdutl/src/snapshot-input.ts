@@ -69,8 +69,15 @@ export async function withFile<T>(
   const log = options.takesDataDir ? { walDir } : undefined;
   if (!isPlainSource(source)) {
     if (walDir !== undefined) throw badArgs(`--wal-dir requires a data directory: unpack ${sourceName(source)} first`);
-    return withUnpacked(context, source, options, ({ file, isVerified }) => {
+    return withUnpacked(context, source, options, ({ file, isVerified, lacksLog }) => {
       if (options.wrongHash !== "ignore" && !isVerified) requireRightHash(file);
+      if (lacksLog && options.takesDataDir) {
+        logger.warn(
+          "found no WAL, so the last writes may be missing if the member was killed; " +
+            "if etcd runs with --wal-dir, unpack the archive and pass that flag",
+          { path: sourceName(source) },
+        );
+      }
       return use(file);
     });
   }

@@ -1,5 +1,5 @@
 /** The offline commands on disks that are unlike ext4, and on a member with a separate WAL. The real etcd judges. */
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
@@ -88,12 +88,30 @@ describe.skipIf(!realBin)("a stopped etcd member", () => {
       expect(await run(program, words)).toMatchObject({ code: 0, stderr: expect.stringContaining("found no WAL") });
       expect(await run(program, [...words, wal])).toMatchObject({
         code: 1,
-        stderr: expect.stringContaining("is newer"),
+        stderr: expect.stringMatching(/is newer.*salvage.*with the same --wal-dir/),
       });
     }
 
+    await must("etcdutl", ["salvage", dataDir, wal, "--output", at("salvaged.db")]);
+    await must("etcdutl", ["snapshot", "restore", at("salvaged.db"), "--data-dir", at("salvaged")], { bin });
+    await using salvaged = await Member.start({ bin, dataDir: at("salvaged") });
+    expect(await ctl(salvaged, "get", "last", "--print-value-only")).toBe("acknowledged\n");
+
+    execFileSync("tar", ["-cf", at("killed.tar"), "-C", dataDir, "member"]);
+    const archived = await run("etcdutl", ["snapshot", "save", at("rescue.db"), "--from", at("killed.tar")]);
+    expect(archived).toMatchObject({ code: 0, stderr: expect.stringContaining("found no WAL") });
+
     expect((await run("etcdutl", ["ls", dataDir, `--wal-dir=${folder.path}`])).stderr).toContain("has no WAL files");
     for (const source of [at("s.db"), at("original")]) expect((await run("etcdutl", ["ls", source])).stderr).toBe("");
+
+    // The WAL is in its usual place now, and `snap` is a link to a directory of that name on another disk.
+    fs.renameSync(at("wal"), `${dataDir}/member/wal`);
+    fs.renameSync(`${dataDir}/member/snap`, at("snap"));
+    fs.symlinkSync(at("snap"), `${dataDir}/member/snap`);
+    expect(await run("etcdutl", ["ls", dataDir])).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/is newer.*on the data directory writes/),
+    });
   });
 });
 

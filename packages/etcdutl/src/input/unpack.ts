@@ -92,6 +92,8 @@ export interface Content {
   readonly file: string;
   /** Whether it ends with the sha256 of its content. */
   readonly isVerified: boolean;
+  /** Whether it is the database of a data directory whose WAL is not in its usual place in the archive. */
+  readonly lacksLog?: boolean;
   /** With `takesRemains`: a folder with the member's other files, if the input has its log. */
   readonly memberDir?: string | undefined;
   /** With `takesRemains`: why the input was not read to its end. It follows the name of the input. */
@@ -149,7 +151,8 @@ export class Unpacker implements Disposable {
     const own = (this.#input.takesRemains ? remainsOfMember : filesOfMember)(database, this.#segments);
     const memberDir = linkMemberFiles(own, this.#place(0).folder);
     this.#memberDir = memberDir;
-    if (this.#input.takesRemains || memberDir === undefined) return { file, isVerified, memberDir, problem };
+    if (this.#input.takesRemains) return { file, isVerified, memberDir, problem };
+    if (memberDir === undefined) return { file, isVerified, lacksLog: MEMBER_DATABASE.test(database.entry) };
     const log = { path: path.join(memberDir, "wal"), name: path.posix.join(database.entry, "../../wal") };
     await compareWithLog({ path: file, name: database.entry }, log, this.#logger);
     this.#removeLinks();

@@ -78,6 +78,18 @@ it("a start removes the partial file of an online defragmentation only beside a 
   expect(namesIn(paths.snapDir)).toEqual(["db.lmdb", "db.lmdb.tmp.1"]);
 });
 
+it("a start removes a kept file that it cannot read only beside a database with data", async () => {
+  const { paths, file } = await member("lmdb");
+  fs.writeFileSync(`${file}.replacement`, "unreadable");
+  await (await openInline(file)).close();
+  expect(namesIn(paths.snapDir)).toEqual(["db.lmdb"]);
+
+  fs.writeFileSync(`${file}.replacement`, "unreadable");
+  fs.rmSync(file);
+  await (await openInline(file)).close();
+  expect(namesIn(paths.snapDir)).toEqual(["db.lmdb", "db.lmdb.replacement"]);
+});
+
 it.each([1, 2])(
   "an online defragmentation keeps all rows if %d renames remove the database and fail",
   async (count) => {

@@ -91,13 +91,15 @@ export async function finishReplacement(paths: DataDirPaths, files: FileSystem, 
 /** Returns whether a leftover has data that no database in its directory has. */
 export function mayBeLastCopy(leftover: string, databaseName = "db"): boolean {
   const copy = progressOf(leftover);
-  if (copy === undefined || !hasData(copy)) return false;
-
   const names = [...new Set([databaseName, "db.lmdb", "db"])];
   const databases = names.map((name) => path.join(path.dirname(leftover), name));
+  // This name shows that the file was complete. The disk may have failed to read it only this time.
+  const isUnreadReplacement = copy === undefined && databases.map(replacementOf).includes(path.normalize(leftover));
+  if (!hasData(copy) && !isUnreadReplacement) return false;
+
   // The partial file of an online defragmentation can be a few commits ahead. The WAL has those too.
   const isComplete = databases.some((database) => completeCopiesOf(database).includes(path.normalize(leftover)));
-  const neededIndex = isComplete ? copy.index : 0;
+  const neededIndex = isComplete ? (copy?.index ?? 0) : 0;
   return !databases.map(progressOf).some((own) => own !== undefined && hasData(own) && own.index >= neededIndex);
 }
 

@@ -187,7 +187,8 @@ async function copyDatabase({ options, source, fresh, job, member }: Backup, con
   const kind = backendKind(source);
   refuseIfUnusedIsNewer(source, kind);
   const file = databaseFile(source, kind);
-  await refuseIfInstalling({ path: file, name: file }, { path: source.walDir, name: source.walDir });
+  const isFromFlag = source.walDir !== path.join(source.memberDir, "wal");
+  await refuseIfInstalling({ path: file, name: file }, { path: source.walDir, name: source.walDir, isFromFlag });
   using store = openStore(file, kind);
   try {
     warnSkippedBuckets(store, backend, logger);

@@ -11,7 +11,7 @@ import { membersOfFiles } from "../members/read.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
-import { type NamedPath, refuseIfInstalling } from "./installing.ts";
+import { type NamedLog, type NamedPath, refuseIfInstalling, salvageAdvice } from "./installing.ts";
 import { OfflineError, withPathInError } from "../convert/errors.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
 import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
@@ -28,21 +28,27 @@ export interface LogPlace {
  */
 export async function refuseIfBehindLog(file: string, logger: Logger, place?: LogPlace): Promise<void> {
   const real = realPath(file);
-  // `snap`, or the database itself, may be a link to another disk.
-  const own = [real, path.resolve(file)].find(isMemberDatabase);
-  const walDir = place?.walDir || (own && path.join(own, "..", "..", "wal"));
+  const walDir = place?.walDir || ownWalDir(file);
   if (walDir === undefined) return;
 
   if (place?.walDir && !hasSegments(walDir)) {
     throw new OfflineError(`${walDir} has no WAL files: pass the --wal-dir with which etcd runs`);
   }
-  await compareWithLog({ path: real, name: file }, { path: walDir, name: walDir }, logger);
+  const log = { path: walDir, name: walDir, isFromFlag: Boolean(place?.walDir) };
+  await compare({ path: real, name: file }, log, logger);
 
   if (!place || place.walDir || !fs.existsSync(real) || showsSegments(walDir)) return;
   logger.warn(
     "found no WAL, so the last writes may be missing if the member was killed; if etcd runs with --wal-dir, pass that flag",
     { path: file, "wal-dir": walDir },
   );
+}
+
+/** `snap`, or the database itself, may be a link to another disk, where its directory may be named `snap` too. */
+function ownWalDir(file: string): string | undefined {
+  const names = [realPath(file), path.resolve(file)].filter(isMemberDatabase);
+  const candidates = names.map((name) => path.join(name, "..", "..", "wal"));
+  return candidates.find(showsSegments) ?? candidates.at(-1);
 }
 
 const isMemberDatabase = (file: string): boolean =>
@@ -61,7 +67,10 @@ function showsSegments(walDir: string): boolean {
 }
 
 /** Throws if the log has requests that the member would apply at its next start. Warns if it may have some. */
-export async function compareWithLog(database: NamedPath, walDir: NamedPath, logger: Logger): Promise<void> {
+export const compareWithLog = (database: NamedPath, walDir: NamedPath, logger: Logger): Promise<void> =>
+  compare(database, walDir, logger);
+
+async function compare(database: NamedPath, walDir: NamedLog, logger: Logger): Promise<void> {
   const index = indexOfDatabase(database.path);
   if (index === undefined) return refuseIfInstalling(database, walDir);
   // If the log is elsewhere or damaged, the database is all there is.
@@ -75,7 +84,7 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
   const isCommitted = log.committed > index || (await isOnlyMember(database.path, walDir.path));
   if (isCommitted && isIndexExact(database.path)) {
     refuseIfDamaged(database);
-    const bySalvage = "`etcdutl salvage` on the data directory writes a snapshot with all writes";
+    const bySalvage = salvageAdvice(walDir);
     const advice =
       index < log.snapshotIndex || isKeptFolder(path.dirname(walDir.path))
         ? `the member may not start on this database, but ${bySalvage}`

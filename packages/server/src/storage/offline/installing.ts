@@ -11,8 +11,16 @@ export interface NamedPath {
   readonly name: string;
 }
 
+export interface NamedLog extends NamedPath {
+  /** The user has named it with `--wal-dir`, so `salvage` does not find it without that flag either. */
+  readonly isFromFlag?: boolean;
+}
+
+export const salvageAdvice = ({ isFromFlag }: NamedLog): string =>
+  `\`etcdutl salvage\` on the data directory${isFromFlag ? ", with the same --wal-dir," : ""} writes a snapshot with all writes`;
+
 /** A member has an empty database while it converts the one that came with a snapshot from the leader. */
-export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedPath): Promise<void> {
+export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir: NamedLog): Promise<void> {
   if (!isEmpty(file)) return;
   const hasReceived = fs.readdirSync(path.dirname(file)).some((other) => other.endsWith(".snap.db"));
   // After `migrate`, the empty file is a bbolt file, and the received one is still beside it.
@@ -20,7 +28,7 @@ export async function refuseIfInstalling({ path: file, name }: NamedPath, walDir
   if (!hasReceived && !snapshots.some(({ index }) => index > 0)) return;
   throw new OfflineError(
     `${name} is empty, as it is while a member installs a snapshot from the leader: start and stop the member. ` +
-      "Or `etcdutl salvage` on the data directory writes a snapshot with all writes",
+      `Or ${salvageAdvice(walDir)}`,
   );
 }
 

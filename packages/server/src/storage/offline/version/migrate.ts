@@ -59,7 +59,8 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
   const files: Files = { paths, kind, file: databaseFile(paths, kind), job: jobOf(options), logger };
   await using lock = options.isDryRun ? undefined : await lockForPatching(paths);
   refuseIfUnusedIsNewer(paths, kind);
-  await refuseIfInstalling({ path: files.file, name: files.file }, { path: paths.walDir, name: paths.walDir });
+  const log = { path: paths.walDir, name: paths.walDir, isFromFlag: Boolean(options.walDir) };
+  await refuseIfInstalling({ path: files.file, name: files.file }, log);
   const state = (await walExists(paths.walDir)) ? await readState(files, !lock && (await isInUse(files))) : undefined;
   const { storageVersion } = state ?? readDatabaseState(files.file, kind);
   const [from, to] = [versionText(storageVersion), versionText(target)];
