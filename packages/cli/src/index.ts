@@ -109,3 +109,4 @@ export { aborted } from "./aborted.ts";
 export { keyCountText } from "./key-count.ts";
 export { Rate } from "./rate.ts";
 export { etcdctl as etcdctlName } from "./program-names.ts";
+export { wordsOfSentence, wrapping } from "./wrap-report.ts";
