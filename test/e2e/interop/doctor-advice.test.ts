@@ -179,7 +179,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     expect(await ctl(a.endpoint, "member", "list")).toContain(a.peerUrl);
 
     const members = `${a.name}=${a.peerUrl},${b.name}=${b.peerUrl}`;
-    const values = { "RIGHT.db": snapshot, "NAME=PEER_URL,...": members, "/var/lib/etcd": a.dataDir };
+    const values = { "RIGHT.db": snapshot, "NAME=PEER_URL,...": members, DATA_DIR: a.dataDir };
     const commands = (await follow(twin, values)).match(/^etcdutl-ts .*/gm) ?? [];
     for (const slot of cluster.slots) await cluster.kill(slot);
     for (const { name, dataDir } of cluster.slots)

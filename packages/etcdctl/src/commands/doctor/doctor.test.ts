@@ -108,6 +108,9 @@ test("doctor names a member that has founded another cluster, and replaces it on
     /cluster a, revision 7.*cluster b, revision 2.*must choose.*save cluster-1.*save cluster-2/,
   );
   expect(out).not.toContain("member replace");
+  expect([out.match(/^ {2}\S.*: cluster [ab], revision /gm)?.length, out.split("Problem: cluster").length]).toEqual([
+    2, 2,
+  ]);
 });
 
 test("doctor counts a full database once, and does not advise to defragment a running learner", () => {
@@ -168,6 +171,13 @@ test("pageText() shows each finding's suggested command, even if the findings ar
   const finding = { step: "lag", severity: "notice", text: "has caught up", source: "Status" } as const;
   const findings = ["a", "b"].map((member) => ({ ...finding, member, next: `promote ${member}` }));
   expect(pageText(examined(), findings, noColors).match(/promote ./g)).toEqual(["promote a", "promote b"]);
+});
+
+test("pageText() names one outage once for all its members, and shows no timings if most voters are down", () => {
+  const outage = { step: "tcp", problem: "connection refused", advice: "is etcd running there?" } as const;
+  const examination = examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } });
+  const text = pageText(examination, bySeverity(checks.flatMap((check) => check(examination))), noColors);
+  expect(text).toMatch(/\nProblem: connection\n {2}b, c: no answer: .*\$ systemctl status etcd {2}# on b, c\n$/s);
 });
 
 test("doctor refuses arguments and a zero interval", async () => {

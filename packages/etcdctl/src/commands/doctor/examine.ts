@@ -14,7 +14,7 @@ import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
-import { clusterBehindLogin, findSides } from "./sides.ts";
+import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
@@ -102,6 +102,7 @@ export async function examine(
   return {
     members,
     sides: await findSides(context, connected, statuses, expected),
+    leaderKeys: await keysAtLeader(context, members),
     formerIds: await findFormerMembers(members, connected),
     differences: comparison.differences,
     undecided: comparison.undecided ?? [],

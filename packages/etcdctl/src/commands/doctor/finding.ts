@@ -28,9 +28,9 @@ export const steps = [
 /** A member does not tell its data directory. */
 export const DATA_DIR = "/var/lib/etcd";
 export const INSPECT = `etcdutl inspect ${DATA_DIR}`;
-/** Prints the command for each machine, and changes nothing. */
+/** Prints the command for each machine, and changes nothing. A restore into a guessed path would succeed, so it has none. */
 export const restoreCommands = (snapshot: string): string =>
-  `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --print-commands`;
+  `etcdutl snapshot restore ${snapshot} --data-dir DATA_DIR --replace --print-commands`;
 
 export interface Finding {
   readonly step: (typeof steps)[number];

@@ -20,6 +20,8 @@ export interface Examination {
   readonly formerIds?: readonly bigint[];
   /** Set if the endpoints serve several clusters. The first is that of `members`. */
   readonly sides?: readonly Side[];
+  /** The number of keys at the leader. Read only if a member runs but does not serve, as beside an empty majority. */
+  readonly leaderKeys?: number | undefined;
   /** The version to which the operator wants to change, such as `3.6`. */
   readonly targetVersion?: string;
   /** What could not be checked, and why. */

@@ -1,5 +1,5 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
-import { alignColumns, type Colors, hexId, percent, terminalText, wrap } from "@etcd-ts/cli";
+import { alignColumns, type Colors, hexId, percent, terminalText, wordsOfSentence, wrap } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
 import { groupConsecutive } from "../../bulk/group.ts";
 import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
@@ -22,26 +22,56 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   const problems = findings.filter(({ severity }) => severity === "problem");
   const verdict = wrapped(verdictOf(examination, problems)).trimEnd();
   const unchecked = examination.unchecked.map((line) => wrapped(line, "  "));
+  const details = [
+    `\n${measurementsTable(examination)}`,
+    ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
+  ];
   return withoutSecrets(
     [
       `${problems.length > 0 ? colors.bad(verdict) : isComplete(examination.members) ? colors.good(verdict) : verdict}\n`,
       ...groupConsecutive(findings, isSimilar).map((similar) => paragraph(similar, colors)),
-      `\n${measurementsTable(examination)}`,
-      ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
+      ...(isMajorityDown(examination, problems) ? [] : details),
     ].join(""),
   );
 }
 
+/** No timing explains a quorum that is lost because most voters are down. */
+function isMajorityDown({ members }: Examination, problems: readonly Finding[]): boolean {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  return problems.some(({ step }) => step === "quorum") && voters.filter(answers).length <= voters.length / 2;
+}
+
+/** The same outage of several members, or the findings of one choice between clusters. */
+const isRepeated = (a: Finding, b: Finding): boolean =>
+  a.step === "connection" && a.text === b.text && a.next === b.next;
+const isOneChoice = (a: Finding, b: Finding): boolean =>
+  a.cause === "twin" && b.cause === "twin" && a.source === b.source;
+
 const isSimilar = (a: Finding, b: Finding): boolean =>
-  a.step === b.step && a.severity === b.severity && a.source === b.source && a.next === b.next;
+  a.step === b.step &&
+  a.severity === b.severity &&
+  ((a.source === b.source && a.next === b.next) || isRepeated(a, b) || isOneChoice(a, b));
 
 function paragraph(similar: readonly Finding[], colors: Colors): string {
-  const [{ step, severity, source, next, command = next }] = similar as [Finding];
+  const [{ step, severity }] = similar as [Finding];
   const title = severity === "problem" ? colors.bad(`Problem: ${step}`) : `Notice: ${step}`;
-  const texts = similar.map(({ member, text }) => wrapped(member === undefined ? text : `${member}: ${text}`, "  "));
-  const machines = [...new Set(similar.flatMap(({ nextOn }) => nextOn ?? []))];
-  const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
-  return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${command}`)}${where}\n`;
+  const parts = groupConsecutive(similar, (a, b) => a.next === b.next).map((same) => {
+    const [{ next, command = next }] = same as [Finding];
+    const texts = groupConsecutive(same, isRepeated).map(findingText);
+    const sources = [...new Set(same.map(({ source }) => source))].join("; ");
+    const machines = [...new Set(same.flatMap(({ nextOn }) => nextOn ?? []))];
+    const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
+    return `${texts.join("")}${wrapped(`(${sources})`, "  ")}  ${colors.name(`$ ${command}`)}${where}\n`;
+  });
+  return `\n${title}\n${parts.join("")}`;
+}
+
+/** A finding about several clusters has a line for each. */
+function findingText(same: readonly Finding[]): string {
+  const [{ step, text }] = same as [Finding];
+  const names = same.flatMap(({ member }) => member ?? []).join(", ");
+  const whole = names === "" ? text : `${names}: ${text}`;
+  return (step === "cluster" ? whole.split("\n") : [whole]).map((line) => wrapped(line, "  ")).join("");
 }
 
 function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {
@@ -86,7 +116,7 @@ function measurementsTable({ members, intervalMs }: Examination): string {
 }
 
 const wrapped = (text: string, indent = ""): string =>
-  `${indent}${wrap(terminalText(withoutSecrets(text)).split(" "), COLUMNS - indent.length, `\n${indent}`)}\n`;
+  `${indent}${wrap(wordsOfSentence(terminalText(withoutSecrets(text))), COLUMNS - indent.length, `\n${indent}`)}\n`;
 
 export function pageJson(examination: Examination, findings: readonly Finding[]): Json {
   const { members, intervalMs, nowMs, certificates, unchecked } = examination;

@@ -5,7 +5,7 @@ import { confirmRead } from "../../cluster/members.ts";
 import { openObserver } from "../../cluster/observer.ts";
 import type { Target } from "../../cluster/targets.ts";
 import type { CommandContext, Connected } from "../../context.ts";
-import type { Side } from "./measurements.ts";
+import { isLeader, type MemberMeasurements, type Side } from "./measurements.ts";
 
 export interface Answer {
   readonly target: Target;
@@ -64,6 +64,16 @@ async function ask(context: CommandContext, endpoint: string) {
     client.call(KV.methods.range, ALL_KEYS, options).catch(() => undefined),
   ]);
   return { status, members: list?.members.map(({ id, name }) => name || hexId(id)).sort(), keys: range?.count };
+}
+
+/** A count reads the whole index, so it is made only where the operator must judge the majority's data. */
+export async function keysAtLeader(
+  context: CommandContext,
+  members: readonly MemberMeasurements[],
+): Promise<number | undefined> {
+  const endpoint = members.find(isLeader)?.endpoint;
+  if (endpoint === undefined || !members.some(({ outage }) => outage?.silence === "not serving")) return undefined;
+  return (await ask(context, endpoint).catch(() => undefined))?.keys;
 }
 
 async function sideOf(context: CommandContext, answers: readonly Answer[]): Promise<Side> {

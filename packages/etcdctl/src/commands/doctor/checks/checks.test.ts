@@ -233,6 +233,41 @@ test("checkConnections() distinguishes a lost member from one that only this mac
   ]);
 });
 
+test.each([
+  ["the leader has heard from it", 1, "received", "From", 9, "notice"],
+  ["the leader has heard nothing", 1, "received", "From", 5, "problem"],
+  ["a follower still sends on its stream", 0, "sent", "To", 9, "notice"],
+  ["a follower sends nothing", 0, "sent", "To", 5, "problem"],
+])("checkConnections() checks the gauge of an unreachable member: %s", (_, leads, way, label, bytes, severity) => {
+  const outage = { step: "tcp", problem: "no route", advice: "check the address" } as const;
+  const page = (count: number) => [
+    `etcd_server_is_leader ${leads}`,
+    'etcd_network_active_peers{Local="1",Remote="2"} 1',
+    'etcd_network_peer_received_bytes_total{From="3"} 1',
+    `etcd_network_peer_${way}_bytes_total{${label}="2"} ${count}`,
+  ];
+  const findings = found(examined({ a: { metrics: [page(5), page(bytes)] }, b: { outage } }));
+  expect(findings).toEqual([expect.stringContaining(`${severity}: connection (b)`)]);
+});
+
+test("checkConnections() trusts the gauge of etcd-ts, whose followers count no heartbeats", () => {
+  const outage = { step: "tcp", problem: "no route", advice: "check the address" } as const;
+  const page = [
+    "etcd_ts_wal_fsync_running_seconds 0",
+    'etcd_network_active_peers{Local="1",Remote="2"} 1',
+    'etcd_network_peer_received_bytes_total{From="3"} 1',
+    'etcd_network_peer_sent_bytes_total{To="3"} 1',
+  ];
+  expect(found(examined({ a: { metrics: [page, page] }, b: { outage } }))).toEqual([expect.stringMatching(/^notice/)]);
+});
+
+test("checkConnections() says how many keys the majority has, beside a member that does not serve", () => {
+  const outage = { step: "etcd", problem: "timeout", advice: "", silence: "not serving" } as const;
+  expect(found({ ...examined({ b: { outage } }), leaderKeys: 2 })).toEqual([
+    expect.stringContaining("the others have a quorum and 2 keys"),
+  ]);
+});
+
 test("checkQuorum() finds a lost quorum, and the members that are missing", () => {
   const outage = { step: "tcp", problem: "connection refused", advice: "is etcd running there?" } as const;
   expect(found(examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }))).toEqual([

@@ -12,8 +12,9 @@ import {
   type Outage,
 } from "../measurements.ts";
 import { flagsOf } from "../target-version/flags.ts";
+import { ACTIVE_PEERS, connectedPeer } from "./peer-links.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
-import { isContested, sideText } from "./sides.ts";
+import { isContested, keysText, sideText } from "./sides.ts";
 
 const IF_LOST = `If they or their disks are lost for good, stop all members, and run \`${INSPECT}\``;
 
@@ -50,8 +51,6 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
   }
   return findings;
 }
-
-export const ACTIVE_PEERS = "etcd_network_active_peers";
 
 /** Finds members that do not answer, or have never started. */
 export function checkConnections(examination: Examination): readonly Finding[] {
@@ -104,7 +103,7 @@ export function checkConnections(examination: Examination): readonly Finding[] {
         {
           ...finding,
           step: "cluster",
-          text: [`${outage.problem}: ${outage.advice}`, ...sides.map(sideText)].join(". "),
+          text: [`${outage.problem}: ${outage.advice}`, ...sides.map(sideText)].join("\n"),
           source: "Status: cluster ID",
           next,
         },
@@ -112,18 +111,19 @@ export function checkConnections(examination: Examination): readonly Finding[] {
     }
     // A proxy or a firewall may make some members unreachable from this machine.
     const isUnreachable = outage.step === "dns" || outage.step === "tcp";
-    const peer = members.find(({ metrics }) => id && metrics?.last.value(ACTIVE_PEERS, { Remote: hexId(id) }));
+    const peer = id === undefined ? undefined : connectedPeer(examination, hexId(id));
     if (isUnreachable && peer) {
       const text = `unreachable from this machine, but ${peer.name} is connected to it: ${outage.step}: ${outage.problem}`;
       const next = `etcdctl member list  # does this machine reach ${terminalText(endpoint)}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
     let { advice } = outage;
+    const quorum = `the others have a quorum and ${keysText(examination.leaderKeys)}`;
     if (outage.silence === "not serving" && members.some(isLeader))
       advice =
         id === undefined
-          ? `the others have a quorum, but list no member at this address. Its data may be another cluster's: stop it, and run \`${INSPECT}\``
-          : "the others have a quorum, and its log says why it does not join them";
+          ? `${quorum}, but list no member at this address. Its data may be another cluster's: stop it, and run \`${INSPECT}\``
+          : `${quorum}. If you expect more keys, keep its data. Its log says why it does not join them`;
     else if (outage.silence === "not serving" && !members.some(answers))
       advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
@@ -132,12 +132,13 @@ export function checkConnections(examination: Examination): readonly Finding[] {
 }
 
 /** Finds that the members are unknown. The metrics of a learner still show which of them it cannot reach. */
-export function checkListing({ members }: Examination): readonly Finding[] {
+export function checkListing(examination: Examination): readonly Finding[] {
+  const { members } = examination;
   const answering = members.filter(({ status }) => status !== undefined);
   if (!isUnlisted(members) || answering.length === 0) return [];
   const finding = { step: "cluster", next: "etcdctl doctor --endpoints VOTER" } as const;
   const peers = answering.flatMap(({ metrics }) => [...(metrics?.last.valuesBy("Remote", ACTIVE_PEERS) ?? [])]);
-  const lost = [...new Set(peers.flatMap(([id, active]) => (active === 0 ? id : [])))];
+  const lost = [...new Set(peers.flatMap(([id, active]) => (active > 0 && connectedPeer(examination, id) ? [] : id)))];
   const reason = answering.every(({ status }) => status?.last.isLearner)
     ? "a learner does not list the members"
     : "no endpoint has listed the members";

@@ -2,9 +2,31 @@
 import { hexId } from "@etcd-ts/cli";
 import type { Finding } from "../finding.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
-import { ACTIVE_PEERS } from "./cluster.ts";
 
+export const ACTIVE_PEERS = "etcd_network_active_peers";
 const RECEIVED_BYTES = "etcd_network_peer_received_bytes_total";
+const SENT_BYTES = "etcd_network_peer_sent_bytes_total";
+const ONLY_OF_ETCD_TS = "etcd_ts_wal_fsync_running_seconds";
+/** etcd sends a heartbeat on an idle stream every 1.7 s. */
+const IDLE_STREAM_MS = 2000;
+
+/**
+ * Returns a member that is connected to `remote`. etcd's gauge alone does not show that: on a member that has once got
+ * its whole state from a peer, the gauge stays above 0 after that peer has died. So bytes must have moved too.
+ */
+export function connectedPeer({ members, intervalMs }: Examination, remote: string): MemberMeasurements | undefined {
+  const leader = members.find(({ metrics }) => metrics?.last.value("etcd_server_is_leader") === 1);
+  return (leader ? [leader] : members).find(({ metrics }) => {
+    if (!metrics?.last.value(ACTIVE_PEERS, { Remote: remote })) return false;
+    // etcd-ts does not have that fault, and does not count the heartbeats of a stream.
+    if (metrics.last.value(ONLY_OF_ETCD_TS) !== undefined) return true;
+    const hasMoved = (name: string, labels: Record<string, string>): boolean =>
+      metrics.last.value(name) === undefined || metrics.first.value(name, labels) !== metrics.last.value(name, labels);
+    if (hasMoved(RECEIVED_BYTES, { From: remote })) return true;
+    // Every member answers the leader. Two followers exchange only the heartbeats of their streams, which the sender counts.
+    return !leader && (intervalMs < IDLE_STREAM_MS || hasMoved(SENT_BYTES, { To: remote }));
+  });
+}
 
 /** Returns whether a member had a leader in both samples. Any other is starting, or has a finding of its own. */
 const isSettled = ({ status }: MemberMeasurements): boolean =>
