@@ -71,7 +71,7 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
     ),
     flag.bool(
       "drop-alarms",
-      "leave out the snapshot's alarms, such as NOSPACE; use it for all members or for none. --replace adds it by itself, unless you type the token and the increase for several members",
+      "leave out the snapshot's alarms, such as NOSPACE; use it for all members or for none. --replace adds it by itself, unless you set both --initial-cluster-token and --bump-revision for several members",
       { isExtra: true },
     ),
   ),

@@ -22,7 +22,7 @@ export function askOthers({ member, members, hasEndpoints }: Membership, ...word
 export const replaceCommand = (known: Membership): string =>
   askOthers(known, "member", "replace", known.member ? hex(known.member.id) : "NAME");
 
-export const ADD_AGAIN = "move the folder member away, and add the member again as a learner";
+export const ADD_AGAIN = "move the directory `member` and any separate WAL away, and add the member again as a learner";
 
 export const addCommand = (known: Membership): string =>
   askOthers(

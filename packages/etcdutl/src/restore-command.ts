@@ -9,6 +9,9 @@ export type RestoreFlag = NameOf<ReturnType<typeof restoreFlags>[number] | Globa
 /** Flags by name. `true` has no value, `undefined` is left out, and a value in a list is a word of its own. */
 export type RestoreFlags = { readonly [Name in RestoreFlag]?: string | readonly [string] | true | undefined };
 
+/** A printed restore has these in place of values that are not known. `--replace` refuses them. */
+export const PLACEHOLDERS = { dataDir: "DATA_DIR", walDir: "WAL_DIR", member: "NAME=PEER_URL" } as const;
+
 export function restoreCommandLine(snapshot: string, flags: RestoreFlags): string {
   const words = Object.entries(flags).flatMap(([name, value]) => {
     if (value === undefined) return [];

@@ -173,8 +173,8 @@ export class Operator {
     const at = `--endpoints=${serving.map(({ url }) => url)}`;
     const reaching = (command: string) => `${command.replace(/ --endpoints=\S+/, "")} ${at}`;
     const status = await until("the others answer", () => this.#paste(reaching(ask)));
-    const id = /ClusterID (\d+)/.exec(output)?.[1] ?? "";
-    const isFarEnough = [...output.matchAll(/(\w+) of at least (\d+)/g)].every(([, field, least]) =>
+    const id = /\(decimal (\d+)\)/.exec(output)?.[1] ?? "";
+    const isFarEnough = [...output.matchAll(/(Revision|RaftIndex) (\d+)/g)].every(([, field, least]) =>
       [...status.matchAll(new RegExp(`"${field}" : (\\d+)`, "g"))].some(([, each]) => Number(each) >= Number(least)),
     );
     if (status.includes(`"ClusterID" : ${id}`) && isFarEnough)

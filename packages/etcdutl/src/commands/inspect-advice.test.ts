@@ -35,3 +35,42 @@ it("inspect salvages the log that may end with acknowledged writes, and not one 
   expect(source(2)).toEqual([expect.stringContaining("salvage b ")]);
   expect(source(1)).toEqual([expect.stringContaining("salvage a ")]);
 });
+
+/** Returns the advice for intact directories of the first `count` of `voters` members. */
+function adviceAmong(voters: number, count: number, more: Partial<Copy> = {}, isTerminal = false) {
+  const members = Array.from({ length: voters }, (_, i) => {
+    return { id: BigInt(i + 1), name: `m${i}`, isLearner: false, peerUrls: [], clientUrls: [] };
+  });
+  const copies = members.slice(0, count).map(({ id, name }) => {
+    const verified = { memberId: id, clusterId: 0xabn, revision: 0, commit: 7, lastIndex: 7, lastTerm: 2 };
+    return { ...copy(name, undefined, 7), members, verified, ...more } as Copy;
+  });
+  const quorum = count > voters / 2 ? copies : undefined;
+  return nextStep({ copies, clusterId: 0xabn, voters: members, quorum }, { isTerminal });
+}
+
+it.each([
+  [3, 1, true],
+  [5, 2, true],
+  [2, 1, false],
+  [4, 2, false],
+])("of %i voters and with %i directories, inspect asks whether the others work: %s", (voters, count, asks) => {
+  expect(adviceAmong(voters, count).text.includes("Does the cluster still work?")).toBe(asks);
+});
+
+it("inspect shows the cluster's ID in hexadecimal, and asks for no revision of 0", () => {
+  expect(adviceAmong(3, 1).text).toContain("the ClusterID ab (decimal 171), with at least RaftIndex 7.");
+});
+
+it("inspect does not say that nothing is lost if the directories have never had a key", () => {
+  expect(adviceAmong(1, 1).text).toContain("nothing is lost");
+  expect(adviceAmong(1, 1, { isKeyless: true }).text).not.toContain("nothing is lost");
+});
+
+it("inspect speaks of the only member in the singular on a terminal", () => {
+  expect(adviceAmong(1, 1, {}, true).text).toMatch(/^This is the only voting member of cluster ab\.\nStart it /);
+});
+
+it("inspect starts no member on standard input", () => {
+  expect(adviceAmong(1, 1, { dataDir: "-" }).commands).toEqual(["etcd --name m0 --data-dir DATA_DIR"]);
+});

@@ -6,7 +6,7 @@ import { isKeptFolder, isMemberFolder } from "@etcd-ts/server/tools";
 import { unlockCommands } from "../chown-advice.ts";
 import { ADD_AGAIN, addCommand, askOthers, replaceCommand } from "../member-cure.ts";
 import { hex } from "../print.ts";
-import { restoreCommandLine } from "../restore-command.ts";
+import { PLACEHOLDERS, restoreCommandLine } from "../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
 
 export const isUsable = (copy: Copy | undefined): copy is Copy =>
@@ -14,7 +14,8 @@ export const isUsable = (copy: Copy | undefined): copy is Copy =>
 
 const isOfCluster = ({ problem }: Copy): boolean => problem !== "other cluster" && problem !== "empty";
 
-export const isArchive = ({ dataDir }: Copy): boolean => fs.existsSync(dataDir) && !fs.statSync(dataDir).isDirectory();
+export const isArchive = ({ dataDir }: Copy): boolean =>
+  dataDir === "-" || (fs.existsSync(dataDir) && !fs.statSync(dataDir).isDirectory());
 
 export const idText = (id: bigint | undefined): string => (id === undefined ? "unknown" : hex(id));
 
@@ -82,9 +83,7 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
       advice = `It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare: ${salvageOf(intact, [], "intact.db")}`;
     lines.push(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`);
   }
-  lines.push(
-    "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
-  );
+  lines.push("Write a snapshot of the newest data. The report says what is lost, and how to restore it:");
   return { text: lines.join("\n"), commands: [salvageOf(copy, copies)] };
 }
 
@@ -109,59 +108,64 @@ export function numbersOf(some: readonly Copy[], all: readonly Copy[]): string {
   return `${numbers.length === 1 ? "directory" : "directories"} ${numbers.join(", ")}`;
 }
 
-export function nextStep(inspected: Inspected, { hasEndpoints = false } = {}): NextStep {
+export function nextStep(inspected: Inspected, { hasEndpoints = false, isTerminal = false } = {}): NextStep {
   const { copies, quorum } = inspected;
   const source = bestSource(copies);
   // No member can be started on a folder that a restore has kept, whatever its name is now.
   const isKept = (quorum ?? [source]).some((copy) => copy && isMemberFolder(copy.dataDir));
   // A quorum has every committed entry in one of its logs.
-  if (quorum && !isKept) return startStep(inspected, quorum);
+  if (quorum && !isKept) return startStep(inspected, quorum, isTerminal);
   const { text, commands } = recoveryStep(inspected, source, isKept);
   const isEnded = source !== undefined && isKeptFolder(source.dataDir);
   return { text: (isEnded ? "" : question(copies, source, hasEndpoints)) + text, commands };
 }
 
 /**
- * Returns nothing if the directories are those of a majority. Its commands are no part of the step, because scripts run
- * all of those.
+ * Returns nothing if the other members cannot be a quorum. Its commands are no part of the step, because scripts run all
+ * of those.
  */
 function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoints: boolean): string {
   const members = source?.members ?? [];
   const voters = members.filter(({ isLearner }) => !isLearner);
   const machines = copies.filter(({ problem }) => problem !== "learner" && problem !== "removed");
   const seen = new Set(machines.map(({ verified, dataDir }) => verified.memberId ?? dataDir)).size;
-  if (voters.length > 0 && seen > voters.length / 2) return "";
+  if (voters.length > 0 && seen >= voters.length / 2) return "";
+
   const member = copies.length === 1 ? members.find(({ id }) => id === source?.verified.memberId) : undefined;
   const known = { member, members, hasEndpoints };
-  const { revision = 0, clusterId, commit } = source?.verified ?? {};
   const hasKeys = source !== undefined && !source.isKeyless;
-  const proof =
-    hasKeys && clusterId !== undefined
-      ? `, with the ClusterID ${clusterId}, a Revision of at least ${revision} and a RaftIndex of at least ${commit}`
-      : "";
   const cure = source?.verified.judgement?.isRemoved
-    ? `Only ${ADD_AGAIN}: ${addCommand(known)}`
-    : `Replace this member if it does not start: ${replaceCommand(known)}`;
+    ? `Only ${ADD_AGAIN}:\n  ${addCommand(known)}`
+    : `If this member does not start, replace it:\n  ${replaceCommand(known)}`;
   return [
-    "Does the cluster still work? These files cannot tell.",
-    `Ask the other members, with your usual flags: ${askOthers(known, "endpoint", "status", "-w", "fields")}`,
-    `If they have a leader and your keys${proof}, restore nothing.`,
-    cure,
-    ...(hasKeys
-      ? [
-          "If they serve other data, save a snapshot of theirs, and salvage these files, before you decide which to keep.",
-        ]
-      : []),
-    "\nIf the cluster does not work:\n",
+    "Does the cluster still work? Ask the other members, with your usual flags:",
+    `  ${askOthers(known, "endpoint", "status", "-w", "fields")}`,
+    `\nYes, if they have a leader and ${(hasKeys && proofOf(source)) || "your keys"}.`,
+    `Then restore nothing. ${cure}`,
+    ...(hasKeys ? ["With a leader but other data, save both theirs and this before you choose."] : []),
+    "\nNo, if they have no leader. ",
   ].join("\n");
+}
+
+/** Returns what `endpoint status` shows for a cluster that has all of this data. It prints the ID in decimal. */
+function proofOf({ verified: { clusterId, revision, commit } }: Copy): string | undefined {
+  if (clusterId === undefined) return undefined;
+  const least = [...(revision > 0 ? [`Revision ${revision}`] : []), `RaftIndex ${commit}`];
+  return `the ClusterID ${hex(clusterId)} (decimal ${clusterId}), with at least ${least.join(" and ")}`;
 }
 
 const votersText = ({ voters, clusterId }: Inspected): string =>
   `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
 
-function startStep(inspected: Inspected, quorum: readonly Copy[]): NextStep {
+function startStep(inspected: Inspected, quorum: readonly Copy[], isTerminal: boolean): NextStep {
   const { copies } = inspected;
-  const lines = [`These are ${quorum.length} ${votersText(inspected)}, which is a quorum.`];
+  // Scripts may match the general form.
+  const isOnly = isTerminal && inspected.voters.length === 1;
+  const lines = [
+    isOnly
+      ? `This is the only voting member of cluster ${idText(inspected.clusterId)}.`
+      : `These are ${quorum.length} ${votersText(inspected)}, which is a quorum.`,
+  ];
   const unfit = copies.filter(
     (copy) => !isOfCluster(copy) || copy.problem === "outdated" || copy.problem === "removed",
   );
@@ -179,13 +183,16 @@ function startStep(inspected: Inspected, quorum: readonly Copy[]): NextStep {
   );
   if (doubles.length > 0)
     lines.push(`A member is there twice, and may run only once: keep etcd stopped on ${numbersOf(doubles, copies)}.`);
-  if (quorum.every(({ isKeyless }) => isKeyless))
+  const isKeyless = quorum.every((copy) => copy.isKeyless);
+  if (isKeyless)
     lines.push(
       "They have never had a key. If you expect keys, etcd has started on empty disks: look on the other machines first.",
       "If those work, run `etcdctl member replace NAME` there.",
     );
   if (quorum.some(isArchive)) lines.push("DATA_DIR is the directory from which the archive was made.");
-  lines.push("Start them with their usual flags; nothing is lost, unless one is an older copy:");
+  const start = isOnly ? "it with its usual flags" : "them with their usual flags";
+  if (isKeyless) lines.push(`Only if no machine has keys, start ${start}:`);
+  else lines.push(`Start ${start}; nothing is lost, unless ${isOnly ? "this" : "one"} is an older copy:`);
   return { text: lines.join("\n"), commands: quorum.flatMap((copy) => [...unlockCommands(copy), startCommand(copy)]) };
 }
 
@@ -194,22 +201,22 @@ function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: bo
   if (!source) {
     return {
       text: "None of these directories has data. If no other machine has any, restore the latest snapshot of the cluster. This prints the command for each machine:",
-      commands: [restoreCommandLine("SNAPSHOT", { "data-dir": ["DATA_DIR"], replace: true, "print-commands": true })],
+      commands: [
+        restoreCommandLine("SNAPSHOT", { "data-dir": [PLACEHOLDERS.dataDir], replace: true, "print-commands": true }),
+      ],
     };
   }
   if (source.problem !== undefined) return salvageStep(source, copies);
   const situation = isKept
-    ? `This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's folder may be newer, so name all of them.\n` +
-      "If the members have not run since, put each folder back as `member`, and run inspect on the data directories."
-    : `The usable directories are not a quorum ${votersText(inspected)}.\nIf enough other members can be started with their data, start them instead: nothing is lost then.`;
+    ? `This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's directory may be newer, so name all of them.\n` +
+      "If the members have not run since, put each directory back as `member`, and run inspect on the data directories."
+    : `The usable directories are not a quorum of the ${inspected.voters.length} voting members.\nIf you can, start more members with their data, because that loses nothing.`;
   const choice =
     source === copies[0]
       ? "directory 1, the newest"
       : `directory ${copies.indexOf(source) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
-    text:
-      `${situation}\nOtherwise, recover the cluster from ${choice}.\n` +
-      "Write a snapshot of it. The report then prints the `snapshot restore` command for it:",
+    text: `${situation}\nOtherwise, write a snapshot from ${choice}:`,
     commands: [salvageOf(source, copies)],
   };
 }
@@ -218,7 +225,7 @@ const startCommand = (copy: Copy): string =>
   shellCommand([
     "etcd",
     ...(copy.name === "" ? [] : ["--name", copy.name]),
-    ...dirFlags(isArchive(copy) ? { dataDir: "DATA_DIR", walDir: "" } : copy),
+    ...dirFlags(isArchive(copy) ? { dataDir: PLACEHOLDERS.dataDir, walDir: "" } : copy),
   ]);
 
 export const dirFlags = ({ dataDir, walDir }: Pick<Copy, "dataDir" | "walDir">): string[] =>

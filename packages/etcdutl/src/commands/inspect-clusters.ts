@@ -55,7 +55,7 @@ export function choiceStep(sides: readonly Side[]): NextStep | undefined {
     `${rivals.length} clusters have data, and each may have writes that another lacks. You must choose one.`,
     "Neither the number of machines nor the revision tells which one your clients need.",
     "Keep etcd stopped. Save each cluster with the commands below, and compare the files with etcdutl's diff --keys.",
-    "Then move the folder member away on the machines that you give up, and run inspect on the directories of your choice:",
+    "Then move the directory `member` and any separate WAL away on the machines that you give up, and run inspect on the directories of your choice:",
   ];
   const commands = rivals.map(({ label, source, cluster }) => salvageOf(source, cluster.copies, `cluster-${label}.db`));
   return { text: text.join("\n"), commands };

@@ -21,8 +21,10 @@ export async function withDirectories<T>(
   return withRemainsOfPacked(context, first.dataDir, ({ file, memberDir, problem }) => {
     const name = sourceName(first.dataDir);
     if (problem !== undefined) throw new ExitError(ERROR, `${name} ${problem}; \`etcdutl salvage\` reads what is left`);
-    if (memberDir === undefined)
-      throw new ExitError(ERROR, `${name} has no log: unpack it, and name its data directory`);
+    if (memberDir === undefined) {
+      const text = `${name} has a database but no WAL, so it is no data directory. To check a snapshot, run \`etcdutl snapshot status\``;
+      throw new ExitError(ERROR, text);
+    }
     fs.symlinkSync(path.resolve(file), path.join(memberDir, "snap", kindOfFile(file) === "lmdb" ? "db.lmdb" : "db"));
     return next({ ...first, dataDir: memberDir });
   });

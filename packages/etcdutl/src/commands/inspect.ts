@@ -57,7 +57,8 @@ export const inspect = () =>
       );
       const format = flags.string("write-out");
       const choice = choiceStep(sides);
-      const next = choice ?? nextStep(inspected, { hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]) });
+      const hasEndpoints = Boolean(io.env["ETCDCTL_ENDPOINTS"]);
+      const next = choice ?? nextStep(inspected, { hasEndpoints, isTerminal: io.out.isTerminal && format !== "json" });
       if (format === "json")
         printJson(context, {
           ...jsonOf(inspected),

@@ -1,4 +1,6 @@
+import fs from "node:fs";
 import path from "node:path";
+import { gzipSync } from "node:zlib";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "../testing/harness.ts";
 
@@ -35,3 +37,50 @@ it("restore --all with a typed token says how to get equal members from several 
   expect(second.err).toBe("");
   expect((await restoreAll("a=http://127.0.0.1:1", ...flags)).err).toBe("");
 }, 120_000);
+
+async function restoresOf(source: string): Promise<string[]> {
+  const { out } = await run(["salvage", source, `--output=${source}.db`]);
+  return out.match(/(?<=^ +etcdutl )snapshot restore .*/gm) ?? [];
+}
+
+it("salvage prints no path for the directory of another machine, and the restore refuses the placeholders", async () => {
+  // These addresses are reserved for documentation, so no machine has them.
+  const { dataDir } = await restoreAll(CLUSTER.replaceAll("127.0.0.1", "203.0.113.1"));
+  const [alone = "", forAll = ""] = await restoresOf(`${dataDir}/a`);
+  expect(alone).toMatch(/ --data-dir DATA_DIR --replace --initial-cluster NAME=PEER_URL$/);
+  const filled = alone.replace("DATA_DIR", `${dataDir}/a`);
+  const withLog = `${filled.replace("NAME=PEER_URL", "a=http://127.0.0.1:1")} --wal-dir WAL_DIR`;
+  for (const command of [alone, forAll, filled, withLog])
+    expect(await run(command.split(" "))).toMatchObject({
+      code: 128,
+      err: expect.stringContaining("is a placeholder"),
+    });
+  expect(fs.readdirSync(`${dataDir}/a`)).toEqual(["member"]);
+}, 120_000);
+
+it("salvage prints no path for a copy with the old file times on the member's own machine", async () => {
+  const { dataDir } = await restoreAll(CLUSTER);
+  fs.cpSync(`${dataDir}/a`, `${dataDir}/copy`, { recursive: true });
+  for (const name of fs.readdirSync(`${dataDir}/copy`, { recursive: true }))
+    fs.utimesSync(`${dataDir}/copy/${name}`, 1e9, 1e9);
+  // Not every file system stores the time of creation.
+  const shown = fs.statSync(`${dataDir}/copy`).birthtimeMs > 0 ? "DATA_DIR" : `${dataDir}/copy`;
+  expect((await restoresOf(`${dataDir}/copy`))[0]).toContain(` ${shown} --replace --initial-cluster a=http:`);
+}, 120_000);
+
+it("a restore of fewer members does not warn of other peer URLs, and ends with the restart of the clients", async () => {
+  const { dataDir } = await restoreAll(CLUSTER);
+  const [alone = ""] = await restoresOf(`${dataDir}/a`);
+  expect((await run([...alone.replace(/:1$/, ":9").split(" "), "--dry-run"])).err).toContain("peer URLs differ");
+  expect((await run(alone.split(" "))).err).toMatch(/^When the cluster runs, restart the clients .*\n$/);
+}, 120_000);
+
+it("inspect of a compressed snapshot names the command that checks one", async () => {
+  const file = `${temporaryFolder()}/s.db`;
+  writeSnapshot(file, 1);
+  fs.writeFileSync(`${file}.gz`, gzipSync(fs.readFileSync(file)));
+  expect(await run(["inspect", `${file}.gz`])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("snapshot status"),
+  });
+});

@@ -99,6 +99,7 @@ export const salvage = () =>
         );
       }
       const { nextSteps } = await import("./next-steps.ts");
+      const { placeOf } = await import("./place.ts");
       const { reportJson, reportText } = await import("./report.ts");
       const report = {
         found,
@@ -108,6 +109,7 @@ export const salvage = () =>
           output: named,
           isDryRun,
           votersOfOldData: isDryRun ? undefined : await votersOfOldData(found),
+          place: isDryRun ? "elsewhere" : await placeOf(found),
           hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]),
         }),
       };

@@ -6,9 +6,10 @@ import type { Salvaged } from "@etcd-ts/server/salvage";
 import { isKeptFolder } from "@etcd-ts/server/tools";
 import { ADD_AGAIN, replaceCommand } from "../../member-cure.ts";
 import { asOperand } from "../../print.ts";
-import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
+import { PLACEHOLDERS, type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { SALVAGED_FILE, salvageCommand } from "../../salvage-command.ts";
 import { clusterText, nameIn, votersText } from "../snapshot/restore-members.ts";
+import type { Place } from "./place.ts";
 
 export interface Step {
   readonly text: string;
@@ -19,6 +20,10 @@ export interface Steps {
   /** What to try before a restore, if the cluster has other voters. */
   readonly betterWays: readonly Step[];
   readonly steps: readonly Step[];
+  /** Whether the operator must choose between two of the steps. */
+  readonly hasAlternatives: boolean;
+  /** What to know before pasting a command. */
+  readonly remark?: string | undefined;
 }
 
 interface Run {
@@ -27,6 +32,7 @@ interface Run {
   readonly database?: string | undefined;
   readonly output: string | undefined;
   readonly isDryRun: boolean;
+  readonly place: Place;
   /** Whether ETCDCTL_ENDPOINTS is set, beside which etcdctl refuses the flag. */
   readonly hasEndpoints: boolean;
   /** The voters that a restore in place would read from the damaged files; undefined if it was not asked. */
@@ -40,55 +46,62 @@ const isInPlace = ({ files }: Salvaged): boolean =>
   files?.dataDir !== undefined && isSame(files.memberDir, path.join(files.dataDir, "member"));
 
 /** A restore has ended the cluster of a folder that it has set aside. */
-export const isKept = ({ files }: Salvaged): boolean => files !== undefined && isKeptFolder(files.memberDir);
+const isKept = ({ files }: Salvaged): boolean => files !== undefined && isKeptFolder(files.memberDir);
 
 function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step {
+  const name = member ? "" : " and this member's NAME";
   return {
-    text:
-      "If a majority of the members still works, and has your keys, replace this one. Nothing is lost then.\n" +
-      `Add your usual flags for certificates and the user${member ? "" : ", and put in this member's NAME"}:`,
+    text: `If the others have a leader and your keys, restore nothing. Replace this member, with your usual flags${name}:`,
     commands: [replaceCommand({ member, members, hasEndpoints })],
   };
 }
 
 function betterWays(found: Salvaged, run: Run): Step[] {
-  const { hasOtherVoters, files, isRemoved } = found;
+  const { hasOtherVoters, files, isRemoved, damage, members } = found;
   if (!hasOtherVoters || !files) return [];
   if (isKept(found)) {
     const text =
-      "Members stop one after another. Unless inspect has already chosen this folder, compare those of all machines:";
+      "Members stop one after another, so another machine may have newer data. Unless inspect has chosen this directory, compare them all:";
     return [{ text, commands: [shellCommand(["etcdutl", "inspect", asOperand(files.memberDir), "OTHER_DIR"])] }];
   }
+  if (damage.length === 0 && !isRemoved) {
+    return [{ text: "Restore only if the quorum is lost, and inspect has found no newer directory.", commands: [] }];
+  }
+
   const own = isInPlace(found) ? [asOperand(files.dataDir as string)] : [];
   const logs = run.walDir === undefined ? [] : [...own.map(() => run.walDir as string), "OTHER_WAL_DIR"];
   const inspect = ["etcdutl", "inspect", ...own, "OTHER_DIR", ...logs.flatMap((dir) => ["--wal-dir", dir])];
-  return [
-    isRemoved
-      ? {
-          text: `If that cluster still works, it has newer data than these files. Do not restore them: ${ADD_AGAIN}.`,
-          commands: [],
-        }
-      : replaceStep(found, run),
-    {
-      text: "If not, another directory may be intact or newer. Unless inspect has already chosen this one, compare them all:",
-      commands: [shellCommand(inspect)],
-    },
-  ];
+  const compare = {
+    text: "If the quorum is lost, and inspect has not chosen this directory, compare it with the others:",
+    commands: [shellCommand(inspect)],
+  };
+  if (isRemoved) {
+    const text = `If its cluster still works, that has newer data, so restore nothing: ${ADD_AGAIN}.`;
+    return [{ text, commands: [] }, compare];
+  }
+  // One of two voters is no quorum, so it cannot replace the other.
+  const isPair = members.filter(({ isLearner }) => !isLearner).length === 2;
+  return isPair ? [compare] : [replaceStep(found, run), compare];
 }
+
+const isKnown = (place: Place): boolean => place === "usual" || place === "here";
 
 /** Returns the log directory with which etcd runs, if the restore needs to be told. */
-function walDirOf(found: Salvaged, { walDir }: Run): string | undefined {
+function walDirOf(found: Salvaged, { walDir, place }: Run): string | undefined {
   const { files } = found;
   if (files?.dataDir === undefined) return undefined;
-  if (walDir !== undefined && !isSame(walDir, path.join(files.memberDir, "wal"))) return path.resolve(walDir);
+  if (walDir !== undefined && !isSame(walDir, path.join(files.memberDir, "wal")))
+    return isKnown(place) ? path.resolve(walDir) : PLACEHOLDERS.walDir;
   const usual = path.resolve(files.dataDir, "member", "wal");
   if (fs.existsSync(usual) || !fs.existsSync(path.dirname(usual))) return undefined;
-  return isInPlace(found) ? usual : "WAL_DIR";
+  return isInPlace(found) && isKnown(place) ? usual : PLACEHOLDERS.walDir;
 }
 
-/** Returns the cluster of only this member; undefined if no file tells which one that is. */
-function aloneOf({ member, members, isRemoved, files }: Salvaged): string | undefined {
-  if (!member) return files && (isRemoved || members.length === 0) ? "NAME=PEER_URL" : undefined;
+/** Returns the cluster of only this machine's member; undefined if no file tells which one that is. */
+function aloneOf({ member, members, isRemoved, files, hasOtherVoters }: Salvaged, place: Place): string | undefined {
+  if (!member) return files && (isRemoved || members.length === 0) ? PLACEHOLDERS.member : undefined;
+  // The files may be those of another member than the one that is left.
+  if (files && hasOtherVoters && place === "elsewhere") return PLACEHOLDERS.member;
   return clusterText(nameIn([], member), member.peerUrls);
 }
 
@@ -99,13 +112,13 @@ interface Choice {
   readonly isForAll: boolean;
 }
 
-function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
+function choicesOf(found: Salvaged, { votersOfOldData, place }: Run): Choice[] {
   const { hasOtherVoters, members, member, isRemoved } = found;
   const voters = votersText(members);
   // The restore reads less of damaged files, and may take earlier members for the present ones.
   const isMisread =
     votersOfOldData !== undefined && votersOfOldData !== "" && voters !== "" && votersOfOldData !== voters;
-  const alone = isKept(found) ? undefined : aloneOf(found);
+  const alone = isKept(found) ? undefined : aloneOf(found, place);
   if (!hasOtherVoters) {
     const cluster = members.length > 1 || isRemoved || isMisread || !member ? alone : undefined;
     return [
@@ -116,20 +129,15 @@ function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
   const prints = "This prints the command for each machine";
   if (alone === undefined)
     return [{ sentences: ["Stop all members, and restore the snapshot", prints], cluster, isForAll: true }];
-  const rest = "On the other machines, move the folder member away before etcd can start, and later add them again";
   // Scripts run the first restore command, so it must be the one that restores.
   return [
     {
-      sentences: [
-        "Stop all members. If only this machine is left, restore this member alone",
-        rest,
-        "The old data is kept",
-      ],
+      sentences: ["Either restore this member alone, and keep etcd from starting on the other machines"],
       cluster: alone,
       isForAll: false,
     },
     {
-      sentences: ["Or else, if the other machines are back, even with empty disks, restore all members", prints],
+      sentences: ["Or, if all machines are back, even with empty disks, print a restore for each"],
       cluster,
       isForAll: true,
     },
@@ -137,8 +145,8 @@ function choicesOf(found: Salvaged, { votersOfOldData }: Run): Choice[] {
 }
 
 function restoreStep(found: Salvaged, run: Run, { cluster, isForAll, ...choice }: Choice): Step {
-  const { files } = found;
-  const dataDir = files?.dataDir === undefined ? "DATA_DIR" : path.resolve(files.dataDir);
+  const source = found.files?.dataDir;
+  const dataDir = source !== undefined && isKnown(run.place) ? path.resolve(source) : PLACEHOLDERS.dataDir;
   const walDir = walDirOf(found, run);
   const flags: RestoreFlags = {
     "data-dir": [dataDir],
@@ -147,26 +155,37 @@ function restoreStep(found: Salvaged, run: Run, { cluster, isForAll, ...choice }
     "initial-cluster": cluster && [cluster],
     "print-commands": isForAll || undefined,
   };
-  const unknown = ["DATA_DIR", "WAL_DIR", "NAME=PEER_URL"].filter((word) => [dataDir, walDir, cluster].includes(word));
+  const unknown = Object.values(PLACEHOLDERS).filter((word) => [dataDir, walDir, cluster].includes(word));
   const sentences = [...choice.sentences];
   if (unknown.length > 0) sentences.push(`Put in the member's own ${unknown.join(" and ")}`);
-  else {
-    const identity = cluster && !isForAll ? ", and on another machine its own NAME=PEER_URL" : "";
-    sentences.push(`If the source is a copy, put in the --data-dir of etcd${identity}`);
-  }
   if (isInPlace(found) && walDir && !run.walDir)
     sentences.push("If etcd runs with another --wal-dir, first salvage again with that flag");
   return { text: `${sentences.join(". ")}:`, commands: [restoreCommandLine(run.output ?? SALVAGED_FILE, flags)] };
 }
 
+/** Says what is known about the path in the restore commands; undefined if they need no remark. */
+function pathRemark({ files }: Salvaged, place: Place): string | undefined {
+  if (files?.dataDir === undefined || place === "usual") return undefined;
+  const dataDir = path.resolve(files.dataDir);
+  if (place === "here") return `If ${dataDir} is a copy, change --data-dir to etcd's own directory.`;
+  const reason = place === "copy" ? "is a copy" : "is of a member whose address this machine does not have";
+  return `${dataDir} ${reason}, so etcd may not run on it. DATA_DIR is the directory on which it does.`;
+}
+
 export function nextSteps(found: Salvaged, run: Run): Steps {
+  const ways = betterWays(found, run);
   if (run.isDryRun) {
     const write = salvageCommand({ ...run, output: run.output ?? SALVAGED_FILE });
-    return { betterWays: betterWays(found, run), steps: [{ text: "Write the snapshot:", commands: [write] }] };
+    return { betterWays: ways, steps: [{ text: "Write the snapshot:", commands: [write] }], hasAlternatives: false };
   }
+
   const steps = choicesOf(found, run).map((choice) => restoreStep(found, run, choice));
-  steps.push({ text: "Start etcd as usual.", commands: [] });
+  const hasAlternatives = steps.length > 1;
+  const start = hasAlternatives
+    ? "Then start etcd. Add any other machines again, with empty data directories."
+    : "Start etcd as usual.";
+  steps.push({ text: start, commands: [] });
   if (!found.hasOtherVoters && found.members.length > 1)
     steps.push({ text: "Add the learners again, each with an empty data directory.", commands: [] });
-  return { betterWays: betterWays(found, run), steps };
+  return { betterWays: ways, steps, hasAlternatives, remark: pathRemark(found, run.place) };
 }

@@ -4,7 +4,7 @@ import { DEFAULT_PREFIX, placeOf, prefixesOf } from "@etcd-ts/kubernetes";
 import type { KeyDoubt, Salvaged } from "@etcd-ts/server/salvage";
 import { hex } from "../../print.ts";
 import { counted, lossSentence } from "./loss.ts";
-import { isKept, type Step, type Steps } from "./next-steps.ts";
+import type { Step, Steps } from "./next-steps.ts";
 
 export interface Report {
   readonly found: Salvaged;
@@ -59,11 +59,9 @@ function objectCounts({ doubtfulKeys }: Salvaged): ObjectCounts[] {
 export function doubtsText(found: Salvaged): string {
   const { doubts, lostRevisions, lostEntries, doubtfulKeys } = found;
   let text = `In doubt:\n${indented(listed(doubts).map((line) => terminalText(line)))}`;
-  if (found.isOnlyUncommitted) {
+  if (found.isOnlyUncommitted)
     text +=
-      "That is usual after a kill. Each of those writes was acknowledged or timed out, so the snapshot keeps them.\n" +
-      "Nothing of these files is lost, and you can go on.\n";
-  }
+      "That is usual after a kill. Each of those writes was acknowledged or timed out, so the snapshot keeps them.\n";
   if (lostRevisions.length > 0) {
     text += `Revisions without a copy in the database: ${spansText(lostRevisions)}\n`;
     text +=
@@ -87,23 +85,23 @@ export function doubtsText(found: Salvaged): string {
   return `${text}Kubernetes objects among them:\n${indented(listed(alignColumns(rows).trimEnd().split("\n")))}`;
 }
 
-const stepsText = (steps: readonly Step[]): string =>
+const stepsText = (steps: readonly Step[], { isNumbered }: { readonly isNumbered: boolean }): string =>
   steps
     .map(
       ({ text, commands }, i) =>
-        `${steps.length > 1 ? `${i + 1}. ` : ""}${text}\n${indented(commands.map((each) => ` ${each}`))}`,
+        `${isNumbered ? `${i + 1}. ` : ""}${text}\n${indented(commands.map((each) => ` ${each}`))}`,
     )
     .join("");
+
+function nextText({ betterWays, steps, hasAlternatives, remark }: Steps): string {
+  const title = hasAlternatives ? "To restore, stop all members." : betterWays.length > 0 ? "To restore:" : "Next:";
+  const isNumbered = steps.length > 1 && !hasAlternatives;
+  return `${title}\n${remark === undefined ? "" : `${terminalText(remark)}\n`}${stepsText(steps, { isNumbered })}`;
+}
 
 export function reportText({ found, output, steps }: Report, colors: Colors): string {
   const { damage, database, replayed, sizeBytes = 0, auth } = found;
   const parts = found.isComplete && damage.length === 0 ? [] : [`${terminalText(lossSentence(found))}\n`];
-  if (steps.betterWays.length > 0) {
-    const ways = steps.betterWays.map((way) => stepsText([way])).join("");
-    const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
-    const consequence = isKept(found) ? "whose data may be newer" : "so a restore may not be needed";
-    parts.push(`${title}, ${consequence}.\n${ways}`);
-  }
   if (damage.length > 0) parts.push(`Damage:\n${indented(listed(damage).map((line) => terminalText(line)))}`);
   const used = [
     ...(database ? [`${terminalText(database.path)}${ROOTS[database.root]}`] : []),
@@ -128,7 +126,11 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   if (unread.length > 0)
     parts.push(`Not read. If one of these has your keys, salvage it by name:\n${indented(unread)}`);
   parts.push(found.isComplete ? `${colors.good("Complete:")} this is all that the files held.\n` : doubtsText(found));
-  parts.push(`${steps.betterWays.length > 0 ? "If no other member can help" : "Next"}:\n${stepsText(steps.steps)}`);
+  if (steps.betterWays.length > 0) {
+    const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
+    parts.push(`${title}. ${stepsText(steps.betterWays, { isNumbered: false })}`);
+  }
+  parts.push(nextText(steps));
   return parts.join("\n");
 }
 
@@ -159,6 +161,7 @@ export function reportJson({ found, output, steps }: Report): object {
     kubernetes: objectCounts(found),
     memberId: member ? hex(member.id) : null,
     members: members.map(({ id, name, peerUrls, isLearner }) => ({ id: hex(id), name, peerUrls, isLearner })),
+    ...(steps.remark !== undefined && { remark: steps.remark }),
     next: [...steps.betterWays, ...steps.steps],
   };
 }

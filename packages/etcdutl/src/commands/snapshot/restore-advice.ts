@@ -4,7 +4,7 @@ import path from "node:path";
 import { badArgs, DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
 import { DataDirLockedError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
 import { RestoreRefusal } from "@etcd-ts/server/tools";
-import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
+import { PLACEHOLDERS, type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { requireSnapshotFile } from "./restore-commands.ts";
 import { clusterText } from "./restore-members.ts";
 import type { Options } from "./restore-options.ts";
@@ -20,6 +20,17 @@ export const restoreCommand = ({ snapshotName, dataDir, typed }: Options, change
     ...changes,
   });
 
+/** A restore into a directory named DATA_DIR would succeed, and etcd would start without it. */
+function refusePlaceholders({ dataDir, walDir, initialCluster }: Options): void {
+  const refuse = (placeholder: string, meaning: string): never => {
+    throw badArgs(`${placeholder} is a placeholder: replace it with ${meaning}`);
+  };
+  if (dataDir === PLACEHOLDERS.dataDir) refuse(dataDir, "the --data-dir with which etcd runs, such as /var/lib/etcd");
+  if (walDir === PLACEHOLDERS.walDir) refuse(walDir, "the --wal-dir with which etcd runs");
+  if (initialCluster?.split(",").includes(PLACEHOLDERS.member))
+    refuse(PLACEHOLDERS.member, "the member's --name and peer URL, such as a=https://10.0.0.1:2380");
+}
+
 export function refuseConflicts(options: Options): void {
   const { mode, printsCommands, markCompacted, bumpRevision = 0n } = options;
   if (mode === "single") {
@@ -33,6 +44,7 @@ export function refuseConflicts(options: Options): void {
   }
   if (mode === "replace") {
     if (options.dataDir === "") throw badArgs("--replace requires the member's --data-dir");
+    refusePlaceholders(options);
     if (!options.isForAll || printsCommands) return;
     const text = "--replace restores the member of one machine, so --all requires --print-commands with it";
     throw badArgs(text, restoreCommand(options, { "print-commands": true }));
@@ -83,6 +95,10 @@ function directoryAdvice(options: Options, cause: unknown): string {
   return `${command}  # it holds a member: stop that first, or choose a new --data-dir`;
 }
 
+/** etcd holds each call with a login from before the restore, and not every watcher reads its keys again. */
+export const RESTART_CLIENTS =
+  "When the cluster runs, restart the clients that log in or watch keys: they may hang, or keep old values.\n";
+
 /** Returns the lines that end a single restore on a terminal. */
 export function nextStepText({ options, plan }: Restore, restored: { dataDir: string; revision: number }): string {
   const { dataDir, revision } = restored;
@@ -99,5 +115,5 @@ export function nextStepText({ options, plan }: Restore, restored: { dataDir: st
   ]);
   const others = parseInitialCluster(plan.members.value).size > 1;
   const first = others ? "Restore the other members in the same way. Then start this one" : "Start the member";
-  return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n`;
+  return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n${RESTART_CLIENTS}`;
 }

@@ -6,10 +6,11 @@ import { chownCommand, chownText } from "../../chown-advice.ts";
 import { hex, isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags } from "../../snapshot-input.ts";
+import { RESTART_CLIENTS } from "./restore-advice.ts";
 import { checkForOtherMachines, printCommands } from "./restore-commands.ts";
 import { memberJson } from "./restore-members.ts";
 import type { RestoreContext } from "./restore-options.ts";
-import { bumpReason } from "./restore-revision.ts";
+import { revisionText } from "./restore-revision.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { planFor, type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, reportKeys, warnOfMembers } from "./restore-warning.ts";
@@ -50,10 +51,11 @@ export async function restoreAll(context: Restore): Promise<void> {
     `${done} ${members.length} ${members.length === 1 ? "member" : "members"} of the new cluster ${hex(clusterId)}:\n`,
   );
   const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), terminalText(`${dataDir}  ${peerUrls.join(",")}`)]);
-  io.out.write(`${alignColumns(rows)}revision ${revision}: ${bumpReason(plan.bump)}\n`);
+  io.out.write(`${alignColumns(rows)}revision ${revisionText(io.out, plan.bump, revision)}\n`);
   if (isDryRun) return;
   io.out.write("Move each directory to its machine, and start etcd on it with the name and URLs of the member.\n");
   if (pendingChown) io.out.write(chownText(pendingChown));
+  if (io.err.isTerminal) io.err.write(RESTART_CLIENTS);
 }
 
 /** The token alone decides the IDs, on which scripts rely. So another run gives the same cluster another revision. */

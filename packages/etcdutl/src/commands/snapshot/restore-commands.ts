@@ -67,7 +67,10 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
     }),
   }));
   const json = { ...checked?.json, initialClusterToken: token.value, bumpRevision: Number(bump.value), commands };
-  const comment = `${checked?.text ?? ""}The new revision is ${bumpReason(bump)}\n`.replaceAll(/^(?=.)/gm, "# ");
+  const comment = `${checked?.text ?? ""}The new revision is ${bumpReason(io.out, bump)}\n`.replaceAll(
+    /^(?=.)/gm,
+    "# ",
+  );
   const lines = commands.map(({ name, command }) => `\n# on the machine of ${terminalText(name)}:\n${command}\n`);
   if (isJson(context)) printJson(context, json);
   else io.out.write(comment + lines.join(""));

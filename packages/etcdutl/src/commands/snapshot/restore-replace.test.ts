@@ -3,6 +3,7 @@ import path from "node:path";
 import { openStore, rewriteSnapshot } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
+import { RESTART_CLIENTS } from "./restore-advice.ts";
 
 const THREE = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
 const TEST = ["--name=t", "--initial-cluster=t=http://127.0.0.1:9", "--initial-advertise-peer-urls=http://127.0.0.1:9"];
@@ -86,7 +87,7 @@ it("--replace of several members prints commands that make one cluster from one 
   expect((await on("a", lines[0]!.replace(file, bare))).err).toContain("copy the same snapshot");
   expect((await on("b", `${lines[0]} --dry-run`)).err).toContain("for the member a, but the old data is that of b");
   fs.rmSync(`${all}/c`, { recursive: true });
-  for (const i of [0, 1, 2, 0]) expect(await on("abc"[i]!, lines[i]!)).toMatchObject({ code: 0, err: "" });
+  for (const i of [0, 1, 2, 0]) expect(await on("abc"[i]!, lines[i]!)).toMatchObject({ code: 0, err: RESTART_CLIENTS });
   expect((await run(["inspect", ...[..."abc"].map((name) => `${all}/${name}`)])).out).toContain("3 of the 3 voting");
 });
 

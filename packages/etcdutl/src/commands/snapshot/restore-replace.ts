@@ -15,11 +15,12 @@ import { currentKeysOf, revisionOf } from "../../database.ts";
 import { hex, isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { sourceName } from "../../snapshot-input.ts";
+import { RESTART_CLIENTS } from "./restore-advice.ts";
 import { checkForOtherMachines, printCommands, requireSnapshotFile } from "./restore-commands.ts";
 import { type LocalMember, memberJson } from "./restore-members.ts";
 import { checkAgainstOldData } from "./restore-old-data.ts";
 import type { Plan } from "./restore-plan.ts";
-import { bumpReason } from "./restore-revision.ts";
+import { revisionText } from "./restore-revision.ts";
 import { type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, warnOfMembers } from "./restore-warning.ts";
 
@@ -102,7 +103,7 @@ async function replaceHere(context: Replacement, local: LocalMember): Promise<vo
   reportDirectory(context, result);
   if (previews) {
     const compared = await comparison(context, storage.facts, oldKeys);
-    const text = compared.text + summary(plan, local, result);
+    const text = compared.text + summary(context, local, result);
     if (options.isDryRun) {
       if (isJson(context)) printJson(context, { dryRun: true, ...compared.json, ...jsonOf(plan, local, result) });
       else io.out.write(`${text}Nothing was changed.\n`);
@@ -115,13 +116,14 @@ async function replaceHere(context: Replacement, local: LocalMember): Promise<vo
   if (isJson(context)) return printJson(context, jsonOf(plan, local, result));
   const { pendingChown, members, memberId, clusterId } = result;
   io.out.write(
-    (previews ? "" : summary(plan, local, result)) +
+    (previews ? "" : summary(context, local, result)) +
       `Restored ${terminalText(options.dataDir)} as member ${hex(memberId)} of the new cluster ${hex(clusterId)}.\n` +
       keptText(result) +
       (old?.isEmpty ? "That member never had data. If etcd runs with a --wal-dir, this command needs it too.\n" : "") +
       (pendingChown ? chownText(pendingChown) : "") +
       `Start etcd with its usual settings.${members.length > 1 ? " It answers when a majority of the restored members runs." : ""}\n`,
   );
+  io.err.write(RESTART_CLIENTS);
 }
 
 function keptText({ keptDir, earlierKeptDir }: Replaced): string {
@@ -150,11 +152,11 @@ function warnOfOtherMachine({ io, old, plan }: Restore, localName: string): void
   io.err.write(`Warning: ${terminalText(text)}\n`);
 }
 
-const summary = ({ members, bump }: Plan, { name, peerUrls }: LocalMember, { revision }: Replaced): string =>
+const summary = ({ io, plan }: Restore, { name, peerUrls }: LocalMember, { revision }: Replaced): string =>
   `name       ${terminalText(name.value)} (from ${name.origin})\n` +
   `peer URLs  ${terminalText(peerUrls.value)} (from ${peerUrls.origin})\n` +
-  `members    ${terminalText(members.value)} (from ${members.origin})\n` +
-  `revision   ${revision}: ${bumpReason(bump).replace("\n", "\n           ")}\n`;
+  `members    ${terminalText(plan.members.value)} (from ${plan.members.origin})\n` +
+  `revision   ${revisionText(io.out, plan.bump, revision).replace("\n", "\n           ")}\n`;
 
 function jsonOf(plan: Plan, { name, peerUrls }: LocalMember, result: Replaced): object {
   const { clusterId, memberId, members, pendingChown, ...rest } = result;

@@ -1,5 +1,6 @@
 // Chooses the revision at which a restored cluster starts. A snapshot does not tell which revisions clients have seen since,
 // nor whether the cluster has been restored before. So the revision follows the clock, faster than a cluster can write.
+import type { Output } from "@etcd-ts/cli";
 import type { Plan } from "./restore-plan.ts";
 
 /** With these two, a revision has at most 14 digits until 2056. Lua prints no more than that, and a double holds 15. */
@@ -37,11 +38,21 @@ export function newRevision({ revision, takenMs, highest = 0, nowMs }: RevisionF
   return { amount: BigInt(start - revision), aheadUntilMs };
 }
 
+const PURPOSE = "so that clients notice the restore";
+
+/** Explains the new revision. Scripts may match the longer form, which a pipe gets. */
+export function revisionText(out: Output, bump: Plan["bump"], revision: number): string {
+  const isPlain = out.isTerminal && bump.value > 0n && bump.aheadUntilMs === undefined;
+  if (isPlain) return `${revision} (raised from ${BigInt(revision) - bump.value}, ${PURPOSE})`;
+  return `${revision}: ${bumpReason(out, bump)}`;
+}
+
 /** Explains the amount. */
-export function bumpReason({ value, origin, aheadUntilMs }: Plan["bump"]): string {
+export function bumpReason(out: Output, { value, origin, aheadUntilMs }: Plan["bump"]): string {
   if (value === 0n) return "the same as in the snapshot";
   const amount = `${value} above the snapshot`;
   if (origin !== "the clock") return amount;
+  if (aheadUntilMs === undefined && out.isTerminal) return `${amount}, ${PURPOSE}.`;
   if (aheadUntilMs === undefined)
     return `${amount}. The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.`;
   // A date has at most four digits for the year.

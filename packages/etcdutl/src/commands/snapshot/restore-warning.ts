@@ -1,6 +1,6 @@
 // Warnings about the content of a restored database.
 import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, openStore, type Restored, readKeyValue } from "@etcd-ts/server/storage";
+import { identifyDatabase, openStore, parseInitialCluster, type Restored, readKeyValue } from "@etcd-ts/server/storage";
 import { membersOfSnapshot, type SnapshotFacts } from "@etcd-ts/server/tools";
 import type { CommandContext, ToolIo } from "../../context.ts";
 import { currentKeysOf } from "../../database.ts";
@@ -65,14 +65,22 @@ function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
   );
 }
 
-const urlOf = (part: string): string => part.replace(/^.*?=/, "");
-const urlsOf = (cluster: string): string => cluster.split(",").map(urlOf).filter(Boolean).sort().join();
+const urlsOfEach = (cluster: string): string[] =>
+  [...parseInitialCluster(cluster).values()].map((urls) => urls.toSorted().join());
+
+/** To leave members out with --initial-cluster is the usual way after a lost quorum, and changes no address. */
+function haveOtherUrls(chosen: MemberList, next: MemberList): boolean {
+  const restored = urlsOfEach(chosen.value);
+  const stored = next.stored.filter(({ isLearner }) => !isLearner).map(({ peerUrls }) => peerUrls.toSorted().join());
+  if (restored.some((urls) => !stored.includes(urls))) return true;
+  return chosen.origin !== "the flags" && restored.length < stored.length;
+}
 
 /** Warns if the next list has other peer URLs than the chosen one, and of members that need the operator's attention. */
 export function warnOfMembers({ err }: ToolIo, [chosen, next]: readonly MemberList[]): void {
   if (!chosen) return;
   const { origin, value, stored } = chosen;
-  if (next && urlsOf(next.value) !== urlsOf(value)) {
+  if (next && haveOtherUrls(chosen, next)) {
     err.write(
       `Warning: the peer URLs differ from those in ${next.origin}. Members reach each other only at the restored URLs.\n` +
         `  restored, from ${origin}: ${terminalText(value)}\n  in ${next.origin}: ${terminalText(next.value)}\n`,
@@ -103,7 +111,7 @@ export function warnOfLostMembers({ io, options, file }: Restore): void {
   const names = voters.map((voter) => nameIn(voters, voter)).toSorted();
   io.err.write(
     `Warning: this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
-      `The snapshot is of a cluster of ${terminalText(names.join(", "))}. To restore that cluster:\n  ${command}\n`,
+      `The snapshot lists these members: ${terminalText(names.join(", "))}. To restore that cluster:\n  ${command}\n`,
   );
 }
 
