@@ -49,6 +49,7 @@ etcdutl get restore.db /config/color -w json
 #> "\"value\":\"Ymx1ZQ==\""
 #> "# The members come from the old data."
 #> "It answers when a majority of the restored members runs."
+#> "restart the clients that log in or watch keys"
 #> "restored 3 members of the new cluster "
 #> " above the snapshot. The revision follows the clock"
 #> "/config/color\nblue\n"
