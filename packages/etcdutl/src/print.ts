@@ -48,7 +48,8 @@ export async function loadFormat(format: string): Promise<void> {
 }
 
 /** Returns whether standard output gets only data, through {@link printJson}. */
-export const isJson = ({ flags }: CommandContext): boolean => DATA_FORMATS.has(flags.string("write-out"));
+export const isJson = ({ flags }: Pick<CommandContext, "flags">): boolean =>
+  DATA_FORMATS.has(flags.string("write-out"));
 
 export function printJson({ flags, io }: CommandContext, value: object): void {
   const json = JSON.stringify(value);

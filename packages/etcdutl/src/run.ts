@@ -9,6 +9,7 @@ import {
   FlagError,
   Flags,
   isCompletionRequest,
+  isTty,
   lastCopyAdvice,
   mistakeText,
   openColors,
@@ -19,6 +20,7 @@ import {
   terminalText,
   UnknownCommandError,
   usageText,
+  wrapping,
   writeCandidates,
 } from "@etcd-ts/cli";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
@@ -28,10 +30,16 @@ import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
 import { dataDirAdvice, hasSourceSecond } from "./operand-advice.ts";
-import { loadFormat } from "./print.ts";
+import { isJson, loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
 import { rightsAdvice } from "./rights-advice.ts";
 import { spaceAdvice } from "./space-advice.ts";
+
+/** These commands print sentences, and no keys or values, whose lines must stay as they are. */
+const REPORTS = new Set(["restore", "inspect", "salvage", "verify", "migrate", "defrag"]);
+
+const withWrapping = (io: ToolIo): ToolIo =>
+  Object.create(io, { out: { value: wrapping(io.out) }, err: { value: wrapping(io.err) } });
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
@@ -48,11 +56,13 @@ export async function runCli(io: ToolIo): Promise<number> {
     contextOf(command, flags) {
       chosen = command;
       io.treatOutputAs?.(command.outputKind(flags) ?? "result");
-      return { command, flags, io, logger: consoleLogger(io) };
+      if (REPORTS.has(command.name()) && !isJson({ flags })) shown = withWrapping(io);
+      return { command, flags, io: shown, logger: consoleLogger(shown) };
     },
     showHelp: (command) => (explainUnknownCommand(io, command) ? undefined : printHelp(io, command)),
   };
   let chosen: Command<CommandContext> = program;
+  let shown = io;
   try {
     const { command, rest } = program.resolve(io.argv);
     program.hook("preAction", () => waitForMembers(command, io));
@@ -64,7 +74,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {
-    const exitCode = await reportFailure(io, error, chosen);
+    const exitCode = await reportFailure(shown, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
     const ways = lastCopyAdvice(error) + spaceAdvice(error, chosen);
@@ -76,10 +86,10 @@ export async function runCli(io: ToolIo): Promise<number> {
 async function reportFailure(io: ToolIo, error: unknown, command: Command<CommandContext>): Promise<number> {
   const colors = await openColors("auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
-  const shown = (text: string): string => (io.err.isTerminal ? terminalText(text, { keepsLines: true }) : text);
+  const shown = (text: string): string => (isTty(io.err) ? terminalText(text, { keepsLines: true }) : text);
   if (error instanceof ExitError) {
     if (!error.isReported)
-      io.err.write(`${label} ${io.err.isTerminal ? shown(plainText(error.message)) : error.message}\n`);
+      io.err.write(`${label} ${shown(io.err.isTerminal ? plainText(error.message) : error.message)}\n`);
     if (!io.err.isTerminal) return error.exitCode;
     if (error.advice !== undefined) io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
     else if (error.exitCode === BAD_ARGS) io.err.write(`Usage: ${shortUsage(command)}\n`);

@@ -4,6 +4,7 @@ import { noColors, terminalHelp } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { etcdutl as program } from "./program.ts";
 import { runCli } from "./run.ts";
+import { temporaryFolder, writeSnapshot } from "./testing/harness.ts";
 
 /** Runs `etcdutl` on a terminal. */
 async function etcdutl(words: readonly string[], env: Record<string, string> = { NO_COLOR: "1" }) {
@@ -80,4 +81,33 @@ test.each(["ls", "get", "export", "history"])("%s prints its usage if the source
     expect([exit, err]).toEqual([1, expect.stringContaining(`\nUsage: etcdutl ${name} [options] <source>`)]);
   }
   expect((await etcdutl([name, "none.db", "/"])).err).not.toContain("Usage");
+});
+
+/** Returns what a command writes to a terminal of that width, or to one without a size. */
+async function shownAt(columns: number | undefined, ...argv: string[]): Promise<string> {
+  let text = "";
+  const write = (piece: string | Uint8Array) => {
+    text += piece;
+  };
+  const output = { write, columns, isTerminal: columns !== undefined, isTty: true };
+  const input = { pieces: () => Readable.from([]), isTerminal: false, readLine: async () => "" };
+  await runCli({ argv, env: { NO_COLOR: "1" }, input, out: output, err: output });
+  return text;
+}
+
+test("a restore wraps its sentences at 80 columns on a terminal, but neither its commands nor its JSON", async () => {
+  const folder = temporaryFolder();
+  writeSnapshot(`${folder}/s.db`, 1);
+  const cluster = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2";
+  const words = ["snapshot", "restore", `${folder}/s.db`, `--data-dir=${folder}/d`, "--replace", "--dry-run", cluster];
+  const lines = (await shownAt(120, ...words)).split("\n");
+  const command = expect.stringMatching(/^etcdutl snapshot restore .* --snapshot-revision 2$/);
+  expect(lines.filter((line) => line.length > 80 && !line.includes("the snapshot, "))).toEqual([command, command]);
+  expect(JSON.parse((await shownAt(120, ...words, "-w", "json")).trimEnd().split("\n").at(-1)!).commands).toHaveLength(
+    2,
+  );
+});
+
+test("an error escapes a path on a terminal without a size too", async () => {
+  expect(await shownAt(undefined, "inspect", "a\x1b[2Jb")).toContain("a\\x1b[2Jb");
 });
