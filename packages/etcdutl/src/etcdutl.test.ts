@@ -54,7 +54,7 @@ describe("etcdutl", () => {
       code: 0,
       out: "",
       err: expect.stringMatching(
-        /^The restored database takes .*\nRestored revision 11 .*\nStart .*\n(?:.* chown .*\n)?$/,
+        /^The restored database takes .*\nRestored revision 11 .*\nStart .*\n(?:.* chown .*\n)?.* restart the clients .*\n$/,
       ),
     });
     const verified = await person("verify", "--data-dir", dataDir);

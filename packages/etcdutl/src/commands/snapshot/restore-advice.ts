@@ -115,5 +115,5 @@ export function nextStepText({ options, plan }: Restore, restored: { dataDir: st
   ]);
   const others = parseInitialCluster(plan.members.value).size > 1;
   const first = others ? "Restore the other members in the same way. Then start this one" : "Start the member";
-  return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n${RESTART_CLIENTS}`;
+  return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n`;
 }

@@ -7,7 +7,7 @@ import { strayDataDir } from "../../operand-advice.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
-import { nextStepText, refuseConflicts, withAdvice } from "./restore-advice.ts";
+import { nextStepText, RESTART_CLIENTS, refuseConflicts, withAdvice } from "./restore-advice.ts";
 import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
 import { memberJson } from "./restore-members.ts";
 import { readOldData } from "./restore-old-data.ts";
@@ -87,7 +87,8 @@ async function restoreOne(context: Restore): Promise<void> {
     memberId: hex(memberId),
     members: members.map(memberJson),
   };
-  if (io.err.isTerminal && !isDryRun && !isJson(context)) io.err.write(nextStepText(context, rest));
+  const showsNextSteps = io.err.isTerminal && !isDryRun && !isJson(context);
+  if (showsNextSteps) io.err.write(nextStepText(context, rest));
   else
     printDoneOrPlan(context, isDryRun ? { snapshot: snapshotName, ...json } : json, [
       ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
@@ -97,4 +98,5 @@ async function restoreOne(context: Restore): Promise<void> {
       ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
     ]);
   printChown(context, pendingChown);
+  if (showsNextSteps) io.err.write(RESTART_CLIENTS);
 }
