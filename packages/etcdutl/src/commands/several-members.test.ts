@@ -1,8 +1,13 @@
 import fs from "node:fs";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "../testing/harness.ts";
+
+// No name resolves, as for a stopped container.
+vi.mock("node:dns/promises", () => ({
+  lookup: async (host: string) => (/^[\d.]+$/.test(host) ? [{ address: host }] : []),
+}));
 
 const CLUSTER = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
 
@@ -57,6 +62,30 @@ it("salvage prints no path for the directory of another machine, and the restore
     });
   expect(fs.readdirSync(`${dataDir}/a`)).toEqual(["member"]);
 }, 120_000);
+
+it.each([
+  ["a stopped container's volume", "a=http://etcd-0:1,b=http://etcd-1:1", true],
+  ["the volume of the only voter", "a=http://203.0.113.1:1", true],
+  ["another machine's disk", "a=http://203.0.113.1:1,b=http://203.0.113.2:1", false],
+])(
+  "salvage tells whether etcd runs on %s, and prints no path for a plain copy of it",
+  async (_, cluster, isOwn) => {
+    const { dataDir } = await restoreAll(cluster);
+    const own = `${dataDir}/a`;
+    // etcd has written both the database and the WAL since.
+    const later = Date.now() / 1000 + 60;
+    for (const name of fs.readdirSync(own, { recursive: true })) fs.utimesSync(`${own}/${name}`, later, later);
+    fs.cpSync(own, `${dataDir}/copy`, { recursive: true });
+
+    // Not every file system stores the time of creation.
+    const shown = isOwn && fs.statSync(own).birthtimeMs > 0 ? own : "DATA_DIR";
+    const [restore] = await restoresOf(own);
+    expect(restore).toContain(` --data-dir ${shown} --replace`);
+    expect(restore?.includes("NAME=PEER_URL")).toBe(shown !== own && cluster.includes(","));
+    expect((await restoresOf(`${dataDir}/copy`))[0]).toContain(" --data-dir DATA_DIR --replace");
+  },
+  120_000,
+);
 
 it("salvage prints no path for a copy with the old file times on the member's own machine", async () => {
   const { dataDir } = await restoreAll(CLUSTER);

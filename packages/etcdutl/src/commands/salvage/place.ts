@@ -9,7 +9,7 @@ import type { Salvaged } from "@etcd-ts/server/salvage";
 
 /**
  * - `usual`: a path at which etcd's installers put the data directory
- * - `here`: another path on the member's own machine
+ * - `here`: another path on the member's own machine, or its container's volume
  * - `copy`: a copy on the member's own machine
  * - `elsewhere`: nothing shows that this is the member's machine
  */
@@ -35,31 +35,54 @@ function ownAddresses(): string[] {
   }
 }
 
-async function isOfThisMachine(peerUrl: string): Promise<boolean> {
+/** Returns undefined for a name that does not resolve, such as that of a stopped container or pod. */
+async function isOfThisMachine(peerUrl: string): Promise<boolean | undefined> {
   const host = URL.canParse(peerUrl) ? new URL(peerUrl).hostname.replace(/^\[|\]$/g, "") : "";
   if (host === "" || LOCAL_HOST.test(host) || host === os.hostname().toLowerCase()) return true;
+  const addresses = await addressesOf(host);
+  if (addresses.length === 0) return undefined;
   const own = ownAddresses();
-  return (await addressesOf(host)).some((address) => LOCAL_HOST.test(address) || own.includes(address));
+  return addresses.some((address) => LOCAL_HOST.test(address) || own.includes(address));
 }
 
-/** `cp -a`, rsync and tar keep the time of the last write, so each file of their copy was created after that time. */
-function isCopy({ database, walDir }: NonNullable<Salvaged["files"]>): boolean {
+interface FileTimes {
+  readonly database: readonly fs.Stats[];
+  readonly segments: readonly fs.Stats[];
+}
+
+function fileTimesOf({ database, walDir }: NonNullable<Salvaged["files"]>): FileTimes {
+  const statOf = (file: string): fs.Stats[] => (fs.existsSync(file) ? [fs.statSync(file)] : []);
   try {
-    const segments = fs.existsSync(walDir) ? fs.readdirSync(walDir).filter((name) => name.endsWith(".wal")) : [];
-    const files = [database, ...segments.map((name) => path.join(walDir, name))];
-    const stats = files.flatMap((file) => fs.statSync(file, { throwIfNoEntry: false }) ?? []);
-    return stats.length > 0 && stats.every(({ birthtimeMs, mtimeMs }) => birthtimeMs > mtimeMs);
+    const names = fs.existsSync(walDir) ? fs.readdirSync(walDir).filter((name) => name.endsWith(".wal")) : [];
+    return { database: statOf(database), segments: names.flatMap((name) => statOf(path.join(walDir, name))) };
   } catch {
-    return false;
+    return { database: [], segments: [] };
   }
 }
 
-export async function placeOf({ files, member, members }: Salvaged): Promise<Place> {
+/** `cp -a`, rsync and tar keep the time of the last write, so each file of their copy was created after that time. */
+function isCopy({ database, segments }: FileTimes): boolean {
+  const stats = [...database, ...segments];
+  return stats.length > 0 && stats.every(({ birthtimeMs, mtimeMs }) => birthtimeMs > mtimeMs);
+}
+
+/** etcd writes the database and the WAL in turns, whereas a copy finishes one before it creates the other. */
+function isOriginal({ database, segments }: FileTimes): boolean {
+  const isWrittenAfter = (written: readonly fs.Stats[], created: readonly fs.Stats[]): boolean =>
+    written.some(({ mtimeMs }) => created.some(({ birthtimeMs }) => birthtimeMs > 0 && mtimeMs > birthtimeMs));
+  return isWrittenAfter(database, segments) && isWrittenAfter(segments, database);
+}
+
+export async function placeOf({ files, member, members, hasOtherVoters }: Salvaged): Promise<Place> {
   if (!files) return "elsewhere";
   if (files.dataDir !== undefined && USUAL_DATA_DIR.test(path.resolve(files.dataDir))) return "usual";
 
+  const times = fileTimesOf(files);
   const urls = (member ? [member] : members).flatMap(({ peerUrls }) => peerUrls);
-  const isHere = urls.length === 0 || (await Promise.all(urls.map(isOfThisMachine))).includes(true);
-  if (!isHere) return "elsewhere";
-  return isCopy(files) ? "copy" : "here";
+  const answers = await Promise.all(urls.map(isOfThisMachine));
+  if (urls.length === 0 || answers.includes(true)) return isCopy(times) ? "copy" : "here";
+
+  // A container's volume has an address that neither its host nor a tools pod has.
+  const mayBeOtherDisk = hasOtherVoters && answers.includes(false);
+  return isOriginal(times) && !mayBeOtherDisk ? "here" : "elsewhere";
 }
