@@ -115,7 +115,10 @@ export async function runChild(
         command.includes("/") || code === "E2BIG"
           ? `fork/exec ${command}: ${cause ?? "no such file or directory"}`
           : `exec: "${command}": executable file not found in $PATH`;
-      resolve({ kind: "notStarted", reason });
+      // Node starts no batch file, because cmd would interpret its arguments.
+      const mayBeBatch = process.platform === "win32" && /^(?:\.bat|\.cmd)?$/i.test(path.extname(command));
+      const advice = mayBeBatch ? `. If it is a .bat or .cmd file, write "-- cmd /c" before it` : "";
+      resolve({ kind: "notStarted", reason: reason + advice });
     };
     let child: ChildProcess;
     try {

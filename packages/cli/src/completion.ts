@@ -75,6 +75,9 @@ export function writeCandidates(io: Pick<Io, "argv" | "out">, { words, next = "d
   io.out.write(`:${next}\n`);
 }
 
+/** The bash 3.2 of macOS has no `compopt`, and would say so at each Tab. */
+const IF_PRESENT = process.platform === "darwin" ? " 2>/dev/null" : "";
+
 type Shell = "bash" | "fish" | "powershell" | "zsh";
 
 const usage: Readonly<Record<Shell, (program: string) => string>> = {
@@ -161,8 +164,8 @@ const scripts: Readonly<Record<Shell, (program: string, request: string) => stri
     COMPREPLY+=("$line")
   done
   next=\${lines[i]#:}
-  [[ $next == nospace ]] && compopt -o nospace
-  [[ $next == files ]] && compopt -o default
+  [[ $next == nospace ]] && compopt -o nospace${IF_PRESENT}
+  [[ $next == files ]] && compopt -o default${IF_PRESENT}
   return 0
 }
 complete -F _${program} ${program}

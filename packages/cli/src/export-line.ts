@@ -30,5 +30,10 @@ export function exportLine(
     value: jsonBytes(value),
     ...(lease === 0n ? {} : { lease: hex16(lease), ttl }),
   };
-  return `${terminalJson(JSON.stringify(line))}\n`;
+  const json = terminalJson(JSON.stringify(line));
+  return `${process.platform === "win32" ? asciiJson(json) : json}\n`;
 }
+
+/** The `>` of PowerShell before 7.4 reads a program's output in the console's code page, which only ASCII survives. */
+const asciiJson = (json: string): string =>
+  json.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);

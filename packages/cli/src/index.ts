@@ -86,7 +86,7 @@ export {
   restoreFlags,
 } from "./restore-flags.ts";
 export { runProgram } from "./run-program.ts";
-export { shellCommand } from "./shell.ts";
+export { shellCommand, withVariables } from "./shell.ts";
 export { Spool } from "./spool.ts";
 export {
   shortUsage,

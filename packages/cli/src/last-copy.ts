@@ -1,7 +1,7 @@
 // Says how to finish a replacement that has removed the old file, and could not rename the new one.
 import path from "node:path";
 import { lastCopyOf } from "@etcd-ts/formats/publish";
-import { shellCommand } from "./shell.ts";
+import { moveCommand } from "./shell.ts";
 
 /** Returns whole lines; an empty text for any other error. */
 export function lastCopyAdvice(error: unknown): string {
@@ -12,5 +12,5 @@ export function lastCopyAdvice(error: unknown): string {
   const step = isDatabase
     ? "Keep etcd stopped. To put the database in place, run this command again, or run:"
     : "To put the new file in place, run:";
-  return `${step}\n  ${shellCommand(["mv", path.resolve(lost.kept), path.resolve(lost.target)])}\n`;
+  return `${step}\n  ${moveCommand({ from: path.resolve(lost.kept), to: path.resolve(lost.target) })}\n`;
 }

@@ -5,7 +5,7 @@ import tty from "node:tty";
 import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import type { Io, Output, OutputKind } from "./io.ts";
-import { aboveStatusLine, columnsOf, hasHungUp } from "./terminal.ts";
+import { aboveStatusLine, columnsOf, hasHungUp, terminalStream } from "./terminal.ts";
 import { terminalText } from "./terminal-text.ts";
 
 /** Pauses while a non-blocking pipe is full. A pipe holds 64 KiB, so the first pause bounds the rate. */
@@ -15,10 +15,11 @@ export function processOutput(): Required<Pick<Io, "out" | "err" | "treatOutputA
   let kind: OutputKind = "result";
   let hasWarned = false;
   const onFailure = (fd: 1 | 2, bytes: Uint8Array, error: NodeJS.ErrnoException): void => {
-    if (error.code === "EPIPE") {
+    // Windows has two codes for a closed pipe.
+    if (error.code === "EPIPE" || error.code === "EOF") {
       if (kind === "report") return;
       // The reader has closed the pipe: end like other Unix tools.
-      process.kill(process.pid, "SIGPIPE");
+      if (process.platform !== "win32") process.kill(process.pid, "SIGPIPE");
       process.exit(141);
     }
     if (fd === 2 || hasHungUp(fd)) return;
@@ -59,7 +60,12 @@ export function processOutput(): Required<Pick<Io, "out" | "err" | "treatOutputA
   };
 }
 
-function writeAll(fd: number, bytes: Uint8Array): void {
+function writeAll(fd: 1 | 2, bytes: Uint8Array): void {
+  // A console of Windows reads plain bytes in its code page. Node's stream gives it Unicode instead.
+  if (process.platform === "win32" && tty.isatty(fd)) {
+    terminalStream(fd).write(bytes);
+    return;
+  }
   for (let done = 0, pauseMs = FULL_PAUSE_MS.first; done < bytes.length; ) {
     const written = writeSome(fd, bytes, done);
     if (written === 0) pause(pauseMs);

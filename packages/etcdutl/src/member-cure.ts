@@ -1,5 +1,5 @@
 // The cure for one member of a cluster that still works. Files cannot tell whether it does, so the operator must ask.
-import { shellCommand } from "@etcd-ts/cli";
+import { shellCommand, withVariables } from "@etcd-ts/cli";
 import type { Member } from "@etcd-ts/server/storage";
 import { hex } from "./print.ts";
 
@@ -15,7 +15,7 @@ export interface Membership {
 export function askOthers({ member, members, hasEndpoints }: Membership, ...words: readonly string[]): string {
   const urls = members.flatMap((other) => (other === member || other.isLearner ? [] : other.clientUrls)).join();
   if (urls !== "" && !hasEndpoints) return shellCommand(["etcdctl", ...words, `--endpoints=${urls}`]);
-  return (urls && `ETCDCTL_ENDPOINTS=${shellCommand([urls])} `) + shellCommand(["etcdctl", ...words]);
+  return withVariables(urls === "" ? {} : { ETCDCTL_ENDPOINTS: urls }, shellCommand(["etcdctl", ...words]));
 }
 
 /** It has the member's ID, because after a replacement the name belongs to the new member. */

@@ -7,6 +7,7 @@ import {
   shellCommand,
   startProgress,
   longDuration,
+  withVariables,
 } from "@etcd-ts/cli";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { openObserver } from "../../cluster/observer.ts";
@@ -98,18 +99,19 @@ export function findingsOf(context: CommandContext, examination: Examination): r
       ? `${next} ${shellCommand(metrics)}`
       : next;
   // A flag must repeat its variable.
-  const variableFor = (next: string): string => {
+  const variableFor = (next: string): Record<string, string> => {
     const endpoints = context.io.env["ETCDCTL_ENDPOINTS"] && / --endpoints (\S+)/.exec(next)?.[1];
-    return endpoints ? `ETCDCTL_ENDPOINTS=${endpoints} ` : "";
+    return endpoints ? { ETCDCTL_ENDPOINTS: endpoints.replace(/^['"]|['"]$/g, "") } : {};
   };
   return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
     ...finding,
     next: withWords(finding.next, name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`]),
-    command:
-      variableFor(finding.next) +
+    command: withVariables(
+      variableFor(finding.next),
       withWords(
         withMetrics(finding.next),
         words.filter((word) => !isReplaced(word, finding.next)),
       ),
+    ),
   }));
 }

@@ -1,5 +1,5 @@
 // Chooses the source of a snapshot among the endpoints of a saved context.
-import { ExitError, shellCommand, terminalText } from "@etcd-ts/cli";
+import { ExitError, shellCommand, terminalText, withVariables } from "@etcd-ts/cli";
 import { chooseMember } from "../../cluster/healthy-member.ts";
 import { severalClusters } from "../../cluster/identity.ts";
 import type { CommandContext, Connected } from "../../context.ts";
@@ -63,14 +63,14 @@ export async function oneEndpointAdvice(
   const endpoint = (await follower().catch(() => endpoints[0] ?? "")).trim();
   const [program = "", ...words] = programWords(context).filter((word) => !/^--(endpoints|discovery-srv)=/.test(word));
   // A flag cannot override its variable.
-  const variables = [
-    ...(io.env["ETCDCTL_DISCOVERY_SRV"] ? ["ETCDCTL_DISCOVERY_SRV="] : []),
-    ...(io.env["ETCDCTL_ENDPOINTS"] ? [`ETCDCTL_ENDPOINTS=${shellCommand([endpoint])}`] : []),
-  ];
+  const variables = {
+    ...(io.env["ETCDCTL_DISCOVERY_SRV"] && { ETCDCTL_DISCOVERY_SRV: "" }),
+    ...(io.env["ETCDCTL_ENDPOINTS"] && { ETCDCTL_ENDPOINTS: endpoint }),
+  };
   if (!io.env["ETCDCTL_ENDPOINTS"]) words.push(`--endpoints=${endpoint}`);
   const given = ["compress", "require-leader"].filter((name) => flags.bool(name));
   const rest = ["snapshot", "save", ...given.map((name) => `--${name}`), file];
-  return [...variables, shellCommand([program, ...words, ...rest])].join(" ");
+  return withVariables(variables, shellCommand([program, ...words, ...rest]));
 }
 
 /** Prefers the reason for which no connection could be made to the timeout that followed. */

@@ -1,5 +1,5 @@
 // Checks for damaged or full databases and large values.
-import { hexId, humanBytes, percent } from "@etcd-ts/cli";
+import { hexId, humanBytes, percent, shellCommand } from "@etcd-ts/cli";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding } from "../finding.ts";
@@ -173,7 +173,7 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     }
     if (!applies(MOSTLY_FREE, size)) return [];
     const text = `${humanBytes(size - used)} of the database are free, and could be returned to the disk`;
-    const next = `etcdctl defrag --cluster --when '${MOSTLY_FREE}' --dry-run`;
+    const next = `etcdctl defrag --cluster --when ${shellCommand([MOSTLY_FREE])} --dry-run`;
     const remedy = member.isLearner && learnerRemedy(member.name, text);
     return [{ ...finding, severity: "notice", text, next, source: "Status: size and size in use", ...remedy }];
   });
