@@ -22,10 +22,19 @@ type Chunks = AsyncIterable<Uint8Array>;
 const objectBytesMax = (): number =>
   Math.min(JSON_OBJECT_BYTES_MAX, Math.floor(v8.getHeapStatistics().heap_size_limit / 8));
 
-/** Yields the objects, in groups. @param listName the field whose items are read one at a time @throws TextError */
-export async function* jsonObjects(chunks: Chunks, listName: string): AsyncGenerator<readonly JsonRecord[]> {
+/**
+ * Yields the objects, in groups.
+ * @param listName the field whose items are read one at a time
+ * @param onWideText called with the first line of a file in UTF-16 that is not all ASCII
+ * @throws TextError
+ */
+export async function* jsonObjects(
+  chunks: Chunks,
+  listName: string,
+  onWideText?: (line: number) => void,
+): AsyncGenerator<readonly JsonRecord[]> {
   const scanner = new Scanner(listName);
-  for await (const chunk of asUtf8(chunks)) yield scanner.push(chunk);
+  for await (const chunk of asUtf8(chunks, onWideText)) yield scanner.push(chunk);
   scanner.end();
 }
 
@@ -40,7 +49,7 @@ const COMPRESSED: readonly (readonly [start: string, name: string])[] = [
 ];
 
 /** Passes UTF-8 on as it is, and converts UTF-16 line by line. */
-async function* asUtf8(chunks: Chunks): AsyncGenerator<Uint8Array> {
+async function* asUtf8(chunks: Chunks, onWideText?: (line: number) => void): AsyncGenerator<Uint8Array> {
   const iterator = chunks[Symbol.asyncIterator]();
   let head = Buffer.alloc(0);
   while (head.length < HEAD_BYTES) {
@@ -57,7 +66,14 @@ async function* asUtf8(chunks: Chunks): AsyncGenerator<Uint8Array> {
   if (head.toString("hex", BBOLT_MAGIC.offset, HEAD_BYTES) === BBOLT_MAGIC.hex)
     throw new TextError(1, "this is a snapshot, not JSON; `etcdctl revert --from` restores keys from it");
   if (!head.subarray(0, 2).some((byte) => byte === 0 || byte >= 0xfe)) return yield* all();
-  for await (const { text } of decodeLines(all(), objectBytesMax())) yield Buffer.from(`${text}\n`);
+  let isAscii = true;
+  for await (const { number, text } of decodeLines(all(), objectBytesMax())) {
+    if (isAscii && /\P{ASCII}/u.test(text)) {
+      isAscii = false;
+      onWideText?.(number);
+    }
+    yield Buffer.from(`${text}\n`);
+  }
 }
 
 const byteOf = (character: string): number => character.charCodeAt(0);

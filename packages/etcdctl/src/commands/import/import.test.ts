@@ -125,6 +125,19 @@ test.each([
   expect(store.values).toEqual(KEYS);
 });
 
+test.each([
+  ["UTF-16 that is not ASCII", "utf16le", "Gr├╝├ƒe", 1],
+  ["UTF-16 that is ASCII", "utf16le", "Gr\\u00fc\\u00dfe", 0],
+  ["UTF-8", "utf8", "Grüße", 0],
+] as const)("import of %s warns only if PowerShell may have changed the text", async (_, encoding, value, count) => {
+  const text = `\ufeff{"key":"a","value":""}\r\n{"key":"b","value":"${value}"}\r\n{"key":"c","value":"${value}"}\r\n`;
+  const { exit, out, err } = await importInto(new Store(), Buffer.from(text, encoding));
+  expect([exit, out]).toEqual([0, "3 keys put, 0 keys deleted\n"]);
+  expect(err.match(/^Warning: .*PowerShell.*/gm) ?? []).toEqual(
+    Array(count).fill(expect.stringMatching(/: line 2: .* cmd \/c "etcdctl export > FILE"$/)),
+  );
+});
+
 test("import keeps all digits of a lease in the output of get", async () => {
   const store = new Store();
   store.leases.add(7587869470816745991n);

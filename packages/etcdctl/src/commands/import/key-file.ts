@@ -8,6 +8,10 @@ import { isGetResponse, keyOfRecord } from "../../bulk/json-lines.ts";
 import { jsonObjects } from "../../bulk/json-objects.ts";
 import { findRepeated } from "./duplicates.ts";
 
+const POWERSHELL_WARNING =
+  "this file is UTF-16, and has text that is not ASCII. If PowerShell's > wrote the file, it may have changed that text. " +
+  'To export safely, let cmd write the file: cmd /c "etcdctl export > FILE"';
+
 export class KeyFile extends SavedKeys {
   /** @param warn called with a line about something that does not stop the import @throws TextError */
   async read(chunks: AsyncIterable<Uint8Array>, warn: (line: string) => void): Promise<void> {
@@ -15,7 +19,8 @@ export class KeyFile extends SavedKeys {
     let last: Uint8Array | undefined;
     let isAscending = true;
     let hasValues = false;
-    for await (const records of jsonObjects(chunks, "kvs")) {
+    const warnOfPowerShell = (line: number): void => warn(`line ${line}: ${POWERSHELL_WARNING}`);
+    for await (const records of jsonObjects(chunks, "kvs", warnOfPowerShell)) {
       for (const record of records) {
         if (isGetResponse(record)) {
           if (record.fields["more"] === true) warn("it has only a part of its range, because get was given --limit");
