@@ -166,6 +166,7 @@ test("a second run protects what the first has skipped, even after a compaction,
 
 test.each([
   ["its journal", [], newHome()],
+  ["its journal on Windows", [], { env: { LOCALAPPDATA: newHome().env.HOME } }],
   ["--unchanged-since", ["--unchanged-since=3"], {}],
 ])("a continued run keeps what others wrote after the first began, through %s", async (_, flags, options) => {
   const store = deleted(keysOf(300));

@@ -24,7 +24,9 @@ export class Journal {
    * @param run.isNew ignores an earlier run
    */
   constructor(env: Io["env"], run: { readonly id: string; readonly revision: number; readonly isNew: boolean }) {
-    const base = env["XDG_STATE_HOME"] || (env["HOME"] && path.join(env["HOME"], ".local", "state"));
+    // Windows sets LOCALAPPDATA, but not HOME.
+    const usual = env["HOME"] ? path.join(env["HOME"], ".local", "state") : env["LOCALAPPDATA"];
+    const base = env["XDG_STATE_HOME"] || usual;
     this.#file = base ? path.join(base, "etcdctl", `run-${hashOf(run.id)}`) : undefined;
     const [first, ...skipped] = run.isNew ? [] : this.#read();
     // A higher revision belongs to the time before a restore.
