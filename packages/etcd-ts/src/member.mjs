@@ -35,7 +35,8 @@ function removeFolder() {
       fs.rmSync(folder, { recursive: true, force: true, maxRetries: 1, retryDelay: 10 });
       return;
     } catch (error) {
-      if (attempt === 100) throw error;
+      // On Windows, no attempt can succeed while this process runs the server.
+      if (attempt === 100 || (process.platform === "win32" && bundle !== "")) throw error;
     }
   }
 }

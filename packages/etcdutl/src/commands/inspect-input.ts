@@ -1,10 +1,10 @@
 // Opens the directories and archives that `inspect` compares.
-import fs from "node:fs";
 import path from "node:path";
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import type { Copy } from "@etcd-ts/server/storage";
 import { kindOfFile } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../context.ts";
+import { linkUnpacked } from "../input/archived-log.ts";
 import { isPlainSource, sourceName, withRemainsOfPacked } from "../snapshot-input.ts";
 
 export type Dirs = Pick<Copy, "dataDir" | "walDir">;
@@ -25,7 +25,7 @@ export async function withDirectories<T>(
       const text = `${name} has a database but no WAL, so it is no data directory. To check a snapshot, run \`etcdutl snapshot status\``;
       throw new ExitError(ERROR, text);
     }
-    fs.symlinkSync(path.resolve(file), path.join(memberDir, "snap", kindOfFile(file) === "lmdb" ? "db.lmdb" : "db"));
+    linkUnpacked({ file, link: path.join(memberDir, "snap", kindOfFile(file) === "lmdb" ? "db.lmdb" : "db") });
     return next({ ...first, dataDir: memberDir });
   });
 }

@@ -59,6 +59,13 @@ export function linkMemberFiles(own: readonly Unpacked[], parent: string): strin
   }
 }
 
+/** Makes an unpacked file readable under a second name. */
+export function linkUnpacked({ file, link }: Readonly<Record<"file" | "link", string>>): void {
+  // On Windows, a symbolic link needs a privilege. A hard link would count as open, and so as in use by a running etcd.
+  if (process.platform === "win32") fs.copyFileSync(file, link);
+  else fs.symlinkSync(path.resolve(file), link);
+}
+
 function linkIn(parent: string, own: readonly Unpacked[]): string {
   const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
   const linkOf = (entry: string): string =>
@@ -66,7 +73,7 @@ function linkIn(parent: string, own: readonly Unpacked[]): string {
   const links = new Map(own.map(({ entry, file }) => [linkOf(entry), file.path]));
   try {
     for (const name of ["snap", "wal"]) fs.mkdirSync(path.join(folder, name));
-    for (const [link, file] of links) fs.symlinkSync(path.resolve(file), link);
+    for (const [link, file] of links) linkUnpacked({ file, link });
   } catch (error) {
     fs.rmSync(folder, { recursive: true, force: true });
     throw error;

@@ -56,6 +56,9 @@ export class Replay {
 
 /** `number` distinguishes the temporary files of one process. */
 export async function defragment(backend: LmdbBackend, options: BackendOptions, number: number): Promise<Defragmented> {
+  if (process.platform === "win32") {
+    throw new Error("Windows cannot replace a database that is open: stop this member, and run `etcdutl defrag`");
+  }
   const { clock, observer } = options;
   const start = clock.monotonicMs();
   const sizes = () => ({ fileBytes: backend.sizeBytes(), inUseBytes: backend.sizeInUseBytes() });

@@ -147,6 +147,8 @@ async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind,
     }
     job.signal?.throwIfAborted();
     keepModeAndOwner(store.path, temporary);
+    // On Windows, the next check would take our own handle of the bbolt file for etcd's.
+    if (to === "lmdb") store[Symbol.dispose]();
     // An original etcd ignores the directory's lock, and may have started meanwhile.
     await refuseIfFilesAreLocked(paths);
     // Only a link to the old file, or an outdated database, can have this name.
