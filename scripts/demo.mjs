@@ -38,6 +38,7 @@ const env = {
   TZ: process.env.TZ,
   HOME: folder,
   TMPDIR: folder,
+  TEMP: folder,
   ETCDCTL_ENDPOINTS: "",
   ETCDCTL_COMMAND_TIMEOUT: "60s",
   ETCDCTL_DIAL_TIMEOUT: "60s",
@@ -134,7 +135,7 @@ async function demo() {
   await stop();
   const restored = await run("etcdutl snapshot restore backup.db --data-dir demo.etcd --replace", /^Restored demo/m);
   const revision = Number(/^revision +(\d+)/m.exec(restored)?.[1]);
-  await serve("demo.etcd");
+  const stopRestored = await serve("demo.etcd");
   await run("etcdctl get --prefix /config/", "/config/color\nblue\n/config/replicas\n3\n");
 
   explain("A deleted value keeps its disk space. Compact the history, and defragment to release that space.");
@@ -142,7 +143,18 @@ async function demo() {
   await run("etcdctl put /cache/page < large.txt", "OK\n");
   await run("etcdctl del /cache/page", "1\n");
   await run(`etcdctl compaction ${revision + 2} --physical`, `compacted revision ${revision + 2}\n`);
-  await run("etcdctl defrag --cluster --when 'free > 30%'", /^released .* on 1 of 1 members$/m);
+  if (process.platform === "win32") {
+    explain("Windows cannot replace a database that is open, so stop the server for this step.");
+    await stopRestored();
+    const databaseBytes = () => fs.statSync(path.join(folder, "demo.etcd", "member", "snap", "db.lmdb")).size;
+    const before = databaseBytes();
+    await run("etcdutl defrag --data-dir demo.etcd", "");
+    print(`(the database had ${before} bytes, and now has ${databaseBytes()})`);
+    if (databaseBytes() >= before) throw new Error("the database has not become smaller");
+    await serve("demo.etcd");
+  } else {
+    await run("etcdctl defrag --cluster --when 'free > 30%'", /^released .* on 1 of 1 members$/m);
+  }
 
   explain("Start a backup. Without --once, it keeps recording every change.");
   await run("etcdctl backup run backup --once", new RegExp(`^Backed up to revision ${revision + 2} `));

@@ -42,7 +42,11 @@ const bin = (name) => path.join(root, "node_modules", ".bin", name);
 function run(command, args) {
   // The tools in .bin are shell scripts on Windows.
   const shell = process.platform === "win32" && command !== process.execPath;
-  return spawnSync(command, args, { cwd: root, stdio: "inherit", shell }).status === 0;
+  const options = { cwd: root, stdio: "inherit", shell };
+  if (!shell) return spawnSync(command, args, options).status === 0;
+  // A path may contain spaces. npm's own script cannot find its folder if its bare name is quoted.
+  const line = [command, ...args].map((word) => (/^[\w=.-]+$/.test(word) ? word : `"${word}"`)).join(" ");
+  return spawnSync(line, options).status === 0;
 }
 
 function check(title, command, args) {

@@ -179,7 +179,7 @@ for (const name of fs.readdirSync(packages)) {
     if (!module) continue;
     checked++;
     const text = fs.readFileSync(file, "utf8");
-    const isTest = /\.test\.ts$|\/testing\//.test(file);
+    const isTest = /\.test\.ts$|[\\/]testing[\\/]/.test(file);
     for (const match of text.matchAll(/(?:^|\n)\s*(?:import|export)\s[^;]*?from\s+"([^"]+)"|import[( ]"([^"]+)"/g)) {
       const specifier = match[1] ?? match[2];
       const target = resolveImport(file, specifier);
