@@ -47,4 +47,5 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/salvage/properties.test.ts",
   "test/e2e/server/{failpoints,full-disk,hostile-content,long-writes,overload,torment}.test.ts",
   "test/e2e/server/{alerts,announced,configuration,debug,gateway,grpc-proxy,stalled-outputs,tracing}.test.ts",
+  "test/e2e/wine/*.test.ts",
 ];

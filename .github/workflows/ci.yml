@@ -40,6 +40,21 @@ jobs:
       - run: node scripts/ensure.mjs
       - run: npx vitest run --maxWorkers=1 test/e2e/docs/readme.test.ts test/e2e/docs/client-examples.test.ts
 
+  # The README's first two commands, in each system's own shell. A release does not wait for this job until it has passed once.
+  laptops:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with: { node-version: 24 }
+      - run: npm run demo
+      - run: npm test
+
   container:
     runs-on: ubuntu-latest
     steps:

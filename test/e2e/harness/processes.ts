@@ -135,9 +135,15 @@ export const run = (
   options: RunOptions = {},
 ): Promise<Ended> => runFile(path.join(options.bin ?? ourBin, program), args, options);
 
+/** Windows ignores the first line of a script, so Node has to be named there. */
+function launchWords(file: string, args: readonly string[]): [program: string, args: readonly string[]] {
+  const isScript = process.platform === "win32" && path.extname(file) === "" && fs.existsSync(file);
+  return isScript ? [process.execPath, [file, ...args]] : [file, args];
+}
+
 /** Like {@link run}, for any executable file. */
 export async function runFile(file: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
-  const child = spawn(file, args, {
+  const child = spawn(...launchWords(file, args), {
     cwd: options.cwd ?? os.tmpdir(),
     env: cleanEnvironment(options.env ?? {}),
     stdio: "pipe",
@@ -206,13 +212,12 @@ export class Member implements AsyncDisposable {
     this.dataDir = options.dataDir;
     const name = options.name ?? "default";
     this.process = spawn(
-      path.join(options.bin ?? ourBin, "etcd"),
-      [
+      ...launchWords(path.join(options.bin ?? ourBin, "etcd"), [
         ...["--name", name, "--data-dir", options.dataDir],
         ...["--listen-client-urls", this.clientUrl, "--advertise-client-urls", this.clientUrl],
         ...["--listen-peer-urls", this.peerUrl],
         ...(options.flags ?? []),
-      ],
+      ]),
       {
         env: cleanEnvironment(slowDiskMs ? slowDisk(Number(slowDiskMs), options.env) : (options.env ?? {})),
         stdio: ["ignore", "pipe", "pipe"],

@@ -8,7 +8,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect } from "vitest";
-import { followAdvice, runInstalled } from "../harness/advice.ts";
+import { commandsIn, followAdvice, runInstalled } from "../harness/advice.ts";
 import { type Ended, ourBin, realBin, run, runFile, WAIT_LIMIT_MS } from "../harness/processes.ts";
 import { fillProduction, PRODUCTION_BYTES } from "../harness/production-data.ts";
 import { FAST_CHANGES, loseLeader, replaceMember } from "./cluster-past.ts";
@@ -119,12 +119,15 @@ async function saveCompressed({ ctl, utl, urls }: Cluster): Promise<number> {
 }
 
 /** Returns a function that runs the printed command of a member, as on its own machine. */
-async function printedRestores({ utl, names, cwd, tools }: Cluster): Promise<(index: number) => Promise<Ended>> {
-  const plan = await utl("snapshot", "restore", BACKUP, "--data-dir=new-0", "--replace", "--dry-run", "-w", "json");
+async function printedRestores({ utl, names, cwd, tools, cmd }: Cluster): Promise<(index: number) => Promise<Ended>> {
+  // The dry run for a single member prints no command.
+  const preview = names.length > 1 ? "--dry-run" : "--print-commands";
+  const plan = await utl("snapshot", "restore", BACKUP, "--data-dir=new-0", "--replace", preview, "-w", "json");
   const commands: { name: string; command: string }[] = JSON.parse(plan).commands;
   expect(commands.map(({ name }) => name).sort()).toEqual(names);
   return (index) => {
     const line = `${commands.find(({ name }) => name === names[index])?.command}`.replace("new-0", `new-${index}`);
+    if (cmd) return cmd(line, cwd);
     return runFile("/bin/sh", ["-c", line], { cwd, env: { PATH: `${tools}:${process.env["PATH"]}` } });
   };
 }
@@ -178,24 +181,28 @@ async function migrate({ cwd, utl, names }: Cluster, { server }: Programs): Prom
 
 /** Damages the log of a member, follows the advice of `verify`, and restores all members from its result. */
 async function salvage(cluster: Cluster, keys: readonly unknown[]): Promise<void> {
-  const { cwd, utl, initial, names } = cluster;
-  const wal = path.join(cwd, "new-1/member/wal");
+  const { cwd, utl, initial, names, cmd } = cluster;
+  const dataDir = names.length > 1 ? "new-1" : "new-0";
+  const wal = path.join(cwd, dataDir, "member/wal");
   for (const name of fs.readdirSync(wal))
     fs.writeFileSync(path.join(wal, name), Buffer.alloc(64, 0xff), { flag: "r+" });
-  const { stdout } = await runInstalled("etcdutl", ["verify", "new-1"], { cwd });
-  await followAdvice(stdout, {
-    cwd,
-    only: /salvage new-1/,
-    // 20 says that the damaged part of the log may have had further writes.
-    exitCodes: [0, 20],
-    async check() {
-      await utl("snapshot", "restore", "salvaged.db", "--all", initial, "--data-dir=all");
-      for (const [i, name] of names.entries()) fs.renameSync(`${cwd}/all/${name}`, `${cwd}/salvaged-${i}`);
-      await using _members = await cluster.start("salvaged", undefined);
-      expect(await keysAt(cluster, LATEST)).toEqual(keys);
-      await put(cluster);
-    },
-  });
+  const only = new RegExp(`salvage ${dataDir}`);
+  // 20 says that the damaged part of the log may have had further writes.
+  const exitCodes = [0, 20];
+  const check = async (): Promise<void> => {
+    await utl("snapshot", "restore", "salvaged.db", "--all", initial, "--data-dir=all");
+    for (const [i, name] of names.entries()) fs.renameSync(`${cwd}/all/${name}`, `${cwd}/salvaged-${i}`);
+    await using _members = await cluster.start("salvaged", undefined);
+    expect(await keysAt(cluster, LATEST)).toEqual(keys);
+    await put(cluster);
+  };
+  if (cmd) {
+    const advice = commandsIn((await cmd(`etcdutl verify ${dataDir}`, cwd)).stdout).find((line) => only.test(line));
+    expect(exitCodes).toContain((await cmd(`${advice}`, cwd)).code);
+    return check();
+  }
+  const { stdout } = await runInstalled("etcdutl", ["verify", dataDir], { cwd });
+  await followAdvice(stdout, { cwd, only, exitCodes, check });
 }
 
 export async function mainJob(programs: Programs): Promise<void> {
@@ -205,9 +212,14 @@ export async function mainJob(programs: Programs): Promise<void> {
   await using aged = await cluster.start("new", undefined, FAST_CHANGES);
   await expectServed(cluster, first);
   expect(await cluster.ctl("auth status")).toContain("Authentication Status: true");
-  await replaceMember(cluster, aged, "new");
-  await loseLeader(cluster, aged);
-  await defragmentOnline(cluster, "", /^Finished defragmenting/gm);
+  if (programs.isSingle) {
+    // On Windows, our server cannot replace its open database: it neither defragments nor takes a leader's snapshot.
+    await expect(cluster.ctl("defrag")).rejects.toThrow(/stop this member, and run `etcdutl defrag`/);
+  } else {
+    await replaceMember(cluster, aged, "new");
+    await loseLeader(cluster, aged);
+    await defragmentOnline(cluster, "", /^Finished defragmenting/gm);
+  }
   // etcd's tools lack the flags of the next steps, and cannot open the database of this server.
   if (programs.tools === realBin) return;
 
@@ -215,7 +227,7 @@ export async function mainJob(programs: Programs): Promise<void> {
   await using restored = await cluster.start("new", undefined);
   expect(await keysAt(cluster, LATEST)).toEqual(saved.keys);
   expect(await put(cluster)).toBeGreaterThan(saved.revision);
-  await defragmentOnline(cluster, " --when free>20%", /defragmented from/g);
+  if (!programs.isSingle) await defragmentOnline(cluster, " --when free>20%", /defragmented from/g);
   const state = await dropHistory(cluster);
   const sizes = await reportedSizes(cluster);
   await restored.stop();
@@ -225,7 +237,7 @@ export async function mainJob(programs: Programs): Promise<void> {
   await using migrated = await cluster.start("new", undefined);
   await expectServed(cluster, state);
   // Advice runs with the tools of the checkout.
-  if (programs.tools !== ourBin) return;
+  if (programs.tools !== ourBin && !programs.cmd) return;
   const keys = await keysAt(cluster, LATEST);
   await migrated.stop();
   await salvage(cluster, keys);

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { type Client, connect } from "@etcd-ts/client";
 import { Authority } from "../harness/certificates.ts";
 import { allocateMembers } from "../harness/cluster.ts";
-import { freePort, Member, must, temporaryFolder, until } from "../harness/processes.ts";
+import { type Ended, freePort, Member, must, temporaryFolder, until } from "../harness/processes.ts";
 
 export interface Programs {
   /** The folders of the tools and of the server. */
@@ -11,6 +11,10 @@ export interface Programs {
   readonly server: string;
   /** The ending of the tools' names. */
   readonly suffix?: "" | "-ts";
+  /** One member instead of three, for our server on Windows. */
+  readonly isSingle?: boolean;
+  /** For tools that print their commands for cmd: runs such a line. */
+  readonly cmd?: (line: string, cwd: string) => Promise<Ended>;
 }
 
 export interface Running extends AsyncDisposable {
@@ -25,12 +29,12 @@ export interface Running extends AsyncDisposable {
 
 export type SecureCluster = Awaited<ReturnType<typeof secureCluster>>;
 
-export async function secureCluster({ tools, server, suffix = "" }: Programs) {
+export async function secureCluster({ tools, server, suffix = "", isSingle, cmd }: Programs) {
   const folder = temporaryFolder("main-job");
   const cwd = folder.path;
   const authority = await Authority.create(cwd);
   const { certFile, keyFile } = await authority.issue("member", "member");
-  const configs = await allocateMembers(cwd, [server, server, server]);
+  const configs = await allocateMembers(cwd, isSingle ? [server] : [server, server, server]);
   const urls = await Promise.all(configs.map(async () => `https://127.0.0.1:${await freePort()}`));
   const peers = configs.map(({ peerPort }) => `https://127.0.0.1:${peerPort}`);
   const initial = `--initial-cluster=${configs.map(({ name }, i) => `${name}=${peers[i]}`)}`;
@@ -102,6 +106,7 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
     restore,
     tools,
     suffix,
+    cmd,
     initial,
     names: configs.map(({ name }) => name),
     async enableAuth(): Promise<void> {
@@ -119,7 +124,7 @@ export async function secureCluster({ tools, server, suffix = "" }: Programs) {
           await ctl(`endpoint hashkv --rev=${revision} -w json`),
         );
         const hashes = new Set(answers.map(({ HashKV }) => HashKV.hash));
-        return answers.length === 3 && hashes.size === 1 && [...hashes][0];
+        return answers.length === urls.length && hashes.size === 1 && [...hashes][0];
       }),
     [Symbol.dispose]: () => folder[Symbol.dispose](),
   };
