@@ -3,6 +3,7 @@ import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
 import { HEAP_BOUND_UNIT, LONG_E2E, LONG_UNIT, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
+import { WINDOWS_E2E, WINDOWS_UNIT } from "./test/windows.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
@@ -15,7 +16,11 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
 
 /** scripts/test.mjs sets the level. Without one, `vitest FILE` finds every test. */
 const level = process.env["ETCD_TS_LEVEL"] ?? "";
-const E2E: Readonly<Record<string, readonly string[]>> = { quick: QUICK_E2E, long: LONG_E2E };
+const isQuickOnWindows = level === "quick" && process.platform === "win32";
+const E2E: Readonly<Record<string, readonly string[]>> = {
+  quick: isQuickOnWindows ? WINDOWS_E2E : QUICK_E2E,
+  long: LONG_E2E,
+};
 const CONFORMANCE: Readonly<Record<string, string>> = { all: "ours", long: "{timeouts,with-etcd}" };
 
 const UNIT = ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"];
@@ -26,7 +31,7 @@ const MOCKING = fs
   .map((name) => `packages/${name.replaceAll(path.sep, "/")}`)
   .filter((file) => file.endsWith(".test.ts"))
   .filter((file) => /\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/.test(fs.readFileSync(fromRoot(file), "utf8")));
-const ISOLATED = [...MOCKING, ...HEAP_BOUND_UNIT, ...SLOW_UNIT];
+const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...SLOW_UNIT];
 
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
@@ -42,7 +47,7 @@ export default defineConfig({
     projects: [
       project({
         name: "unit",
-        include: UNIT,
+        include: isQuickOnWindows ? [...WINDOWS_UNIT] : UNIT,
         exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT],
         // Importing the sources anew for each file takes longer than most files' tests.
         isolate: false,

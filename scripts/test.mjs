@@ -124,7 +124,11 @@ if (options["no-skips"]) {
   }
   if (causes.includes(undefined)) failed++;
 }
-if (level === "quick")
+if (level === "quick" && process.platform === "win32") {
+  const reason = "many need the paths, file modes, signals or shell of Unix";
+  process.stdout.write(`\nSkipped on Windows: all test files but those of test/windows.ts, because ${reason}.\n`);
+  process.stdout.write("To run them, use Linux, macOS or WSL.\n");
+} else if (level === "quick")
   process.stdout.write("\nThe slow unit tests and most end-to-end tests need: npm test -- --all\n");
 process.stdout.write(`\n${passed} passed, ${failed} failed${skips.length > 0 ? `, ${skips.length} skipped` : ""}\n`);
 process.exit(failed === 0 ? 0 : 1);
