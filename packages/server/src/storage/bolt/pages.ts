@@ -186,6 +186,8 @@ export class BoltPages {
       const level = next.numbers;
       next = new PageList();
       visitInFileOrder(this.layout, level, (number) => {
+        // Sorted branches look like a run, but the pages between them may be free, or unreadable.
+        this.file.endRun();
         count += this.#countOne(number, add);
       });
     }

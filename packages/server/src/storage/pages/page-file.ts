@@ -97,6 +97,11 @@ export class PageFile {
     return got >= length;
   }
 
+  /** Keeps the next {@link locate} from reading a large block, even if its page is near the last one. */
+  endRun(): void {
+    this.#expected = Number.POSITIVE_INFINITY;
+  }
+
   /** Takes turns between two buffers. A new one for each read would keep the garbage collector busy. */
   #largeBuffer(length: number): Buffer {
     const [older, newer] = this.#large;
