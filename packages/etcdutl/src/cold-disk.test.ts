@@ -15,7 +15,10 @@ afterAll(() => fs.rmSync(folder, { recursive: true, force: true }));
 
 const digest = (bytes: string | Buffer): string => createHash("sha256").update(bytes).digest("hex");
 
-describe.each(["bbolt", "lmdb"] as const)("on a scattered %s file", { timeout: TIMEOUT_MS }, (kind) => {
+// Only Linux counts the disk reads of a process, which reading ahead needs.
+const onLinux = describe.runIf(process.platform === "linux");
+
+onLinux.each(["bbolt", "lmdb"] as const)("on a scattered %s file", { timeout: TIMEOUT_MS }, (kind) => {
   const aged = path.join(folder, kind);
   const database = path.join(dataDir, "member", "snap", kind === "bbolt" ? "db" : "db.lmdb");
   /** Without reading ahead, each of them takes a request. */
