@@ -31,7 +31,7 @@ export const inspect = () =>
         "COMMITTED is the last log index that the member knows to be committed. APPLIED is the last index applied to its\n" +
         "database, and REVISION is the revision of that database. Exits with 20 if no directory is usable.\n" +
         "If several clusters have data, it describes each, and chooses none. It also reads tar and zip archives of data\n" +
-        "directories, and the folders member.replaced-DATE that a restore has kept.",
+        "directories, and the member.replaced-DATE directories that a restore has kept.",
     )
     .examples("etcdutl inspect /mnt/a/etcd /mnt/b/etcd")
     .flags(
