@@ -143,7 +143,7 @@ function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoint
     `\nYes, if they have a leader and ${(hasKeys && proofOf(source)) || "your keys"}.`,
     `Then restore nothing. ${cure}`,
     ...(hasKeys ? ["With a leader but other data, save both theirs and this before you choose."] : []),
-    "\nNo, if they have no leader. ",
+    "\nNo, if they have no leader or do not answer. ",
   ].join("\n");
 }
 
