@@ -4,7 +4,8 @@ import { etcdctl, etcdutl } from "./program-names.ts";
 import { wrap } from "./terminal-help.ts";
 
 const REPORT_COLUMNS = 80;
-const PROGRAMS = [etcdctl, etcdutl, "etcd(?= --)", "chown(?= -)", "chmod"].join("|");
+const SYSTEM_PROGRAMS = ["chown(?= -)", "chmod", "mv(?= ['/])", 'move(?= ")', "cmd(?= /c)"];
+const PROGRAMS = [etcdctl, etcdutl, "etcd(?= --)", ...SYSTEM_PROGRAMS].join("|");
 const COMMAND = String.raw`(?:[A-Z_]+=\S* )*(?:${PROGRAMS}) .*`;
 /** A command stands in backticks, or ends the line after a colon. */
 const WORD = new RegExp(String.raw`(?<=: )${COMMAND}|(?:\x60[^\x60]*\x60|[^ ])+`, "g");
