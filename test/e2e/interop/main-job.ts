@@ -133,7 +133,11 @@ async function printedRestores({ utl, names, cwd, tools, cmd }: Cluster): Promis
 }
 
 /** Saves the running cluster, stops it, and restores it in place. Returns the saved keys, and the last revision. */
-async function restoreInPlace(cluster: Cluster, members: Running): Promise<Omit<State, "hash">> {
+async function restoreInPlace(
+  cluster: Cluster,
+  members: Running,
+  { missesLocks }: Programs,
+): Promise<Omit<State, "hash">> {
   // After this read, the member has every acknowledged write.
   const acknowledged = JSON.parse(await cluster.ctl("get /written -w json", cluster.urls.slice(-1))).header.revision;
   const saved = await saveCompressed(cluster);
@@ -141,7 +145,7 @@ async function restoreInPlace(cluster: Cluster, members: Running): Promise<Omit<
   const keys = await keysAt(cluster, saved);
   const revision = await put(cluster);
   const restoreMember = await printedRestores(cluster);
-  await expectRefusal(cluster, /Stop etcd first/, () => restoreMember(0));
+  if (!missesLocks) await expectRefusal(cluster, /Stop etcd first/, () => restoreMember(0));
   await members.stop();
 
   const file = path.join(cluster.cwd, BACKUP);
@@ -223,7 +227,7 @@ export async function mainJob(programs: Programs): Promise<void> {
   // etcd's tools lack the flags of the next steps, and cannot open the database of this server.
   if (programs.tools === realBin) return;
 
-  const saved = await restoreInPlace(cluster, aged);
+  const saved = await restoreInPlace(cluster, aged, programs);
   await using restored = await cluster.start("new", undefined);
   expect(await keysAt(cluster, LATEST)).toEqual(saved.keys);
   expect(await put(cluster)).toBeGreaterThan(saved.revision);

@@ -39,7 +39,8 @@ describe.skipIf(!wineFolder || !real)("under Wine, which needs ETCD_TS_WINE and 
     expect(stdout).toContain("$ etcdutl defrag");
   });
 
-  it("the main job works with our tools on etcd", () => mainJob({ tools: wine.tools, server: real, cmd: wine.cmd }));
+  it("the main job works with our tools on etcd", () =>
+    mainJob({ tools: wine.tools, server: real, cmd: wine.cmd, missesLocks: true }));
 
   it("an export is ASCII, and import writes the original text from it", async () => {
     using folder = temporaryFolder("wine-export");
