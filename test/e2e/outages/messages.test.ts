@@ -128,6 +128,8 @@ it.skipIf(!realBin || !hasSmallDisks || process.getuid?.() !== 0)(
     await Promise.all([ofMembership(), ofCertificates(true), ofCertificates(false), ofFiles(), ofOwner()]);
     const page = fs.readFileSync(`${repoRoot}/docs/operating/recovery.md`, "utf8");
     const cells = page.split("## etcd's messages")[1]?.match(/^\| `[^|]*/gm) ?? [];
-    expect([...cells.join().matchAll(/`(.*?)`/g)].map(([, message]) => message).sort()).toEqual([...seen].sort());
+    // A message has one row for each of its causes.
+    const listed = new Set([...cells.join().matchAll(/`(.*?)`/g)].map(([, message]) => message));
+    expect([...listed].sort()).toEqual([...seen].sort());
   },
 );
