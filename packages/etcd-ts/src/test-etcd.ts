@@ -133,6 +133,7 @@ class Member implements TestMember {
     this.#isClosed = true;
     const children = [this.#watchdog, this.#server?.child].filter((child) => child !== undefined);
     await Promise.all(children.map(disconnect));
+    if (!fs.existsSync(this.#folder)) return;
     // On Windows, the server cannot delete its own open files.
     await fs.promises.rm(this.#folder, { recursive: true, force: true, maxRetries: 10 });
   }
