@@ -9,10 +9,18 @@ const { Script } = require("node:vm");
 const root = path.dirname(__dirname);
 const KEPT_MS = 30 * 24 * 3_600_000;
 
-/** In a fresh checkout, the first start installs the dependencies and builds. */
-function build() {
+/** Builds if a file of `dist` is missing. In a fresh checkout, the first start also installs the dependencies. */
+function buildIfMissing(file) {
+  if (fs.existsSync(file)) return;
   const { spawnSync } = require("node:child_process");
   const script = path.join(root, "scripts", "ensure.mjs");
+  // Only a checkout can build itself. npm does not rebuild a commit that is already installed.
+  if (!fs.existsSync(script)) {
+    const cause = "which happens if npm installs a git URL without running its scripts";
+    const cure = "Uninstall it, and then install it with --ignore-scripts=false";
+    fs.writeSync(2, `Error: etcd-ts in ${root} has not been built, ${cause}. ${cure}.\n`);
+    process.exit(1);
+  }
   const { status } = spawnSync(process.execPath, [script], { stdio: ["ignore", 2, 2] });
   if (status !== 0) process.exit(status ?? 1);
 }
@@ -87,7 +95,7 @@ function writeCache(file, scripts, earlier) {
 module.exports = function load(program, use) {
   const dist = path.join(root, "dist");
   const entry = path.join(dist, `${program}.cjs`);
-  if (!fs.existsSync(entry)) build();
+  buildIfMissing(entry);
   // V8 compares only the length of the source. The build ends the entry with a hash of all code of the program.
   const entrySource = fs.readFileSync(entry, "utf8");
   const hash = /\/\/ build (\w+)\n$/.exec(entrySource.slice(-64))?.[1];
@@ -124,3 +132,4 @@ module.exports = function load(program, use) {
   run(entry);
   return save;
 };
+module.exports.buildIfMissing = buildIfMissing;

@@ -1,5 +1,5 @@
-// The cache of bytecode in bin/load.js, with a small program in place of etcdctl.
-import { execFileSync } from "node:child_process";
+// The launchers and the cache of bytecode in bin/load.js, with a small program in place of etcdctl.
+import { execFileSync, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
@@ -72,4 +72,11 @@ it("a home that is a member's data directory gets no cache", () => {
   fs.mkdirSync(inFolder("home/member/snap"), { recursive: true });
   run({ HOME: inFolder("home") });
   expect(fs.readdirSync(inFolder("home"))).toEqual(["member"]);
+});
+
+it.for(["etcdctl", "etcdutl", "etcd", "etcd-ts"])("%s says in one line that its package was not built", (name) => {
+  fs.rmSync(inFolder("dist"), { recursive: true });
+  const { status, stdout, stderr } = spawnSync(process.execPath, [inFolder("bin", name)], { encoding: "utf8" });
+  expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
+  expect(stderr).toMatch(/^Error: etcd-ts in .* has not been built, .* Uninstall it, .* --ignore-scripts=false\.\n$/);
 });
