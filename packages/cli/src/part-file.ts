@@ -1,9 +1,9 @@
-// A file that a command writes for the user. It is written as FILE.part, and gets its name only when it is whole and durable.
+// A file that a command writes for the user. It is written as a part, and gets its name only when it is whole and durable.
 import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { clearPart, lastCopyOf, partOf, publishPart } from "@etcd-ts/formats/publish";
+import { clearPart, lastCopyOf, partOf, publish, publishPart } from "@etcd-ts/formats/publish";
 import { ExitError } from "./exit.ts";
 
 /** The disk works during the download, so that the last sync has little left to do. */
@@ -31,22 +31,34 @@ export class PartFile implements AsyncDisposable {
   /** The kernel reports a failed write to only one sync. */
   #syncError: unknown;
 
+  /** Writes FILE.part, and replaces what an earlier run has left under that name. */
   static async create(file: string, writer: PartWriter): Promise<PartFile> {
     const part = partOf(file);
     try {
       // A file of that name may belong to a save that still runs, and must not get the bytes of both.
       await clearPart(file);
-      return new PartFile(file, writer);
+      return new PartFile({ file, part }, writer);
     } catch (error) {
       const text = `could not open ${part} (open ${part}: ${errnoText(error)})`;
       throw new ExitError(writer.exitCode, text, { cause: error });
     }
   }
 
-  private constructor(file: string, writer: PartWriter) {
+  /** For a file that does not exist yet. The part gets a random name, so that no other file is replaced or removed. */
+  static createUnique(file: string, writer: PartWriter): PartFile {
+    // Importing node:crypto here would load it for every command.
+    const part = partOf(`${file}.${crypto.randomUUID().slice(0, 8)}`);
+    try {
+      return new PartFile({ file, part }, writer);
+    } catch (error) {
+      throw new ExitError(writer.exitCode, `open ${file}: ${errnoText(error)}`, { cause: error });
+    }
+  }
+
+  private constructor({ file, part }: Readonly<Record<"file" | "part", string>>, writer: PartWriter) {
     this.#file = file;
     this.#writer = writer;
-    this.path = partOf(file);
+    this.path = part;
     this.#descriptor = fs.openSync(this.path, "wx", 0o600);
     this.#inode = fs.fstatSync(this.#descriptor, { bigint: true }).ino;
   }
@@ -87,7 +99,8 @@ export class PartFile implements AsyncDisposable {
       // The close may have taken long. A later save has a shorter file by now, whereas inode numbers can change.
       if (fs.statSync(this.path).size !== this.#bytes)
         throw new ExitError(exitCode, `${this.path} has changed meanwhile; nothing was saved`);
-      await publishPart(this.#file).catch((error: unknown) => {
+      const isUnique = this.path !== partOf(this.#file);
+      await (isUnique ? publish(this.path, this.#file) : publishPart(this.#file)).catch((error: unknown) => {
         throw new ExitError(exitCode, this.#publishingText(error), { cause: error });
       });
     } catch (error) {

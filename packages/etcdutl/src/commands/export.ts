@@ -59,7 +59,7 @@ function refuseExisting(path: string): void {
 
 /** `import` cannot tell that an export is cut off, so the file gets its name only when it is complete. */
 async function exportToFile(pages: ReturnType<typeof leasedKeys>, path: string, signal?: AbortSignal): Promise<void> {
-  await using part = await PartFile.create(path, { name: "export", exitCode: ERROR });
+  await using part = PartFile.createUnique(path, { name: "export", exitCode: ERROR });
   for await (const { keys } of pages) {
     writeExportLines(keys, (text) => part.write(Buffer.from(text)));
     // A signal arrives only between turns of the event loop.

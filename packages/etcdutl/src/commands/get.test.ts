@@ -23,6 +23,21 @@ it("get prints values that exceed its buffer in key order, a piece at a time", a
   expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThan(2_000_000);
 });
 
+it("export --output leaves the files alone that are named like a snapshot's part", async () => {
+  const folder = temporaryFolder();
+  const [source, output] = [path.join(folder, "keys.part"), path.join(folder, "keys")];
+  writeChanges(source, [["k", "v"]]);
+  fs.writeFileSync(`${output}.part.kept`, "another file");
+
+  expect(await run(["export", source, "--output", output])).toEqual({ code: 0, out: "", err: "" });
+  expect(fs.readdirSync(folder)).toEqual(["keys", "keys.part", "keys.part.kept"]);
+  expect(fs.readFileSync(output, "utf8")).toBe((await run(["export", source])).out);
+
+  const missing = path.join(folder, "none", "keys");
+  const { err } = await run(["export", source, "--output", missing]);
+  expect(err).toBe(`Error: open ${missing}: no such file or directory\n`);
+});
+
 it("get escapes control characters on a terminal that reports no width", async () => {
   const file = path.join(temporaryFolder(), "s.db");
   writeChanges(file, [["k", "\x1b[2J"]]);

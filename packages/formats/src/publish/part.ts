@@ -25,12 +25,9 @@ export async function clearPart(file: string): Promise<void> {
   else fs.rmSync(part, { force: true });
 }
 
-/**
- * Gives the synced part its final name. Rejects with LastCopyError if the part must be kept.
- * @param part the file to publish, if it was written elsewhere on the same disk
- */
-export async function publishPart(file: string, files?: Names, part: string = partOf(file)): Promise<void> {
-  await publish(part, file, { files, keepAs: keptOf(file) });
+/** Gives the synced part its final name. Rejects with LastCopyError if the part must be kept. */
+export async function publishPart(file: string, files?: Names): Promise<void> {
+  await publish(partOf(file), file, { files, keepAs: keptOf(file) });
   // The new file supersedes the kept one, so a failure here only wastes space.
   await fs.promises.unlink(keptOf(file)).catch(() => {});
 }
