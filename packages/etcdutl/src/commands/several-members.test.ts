@@ -1,8 +1,10 @@
 import fs from "node:fs";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
+import type { Salvaged } from "@etcd-ts/server/salvage";
 import { expect, it, vi } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "../testing/harness.ts";
+import { placeOf } from "./salvage/place.ts";
 
 // No name resolves, as for a stopped container.
 vi.mock("node:dns/promises", () => ({
@@ -27,6 +29,13 @@ it("the first restore command of salvage restores the member, and the second is 
     .flatMap(({ commands }: { commands: string[] }) => commands)
     .filter((command: string) => command.includes("snapshot restore"));
   expect(second).toMatch(/ --print-commands$/);
+  expect(next.map(({ commands }: { commands: string[] }) => commands)).toEqual([
+    [expect.stringMatching(/^etcdctl member replace /)],
+    [expect.stringMatching(/^etcdutl inspect /)],
+    [first],
+    [second],
+    [],
+  ]);
   expect(await run(first.split(" ").slice(1))).toMatchObject({ code: 0, out: expect.stringContaining("Restored ") });
   const { voters } = JSON.parse((await run(["inspect", member, "-w", "json"])).out);
   expect(voters).toMatchObject([{ name: "a" }]);
@@ -45,6 +54,8 @@ it("restore --all with a typed token says how to get equal members from several 
 
 async function restoresOf(source: string): Promise<string[]> {
   const { out } = await run(["salvage", source, `--output=${source}.db`]);
+  // All these members are intact.
+  expect(out).not.toContain("member replace");
   return out.match(/(?<=^ +etcdutl )snapshot restore .*/gm) ?? [];
 }
 
@@ -86,6 +97,12 @@ it.each([
   },
   120_000,
 );
+
+it.each(["/etcd-data", "/bitnami/etcd/data"])("salvage takes a container's %s for etcd's own", async (dataDir) => {
+  const files = { dataDir, database: `${dataDir}/member/snap/db`, walDir: `${dataDir}/member/wal` };
+  const member = { peerUrls: ["http://203.0.113.1:1"] };
+  expect(await placeOf({ files, member, hasOtherVoters: true } as unknown as Salvaged)).toBe("usual");
+});
 
 it("salvage prints no path for a copy with the old file times on the member's own machine", async () => {
   const { dataDir } = await restoreAll(CLUSTER);

@@ -19,6 +19,8 @@ export interface Step {
 export interface Steps {
   /** What to try before a restore, if the cluster has other voters. */
   readonly betterWays: readonly Step[];
+  /** What the text has in place of `betterWays`. The JSON keeps all of those, because scripts take a step by position. */
+  readonly shownWays: readonly Step[];
   readonly steps: readonly Step[];
   /** Whether the operator must choose between two of the steps. */
   readonly hasAlternatives: boolean;
@@ -57,15 +59,12 @@ function replaceStep({ member, members }: Salvaged, { hasEndpoints }: Run): Step
 }
 
 function betterWays(found: Salvaged, run: Run): Step[] {
-  const { hasOtherVoters, files, isRemoved, damage, members } = found;
+  const { hasOtherVoters, files, isRemoved } = found;
   if (!hasOtherVoters || !files) return [];
   if (isKept(found)) {
     const text =
       "Members stop one after another, so another machine may have newer data. Unless inspect has chosen this directory, compare them all:";
     return [{ text, commands: [shellCommand(["etcdutl", "inspect", asOperand(files.memberDir), "OTHER_DIR"])] }];
-  }
-  if (damage.length === 0 && !isRemoved) {
-    return [{ text: "Restore only if the quorum is lost, and inspect has found no newer directory.", commands: [] }];
   }
 
   const own = isInPlace(found) ? [asOperand(files.dataDir as string)] : [];
@@ -79,9 +78,19 @@ function betterWays(found: Salvaged, run: Run): Step[] {
     const text = `If its cluster still works, that has newer data, so restore nothing: ${ADD_AGAIN}.`;
     return [{ text, commands: [] }, compare];
   }
+  return [replaceStep(found, run), compare];
+}
+
+/** Leaves out the replacement of the member where it is of no use. */
+function shownWays(found: Salvaged, ways: readonly Step[]): readonly Step[] {
+  const { isRemoved, damage, members } = found;
+  if (ways.length === 0 || isKept(found) || isRemoved) return ways;
+  if (damage.length === 0) {
+    return [{ text: "Restore only if the quorum is lost, and inspect has found no newer directory.", commands: [] }];
+  }
   // One of two voters is no quorum, so it cannot replace the other.
   const isPair = members.filter(({ isLearner }) => !isLearner).length === 2;
-  return isPair ? [compare] : [replaceStep(found, run), compare];
+  return isPair ? ways.slice(1) : ways;
 }
 
 const isKnown = (place: Place): boolean => place === "usual" || place === "here";
@@ -173,10 +182,11 @@ function pathRemark({ files }: Salvaged, place: Place): string | undefined {
 }
 
 export function nextSteps(found: Salvaged, run: Run): Steps {
-  const ways = betterWays(found, run);
+  const all = betterWays(found, run);
+  const ways = { betterWays: all, shownWays: shownWays(found, all) };
   if (run.isDryRun) {
     const write = salvageCommand({ ...run, output: run.output ?? SALVAGED_FILE });
-    return { betterWays: ways, steps: [{ text: "Write the snapshot:", commands: [write] }], hasAlternatives: false };
+    return { ...ways, steps: [{ text: "Write the snapshot:", commands: [write] }], hasAlternatives: false };
   }
 
   const steps = choicesOf(found, run).map((choice) => restoreStep(found, run, choice));
@@ -187,5 +197,5 @@ export function nextSteps(found: Salvaged, run: Run): Steps {
   steps.push({ text: start, commands: [] });
   if (!found.hasOtherVoters && found.members.length > 1)
     steps.push({ text: "Add the learners again, each with an empty data directory.", commands: [] });
-  return { betterWays: ways, steps, hasAlternatives, remark: pathRemark(found, run.place) };
+  return { ...ways, steps, hasAlternatives, remark: pathRemark(found, run.place) };
 }

@@ -16,6 +16,8 @@ import type { Salvaged } from "@etcd-ts/server/salvage";
 export type Place = "usual" | "here" | "copy" | "elsewhere";
 
 const USUAL_DATA_DIR = /^\/var\/lib\/(?:etcd(?:\/default(?:\.etcd)?)?|rancher\/(?:k3s|rke2)\/server\/db\/etcd)$/;
+/** The volumes of etcd's manual for Docker and of Bitnami's image. A tools container lacks the member's address. */
+const CONTAINER_DATA_DIRS = ["/etcd-data", "/bitnami/etcd/data"];
 const LOCAL_HOST = /^(?:localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
 const LOOKUP_TIMEOUT_MS = 2000;
 
@@ -75,7 +77,8 @@ function isOriginal({ database, segments }: FileTimes): boolean {
 
 export async function placeOf({ files, member, members, hasOtherVoters }: Salvaged): Promise<Place> {
   if (!files) return "elsewhere";
-  if (files.dataDir !== undefined && USUAL_DATA_DIR.test(path.resolve(files.dataDir))) return "usual";
+  const dataDir = files.dataDir === undefined ? "" : path.resolve(files.dataDir);
+  if (USUAL_DATA_DIR.test(dataDir) || CONTAINER_DATA_DIRS.includes(dataDir)) return "usual";
 
   const times = fileTimesOf(files);
   const urls = (member ? [member] : members).flatMap(({ peerUrls }) => peerUrls);

@@ -128,7 +128,7 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
   parts.push(found.isComplete ? `${colors.good("Complete:")} this is all that the files held.\n` : doubtsText(found));
   if (steps.betterWays.length > 0) {
     const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
-    parts.push(`${title}. ${stepsText(steps.betterWays, { isNumbered: false })}`);
+    parts.push(`${title}. ${stepsText(steps.shownWays, { isNumbered: false })}`);
   }
   parts.push(nextText(steps));
   return parts.join("\n");
