@@ -1,14 +1,17 @@
 // Measures every row of docs/performance.md, beside the real etcd. Needs a quiet Linux machine with 8 GB of memory,
 // 20 GB of disk, `script` and `gzip`. It builds the standalone programs, as `npm run release -- --archives` does.
+// The rows of the cold volume come last, and need what bench/cold/run.mjs needs. It exits with 1 if a row is missing.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
 //     --data DIR                        keeps the data sets for later runs; empty it after a change of the storage
 // @ts-check
-import { spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
 import { exitWithUsageError, parseCommandLine } from "../scripts/bundled.mjs";
 import { ensure } from "../scripts/ensure.mjs";
+import { missingFromSummaries, missingFromTables } from "./missing-rows.mjs";
 
 const TOOL_ROWS = [
   "save (plain)",
@@ -20,6 +23,13 @@ const TOOL_ROWS = [
   "restore --replace, small keys",
   "defrag (bbolt)",
   "migrate --to lmdb",
+];
+const BACKUP_ROWS = [
+  "until a change is durable",
+  "peak memory of the backup meanwhile",
+  "until a deletion of 1,000,000 keys of 100 bytes, with values of 1, is durable",
+  "until a deletion of 100,000 keys of 2000 bytes, with values of 1, is durable",
+  "restore of 1,000,000 changes",
 ];
 const SERVER_ROWS = [
   "put-1000",
@@ -38,6 +48,15 @@ const SERVER_ROWS = [
 ];
 /** One round of these takes four minutes. */
 const EVERYDAY_ROWS = ["everyday-40-fresh", "everyday-40", "everyday-memory-fresh", "everyday-memory"];
+const COLD_ROWS = [
+  "defrag, cold",
+  "--replace, cold",
+  "defrag, cold, 256 MiB",
+  "defrag, cold, 80% free",
+  "defrag, cold, 80% free, 256 MiB",
+  "export",
+  "get --prefix",
+];
 
 const { values } = parseCommandLine(import.meta.url, {
   options: { peer: { type: "string" }, data: { type: "string" } },
@@ -49,20 +68,53 @@ for (const program of ["etcd", "etcdctl", "etcdutl"]) {
 const data = values["data"] === undefined ? undefined : path.resolve(String(values["data"]));
 if (data) fs.mkdirSync(data, { recursive: true });
 
+/** @type {string[]} */
+const failures = [];
+
 /** @type {(names: readonly string[]) => string} */
 const only = (names) => `--only=^(${names.join("|").replace(/[()]/g, "\\$&")})$`;
 
-/** @type {(script: string, ...args: string[]) => void} */
-function measure(script, ...args) {
+/** @type {(flag: string) => string[]} */
+const dataAs = (flag) => (data ? [`--${flag}=${data}`] : []);
+
+/**
+ * Shows and returns the output of a benchmark. The later ones still run if it fails.
+ * @type {(script: string, ...args: string[]) => Promise<string>}
+ */
+async function measure(script, ...args) {
   const file = path.join(import.meta.dirname, script);
-  const { status, signal } = spawnSync(process.execPath, [file, ...args], { stdio: "inherit" });
-  if (status === 0) return;
-  console.error(`bench/${script} ended with ${signal ?? `exit code ${status}`}`);
-  process.exit(1);
+  const child = spawn(process.execPath, [file, ...args], { stdio: ["ignore", "pipe", "inherit"] });
+  let output = "";
+  child.stdout.setEncoding("utf8").on("data", (text) => {
+    output += text;
+    process.stdout.write(text);
+  });
+  const [status, signal] = await once(child, "close");
+  if (status !== 0) failures.push(`bench/${script} ended with ${signal ?? `exit code ${status}`}`);
+  return output;
+}
+
+/** @type {(missing: readonly string[]) => void} */
+const noteMissing = (missing) => void failures.push(...missing.map((name) => `the row "${name}" is missing`));
+
+/** @type {(names: readonly string[], script: string, ...args: string[]) => Promise<void>} */
+const measureTables = async (names, script, ...args) =>
+  noteMissing(missingFromTables(await measure(script, ...args), names));
+
+/** @type {(names: readonly string[], ...args: string[]) => Promise<void>} */
+async function measureServer(names, ...args) {
+  const output = await measure("run.mjs", `--peer=${peer}`, only(names), ...args);
+  const results = /^results: (.*)\.\{/m.exec(output)?.[1];
+  const summaries = results ? JSON.parse(fs.readFileSync(`${results}.json`, "utf8")).summaries : {};
+  noteMissing(missingFromSummaries(summaries, names));
 }
 
 ensure();
-measure("offline/run.mjs", `--real=${peer}`, only(TOOL_ROWS), ...(data ? [`--dir=${data}`] : []));
-measure("backup/run.mjs", `--peer=${peer}`);
-measure("run.mjs", `--peer=${peer}`, only(SERVER_ROWS), "--seconds=3", ...(data ? [`--fixtures=${data}`] : []));
-measure("run.mjs", `--peer=${peer}`, only(EVERYDAY_ROWS), "--rounds=1");
+await measureTables(TOOL_ROWS, "offline/run.mjs", `--real=${peer}`, only(TOOL_ROWS), ...dataAs("dir"));
+await measureTables(BACKUP_ROWS, "backup/run.mjs", `--peer=${peer}`);
+await measureServer(SERVER_ROWS, "--seconds=3", ...dataAs("fixtures"));
+await measureServer(EVERYDAY_ROWS, "--rounds=1");
+await measureTables(COLD_ROWS, "cold/run.mjs", `--peer=${peer}`, ...dataAs("data"));
+for (const failure of failures) console.error(failure);
+if (failures.length > 0) process.exitCode = 1;
+else console.log("\nEvery row was measured.");
