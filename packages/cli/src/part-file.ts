@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { clearPart, lastCopyOf, partOf, publish, publishPart } from "@etcd-ts/formats/publish";
+import { clearPart, lastCopyOf, partOf, publishNew, publishPart } from "@etcd-ts/formats/publish";
 import { ExitError } from "./exit.ts";
 
 /** The disk works during the download, so that the last sync has little left to do. */
@@ -24,6 +24,7 @@ export class PartFile implements AsyncDisposable {
   readonly #writer: PartWriter;
   readonly #descriptor: number;
   readonly #inode: bigint;
+  readonly #isUnique: boolean;
   #isOpen = true;
   #bytes = 0;
   #unsyncedBytes = 0;
@@ -59,6 +60,7 @@ export class PartFile implements AsyncDisposable {
     this.#file = file;
     this.#writer = writer;
     this.path = part;
+    this.#isUnique = part !== partOf(file);
     this.#descriptor = fs.openSync(this.path, "wx", 0o600);
     this.#inode = fs.fstatSync(this.#descriptor, { bigint: true }).ino;
   }
@@ -71,7 +73,8 @@ export class PartFile implements AsyncDisposable {
     }
     this.#bytes += piece.length;
     this.#unsyncedBytes += piece.length;
-    if (this.#unsyncedBytes >= SYNC_INTERVAL_BYTES) this.#syncing ??= this.#flush();
+    // A mounted bucket may accept no write after a sync. It has no rename either, which only a unique part can do without.
+    if (this.#unsyncedBytes >= SYNC_INTERVAL_BYTES && !this.#isUnique) this.#syncing ??= this.#flush();
   }
 
   async #flush(): Promise<void> {
@@ -99,8 +102,7 @@ export class PartFile implements AsyncDisposable {
       // The close may have taken long. A later save has a shorter file by now, whereas inode numbers can change.
       if (fs.statSync(this.path).size !== this.#bytes)
         throw new ExitError(exitCode, `${this.path} has changed meanwhile; nothing was saved`);
-      const isUnique = this.path !== partOf(this.#file);
-      await (isUnique ? publish(this.path, this.#file) : publishPart(this.#file)).catch((error: unknown) => {
+      await (this.#isUnique ? publishNew(this.path, this.#file) : publishPart(this.#file)).catch((error: unknown) => {
         throw new ExitError(exitCode, this.#publishingText(error), { cause: error });
       });
     } catch (error) {
@@ -111,6 +113,7 @@ export class PartFile implements AsyncDisposable {
 
   #publishingText(error: unknown): string {
     const { code, syscall } = error as NodeJS.ErrnoException;
+    if (syscall !== "rename" && this.#isUnique) return `write ${this.#file}: ${errnoText(error)}`;
     if (syscall !== "rename")
       return lastCopyOf(error)?.message ?? `sync ${path.dirname(this.#file)}: ${errnoText(error)}`;
 

@@ -1,6 +1,7 @@
 import fs from "node:fs";
+import fsPromises from "node:fs/promises";
 import path from "node:path";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { parse } from "yaml";
 import { runCli } from "../run.ts";
 import { run, temporaryFolder, writeChanges } from "../testing/harness.ts";
@@ -36,6 +37,18 @@ it("export --output leaves the files alone that are named like a snapshot's part
   const missing = path.join(folder, "none", "keys");
   const { err } = await run(["export", source, "--output", missing]);
   expect(err).toBe(`Error: open ${missing}: no such file or directory\n`);
+});
+
+it("export --output works on a file system that cannot rename", async () => {
+  const folder = temporaryFolder();
+  const [source, output] = [path.join(folder, "s.db"), path.join(folder, "keys")];
+  writeChanges(source, [["k", "v".repeat(200_000)]]);
+  const refusal = Object.assign(new Error("not implemented"), { code: "ENOSYS", syscall: "rename" });
+  using _rename = vi.spyOn(fsPromises, "rename").mockRejectedValue(refusal);
+
+  expect(await run(["export", source, "--output", output])).toEqual({ code: 0, out: "", err: "" });
+  expect(fs.readdirSync(folder)).toEqual(["keys", "s.db"]);
+  expect(fs.readFileSync(output, "utf8")).toBe((await run(["export", source])).out);
 });
 
 it("get escapes control characters on a terminal that reports no width", async () => {

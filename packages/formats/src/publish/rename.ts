@@ -15,6 +15,8 @@ import { errnoText } from "../go/errno.ts";
 const CANNOT_SYNC = ["EINVAL", "ENOTSUP", "ENOSYS", "EBADF", "EACCES", "EPERM", "EISDIR"];
 /** How file systems refuse to rename a file that is open. */
 const IS_OPEN = ["EACCES", "EPERM", "EBUSY", "ETXTBSY"];
+/** The file system has no rename, like some mounted buckets. */
+const CANNOT_RENAME = ["ENOSYS", "ENOTSUP"];
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException | undefined)?.code ?? "";
 
@@ -147,6 +149,33 @@ export async function renameSafely(from: string, to: string, options: RenameOpti
 export async function publish(from: string, to: string, options: RenameOptions = {}): Promise<void> {
   await renameSafely(from, to, options);
   await (options.files ?? systemNames).syncDirectory(path.dirname(path.resolve(to)));
+}
+
+/** Like {@link publish}, for a name that does not exist. Where nothing can be renamed, it copies the file instead. */
+export async function publishNew(from: string, to: string): Promise<void> {
+  try {
+    return await publish(from, to);
+  } catch (error) {
+    if (!CANNOT_RENAME.includes(codeOf(error))) throw error;
+  }
+
+  // Not copyFile(), which also sets the size and the mode. Such a file system may refuse both.
+  const descriptor = fs.openSync(to, "wx", fs.statSync(from).mode);
+  try {
+    try {
+      for await (const piece of fs.createReadStream(from)) fs.writeFileSync(descriptor, piece);
+      fs.fsyncSync(descriptor);
+    } finally {
+      fs.closeSync(descriptor);
+    }
+  } catch (error) {
+    await fsPromises.unlink(to).catch(() => {});
+    throw error;
+  }
+
+  // A bucket may be mounted without the right to delete.
+  await fsPromises.unlink(from).catch(() => {});
+  await syncDirectory(path.dirname(path.resolve(to)));
 }
 
 /** Gives a file a second name, which must not exist. A failure counts as success if the name is there all the same. */
