@@ -106,7 +106,8 @@ export class PartFile implements AsyncDisposable {
         throw new ExitError(exitCode, this.#publishingText(error), { cause: error });
       });
     } catch (error) {
-      if (!lastCopyOf(error)) fs.rmSync(this.path, { force: true });
+      // A failed removal must not hide the cause.
+      if (!lastCopyOf(error)) await fs.promises.unlink(this.path).catch(() => {});
       throw error;
     }
   }

@@ -39,16 +39,31 @@ it("export --output leaves the files alone that are named like a snapshot's part
   expect(err).toBe(`Error: open ${missing}: no such file or directory\n`);
 });
 
-it("export --output works on a file system that cannot rename", async () => {
+it.for(["ENOSYS", "EPERM"])("export --output works on a file system that refuses a rename with %s", async (code) => {
   const folder = temporaryFolder();
   const [source, output] = [path.join(folder, "s.db"), path.join(folder, "keys")];
   writeChanges(source, [["k", "v".repeat(200_000)]]);
-  const refusal = Object.assign(new Error("not implemented"), { code: "ENOSYS", syscall: "rename" });
+  const refusal = Object.assign(new Error("refused"), { code, syscall: "rename" });
   using _rename = vi.spyOn(fsPromises, "rename").mockRejectedValue(refusal);
 
   expect(await run(["export", source, "--output", output])).toEqual({ code: 0, out: "", err: "" });
   expect(fs.readdirSync(folder)).toEqual(["keys", "s.db"]);
   expect(fs.readFileSync(output, "utf8")).toBe((await run(["export", source])).out);
+});
+
+it("export --output names the cause of a failed rename if it cannot remove its file either", async () => {
+  const folder = temporaryFolder();
+  const source = path.join(folder, "s.db");
+  writeChanges(source, [["k", "v"]]);
+  const failure = (code: string, syscall: string) => Object.assign(new Error("failed"), { code, syscall });
+  using _rename = vi.spyOn(fsPromises, "rename").mockRejectedValue(failure("EIO", "rename"));
+  using _unlink = vi.spyOn(fsPromises, "unlink").mockRejectedValue(failure("EPERM", "unlink"));
+  using _remove = vi.spyOn(fs, "rmSync").mockImplementation(() => {
+    throw failure("EPERM", "unlink");
+  });
+
+  const { code, err } = await run(["export", source, "--output", path.join(folder, "keys")]);
+  expect({ code, err }).toEqual({ code: 1, err: expect.stringMatching(/could not rename .*input\/output error/) });
 });
 
 it("get escapes control characters on a terminal that reports no width", async () => {

@@ -16,7 +16,7 @@ const CANNOT_SYNC = ["EINVAL", "ENOTSUP", "ENOSYS", "EBADF", "EACCES", "EPERM", 
 /** How file systems refuse to rename a file that is open. */
 const IS_OPEN = ["EACCES", "EPERM", "EBUSY", "ETXTBSY"];
 /** The file system has no rename, like some mounted buckets. */
-const CANNOT_RENAME = ["ENOSYS", "ENOTSUP"];
+const CANNOT_RENAME = ["ENOSYS", "ENOTSUP", "EPERM"];
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException | undefined)?.code ?? "";
 
