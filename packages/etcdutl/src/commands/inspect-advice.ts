@@ -83,7 +83,9 @@ function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
       advice = `It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare: ${salvageOf(intact, [], "intact.db")}`;
     lines.push(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`);
   }
-  lines.push("Write a snapshot of the newest data. The report says what is lost, and how to restore it:");
+  lines.push(
+    "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
+  );
   return { text: lines.join("\n"), commands: [salvageOf(copy, copies)] };
 }
 
@@ -216,7 +218,7 @@ function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: bo
       ? "directory 1, the newest"
       : `directory ${copies.indexOf(source) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
-    text: `${situation}\nOtherwise, write a snapshot from ${choice}:`,
+    text: `${situation}\nOtherwise, write a snapshot from ${choice}.\nThe report then prints the \`snapshot restore\` command for it:`,
     commands: [salvageOf(source, copies)],
   };
 }

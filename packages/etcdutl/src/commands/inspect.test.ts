@@ -34,7 +34,7 @@ it("inspect prints a table of at most 80 columns and the next command", async ()
   for (const line of lines.slice(0, 2)) expect(line.length).toBeLessThanOrEqual(80);
   expect(alone.out).toContain(`1: ${a} (a)\n`);
   expect(alone.out).toMatch(
-    /\nYes, .*\n.* replace it:\n {2}etcdctl member replace .*\nNo, .* not a quorum of the 3 voting members\.\nIf you can, start more .*\n.* from directory 1, the newest:\n/s,
+    /\nYes, .*\n.* replace it:\n {2}etcdctl member replace .*\nNo, .* not a quorum of the 3 voting members\.\nIf you can, start more .*\n.* from directory 1, the newest\.\n.* `snapshot restore` command for it:\n/s,
   );
   expect(alone.out).toContain(`\n  etcdutl salvage '${a}' --output salvaged.db\n`);
   const both = await run(["inspect", a, b, "-w", "json"]);
