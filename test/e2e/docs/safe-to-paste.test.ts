@@ -51,9 +51,11 @@ it("the restores of containers.md end at the first failure, and then start no me
 it("stop_etcd stops no ready member without a snapshot or a claim, and a failed save keeps the earlier file", () => {
   using work = temporaryFolder("stop-etcd");
   const [functions] = codeBlocks("docs/operating/containers.md", "bash");
+  let attempts = 0;
   const stop = (failing: string, before = "") => {
     const kubectl = `kubectl() { case "$*" in ${failing}) return 1;; *readyReplicas*) echo 3;; scale*) echo scaled;; esac; }`;
-    const script = [functions, kubectl, "tools_pod() { :; }", before, "stop_etcd"].join("\n");
+    const date = `date() { echo ${++attempts}; }`;
+    const script = [functions, kubectl, "tools_pod() { :; }", date, before, "stop_etcd"].join("\n");
     return String(spawnSync("bash", ["-c", script], { cwd: work.path }).stdout).includes("scaled");
   };
   fs.writeFileSync(`${work.path}/backup.db.gz`, "earlier");
@@ -61,5 +63,6 @@ it("stop_etcd stops no ready member without a snapshot or a claim, and a failed 
   expect(stop("*snapshot*", "save backup.db.gz")).toBe(false);
   expect(fs.readFileSync(`${work.path}/backup.db.gz`, "utf8")).toBe("earlier");
   expect([stop("*pvc*"), stop("*snapshot*", "SKIP_SNAPSHOT=yes"), stop("nothing")]).toEqual([false, true, true]);
-  expect(fs.readdirSync(work.path).filter((name) => /^before-stop-.*\.gz$/.test(name))).toHaveLength(1);
+  const saved = fs.readdirSync(work.path).filter((name) => /^before-stop-.*\.gz$/.test(name));
+  expect(saved).toEqual(["before-stop-2.db.gz", "before-stop-4.db.gz"]);
 });
