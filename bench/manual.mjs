@@ -1,6 +1,6 @@
 // Measures every row of docs/performance.md, beside the real etcd. Needs a quiet Linux machine with 8 GB of memory,
 // 20 GB of disk, `script` and `gzip`. It builds the standalone programs, as `npm run release -- --archives` does.
-// The rows of the cold volume come last, and need what bench/cold/run.mjs needs. It exits with 1 if a row is missing.
+// The rows of the cold volume come last, and need what bench/cold/run.mjs needs. A missing row gives exit code 1.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
 //     --data DIR                        keeps the data sets for later runs; empty it after a change of the storage

@@ -73,7 +73,7 @@ export class PartFile implements AsyncDisposable {
     }
     this.#bytes += piece.length;
     this.#unsyncedBytes += piece.length;
-    // A mounted bucket may accept no write after a sync. It has no rename either, which only a unique part can do without.
+    // A unique part also works on a mounted bucket, which may accept no write after a sync. So it syncs only at its end.
     if (this.#unsyncedBytes >= SYNC_INTERVAL_BYTES && !this.#isUnique) this.#syncing ??= this.#flush();
   }
 
