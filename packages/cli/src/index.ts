@@ -110,3 +110,14 @@ export { keyCountText } from "./key-count.ts";
 export { Rate } from "./rate.ts";
 export { etcdctl as etcdctlName } from "./program-names.ts";
 export { wordsOfSentence, wrapping } from "./wrap-report.ts";
+export {
+  blankLine,
+  commandLine,
+  labelled,
+  type Report,
+  renderReport,
+  report,
+  sentence,
+  table,
+  warning,
+} from "./report.ts";

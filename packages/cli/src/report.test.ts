@@ -1,0 +1,41 @@
+import { expect, it } from "vitest";
+import { blankLine, commandLine, labelled, type Report, renderReport, sentence, table, warning } from "./report.ts";
+
+const NARROW = { columns: 20 };
+const PIPE = {};
+
+it.each<[string, Report]>([
+  ["one two three four\nfive six\n", sentence("one two three four five six")],
+  ["1. one two three\n   four five\n", sentence("one two three four five", { lead: "1. " })],
+  ["Warning: one two\nthree four\n", warning("one two three four")],
+  ["etcdutl is a word\nlike any other\n", sentence("etcdutl is a word like any other")],
+  ["the directory\n/etcd  data is full\n", sentence("the directory /etcd  data is full")],
+  ["then run\n`etcdctl alarm disarm`,\nand wait\n", sentence("then run `etcdctl alarm disarm`, and wait")],
+  ["then run:\nsystemctl restart etcd\n", sentence("then run:", { command: "systemctl restart etcd" })],
+  ["  cp -a /var/lib/etcd /mnt/copy\n", commandLine("cp -a /var/lib/etcd /mnt/copy")],
+  ["a row with only single spaces\nb\n", table("a row with only single spaces\nb\n")],
+])("a terminal wraps only the sentences of a report: %j", (text, parts) => {
+  expect(renderReport(NARROW, parts)).toBe(text);
+});
+
+it("a report wraps at 80 columns on a wide terminal, and not at all for a pipe", () => {
+  const text = `${"123456789 ".repeat(9)}end`;
+  expect(renderReport({ columns: 200 }, sentence(text)).indexOf("\n")).toBe(79);
+  expect(renderReport(PIPE, sentence(text))).toBe(`${text}\n`);
+});
+
+it("each line of a commented report stays a comment", () => {
+  const parts = [table(["A  B"]), sentence("one two three four five")];
+  expect(renderReport(NARROW, parts, "# ")).toBe("# A  B\n# one two three four\n# five\n");
+});
+
+it("a report escapes every kind of part, but not its colours", () => {
+  const name = "a\n\u001b";
+  const paint = (text: string): string => `\u001b[31m${text}`;
+  const parts = [sentence(name, { command: name, paint }), commandLine(name), labelled([["in", name]])];
+  expect(renderReport(PIPE, parts)).toBe("\u001b[31ma\\n\\x1b a\\n\\x1b\n  a\\n\\x1b\nin  a\\n\\x1b\n");
+});
+
+it("a report leaves out the parts whose condition is false", () => {
+  expect(renderReport(PIPE, [false, [sentence("a"), undefined], blankLine])).toBe("a\n\n");
+});
