@@ -146,6 +146,9 @@ const WITHOUT_INDEX = new Set(["formats/src/go", "server/src/lib", "server/src/p
 /** `internal.ts` has what other modules of the package need, where `index.ts` is a public entry. */
 const ENTRIES = new Set(["index.ts", "internal.ts"]);
 
+/** The top layer of a module. The files in the module's own folder export it, and its other folders must not import it. */
+const TOP_FOLDERS = { "server/src/storage": "offline" };
+
 const modules = Object.keys(MAY_IMPORT).sort((a, b) => b.length - a.length);
 const packages = path.join(root, "packages");
 const problems = [];
@@ -153,6 +156,12 @@ const problems = [];
 function moduleOf(file) {
   const relative = path.relative(packages, file).split(path.sep).join("/");
   return modules.find((module) => relative.startsWith(`${module}/`));
+}
+
+function importsUpwards(module, file, target) {
+  const top = TOP_FOLDERS[module];
+  const folderOf = (each) => path.relative(path.join(packages, module), path.dirname(each)).split(path.sep)[0];
+  return folderOf(target) === top && ![top, ""].includes(folderOf(file));
 }
 
 function sources(folder) {
@@ -190,6 +199,8 @@ for (const name of fs.readdirSync(packages)) {
         continue;
       }
       const targetModule = moduleOf(target);
+      if (!isTest && importsUpwards(module, file, target))
+        problems.push(`${where}: the folders below ${TOP_FOLDERS[module]}/ must not import it`);
       if (!targetModule || targetModule === module) continue;
       const allowed = MAY_IMPORT[module];
       const ok =

@@ -6,7 +6,7 @@ import path from "node:path";
 import { utf8Text } from "../../lib/bytes.ts";
 import { ConfState, type Snapshot } from "../../pb/raftpb.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
-import { isAbove, versionIn } from "../offline/version/version.ts";
+import { isAbove, versionIn } from "./version.ts";
 import { encodeV2Store } from "../schema/index.ts";
 import { clusterKeys, metaKeys } from "../schema/meta.ts";
 import type { WalSnapshot } from "../wal/index.ts";

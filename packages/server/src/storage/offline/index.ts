@@ -23,7 +23,7 @@ export type { JobOptions, Progress } from "../convert/job.ts";
 export { type BackendKind, indexOfDatabase, lockMemberDatabase } from "../convert/member-dir.ts";
 export { migrateEngine } from "./migrate.ts";
 export { migrateVersion } from "./version/migrate.ts";
-export { parseTargetVersion } from "./version/version.ts";
+export { parseTargetVersion } from "../members/version.ts";
 export type { PendingChown } from "./ownership.ts";
 export { type RestoreOptions, restoreSnapshot } from "./restore.ts";
 export { restoreCluster } from "./restore-cluster.ts";

@@ -10,12 +10,12 @@ import { Entry, HardState } from "../../pb/raftpb.ts";
 import { Record, Snapshot } from "../../pb/walpb.ts";
 import type { Job } from "../convert/job.ts";
 import { hasCode, systemFiles } from "../file-system.ts";
-import { FULL_LAST_SEGMENT, fitsItsType } from "../offline/verify/log.ts";
+import { fitsItsType } from "../wal/record-fields.ts";
 import { readFully } from "../pages/page-file.ts";
 import { parseSegmentName } from "../wal/names.ts";
 import { RecordReader } from "../wal/reader.ts";
 import { FRAME_HEADER_BYTES, RecordType } from "../wal/record-buffer.ts";
-import { SEGMENT_BYTES, WalError } from "../wal/types.ts";
+import { FULL_LAST_SEGMENT, SEGMENT_BYTES, WalError } from "../wal/types.ts";
 
 const PROBLEMS_MAX = 5;
 /** A frame is larger than this, so that damaged bytes bound the number of entries that they had. */

@@ -1,7 +1,7 @@
 /** Collects the small buckets of a damaged tree. */
 import { BUCKETS } from "../backend/types.ts";
 import { quotedName } from "../bolt/pages.ts";
-import { checkRow, RowFacts } from "../offline/verify/rows.ts";
+import { checkRow, RowFacts } from "../schema/check-row.ts";
 import type { Row } from "../pages/rows.ts";
 import { nameOfRow } from "../schema/names.ts";
 import type { RowSink, Tree } from "./types.ts";

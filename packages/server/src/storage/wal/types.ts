@@ -103,3 +103,5 @@ export class WalError extends Error {
 export class WalWriteError extends Error {
   override readonly name = "WalWriteError";
 }
+
+export const FULL_LAST_SEGMENT = "it is full, so a later file is missing, unless etcd had no room to create one";

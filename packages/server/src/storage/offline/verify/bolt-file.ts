@@ -7,7 +7,8 @@ import { describeRow } from "../../schema/describe-row.ts";
 import { isDamage } from "../../convert/store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { RowFacts, checkRow } from "../../schema/check-row.ts";
+import { verifyFacts } from "./facts.ts";
 
 export interface DatabaseContent {
   readonly facts: RowFacts;

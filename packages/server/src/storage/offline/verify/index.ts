@@ -26,7 +26,7 @@ import {
   type MemberDirs,
   newerUnusedDatabase,
 } from "../../convert/member-dir.ts";
-import { unknownVersionIn, V3_5, versionIn, versionText } from "../version/version.ts";
+import { unknownVersionIn, V3_5, versionIn, versionText } from "../../members/version.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";

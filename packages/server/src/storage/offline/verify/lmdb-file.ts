@@ -23,8 +23,9 @@ import { IndexBuilder, type IndexTable, type IndexTarget } from "../../convert/i
 import { isDamage } from "../../convert/store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { RowFacts, checkRow } from "../../schema/check-row.ts";
 import { isRuntimeLimit } from "../../../lib/go-errors.ts";
+import { verifyFacts } from "./facts.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
 /** LMDB's flags for a single file, and for a commit of another program that syncs in the background. */

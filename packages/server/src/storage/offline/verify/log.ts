@@ -24,7 +24,15 @@ import { LogEnd } from "../../wal/log-end.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
-import { SEGMENT_BYTES } from "../../wal/types.ts";
+import {
+  ENTRY_TAGS,
+  fitsItsType,
+  HARD_STATE_TAGS,
+  hasOnlyFields,
+  METADATA_TAGS,
+  SNAPSHOT_TAGS,
+} from "../../wal/record-fields.ts";
+import { FULL_LAST_SEGMENT, SEGMENT_BYTES } from "../../wal/types.ts";
 import { type FileReport, LOST, type Report } from "./report.ts";
 import { isRuntimeLimit } from "../../../lib/go-errors.ts";
 
@@ -58,7 +66,6 @@ export interface LogContent extends Readonly<State> {
 
 /** Each start of a member adds two or three entries without a write. */
 const LAST_APPLIED_MAX = 64;
-export const FULL_LAST_SEGMENT = "it is full, so a later file is missing, unless etcd had no room to create one";
 const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the log is ${LOST}`;
 const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
 
@@ -204,42 +211,6 @@ async function verifyTail(file: OpenFile, size: number, from: number, state: Sta
     }
     at += count;
   }
-}
-
-// Protobuf tags of the fields of each record type.
-const METADATA_TAGS = [0x08, 0x10];
-const HARD_STATE_TAGS = [0x08, 0x10, 0x18];
-const SNAPSHOT_TAGS = [0x08, 0x10, 0x1a];
-const ENTRY_TAGS = [0x08, 0x10, 0x18, 0x22];
-
-/** Returns whether a message has no other fields than these. Any may be absent: etcd 3.7 omits those that are 0. */
-function hasOnlyFields(data: Uint8Array, tags: readonly number[]): boolean {
-  let at = 0;
-  while (at < data.length) {
-    const tag = data[at++] as number;
-    if (!tags.includes(tag)) return false;
-    let value = 0;
-    for (let scale = 1, byte = 0x80; byte >= 0x80; scale *= 128) {
-      byte = data[at++] ?? 0;
-      value += (byte & 0x7f) * scale;
-    }
-    if ((tag & 7) === 2) at += value;
-  }
-  return at === data.length;
-}
-
-const TAGS_BY_TYPE: ReadonlyMap<number, readonly number[]> = new Map([
-  [RecordType.crc, []],
-  [RecordType.metadata, METADATA_TAGS],
-  [RecordType.state, HARD_STATE_TAGS],
-  [RecordType.snapshot, SNAPSHOT_TAGS],
-  [RecordType.entry, ENTRY_TAGS],
-]);
-
-/** Returns whether a record has the fields of its type. */
-export function fitsItsType({ type, data = new Uint8Array(0) }: Record): boolean {
-  const tags = TAGS_BY_TYPE.get(type);
-  return tags !== undefined && hasOnlyFields(data, tags);
 }
 
 /** Checks that a record's position and data fit its type. The CRC covers only the data, not the type. */

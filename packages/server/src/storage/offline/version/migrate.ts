@@ -18,7 +18,7 @@ import { readClusterLog } from "../../members/log.ts";
 import { walExists } from "../../wal/index.ts";
 import { type FirstRound, findObstacles, firstRoundOf, type Goal, type Obstacle } from "./obstacles.ts";
 import { type MemberState, memberStateOf, readDatabaseState } from "./state.ts";
-import { isAbove, schemaProblem, storedText, V3_5, versionText } from "./version.ts";
+import { isAbove, schemaProblem, storedText, V3_5, versionText } from "../../members/version.ts";
 import { type Files, writeStartingPoint, writeVersions } from "./write.ts";
 
 /** A running member may reuse a page, purge a segment or take a raft snapshot while its files are read. */

@@ -7,7 +7,7 @@ import { hasV2UserData, isStarted, type Member } from "../../schema/index.ts";
 import { clusterChangeOf, isClientV2Request, requestOf } from "../../schema/requests.ts";
 import { v2KeysText } from "../v2-keys.ts";
 import type { MemberState } from "./state.ts";
-import { compareVersions, isAbove, V3_5, type Version, versionIn, versionText } from "./version.ts";
+import { compareVersions, isAbove, V3_5, type Version, versionIn, versionText } from "../../members/version.ts";
 
 export interface Obstacle {
   readonly kind:

@@ -12,7 +12,7 @@ import { decodeV2Store, emptyV2Content, type V2Content } from "../../schema/inde
 import { clusterKeys, downgradeFromJson, metaKeys } from "../../schema/meta.ts";
 import { clusterChangeOf, requestOf } from "../../schema/requests.ts";
 import { type V2Keys, v2KeysOf } from "../v2-keys.ts";
-import { type Version, versionIn } from "./version.ts";
+import { type Version, versionIn } from "../../members/version.ts";
 
 export interface DatabaseState {
   readonly storageVersion: Version;

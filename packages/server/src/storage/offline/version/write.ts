@@ -22,7 +22,7 @@ import { appliedRows, memberRow, quietOptions } from "../member-state.ts";
 import { creatingLike, shareLike } from "../ownership.ts";
 import type { Goal } from "./obstacles.ts";
 import type { MemberState } from "./state.ts";
-import { isAbove, storedText, V3_5, type Version, versionIn } from "./version.ts";
+import { isAbove, storedText, V3_5, type Version, versionIn } from "../../members/version.ts";
 
 export interface Files {
   readonly paths: DataDirPaths;

@@ -2,8 +2,8 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { jobOf } from "../convert/job.ts";
-import { hasRightHash } from "../offline/database-file.ts";
+import { jobOf } from "../../convert/job.ts";
+import { hasRightHash } from "../database-file.ts";
 import { writeSnapshot } from "./snapshot.ts";
 
 it("writeSnapshot() copies a snapshot that it has built on another disk", async () => {

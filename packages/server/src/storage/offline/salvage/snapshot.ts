@@ -4,17 +4,17 @@ import path from "node:path";
 import { pipeline } from "node:stream/promises";
 import { spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { publish } from "@etcd-ts/formats/publish";
-import { crc32c } from "../../lib/crc32c.ts";
-import { BUCKETS } from "../backend/types.ts";
-import { convert } from "../convert/convert.ts";
-import { OfflineError } from "../convert/errors.ts";
-import type { Job } from "../convert/job.ts";
-import type { Store } from "../convert/store.ts";
-import { hasCode, pathWithin } from "../file-system.ts";
-import { IteratorCursor } from "../offline/rewrite.ts";
-import { appendHash } from "../offline/save.ts";
-import { requireSpace } from "../offline/space.ts";
-import { type Row, sortedCursor } from "../pages/rows.ts";
+import { crc32c } from "../../../lib/crc32c.ts";
+import { BUCKETS } from "../../backend/types.ts";
+import { convert } from "../../convert/convert.ts";
+import { OfflineError } from "../../convert/errors.ts";
+import type { Job } from "../../convert/job.ts";
+import type { Store } from "../../convert/store.ts";
+import { hasCode, pathWithin } from "../../file-system.ts";
+import { IteratorCursor } from "../rewrite.ts";
+import { appendHash } from "../save.ts";
+import { requireSpace } from "../space.ts";
+import { type Row, sortedCursor } from "../../pages/rows.ts";
 
 export interface SnapshotContent {
   /** All buckets but `key`. */

@@ -1,13 +1,12 @@
-/** Verifies the rows of etcd's buckets in either format: their encoding and their references to each other. */
-import { EMPTY_BYTES, equalBytes, hexId, keyString, utf8Text } from "../../../lib/bytes.ts";
-import { isJsonObject, parseJson } from "../../../lib/json.ts";
-import { Role, User } from "../../../pb/authpb.ts";
-import { AlarmMember, AlarmType, type KeyValue } from "@etcd-ts/client/wire";
-import { Lease } from "../../../pb/leasepb.ts";
-import { memberFromJson } from "../../schema/index.ts";
-import { readKeyValue } from "../../schema/key-value.ts";
-import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES } from "../../schema/revision.ts";
-import type { FileReport } from "./report.ts";
+/** Verifies the rows of etcd's buckets in either format, and collects what they refer to. */
+import { EMPTY_BYTES, equalBytes, hexId, keyString, utf8Text } from "../../lib/bytes.ts";
+import { isJsonObject, parseJson } from "../../lib/json.ts";
+import { Role, User } from "../../pb/authpb.ts";
+import { AlarmMember, type KeyValue } from "@etcd-ts/client/wire";
+import { Lease } from "../../pb/leasepb.ts";
+import { memberFromJson } from "./index.ts";
+import { readKeyValue } from "./key-value.ts";
+import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES } from "./revision.ts";
 
 export class RowFacts {
   rows = 0;
@@ -125,28 +124,4 @@ function checkMetaRow(key: string, value: Buffer, facts: RowFacts): string | und
     default:
       return "unknown key";
   }
-}
-
-/** Checks references between buckets, and reports alarms. */
-export function verifyFacts(facts: RowFacts, report: FileReport): void {
-  if (facts.alarms.has(AlarmType.NoSpace)) {
-    report.note("the alarm NOSPACE is raised", "the member refuses writes: start it, and run `etcdctl space recover`");
-  }
-  if (facts.alarms.has(AlarmType.Corrupt)) {
-    report.note(
-      "the alarm CORRUPT is raised",
-      "the cluster refuses requests: start the member, and run `etcdctl doctor`",
-    );
-  }
-  for (const [lease, key] of facts.usedLeases) {
-    if (facts.leases.has(lease)) continue;
-    report.note(
-      `key ${key} refers to lease ${lease.toString(16)}, which does not exist`,
-      "this is normal for an old revision whose lease has ended; if the key still exists, it never expires",
-    );
-    break;
-  }
-  const unused = [...facts.leases].filter((lease) => !facts.usedLeases.has(lease)).length;
-  if (unused > 0)
-    report.note(`${unused} leases have no keys`, "no action is needed: they expire unless they are renewed");
 }

@@ -1,8 +1,8 @@
 /** Minor versions of etcd, and the changes of the storage version that etcd's own tool allows. */
-import { NEWEST_RELEASE, releaseNamed } from "../../../lib/releases.ts";
-import type { Entry } from "../../../pb/raftpb.ts";
-import { OfflineError } from "../../convert/errors.ts";
-import { requestOf } from "../../schema/requests.ts";
+import { NEWEST_RELEASE, releaseNamed } from "../../lib/releases.ts";
+import type { Entry } from "../../pb/raftpb.ts";
+import { OfflineError } from "../convert/errors.ts";
+import { requestOf } from "../schema/requests.ts";
 
 export interface Version {
   readonly major: number;

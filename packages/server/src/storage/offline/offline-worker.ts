@@ -1,11 +1,11 @@
 /** Worker thread of a {@link TaskThread}: runs one task, sends the result and exits. */
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
-import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
-import { importBolt, tryImport } from "./import.ts";
-import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
+import { findLmdbDamage } from "./verify/lmdb-file.ts";
+import { importBolt, tryImport } from "../convert/import.ts";
+import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "../convert/tasks.ts";
 import { runtimeLimitText } from "../../lib/go-errors.ts";
-import { keysOfFile } from "../offline/count-keys.ts";
+import { keysOfFile } from "./count-keys.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
   switch (request.kind) {

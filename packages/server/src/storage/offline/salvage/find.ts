@@ -1,23 +1,23 @@
 /** Opens all files of a damaged member, or one damaged database, for reading. Modifies nothing. */
 import fs from "node:fs";
 import path from "node:path";
-import type { Snapshot } from "../../pb/raftpb.ts";
-import { OfflineError, withPathInError } from "../convert/errors.ts";
-import type { Job } from "../convert/job.ts";
-import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
-import { refuseIfDatabaseInUse, refuseIfInUse } from "../data-dir/lock.ts";
-import { realPath } from "../file-system.ts";
-import { memberTableOfFile } from "../members/read.ts";
-import { hasRightHashMeanwhile } from "../offline/database-file.ts";
-import { DATABASE_HEAD_BYTES, databaseHead, identifyDatabase, notADatabase } from "../offline/identify.ts";
-import { readFully } from "../pages/page-file.ts";
-import { decodeV2Store } from "../schema/index.ts";
-import { decodeSnapFile, isSnapFile } from "../snap/snap-store.ts";
-import { openBoltRemains } from "./bolt.ts";
-import { LmdbRemains } from "./lmdb.ts";
-import { locateMember, type MemberFiles } from "./locate.ts";
-import { findCutSegments, LogRemains, segmentsIn } from "./log.ts";
-import type { DatabaseRemains } from "./types.ts";
+import type { Snapshot } from "../../../pb/raftpb.ts";
+import { OfflineError, withPathInError } from "../../convert/errors.ts";
+import type { Job } from "../../convert/job.ts";
+import { IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
+import { refuseIfDatabaseInUse, refuseIfInUse } from "../../data-dir/lock.ts";
+import { realPath } from "../../file-system.ts";
+import { memberTableOfFile } from "../../members/read.ts";
+import { hasRightHashMeanwhile } from "../database-file.ts";
+import { DATABASE_HEAD_BYTES, databaseHead, identifyDatabase, notADatabase } from "../identify.ts";
+import { readFully } from "../../pages/page-file.ts";
+import { decodeV2Store } from "../../schema/index.ts";
+import { decodeSnapFile, isSnapFile } from "../../snap/snap-store.ts";
+import { openBoltRemains } from "../../remains/bolt.ts";
+import { LmdbRemains } from "../../remains/lmdb.ts";
+import { locateMember, type MemberFiles } from "../../remains/locate.ts";
+import { findCutSegments, LogRemains, segmentsIn } from "../../remains/log.ts";
+import type { DatabaseRemains } from "../../remains/types.ts";
 
 const HASH_BYTES = 32;
 /** A `.snap` file has only the member list, unless the v2 API was used. */
