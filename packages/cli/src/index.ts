@@ -88,6 +88,7 @@ export {
 export { runProgram } from "./run-program.ts";
 export { shellCommand, withVariables } from "./shell.ts";
 export { Spool } from "./spool.ts";
+export { defectIn, stackText } from "./stack.ts";
 export {
   shortUsage,
   type TerminalHelpOptions,

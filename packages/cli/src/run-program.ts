@@ -1,4 +1,5 @@
 // Runs a tool as a Unix process that treats signals as etcd's tools do.
+import fs from "node:fs";
 import os from "node:os";
 import tty from "node:tty";
 import { inheritedDescriptors, runChild } from "./child.ts";
@@ -6,14 +7,25 @@ import { ERROR } from "./exit.ts";
 import type { Io } from "./io.ts";
 import { isUnderNohup } from "./nohup.ts";
 import { processIo } from "./process-io.ts";
+import { stackText } from "./stack.ts";
 import { releaseLostTerminal } from "./terminal.ts";
 
 /** Go ignores these. Node would open its debugger at the first, and end at the others. */
 const IGNORED = ["SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
 
+/** Node's own report lacks the release, and shows every field of the error, which may hold a password. */
+function crash(error: unknown): never {
+  try {
+    fs.writeSync(2, `Error: ${error instanceof Error ? error.message : error}\n${stackText(error, process.env, true)}`);
+  } finally {
+    process.exit(ERROR);
+  }
+}
+
 /** Returns the exit code. */
 export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
   const io = processIo(process.argv.slice(2));
+  process.on("uncaughtException", crash);
   if (process.platform === "win32") return run(io);
   for (const name of IGNORED) process.on(name, () => {});
   process.on("exit", releaseLostTerminal);

@@ -7,6 +7,12 @@ declare const __ETCD_TS_VERSION__: string | undefined;
 /** Defined when the tool is bundled. */
 const OWN_VERSION: string = typeof __ETCD_TS_VERSION__ === "string" ? __ETCD_TS_VERSION__ : "0.0.0";
 
+/** Returns this project's release and the runtime's. */
+export function releaseText(): string {
+  const { bun, node } = process.versions;
+  return `etcd-ts ${OWN_VERSION}, ${bun ? `Bun ${bun}` : `Node ${node}`}`;
+}
+
 export const versionFlag = () =>
   flag.bool("verbose", "also print the release of etcd-ts, as a terminal always does", { isExtra: true });
 
@@ -17,8 +23,7 @@ export function printVersion(
   isVerbose: boolean,
 ): void {
   io.out.write(`${tool.name} version: ${tool.etcd}\nAPI version: ${tool.etcd.replace(/\.\d+$/, "")}\n`);
-  const { bun, node } = process.versions;
-  const own = `(etcd-ts ${OWN_VERSION}, ${bun ? `Bun ${bun}` : `Node ${node}`})\n`;
+  const own = `(${releaseText()})\n`;
   if (isVerbose) io.out.write(own);
   else if (isPerson(io)) io.err.write(own);
 }

@@ -17,6 +17,7 @@ import {
   plainText,
   SUCCESS,
   shortUsage,
+  stackText,
   terminalText,
   UnknownCommandError,
   usageText,
@@ -79,6 +80,8 @@ export async function runCli(io: ToolIo): Promise<number> {
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
     const ways = lastCopyAdvice(error) + spaceAdvice(error, chosen);
     if (ways !== "") io.err.write(ways);
+    const stack = stackText(error, io.env);
+    if (stack !== "") io.err.write(stack);
     return exitCode;
   }
 }

@@ -1,6 +1,6 @@
 // A source in another process. etcdctl links no storage code, so etcdutl reads files and repositories for it. The two
 // exchange messages over a socket: no value is written to a named file.
-import { ERROR, ExitError } from "@etcd-ts/cli";
+import { defectIn, ERROR, ExitError } from "@etcd-ts/cli";
 import type { KeyRequest } from "@etcd-ts/client/internal";
 import { packKeys, unpackKeys } from "./packed-keys.ts";
 import type { Needs, Selection } from "./selection.ts";
@@ -60,7 +60,12 @@ interface Request {
 interface Reply {
   readonly id: number;
   readonly result?: unknown;
-  readonly failure?: { readonly message: string; readonly exitCode: number; readonly isCompacted: boolean };
+  readonly failure?: {
+    readonly message: string;
+    readonly exitCode: number;
+    readonly isCompacted: boolean;
+    readonly defect?: Error | undefined;
+  };
 }
 
 /** Answers calls until the other side has gone. */
@@ -76,7 +81,10 @@ export async function serveSource(
     } catch (error) {
       const [message, exitCode] =
         error instanceof ExitError ? [error.message, error.exitCode] : [errorText(error), ERROR];
-      return { id, failure: { message, exitCode, isCompacted: error instanceof CompactedError } };
+      return {
+        id,
+        failure: { message, exitCode, isCompacted: error instanceof CompactedError, defect: defectIn(error) },
+      };
     }
   };
   channel.onMessage((request) => void answer(request as Request).then((reply) => channel.send(reply)));
@@ -102,7 +110,8 @@ export async function remoteSource(channel: Channel, selection: Selection, needs
     });
     waiting.delete(id);
     if (!failure) return result as Result<Name>;
-    throw failure.isCompacted ? new CompactedError(failure.message) : new ExitError(failure.exitCode, failure.message);
+    if (failure.isCompacted) throw new CompactedError(failure.message);
+    throw new ExitError(failure.exitCode, failure.message, { cause: failure.defect });
   }
   const sourceOf = ({ part, about }: { readonly part: number; readonly about: About }): Source => ({
     about,

@@ -16,6 +16,7 @@ import {
   plainText,
   shellCommand,
   shortUsage,
+  stackText,
   terminalJson,
   terminalText,
   textFor,
@@ -61,6 +62,13 @@ interface FailureContext {
 
 /** @returns the exit code */
 export async function reportFailure(io: Io, error: unknown, context: FailureContext): Promise<number> {
+  const exitCode = await explain(io, error, context);
+  const stack = errorsFormat(io, context.flags) === "json" ? "" : stackText(error, io.env);
+  if (stack !== "") io.err.write(stack);
+  return exitCode;
+}
+
+async function explain(io: Io, error: unknown, context: FailureContext): Promise<number> {
   const { command, trace, flags } = context;
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
   if (errorsFormat(io, flags) === "json") {
@@ -68,7 +76,8 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     const rpcCode = rpcCodeOf(error);
     const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
     const endpoint = finding?.endpoint ?? trace.endpoint;
-    const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode };
+    const stack = stackText(error, io.env) || undefined;
+    const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode, stack };
     io.err.write(`${terminalJson(JSON.stringify(object))}\n`);
     return exitCode;
   }

@@ -99,7 +99,7 @@ function fill(into: Buffer, rows: SortedRows): number {
 export type TaskAnswer =
   | Batch
   | { readonly kind: "done"; readonly result: unknown }
-  | { readonly kind: "failed"; readonly message: string; readonly code: string | undefined };
+  | { readonly kind: "failed"; readonly message: string; readonly code: string | undefined; readonly cause: unknown };
 
 /** Runs one task in a worker thread. `stop` aborts it. */
 export class TaskThread<T> {
@@ -112,7 +112,7 @@ export class TaskThread<T> {
       this.#worker.on("message", (answer: TaskAnswer) => {
         if (answer.kind === "done") resolve(answer.result as T);
         else if (answer.kind === "failed")
-          reject(Object.assign(new OfflineError(answer.message), { code: answer.code }));
+          reject(Object.assign(new OfflineError(answer.message, { cause: answer.cause }), { code: answer.code }));
         else onBatch?.(answer);
       });
       this.#worker.once("error", reject);

@@ -30,6 +30,8 @@ try {
   port.postMessage({ kind: "done", result } satisfies TaskAnswer);
 } catch (error) {
   const { message, code } = error as Error & { code?: string };
-  port.postMessage({ kind: "failed", message: runtimeLimitText(error) ?? message, code } satisfies TaskAnswer);
+  // A programming error keeps its stack, which the tools print.
+  const cause = !code && (error instanceof TypeError || error instanceof ReferenceError) ? error : undefined;
+  port.postMessage({ kind: "failed", message: runtimeLimitText(error) ?? message, code, cause } satisfies TaskAnswer);
 }
 port.close();
