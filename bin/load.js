@@ -96,6 +96,11 @@ module.exports = function load(program, use) {
   const dist = path.join(root, "dist");
   const entry = path.join(dist, `${program}.cjs`);
   buildIfMissing(entry);
+  // Node applies source maps only to files that it has loaded itself.
+  if (process.sourceMapsEnabled) {
+    require(entry);
+    return () => {};
+  }
   // V8 compares only the length of the source. The build ends the entry with a hash of all code of the program.
   const entrySource = fs.readFileSync(entry, "utf8");
   const hash = /\/\/ build (\w+)\n$/.exec(entrySource.slice(-64))?.[1];

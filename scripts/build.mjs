@@ -84,11 +84,8 @@ async function bundle(input, folder) {
       target: "node20.19",
       define: { __ETCD_TS_VERSION__: JSON.stringify(version), __UI_FILES__: JSON.stringify(page.files) },
     },
-    onLog(level, log, handler) {
-      // Suppress harmless warnings about the code of protobuf and grpc; errors still throw.
-      if (level === "warn") return;
-      handler(level, log);
-    },
+    // Some commands load a module on demand that others need at once.
+    checks: { ineffectiveDynamicImport: false, pluginTimings: false },
   });
   const ending = isCommonJs ? "cjs" : "mjs";
   const { output } = await build.write({
@@ -96,10 +93,12 @@ async function bundle(input, folder) {
     format: isCommonJs ? "cjs" : "esm",
     entryFileNames: `[name].${ending}`,
     chunkFileNames: `chunks/${"etcd" in input ? "server." : ""}[name]-[hash].${ending}`,
-    sourcemap: false,
+    sourcemap: !isPackage && variant !== "standalone",
+    // A checkout has the sources themselves.
+    sourcemapExcludeSources: true,
     // Code that is loaded from bytecode cannot use import().
     dynamicImportInCjs: false,
-    // Smaller files compile faster, and etcdctl never shows stack traces.
+    // Smaller files compile faster.
     minify: "etcdctl" in input || {
       compress: false,
       mangle: false,
@@ -112,7 +111,7 @@ async function bundle(input, folder) {
   if (isCommonJs) {
     // Names the cache of bytecode; see bin/load.js.
     const hash = createHash("sha256");
-    for (const { code } of output) hash.update(code);
+    for (const { code = "" } of output) hash.update(code);
     const { fileName } = output.find(({ isEntry }) => isEntry);
     fs.appendFileSync(path.join(folder, fileName), `\n// build ${hash.digest("hex").slice(0, 20)}\n`);
   }

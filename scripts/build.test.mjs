@@ -46,3 +46,47 @@ it("etcdutl loads lmdb only for a command that needs it", () => {
   expect(loadedBy("etcdutl", "version").includes(lmdb)).toBe(false);
   expect(loadedBy("etcdutl", "defrag").includes(lmdb)).toBe(true);
 });
+
+/** Runs a tool with source maps, after `fault` has been planted where it uses the file or key "planted". */
+function crashOf(fault, program, ...args) {
+  const code = `
+    for (const [owner, name] of [[require("node:fs"), "statSync"], [Buffer, "from"]]) {
+      const original = owner[name];
+      owner[name] = (text, ...rest) => {
+        if (text === "planted") ${fault};
+        return original(text, ...rest);
+      };
+    }
+    require(process.argv[1]);`;
+  const file = path.resolve(import.meta.dirname, "../bin", program);
+  return spawnSync(process.execPath, ["--enable-source-maps", "-e", code, file, ...args], { encoding: "utf8" });
+}
+
+const GET = ["etcdctl", "get", "planted", "--endpoints=unix://none", "--user=root:secret"];
+
+it.each([["etcdutl", "snapshot", "status", "planted"], GET])(
+  "a programming error in %s prints the release and the line of the source",
+  (...words) => {
+    const { status, stderr } = crashOf("undefined.revision", ...words);
+    expect(status).toBeGreaterThan(0);
+    expect(stderr).toMatch(/^Error: .*'revision'.*\nThis is a bug.*\(etcd-ts \d/);
+    expect(stderr).not.toContain("secret");
+    const [, file, line] = /TypeError\n.*\n +at (?:.*\()?(.*\.ts):(\d+)/.exec(stderr);
+    expect(fs.readFileSync(file, "utf8").split("\n")[line - 1]).toMatch(/statSync|Buffer\.from/);
+  },
+);
+
+it("an uncaught error prints its stack, but not its fields", () => {
+  const fault = 'queueMicrotask(() => { throw Object.assign(new Error("late"), { argv: process.argv }); })';
+  const { status, stderr } = crashOf(fault, ...GET);
+  expect(status).toBe(1);
+  expect(stderr).toMatch(/^Error: late\nThis is a bug.*\nError\n +at /);
+  expect(stderr).not.toContain("secret");
+});
+
+it("the source maps include the files in which the build changes the names of the programs", () => {
+  const dist = path.resolve(import.meta.dirname, "../dist");
+  const maps = fs.readdirSync(dist, { recursive: true }).filter((name) => name.endsWith(".map"));
+  const sources = maps.flatMap((name) => JSON.parse(fs.readFileSync(path.join(dist, name), "utf8")).sources);
+  expect(sources).toContainEqual(expect.stringMatching(/etcdutl\/src\/commands\/defrag\.ts$/));
+});

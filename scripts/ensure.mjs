@@ -46,7 +46,7 @@ function treeMatchesLock() {
 }
 
 /** Hashes path, size and mtime of everything that is part of the bundles. */
-function sourceHash() {
+export function sourceHash() {
   const hash = createHash("sha256").update(readText(installStamp));
   const visit = (file) => {
     const stat = fs.statSync(file);

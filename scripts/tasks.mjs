@@ -1,6 +1,7 @@
 // The npm scripts that only run other programs. Each installs the dependencies first if necessary.
 //
 //   npm run build                          builds the programs and the libraries
+//   npm run build -- --watch               builds the programs again after each change, until Ctrl-C
 //   npm run libraries                      builds only the libraries
 //   npm run types                          checks the types
 //   npm run pack -- [FLAG...]              packs the three npm packages; takes the flags of `npm pack`
@@ -8,6 +9,7 @@
 //   npm run e2e -- [FILE...] [FLAG...]     the same for the end-to-end tests and the recordings of etcd
 // @ts-check
 import { spawnSync } from "node:child_process";
+import { watch } from "./build/watch.mjs";
 import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
@@ -59,7 +61,9 @@ async function startVitest(words) {
 
 const [name = "", ...args] = process.argv.slice(2);
 const task = TASKS[name] ?? exitWithUsageError(`choose a task from ${Object.keys(TASKS).join(", ")}`);
-parseCommandLine(import.meta.url, { args, strict: !task.forwards });
+const options = name === "build" ? { watch: { type: "boolean" } } : {};
+parseCommandLine(import.meta.url, { args, options, strict: !task.forwards });
+if (name === "build" && args.includes("--watch")) await watch();
 try {
   ensure({ installOnly: !task.needsBuild });
   for (const line of task.lines) {

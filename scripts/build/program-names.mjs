@@ -69,7 +69,9 @@ export const programNames = {
         result += code.slice(done, start) + text;
         done = end;
       }
-      return `${result}${code.slice(done)}\nimport * as __names from ${JSON.stringify(NAMES)};\n`;
+      result += `${code.slice(done)}\nimport * as __names from ${JSON.stringify(NAMES)};\n`;
+      // Every line stays where it was, so the source map needs no change.
+      return { code: result, map: null };
     },
   },
 };
