@@ -8,12 +8,6 @@ import { WINDOWS_E2E, WINDOWS_UNIT } from "./test/windows.ts";
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
 
-// No test may reach the cluster of the developer's current etcdctl context.
-process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
-// Node 20 parses these certificates at each start. Only npm needs them, and gets them from `registryEnvironment()`.
-process.env["REGISTRY_CA_CERTS"] ||= process.env["NODE_EXTRA_CA_CERTS"] ?? "";
-delete process.env["NODE_EXTRA_CA_CERTS"];
-
 /** scripts/test.mjs sets the level. Without one, `vitest FILE` finds every test. */
 const level = process.env["ETCD_TS_LEVEL"] ?? "";
 const isQuickOnWindows = level === "quick" && process.platform === "win32";
@@ -33,15 +27,20 @@ const MOCKING = fs
   .filter((file) => /\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/.test(fs.readFileSync(fromRoot(file), "utf8")));
 const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...SLOW_UNIT];
 
+const SETUP = ["./test/seed.ts", "./test/keep-logs.ts"];
+const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has --all." }];
+
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
   ssr,
-  test: { environment: "node", setupFiles: ["./test/seed.ts"], server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
+  test: { environment: "node", setupFiles: SETUP, tags: TAGS, server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
 });
 
 export default defineConfig({
+  root: import.meta.dirname,
   test: {
-    globalSetup: ["./test/build-first.ts"],
+    globalSetup: ["./test/run-folder.ts", "./test/build-first.ts"],
+    coverage: { exclude: ["test/**", "dist*/**", "**/testing/**", "**/*.gen.ts"], reporter: ["text-summary", "html"] },
     // At most one test per core: the programs under test keep etcd's timeouts, such as 2 s to connect and log in.
     maxWorkers: Math.min(os.availableParallelism(), 8),
     projects: [
@@ -51,7 +50,7 @@ export default defineConfig({
         exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT],
         // Importing the sources anew for each file takes longer than most files' tests.
         isolate: false,
-        setupFiles: ["./test/seed.ts", "./test/shared-process.ts"],
+        setupFiles: [...SETUP, "./test/shared-process.ts"],
         testTimeout: 120_000,
       }),
       // Projects run in the order of their names, so the shortest files come last and no worker idles.
@@ -65,7 +64,7 @@ export default defineConfig({
         name: "e2e",
         include: [...(E2E[level] ?? ["test/{e2e,promises}/**/*.test.ts"])],
         exclude: [...defaultExclude, ...(level === "all" ? LONG_E2E : [])],
-        setupFiles: ["./test/seed.ts", "./test/e2e/harness/end-members.ts"],
+        setupFiles: [...SETUP, "./test/e2e/harness/end-members.ts"],
         testTimeout: 300_000,
         hookTimeout: 120_000,
       }),

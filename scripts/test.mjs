@@ -77,6 +77,7 @@ function tests(...projects) {
   const ok = run(bin("vitest"), [
     "run",
     ...projects.map((project) => `--project=${project}`),
+    ...(level === "quick" ? ["--tagsFilter=not slow"] : []),
     "--reporter=default",
     "--reporter=json",
     `--outputFile.json=${report}`,
@@ -87,7 +88,8 @@ function tests(...projects) {
     passed += result.numPassedTests;
     failed += result.numFailedTests;
     for (const { name, assertionResults } of result.testResults) {
-      const left = assertionResults.filter(({ status }) => status !== "passed" && status !== "failed");
+      const chosen = assertionResults.filter(({ tags }) => level !== "quick" || !tags.includes("slow"));
+      const left = chosen.filter(({ status }) => status !== "passed" && status !== "failed");
       skips.push(...left.map(({ fullName }) => `${path.relative(root, name)}: ${fullName}`));
     }
     counted = result.numFailedTests;

@@ -1,13 +1,12 @@
 /** Worker threads and end-to-end tests run the bundles in dist/, so they are brought up to date before any test. */
 import { spawnSync } from "node:child_process";
 import path from "node:path";
-import { repoRoot } from "./e2e/harness/processes.ts";
-import { registryEnvironment } from "./e2e/harness/tarballs.ts";
+import { registryEnvironment } from "./environment.ts";
 
 export default function setup(): void {
   // Saves a second for tests that need no bundle.
   if (process.env["ETCD_TS_SKIP_BUILD"] === "1") return;
-  const { status } = spawnSync(process.execPath, [path.join(repoRoot, "scripts", "ensure.mjs")], {
+  const { status } = spawnSync(process.execPath, [path.join(import.meta.dirname, "..", "scripts", "ensure.mjs")], {
     env: registryEnvironment(),
     stdio: "inherit",
   });

@@ -225,6 +225,7 @@ export class Member implements AsyncDisposable {
       },
     );
     this.#output = new Output(this.process.stdout, this.process.stderr);
+    this.#output.recordAs(name, this.process);
     running.add(this.process);
     this.#ended = new Promise((resolve) => {
       this.process.once("close", () => {

@@ -2,13 +2,10 @@
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import { registryEnvironment } from "../../environment.ts";
 import { repoRoot } from "./processes.ts";
 
-/** Returns the variables with which npm reaches its registry. */
-export const registryEnvironment = (): NodeJS.ProcessEnv => ({
-  ...process.env,
-  NODE_EXTRA_CA_CERTS: process.env["REGISTRY_CA_CERTS"] || undefined,
-});
+export { registryEnvironment };
 
 /** Puts the packages into a folder, and returns their files. */
 export function tarballsIn(folder: string): Readonly<Record<"server" | "tools" | "client", string>> {
@@ -16,7 +13,7 @@ export function tarballsIn(folder: string): Readonly<Record<"server" | "tools" |
   if (packed) fs.cpSync(packed, folder, { recursive: true });
   else {
     const options = { cwd: repoRoot, stdio: "pipe", shell: process.platform === "win32" } as const;
-    execFileSync("npm", ["run", "pack", "--", "--pack-destination", folder], options);
+    execFileSync("npm", ["run", "pack", "--", "--pack-destination", folder], { ...options, env: registryEnvironment() });
   }
   const { version } = JSON.parse(fs.readFileSync(path.join(repoRoot, "package.json"), "utf8"));
   const file = (name: string) => path.join(folder, `${name}-${version}.tgz`);
