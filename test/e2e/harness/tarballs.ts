@@ -13,7 +13,10 @@ export function tarballsIn(folder: string): Readonly<Record<"server" | "tools" |
   if (packed) fs.cpSync(packed, folder, { recursive: true });
   else {
     const options = { cwd: repoRoot, stdio: "pipe", shell: process.platform === "win32" } as const;
-    execFileSync("npm", ["run", "pack", "--", "--pack-destination", folder], { ...options, env: registryEnvironment() });
+    execFileSync("npm", ["run", "pack", "--", "--pack-destination", folder], {
+      ...options,
+      env: registryEnvironment(),
+    });
   }
   const { version } = JSON.parse(fs.readFileSync(path.join(repoRoot, "package.json"), "utf8"));
   const file = (name: string) => path.join(folder, `${name}-${version}.tgz`);
