@@ -11,6 +11,7 @@
 import { spawnSync } from "node:child_process";
 import { watch } from "./build/watch.mjs";
 import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
+import { TYPE_CHECK } from "./check/types.mjs";
 import { ensure } from "./ensure.mjs";
 
 const LIBRARIES = [
@@ -23,7 +24,7 @@ const LIBRARIES = [
 const TASKS = {
   build: { lines: LIBRARIES, needsBuild: true },
   libraries: { lines: LIBRARIES },
-  types: { lines: ["tsc -p tsconfig.json", "tsc -p packages/web"] },
+  types: { lines: [`tsc ${TYPE_CHECK.join(" ")}`, "tsc -p packages/web"] },
   pack: {
     lines: ["npm pack -w etcd-ts -w etcd-ts-tools -w @etcd-ts/client --ignore-scripts=false --loglevel=warn"],
     needsBuild: true,

@@ -12,6 +12,7 @@ import os from "node:os";
 import path from "node:path";
 import { causeOfSkip } from "./check/skips.mjs";
 import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
+import { TYPE_CHECK } from "./check/types.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values: options, positionals } = parseCommandLine(import.meta.url, {
@@ -107,7 +108,7 @@ if (!options.long) {
   check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
   check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
   check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
-  check("types", bin("tsc"), ["-p", "tsconfig.json"]);
+  check("types", bin("tsc"), TYPE_CHECK);
   check("types of the page", bin("tsc"), ["-p", "packages/web"]);
 }
 if (options.all) pack();
