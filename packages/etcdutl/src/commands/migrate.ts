@@ -37,23 +37,36 @@ export const migrate = () =>
     )
     .extra()
     .run(async (context) => {
-      refuseKeptFolder(context.flags.string("data-dir"));
       const { flags } = context;
-      const hasVersion = flags.changed("target-version");
-      const hasEngine = flags.changed("to");
-      if (hasVersion && hasEngine) throw badArgs("--target-version and --to cannot be used together");
-      if (hasEngine) await migrateToEngine(context);
-      else if (hasVersion) await migrateToVersion(context);
+      const options: Options = {
+        dataDir: flags.string("data-dir"),
+        walDir: flags.string("wal-dir"),
+        targetVersion: flags.changed("target-version") ? flags.string("target-version") : undefined,
+        format: flags.changed("to") ? flags.string("to") : undefined,
+        isDryRun: flags.bool("dry-run"),
+        dropsV2Keys: flags.bool("drop-v2-keys"),
+        isClusterStopped: flags.bool("cluster-stopped"),
+        force: flags.bool("force"),
+      };
+      const { targetVersion, format } = options;
+      refuseKeptFolder(options.dataDir);
+      if (targetVersion !== undefined && format !== undefined)
+        throw badArgs("--target-version and --to cannot be used together");
+      if (format !== undefined) await migrateToEngine(context, options, format);
+      else if (targetVersion !== undefined) await migrateToVersion(context, options, targetVersion);
       else throw badArgs("either --target-version or --to is required");
     });
 
-const commonOptions = ({ flags, logger }: CommandContext) => ({
-  dataDir: flags.string("data-dir"),
-  walDir: flags.string("wal-dir"),
-  isDryRun: flags.bool("dry-run"),
-  dropsV2Keys: flags.bool("drop-v2-keys"),
-  logger,
-});
+interface Options {
+  readonly dataDir: string;
+  readonly walDir: string;
+  readonly targetVersion: string | undefined;
+  readonly format: string | undefined;
+  readonly isDryRun: boolean;
+  readonly dropsV2Keys: boolean;
+  readonly isClusterStopped: boolean;
+  readonly force: boolean;
+}
 
 const changeText = (result: { readonly isChanged: boolean; readonly from: string; readonly to: string }): string =>
   result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: the database is already ${result.to}`;
@@ -65,24 +78,25 @@ function flagFor(target: string): string | undefined {
   return version && `--target-version ${version}`;
 }
 
-async function migrateToVersion(context: CommandContext): Promise<void> {
-  const { flags } = context;
-  let target: ReturnType<typeof parseTargetVersion>;
+function parseTarget(text: string): ReturnType<typeof parseTargetVersion> {
   try {
-    target = parseTargetVersion(flags.string("target-version"));
+    return parseTargetVersion(text);
   } catch (error) {
-    if (error instanceof OfflineError) throw badArgs(error.message, flagFor(flags.string("target-version")));
-    throw error;
+    throw error instanceof OfflineError ? badArgs(error.message, flagFor(text)) : error;
   }
-  const options = {
-    ...commonOptions(context),
-    target,
-    force: flags.bool("force"),
-    isClusterStopped: flags.bool("cluster-stopped"),
-  };
-  const { refusal, ...result } = await runJob(context, (job) => prepareForVersion({ ...job, ...options }));
-  if (refusal === undefined || options.isDryRun) {
-    printDoneOrPlan(context, result, [
+}
+
+async function migrateToVersion(context: CommandContext, options: Options, version: string): Promise<void> {
+  const { logger } = context;
+  const { dataDir, walDir, isDryRun, dropsV2Keys, isClusterStopped, force } = options;
+  const target = parseTarget(version);
+  const result = await runJob(context, (job) =>
+    prepareForVersion({ ...job, logger, dataDir, walDir, target, isDryRun, dropsV2Keys, isClusterStopped, force }),
+  );
+
+  const { path, from, to, isChanged, obstacles, v2Keys, firstRound, refusal } = result;
+  if (refusal === undefined || isDryRun) {
+    printDoneOrPlan(context, { path, from, to, isChanged, obstacles, v2Keys, firstRound }, [
       refusal === undefined
         ? ["would migrate", changeText(result)]
         : ["cannot migrate", `from ${result.from} to ${result.to}`],
@@ -128,14 +142,21 @@ const obstacleLines = ({ obstacles = [] }: Preparation) =>
       ] as const,
   );
 
-async function migrateToEngine(context: CommandContext): Promise<void> {
-  const to = context.flags.string("to");
-  const options = { ...commonOptions(context), to: parseBackend(to, flagFor(to)) };
-  const { clusterId, memberId, ...rest } = await runJob(context, (job) => migrateEngine({ ...job, ...options }));
-  printDoneOrPlan(context, { ...rest, clusterId: hex(clusterId), memberId: hex(memberId) }, [
-    ["would migrate", changeText(rest)],
-    ["into", rest.path],
-    ["current bytes", String(rest.beforeBytes)],
-    ["member", `${hex(memberId)} of cluster ${hex(clusterId)}, unchanged`],
+async function migrateToEngine(context: CommandContext, options: Options, format: string): Promise<void> {
+  const { logger } = context;
+  const { dataDir, walDir, isDryRun, dropsV2Keys } = options;
+  const to = parseBackend(format, flagFor(format));
+  const result = await runJob(context, (job) =>
+    migrateEngine({ ...job, logger, dataDir, walDir, to, isDryRun, dropsV2Keys }),
+  );
+
+  const { from, path, isChanged, beforeBytes, afterBytes, hash } = result;
+  const clusterId = hex(result.clusterId);
+  const memberId = hex(result.memberId);
+  printDoneOrPlan(context, { path, to, from, isChanged, beforeBytes, afterBytes, hash, clusterId, memberId }, [
+    ["would migrate", changeText(result)],
+    ["into", path],
+    ["current bytes", String(beforeBytes)],
+    ["member", `${memberId} of cluster ${clusterId}, unchanged`],
   ]);
 }

@@ -16,9 +16,10 @@ import { lockForPatching } from "../../data-dir/database-lock.ts";
 import { DataDirLockedError, refuseIfFilesAreLocked, refuseIfInUse } from "../../data-dir/lock.ts";
 import { readClusterLog } from "../../members/log.ts";
 import { walExists } from "../../wal/index.ts";
-import { type FirstRound, findObstacles, firstRoundOf, type Goal, type Obstacle } from "./obstacles.ts";
+import { type Decision, decideMigration, type MigrationFacts } from "./decide.ts";
+import type { FirstRound, Goal, Obstacle } from "./obstacles.ts";
 import { type MemberState, memberStateOf, readDatabaseState } from "./state.ts";
-import { isAbove, schemaProblem, storedText, V3_5, versionText } from "../../members/version.ts";
+import { isAbove, storedText, V3_5, versionText } from "../../members/version.ts";
 import { type Files, writeStartingPoint, writeVersions } from "./write.ts";
 
 /** A running member may reuse a page, purge a segment or take a raft snapshot while its files are read. */
@@ -53,52 +54,55 @@ export async function migrateVersion(options: MigrateVersionOptions) {
 
 /** A dry run takes no lock, and works beside a running member. */
 export async function prepareForVersion(options: MigrateVersionOptions): Promise<Preparation> {
-  const { logger, target } = options;
+  const { logger, isDryRun = false } = options;
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const kind = backendKind(paths);
   const files: Files = { paths, kind, file: databaseFile(paths, kind), job: jobOf(options), logger };
-  await using lock = options.isDryRun ? undefined : await lockForPatching(paths);
+  await using _lock = isDryRun ? undefined : await lockForPatching(paths);
+
+  const facts = await readFacts(files, options);
+  const decision = decideMigration(facts, options);
+  if (decision.action === "fail") throw new OfflineError(decision.reason);
+
+  const to = versionText(options.target);
+  logDecision(logger, decision, to);
+  const isChanged = decision.action === "prepare" || decision.action === "setVersion";
+  if (isChanged && !isDryRun) await carryOut(files, decision, options);
+  return {
+    path: files.file,
+    from: versionText(facts.storageVersion),
+    to,
+    isChanged,
+    ...decision.findings,
+    ...(decision.action === "refuse" && { refusal: decision.reason }),
+  };
+}
+
+async function readFacts(files: Files, { walDir, isDryRun = false }: MigrateVersionOptions): Promise<MigrationFacts> {
+  const { paths, kind, file } = files;
   refuseIfUnusedIsNewer(paths, kind);
-  const log = { path: paths.walDir, name: paths.walDir, isFromFlag: Boolean(options.walDir) };
-  await refuseIfInstalling({ path: files.file, name: files.file }, log);
-  const state = (await walExists(paths.walDir)) ? await readState(files, !lock && (await isInUse(files))) : undefined;
-  const { storageVersion } = state ?? readDatabaseState(files.file, kind);
-  const [from, to] = [versionText(storageVersion), versionText(target)];
-  const unchanged = { path: files.file, from, to, isChanged: false };
-  const logUpToDate = () => logger.info("storage version up-to-date", { "storage-version": to });
-  if (!state) {
-    const problem = `${paths.walDir} has no log: name the member's log with --wal-dir`;
-    if (from !== to) throw new OfflineError(problem);
-    logUpToDate();
-    logger.warn("checked only the storage version", { error: problem });
-    return unchanged;
-  }
-  const unsupported = schemaProblem(storageVersion, target, state.log.entries);
-  if (unsupported !== undefined && !options.force) throw new OfflineError(unsupported);
-  if (state.at && state.membership.members.size === 0) {
-    // The legacy `backup` of etcd removes the members from the log. Only --force-new-cluster starts such a copy.
-    logger.warn("checked only the storage version", { error: "the log has no members" });
-    if (from === to) logUpToDate();
-    else if (lock) await refuseIfFilesAreLocked(paths).then(() => forceVersion(files, options));
-    return { ...unchanged, isChanged: from !== to };
-  }
-  const obstacles = findObstacles(state, options);
-  const found = { ...unchanged, obstacles, v2Keys: state.v2.keys, firstRound: firstRoundOf(state, options, obstacles) };
-  const refusal = unsupported ?? refusalOf(obstacles, to);
-  if (refusal !== undefined && !options.force) return { ...found, refusal };
-  if (refusal !== undefined) logger.info("normal migrate failed, trying with force", { error: refusal });
-  if (from === to && (obstacles.length === 0 || refusal !== undefined)) {
-    logUpToDate();
-    return found;
-  }
-  if (lock) {
-    fs.accessSync(files.file, fs.constants.W_OK);
-    files.job.signal?.throwIfAborted();
-    // Without flock(1), nothing has kept an original etcd from starting meanwhile.
-    await refuseIfFilesAreLocked(paths);
-    await (refusal === undefined ? prepare(files, state, obstacles, options) : forceVersion(files, options));
-  }
-  return { ...found, isChanged: true };
+  const log = { path: paths.walDir, name: paths.walDir, isFromFlag: Boolean(walDir) };
+  await refuseIfInstalling({ path: file, name: file }, log);
+
+  const hasWal = await walExists(paths.walDir);
+  const state = hasWal ? await readState(files, isDryRun && (await isInUse(files))) : undefined;
+  const { storageVersion } = state ?? readDatabaseState(file, kind);
+  return { storageVersion, walDir: paths.walDir, state };
+}
+
+function logDecision(logger: Logger, { action, overruled, unchecked }: Decision, to: string): void {
+  if (overruled !== undefined) logger.info("normal migrate failed, trying with force", { error: overruled });
+  if (action === "none") logger.info("storage version up-to-date", { "storage-version": to });
+  if (unchecked !== undefined) logger.warn("checked only the storage version", { error: unchecked });
+}
+
+async function carryOut(files: Files, decision: Decision, goal: Goal): Promise<void> {
+  fs.accessSync(files.file, fs.constants.W_OK);
+  files.job.signal?.throwIfAborted();
+  // Without flock(1), nothing has kept an original etcd from starting meanwhile.
+  await refuseIfFilesAreLocked(files.paths);
+  if (decision.action === "prepare") await prepare(files, decision.state, decision.findings.obstacles, goal);
+  else await forceVersion(files, goal);
 }
 
 async function prepare(files: Files, state: MemberState, obstacles: readonly Obstacle[], goal: Goal): Promise<void> {
@@ -114,13 +118,6 @@ async function forceVersion(files: Files, { target }: Goal): Promise<void> {
   if (isAbove(target, V3_5))
     files.logger.warn("forcefully set storage version", { "storage-version": versionText(target) });
   else files.logger.warn("forcefully cleared storage version");
-}
-
-function refusalOf(obstacles: readonly Obstacle[], to: string): string | undefined {
-  const lines = obstacles
-    .filter(({ isRemovable }) => !isRemovable)
-    .map(({ problem, remedy }) => `${problem}.\n${remedy}.`);
-  return lines.length > 0 ? `cannot migrate to ${to}: ${lines.join("\nAlso, ")}` : undefined;
 }
 
 async function isInUse({ paths }: Files): Promise<boolean> {
