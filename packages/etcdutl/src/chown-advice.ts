@@ -1,5 +1,5 @@
 // Tells root how to hand a new data directory to the user who runs the server.
-import { shellCommand } from "@etcd-ts/cli";
+import { shellCommand, type Report, report, sentence } from "@etcd-ts/cli";
 import type { Copy, PendingChown } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { asOperand } from "./print.ts";
@@ -16,12 +16,14 @@ export function unlockCommands({ dataDir, walDir, verified }: Pick<Copy, "dataDi
 /** Returns the advice as a field of a log line, because scripts expect no other lines than etcd's. */
 export const chownFields = (pending: PendingChown) => ({ "unless-etcd-runs-as-root": chownCommand(pending) });
 
-export const chownText = (pending: PendingChown): string =>
-  pending.owner
-    ? `Before you start etcd, run: ${chownCommand(pending)}\n`
-    : `The files belong to root. If etcd runs as another user, such as etcd, run: ${chownCommand(pending)}\n`;
+export function chownAdvice(pending: PendingChown): Report {
+  const text = pending.owner
+    ? "Before you start etcd, run:"
+    : "The files belong to root. If etcd runs as another user, such as etcd, run:";
+  return sentence(text, { command: chownCommand(pending) });
+}
 
 /** Prints the advice on a terminal, which does not show the log lines. */
 export function printChown({ io }: CommandContext, pending: PendingChown | undefined): void {
-  if (pending && io.err.isTerminal) io.err.write(chownText(pending));
+  if (pending && io.err.isTerminal) report(io.err, chownAdvice(pending));
 }

@@ -1,7 +1,7 @@
-import { backendFlag, flag } from "@etcd-ts/cli";
+import { backendFlag, flag, report } from "@etcd-ts/cli";
 import { backupDataDir, type PendingChown } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../backend-flag.ts";
-import { chownText } from "../chown-advice.ts";
+import { chownAdvice } from "../chown-advice.ts";
 import { command } from "../context.ts";
 import { printDone } from "../print.ts";
 import { runJob } from "../run-job.ts";
@@ -31,7 +31,7 @@ export const backup = () =>
         backend: chosenBackend(context),
       };
       // A copy of root's files belongs to root, as the original does.
-      const onPendingChown = (pending: PendingChown) => pending.owner && context.io.err.write(chownText(pending));
+      const onPendingChown = (pending: PendingChown) => pending.owner && report(context.io.err, chownAdvice(pending));
       await runJob(context, (job) => backupDataDir({ ...job, ...options, logger, onPendingChown }));
       printDone(context, options);
     });

@@ -1,5 +1,8 @@
 /** tools: what etcdutl needs of storage beyond its published exports. This entry is not published. */
 export {
+  type CheckedSnapshot,
+  checkReplacement,
+  checkSnapshot,
   countCurrentKeys,
   type PendingCount,
   readFact,

@@ -1,7 +1,16 @@
 // Refuses command lines that contradict themselves, and says what to type after a restore has failed or succeeded.
 import fs from "node:fs";
 import path from "node:path";
-import { badArgs, DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, ERROR, ExitError, shellCommand } from "@etcd-ts/cli";
+import {
+  badArgs,
+  DEFAULT_MEMBER_NAME,
+  DEFAULT_PEER_URL,
+  ERROR,
+  ExitError,
+  shellCommand,
+  type Report,
+  sentence,
+} from "@etcd-ts/cli";
 import { DataDirLockedError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
 import { RestoreRefusal } from "@etcd-ts/server/tools";
 import { PLACEHOLDERS, type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
@@ -97,10 +106,10 @@ function directoryAdvice(options: Options, cause: unknown): string {
 
 /** etcd holds each call with a login from before the restore, and not every watcher reads its keys again. */
 export const RESTART_CLIENTS =
-  "When the cluster runs, restart the clients that log in or watch keys: they may hang, or keep old values.\n";
+  "When the cluster runs, restart the clients that log in or watch keys: they may hang, or keep old values.";
 
 /** Returns the lines that end a single restore on a terminal. */
-export function nextStepText({ options, plan }: Restore, restored: { dataDir: string; revision: number }): string {
+export function nextStep({ options, plan }: Restore, restored: { dataDir: string; revision: number }): Report {
   const { dataDir, revision } = restored;
   const { name, walDir, peerUrls } = options;
   const flags = Object.entries({
@@ -113,7 +122,10 @@ export function nextStepText({ options, plan }: Restore, restored: { dataDir: st
     "etcd",
     ...flags.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)),
   ]);
-  const others = parseInitialCluster(plan.members.value).size > 1;
+  const others = plan.members.urlsByName.size > 1;
   const first = others ? "Restore the other members in the same way. Then start this one" : "Start the member";
-  return `Restored revision ${revision} into ${shellCommand([dataDir])}.\n${first} with its usual settings, and: ${start}\n`;
+  return [
+    sentence(`Restored revision ${revision} into ${shellCommand([dataDir])}.`),
+    sentence(`${first} with its usual settings, and:`, { command: start }),
+  ];
 }

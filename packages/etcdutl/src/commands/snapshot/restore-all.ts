@@ -1,16 +1,17 @@
 // `snapshot restore --all`: restores a whole cluster, or prints the command for each machine.
 import fs from "node:fs";
-import { alignColumns, isRepository, terminalText } from "@etcd-ts/cli";
+import { alignColumns, isRepository, terminalText, report, sentence, table, warning } from "@etcd-ts/cli";
 import { restoreCluster } from "@etcd-ts/server/storage";
-import { chownCommand, chownText } from "../../chown-advice.ts";
+import { checkSnapshot } from "@etcd-ts/server/tools";
+import { chownAdvice, chownCommand } from "../../chown-advice.ts";
 import { hex, isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags } from "../../snapshot-input.ts";
 import { RESTART_CLIENTS } from "./restore-advice.ts";
-import { checkForOtherMachines, printCommands } from "./restore-commands.ts";
+import { printCommands } from "./restore-commands.ts";
 import { memberJson } from "./restore-members.ts";
 import type { RestoreContext } from "./restore-options.ts";
-import { revisionText } from "./restore-revision.ts";
+import { revisionLines } from "./restore-revision.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { planFor, type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, reportKeys, warnOfMembers } from "./restore-warning.ts";
@@ -20,7 +21,7 @@ export async function restoreAll(context: Restore): Promise<void> {
   const { isDryRun, dataDir } = options;
   const storage = storageOptions(context);
   if (plan.printsCommands) {
-    await checkForOtherMachines(storage);
+    await checkSnapshot(storage);
     reportMembers(context);
     return printCommands(context);
   }
@@ -47,28 +48,42 @@ export async function restoreAll(context: Restore): Promise<void> {
     return;
   }
   const done = isDryRun ? "would restore" : "restored";
-  io.out.write(
-    `${done} ${members.length} ${members.length === 1 ? "member" : "members"} of the new cluster ${hex(clusterId)}:\n`,
+  report(
+    io.out,
+    sentence(
+      `${done} ${members.length} ${members.length === 1 ? "member" : "members"} of the new cluster ${hex(clusterId)}:`,
+    ),
   );
   const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), terminalText(`${dataDir}  ${peerUrls.join(",")}`)]);
-  io.out.write(`${alignColumns(rows)}revision ${revisionText(io.out, plan.bump, revision)}\n`);
+  const [first, ...more] = revisionLines(io.out, plan.bump, revision);
+  report(
+    io.out,
+    table(alignColumns(rows)),
+    [`revision ${first}`, ...more].map((line) => sentence(line)),
+  );
   if (isDryRun) return;
-  io.out.write("Move each directory to its machine, and start etcd on it with the name and URLs of the member.\n");
-  if (pendingChown) io.out.write(chownText(pendingChown));
-  if (io.err.isTerminal) io.err.write(RESTART_CLIENTS);
+  report(
+    io.out,
+    sentence("Move each directory to its machine, and start etcd on it with the name and URLs of the member."),
+  );
+  if (pendingChown) report(io.out, chownAdvice(pendingChown));
+  if (io.err.isTerminal) report(io.err, sentence(RESTART_CLIENTS));
 }
 
 /** The token alone decides the IDs, on which scripts rely. So another run gives the same cluster another revision. */
 function warnOfTypedToken({ io, plan: { token, bump } }: Restore): void {
   if (token.origin !== "the flags" || bump.origin === "the flags") return;
-  io.err.write(
-    "Warning: take all directories from this one run. Those of another run with this token would join them with different data. " +
-      `To run this command on each machine, add --bump-revision ${bump.value} on all of them.\n`,
+  report(
+    io.err,
+    warning(
+      "take all directories from this one run. Those of another run with this token would join them with different data. " +
+        `To run this command on each machine, add --bump-revision ${bump.value} on all of them.`,
+    ),
   );
 }
 
 function reportMembers({ io, plan }: Restore): void {
-  if (plan.members.origin !== "the flags") io.err.write(`The members come from ${plan.members.origin}.\n`);
+  if (plan.members.origin !== "the flags") report(io.err, sentence(`The members come from ${plan.members.origin}.`));
   warnOfMembers(io, plan.lists);
 }
 
@@ -83,6 +98,6 @@ export function printUnchecked(context: RestoreContext): void {
     options.bumpRevision === undefined
       ? ", and its revision is unknown. If it comes from a restored cluster, these commands start too far ahead for a later restore: print them where the snapshot is."
       : ".";
-  io.err.write(`Warning: ${terminalText(options.snapshotName)} is not a file here, so nothing is checked${risk}\n`);
+  report(io.err, warning(`${options.snapshotName} is not a file here, so nothing is checked${risk}`));
   printCommands({ ...context, plan: planFor(options, {}) });
 }

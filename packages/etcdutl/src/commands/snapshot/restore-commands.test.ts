@@ -97,7 +97,7 @@ it("restore --replace does not blame the names of the members for a directory th
     return readdirSync(dir, ...rest);
   });
   const agreed = ["--name=m1", "--bump-revision=5", "--initial-cluster-token=t"];
-  expect((await restore("--replace", "--dry-run", ...agreed)).err).toContain("could not be read");
+  expect((await restore("--replace", ...agreed)).err).toContain("could not be read");
 });
 
 it("requireSnapshotFile() accepts a URL in a working folder that the user cannot enter", () => {

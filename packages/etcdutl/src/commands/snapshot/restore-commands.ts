@@ -1,24 +1,11 @@
 // The restore command for each machine of a cluster. They share one token and one revision.
 import fs from "node:fs";
-import os from "node:os";
-import path from "node:path";
-import { badArgs, terminalText } from "@etcd-ts/cli";
-import { parseInitialCluster, type RestoreOptions, restoreSnapshot } from "@etcd-ts/server/storage";
+import { badArgs, blankLine, commandLine, type Report, renderReport, report, sentence } from "@etcd-ts/cli";
 import { isJson, printJson } from "../../print.ts";
 import { restoreCommandLine } from "../../restore-command.ts";
 import type { RestoreContext } from "./restore-options.ts";
 import { bumpReason } from "./restore-revision.ts";
 import type { Restore, Source } from "./restore-source.ts";
-
-/** Checks only the snapshot and the members, because the directories and disks are those of other machines. */
-export const checkForOtherMachines = (options: Omit<RestoreOptions, "walDir">): ReturnType<typeof restoreSnapshot> =>
-  restoreSnapshot({
-    ...options,
-    isDryRun: true,
-    dataDir: path.join(os.tmpdir(), crypto.randomUUID()),
-    walDir: "",
-    freeBytes: () => Number.POSITIVE_INFINITY,
-  });
 
 export function requireSnapshotFile(snapshotName: string): void {
   const isStream =
@@ -34,7 +21,7 @@ interface Checked {
   readonly snapshotRevision: number;
   readonly hasAlarms: boolean;
   /** Printed before the commands. */
-  readonly text: string;
+  readonly preface: Report;
   readonly json: object;
 }
 
@@ -48,7 +35,7 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
   const replaces = plan.mode === "replace";
   // Without alarms, the commands need no flag that earlier releases lack.
   const needsFlag = dropsAlarms.value && checked?.hasAlarms !== false;
-  const commands = [...parseInitialCluster(members.value)].map(([name, peerUrls]) => ({
+  const commands = [...members.urlsByName].map(([name, peerUrls]) => ({
     name,
     command: restoreCommandLine(options.snapshotName, {
       "data-dir": [options.dataDir],
@@ -67,11 +54,14 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
     }),
   }));
   const json = { ...checked?.json, initialClusterToken: token.value, bumpRevision: Number(bump.value), commands };
-  const comment = `${checked?.text ?? ""}The new revision is ${bumpReason(io.out, bump)}\n`.replaceAll(
-    /^(?=.)/gm,
-    "# ",
-  );
-  const lines = commands.map(({ name, command }) => `\n# on the machine of ${terminalText(name)}:\n${command}\n`);
-  if (isJson(context)) printJson(context, json);
-  else io.out.write(comment + lines.join(""));
+  if (isJson(context)) {
+    printJson(context, json);
+    return;
+  }
+
+  const [reason, ...more] = bumpReason(io.out, bump);
+  const revision = [`The new revision is ${reason}`, ...more].map((line) => sentence(line));
+  io.out.write(renderReport(io.out, [checked?.preface, revision], "# "));
+  for (const { name, command } of commands)
+    report(io.out, blankLine, commandLine(`# on the machine of ${name}:`, ""), commandLine(command, ""));
 }

@@ -12,6 +12,15 @@ export interface Decided<T> {
 /** The voters in the form of --initial-cluster, and all members as they were stored. */
 export type MemberList = Decided<string> & { readonly stored: readonly Member[] };
 
+/** The members of the new cluster. The value has the form of --initial-cluster. */
+export type Cluster = Decided<string> & { readonly urlsByName: ReadonlyMap<string, readonly string[]> };
+
+export const clusterOf = ({ value, origin }: Decided<string>): Cluster => ({
+  value,
+  origin,
+  urlsByName: parseInitialCluster(value),
+});
+
 export interface LocalMember {
   readonly name: Decided<string>;
   /** Comma-separated. */
@@ -51,11 +60,11 @@ export function memberLists(typed: string | undefined, old: readonly Member[], s
  */
 export function chooseLocalMember(
   typed: Pick<Options, "name" | "peerUrls">,
-  list: Decided<string>,
+  list: Cluster,
   own: Member | undefined,
-): { readonly local: LocalMember | undefined; readonly members: Decided<string> } {
+): { readonly local: LocalMember | undefined; readonly members: Cluster } {
   const { origin } = list;
-  const cluster = [...parseInitialCluster(list.value)];
+  const cluster = [...list.urlsByName];
   const named = (wanted: string | undefined) => cluster.find(([name]) => name === wanted);
   const at = (wanted: readonly string[] = []) => cluster.find(([, urls]) => urls.some((url) => wanted.includes(url)));
   const ofOwn = at(own?.peerUrls) ?? named(own?.name);
@@ -71,6 +80,6 @@ export function chooseLocalMember(
       name: { value: name, origin: typed.name === undefined ? origin : "the flags" },
       peerUrls: { value: urls, origin: typed.peerUrls === undefined ? origin : "the flags" },
     },
-    members: only && origin !== "the flags" ? { value: clusterText(name, urls.split(",")), origin } : list,
+    members: only && origin !== "the flags" ? clusterOf({ value: clusterText(name, urls.split(",")), origin }) : list,
   };
 }

@@ -15,7 +15,7 @@ function repeat(token: string, tokenOfOld: string, lastIndex: number): void {
   };
   const restore = {
     options: { snapshotName: "s.db", token, snapshotRevision: 5n },
-    plan: { members: { value: `a=${peerUrls}` }, bump: { value: 0n } },
+    plan: { members: { urlsByName: new Map([["a", peerUrls]]) }, bump: { value: 0n } },
     old: { memberDir: "m", database: undefined, revision: 9, members: [own], own, lastIndex },
   };
   checkAgainstOldData(restore as unknown as Restore, 5);

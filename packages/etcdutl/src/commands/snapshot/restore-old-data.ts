@@ -1,6 +1,6 @@
 // The data that `snapshot restore --replace` sets aside, and the commands that must not replace it.
-import { ERROR, ExitError } from "@etcd-ts/cli";
-import { computeMemberId, type Member, parseInitialCluster } from "@etcd-ts/server/storage";
+import { ERROR, ExitError, report, warning } from "@etcd-ts/cli";
+import { computeMemberId, type Member } from "@etcd-ts/server/storage";
 import { findOldMember } from "@etcd-ts/server/tools";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
@@ -38,7 +38,7 @@ export async function readOldData({ dataDir, walDir = "" }: Options): Promise<Ol
 /** Returns whether the old data is the result of this very restore, and etcd has added to it. */
 function hasRunOnResult({ options: { token }, plan }: Restore, old: OldData, start: bigint): boolean {
   if (token === undefined) return false;
-  const ids = [...parseInitialCluster(plan.members.value).values()].map((urls) => computeMemberId(urls, { token }));
+  const ids = [...plan.members.urlsByName.values()].map((urls) => computeMemberId(urls, { token }));
   // A restore writes one entry for each member.
   if (old.lastIndex <= ids.length || !old.members.some(({ id }) => ids.includes(id))) return false;
   // The cluster may have had a typed token all along.
@@ -72,7 +72,7 @@ export function checkAgainstOldData(context: Restore, snapshotRevision: number):
       );
     }
     if (old.members.length > 1)
-      io.err.write(`Warning: ${text}. Restore all other members again too, before you start this one.\n`);
+      report(io.err, warning(`${text}. Restore all other members again too, before you start this one.`));
   }
   if (!goesBack) return;
   throw new ExitError(

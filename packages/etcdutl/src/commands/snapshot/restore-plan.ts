@@ -1,7 +1,15 @@
 // Decides what a restore does. It reads nothing and prints nothing. docs/reference/restore.md has these rules as a table.
 import { DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, DEFAULT_TOKEN } from "@etcd-ts/cli";
-import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
-import { type Decided, chooseLocalMember, type LocalMember, type MemberList, memberLists } from "./restore-members.ts";
+import type { Member } from "@etcd-ts/server/storage";
+import {
+  type Cluster,
+  clusterOf,
+  type Decided,
+  chooseLocalMember,
+  type LocalMember,
+  type MemberList,
+  memberLists,
+} from "./restore-members.ts";
 import type { OldData } from "./restore-old-data.ts";
 import type { Mode, Options } from "./restore-options.ts";
 import { newRevision, type RevisionFacts } from "./restore-revision.ts";
@@ -17,8 +25,7 @@ export interface Plan {
   readonly mode: Mode;
   /** Whether to print a command for each machine, and restore nothing here. */
   readonly printsCommands: boolean;
-  /** In the form of --initial-cluster. */
-  readonly members: Decided<string>;
+  readonly members: Cluster;
   /** The list that the members come from, and then those that it has overruled. */
   readonly lists: readonly MemberList[];
   /** The member of this machine; undefined for `all`, and if nothing tells which one that is. */
@@ -41,7 +48,7 @@ export function planRestore(options: Options, facts: Facts): Plan | undefined {
     return {
       mode,
       printsCommands: false,
-      members: given(options.initialCluster) ?? byDefault(`${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`),
+      members: clusterOf(given(options.initialCluster) ?? byDefault(`${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`)),
       lists: [],
       local: {
         name: given(options.name) ?? byDefault(DEFAULT_MEMBER_NAME),
@@ -55,15 +62,16 @@ export function planRestore(options: Options, facts: Facts): Plan | undefined {
 
   const lists = memberLists(options.initialCluster, facts.old?.members ?? [], facts.snapshotMembers);
   if (!lists[0]) return undefined;
+  const listed = clusterOf(lists[0]);
   const { local, members } =
-    mode === "replace" ? chooseLocalMember(options, lists[0], facts.old?.own) : { local: undefined, members: lists[0] };
+    mode === "replace" ? chooseLocalMember(options, listed, facts.old?.own) : { local: undefined, members: listed };
 
   // --all and --replace raise the revision, unless --bump-revision is 0.
   const { amount, aheadUntilMs } = newRevision(facts);
   const bump = given(options.bumpRevision) ?? { value: amount, origin: "the clock", aheadUntilMs };
 
   // Several machines get equal members only if the command line fixes both the IDs and the revision.
-  const isAlone = parseInitialCluster(members.value).size === 1;
+  const isAlone = members.urlsByName.size === 1;
   const isFixed = options.token !== undefined && options.bumpRevision !== undefined;
   const needsAgreement = !isAlone && !isFixed;
   const printsCommands = options.printsCommands || (mode === "replace" && (needsAgreement || !local));

@@ -40,25 +40,31 @@ export function newRevision({ revision, takenMs, highest = 0, nowMs }: RevisionF
 
 const PURPOSE = "so that clients notice the restore";
 
-/** Explains the new revision. Scripts may match the longer form, which a pipe gets. */
-export function revisionText(out: Output, bump: Plan["bump"], revision: number): string {
+/** Explains the new revision in one line or two. Scripts may match the longer form, which a pipe gets. */
+export function revisionLines(out: Output, bump: Plan["bump"], revision: number): Lines {
   const isPlain = out.isTerminal && bump.value > 0n && bump.aheadUntilMs === undefined;
-  if (isPlain) return `${revision} (raised from ${BigInt(revision) - bump.value}, ${PURPOSE})`;
-  return `${revision}: ${bumpReason(out, bump)}`;
+  if (isPlain) return [`${revision} (raised from ${BigInt(revision) - bump.value}, ${PURPOSE})`];
+  const [first, ...rest] = bumpReason(out, bump);
+  return [`${revision}: ${first}`, ...rest];
 }
 
+type Lines = readonly [string, ...string[]];
+
 /** Explains the amount. */
-export function bumpReason(out: Output, { value, origin, aheadUntilMs }: Plan["bump"]): string {
-  if (value === 0n) return "the same as in the snapshot";
+export function bumpReason(out: Output, { value, origin, aheadUntilMs }: Plan["bump"]): Lines {
+  if (value === 0n) return ["the same as in the snapshot"];
   const amount = `${value} above the snapshot`;
-  if (origin !== "the clock") return amount;
-  if (aheadUntilMs === undefined && out.isTerminal) return `${amount}, ${PURPOSE}.`;
+  if (origin !== "the clock") return [amount];
+  if (aheadUntilMs === undefined && out.isTerminal) return [`${amount}, ${PURPOSE}.`];
   if (aheadUntilMs === undefined)
-    return `${amount}. The revision follows the clock,\nso it is above those of earlier restores, except one that was set ahead of the clock.`;
+    return [
+      `${amount}. The revision follows the clock,`,
+      "so it is above those of earlier restores, except one that was set ahead of the clock.",
+    ];
   // A date has at most four digits for the year.
   const until = new Date(Math.min(aheadUntilMs + 60_000, Date.UTC(9999, 0))).toISOString().slice(0, 16);
-  return (
-    `${amount}. After an earlier restore, this is ahead of the clock.\n` +
-    `Until ${until.replace("T", " ")} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`
-  );
+  return [
+    `${amount}. After an earlier restore, this is ahead of the clock.`,
+    `Until ${until.replace("T", " ")} UTC, a restore from an older snapshot needs a --bump-revision that takes it higher.`,
+  ];
 }

@@ -1,5 +1,5 @@
 // Compares the size of a restored database with the quota, and with its disk.
-import { humanBytes, percent } from "@etcd-ts/cli";
+import { humanBytes, percent, report, sentence, warning } from "@etcd-ts/cli";
 import { logShortage, serviceOwner, shortageText } from "@etcd-ts/server/tools";
 import type { CommandContext, ToolIo } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
@@ -24,13 +24,16 @@ export function compareWithQuota(io: ToolIo, { dbSize, quotaBytes, point, hasHis
   const size = `the restored database ${stage === "restored" ? "takes" : "will take"} ${humanBytes(dbSize)}`;
   if (quota.bytes > 0 && dbSize >= quota.bytes) {
     const remedy = hasHistory ? "Add --compact to leave out the history, or start" : "Start";
-    io.err.write(
-      `Warning: ${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +
-        `${remedy} all members with a larger --quota-backend-bytes.\n`,
+    report(
+      io.err,
+      warning(
+        `${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +
+          `${remedy} all members with a larger --quota-backend-bytes.`,
+      ),
     );
   } else if (io.err.isTerminal || stage === "planned") {
     const share = quota.bytes > 0 ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
-    io.err.write(`${size.replace(/^t/, "T")}${share}.\n`);
+    report(io.err, sentence(`${size.replace(/^t/, "T")}${share}.`));
   }
 }
 
@@ -61,5 +64,5 @@ export function warnOfLogRoom(
     leaving: file === options.snapshotName ? [] : [file],
   });
   if (lackingBytes > 0)
-    io.err.write(`Warning: ${shortageText(walDir, lackingBytes)}. Free that space before you start etcd here.\n`);
+    report(io.err, warning(`${shortageText(walDir, lackingBytes)}. Free that space before you start etcd here.`));
 }

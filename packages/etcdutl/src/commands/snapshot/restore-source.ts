@@ -1,7 +1,7 @@
 // Reads the facts that the plan needs, and turns the plan into the options of the storage.
 import fs from "node:fs";
 import { badArgs } from "@etcd-ts/cli";
-import { identifyDatabase, parseInitialCluster, type RestoreOptions } from "@etcd-ts/server/storage";
+import { identifyDatabase, type RestoreOptions } from "@etcd-ts/server/storage";
 import { membersOfSnapshot, SnapshotFacts } from "@etcd-ts/server/tools";
 import { revisionOf } from "../../database.ts";
 import type { Chosen } from "../../repository/moment.ts";
@@ -45,13 +45,20 @@ export function planFor(options: Options, source: Source): Plan {
   throw badArgs(`${flag} requires --initial-cluster NAME=URL,..., because no members can be read from the snapshot`);
 }
 
+export type Storage = RestoreOptions & { readonly facts: SnapshotFacts };
+
 /** Without a member of this machine, the options are those of the first member. */
-export function storageOptions(restore: Restore) {
+export function storageOptions(restore: Restore): Storage {
   const { options, plan, file, logger } = restore;
-  const [[firstName, firstUrls] = ["", []]] = plan.local ? [] : parseInitialCluster(plan.members.value);
+  const [[firstName, firstUrls] = ["", []]] = plan.local ? [] : plan.members.urlsByName;
   return {
-    ...options,
     snapshotPath: file,
+    snapshotName: options.snapshotName,
+    backend: options.backend,
+    compacts: options.compacts,
+    initialMemoryMapSize: options.initialMemoryMapSize,
+    isDryRun: options.isDryRun,
+    dataDir: options.dataDir,
     walDir: options.walDir ?? "",
     name: plan.local?.name.value ?? firstName,
     initialAdvertisePeerUrls: plan.local?.peerUrls.value ?? firstUrls.join(),
@@ -64,5 +71,5 @@ export function storageOptions(restore: Restore) {
     // --all and --replace print their own result, which the log lines would bury.
     logger: plan.mode === "single" ? logger : { ...logger, info: () => {} },
     facts: new SnapshotFacts(),
-  } satisfies RestoreOptions;
+  };
 }

@@ -1,12 +1,12 @@
 // Warnings about the content of a restored database.
-import { DEFAULT_PEER_URL, terminalText } from "@etcd-ts/cli";
-import { identifyDatabase, openStore, parseInitialCluster, type Restored, readKeyValue } from "@etcd-ts/server/storage";
+import { DEFAULT_PEER_URL, commandLine, report, sentence, table, warning } from "@etcd-ts/cli";
+import { identifyDatabase, openStore, type Restored, readKeyValue } from "@etcd-ts/server/storage";
 import { membersOfSnapshot, type SnapshotFacts } from "@etcd-ts/server/tools";
 import type { CommandContext, ToolIo } from "../../context.ts";
 import { currentKeysOf } from "../../database.ts";
 import { withProgress } from "../../progress.ts";
 import { restoreCommand } from "./restore-advice.ts";
-import { type MemberList, nameIn, votersText } from "./restore-members.ts";
+import { clusterOf, type MemberList, nameIn, votersText } from "./restore-members.ts";
 import { compareWithQuota } from "./restore-size.ts";
 import { newRevision } from "./restore-revision.ts";
 import { type Restore, readFacts } from "./restore-source.ts";
@@ -25,52 +25,62 @@ export async function reportContent(
   if (bump === 0n) await warnOfStaleCaches(context);
   if (!point) warnOfAlarms(context, restored.alarms);
   if (restored.droppedAlarms?.includes("CORRUPT")) {
-    io.err.write(
-      "Warning: the snapshot has the alarm CORRUPT, which the restore leaves out. The members of its cluster had different data, " +
-        "and the snapshot may be from one whose data was wrong.\n",
+    report(
+      io.err,
+      warning(
+        "the snapshot has the alarm CORRUPT, which the restore leaves out. The members of its cluster had different data, " +
+          "and the snapshot may be from one whose data was wrong.",
+      ),
     );
   }
   const size = { dbSize: restored.dbSize, quotaBytes: options.quotaBytes, point };
   const hasHistory = !options.compacts && bump === 0n;
   compareWithQuota(io, { ...size, hasHistory, stage: isPlan ? "planned" : "restored" });
   if (isPlan && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
-    io.err.write(
-      "The new revision exceeds 32 bits. If a client cannot store that, choose a smaller --bump-revision.\n",
+    report(
+      io.err,
+      sentence("The new revision exceeds 32 bits. If a client cannot store that, choose a smaller --bump-revision."),
     );
   }
 }
 
 export async function reportKeys({ io }: CommandContext, file: string, facts?: SnapshotFacts): Promise<void> {
   const count = await withProgress(io, (onProgress) => currentKeysOf(file, onProgress, facts));
-  io.err.write(`Current keys in the snapshot: ${count ?? "unknown"}.\n`);
+  report(io.err, sentence(`Current keys in the snapshot: ${count ?? "unknown"}.`));
 }
 
 /** An API server that sees the revision go back keeps its cache, and goes on listing objects that no longer exist. */
 async function warnOfStaleCaches(context: Restore): Promise<void> {
   const { isKubernetesValue } = await import("@etcd-ts/kubernetes");
   if (!hasValue(context.file, isKubernetesValue)) return;
-  context.io.err.write(
-    "Warning: this is Kubernetes data, and its revision goes back. API servers and controllers that keep " +
-      "running will list objects that no longer exist. Restore every member with " +
-      `--bump-revision ${newRevision(readFacts(context.options, context)).amount} --mark-compacted, or restart all of them.\n`,
+  report(
+    context.io.err,
+    warning(
+      "this is Kubernetes data, and its revision goes back. API servers and controllers that keep " +
+        "running will list objects that no longer exist. Restore every member with " +
+        `--bump-revision ${newRevision(readFacts(context.options, context)).amount} --mark-compacted, or restart all of them.`,
+    ),
   );
 }
 
 /** Without --drop-alarms, a restore keeps the alarms, as etcd's does. */
 function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
   if (alarms.length === 0) return;
-  io.err.write(
-    `Warning: the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
-      "`etcdctl alarm disarm`. To leave it out, restore all members with --drop-alarms.\n",
+  report(
+    io.err,
+    warning(
+      `the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
+        "`etcdctl alarm disarm`. To leave it out, restore all members with --drop-alarms.",
+    ),
   );
 }
 
-const urlsOfEach = (cluster: string): string[] =>
-  [...parseInitialCluster(cluster).values()].map((urls) => urls.toSorted().join());
+const urlsOfEach = (list: MemberList): string[] =>
+  [...clusterOf(list).urlsByName.values()].map((urls) => urls.toSorted().join());
 
 /** To leave members out with --initial-cluster is the usual way after a lost quorum, and changes no address. */
 function haveOtherUrls(chosen: MemberList, next: MemberList): boolean {
-  const restored = urlsOfEach(chosen.value);
+  const restored = urlsOfEach(chosen);
   const stored = next.stored.filter(({ isLearner }) => !isLearner).map(({ peerUrls }) => peerUrls.toSorted().join());
   if (restored.some((urls) => !stored.includes(urls))) return true;
   return chosen.origin !== "the flags" && restored.length < stored.length;
@@ -81,17 +91,18 @@ export function warnOfMembers({ err }: ToolIo, [chosen, next]: readonly MemberLi
   if (!chosen) return;
   const { origin, value, stored } = chosen;
   if (next && haveOtherUrls(chosen, next)) {
-    err.write(
-      `Warning: the peer URLs differ from those in ${next.origin}. Members reach each other only at the restored URLs.\n` +
-        `  restored, from ${origin}: ${terminalText(value)}\n  in ${next.origin}: ${terminalText(next.value)}\n`,
+    report(
+      err,
+      warning(`the peer URLs differ from those in ${next.origin}. Members reach each other only at the restored URLs.`),
+      table([`  restored, from ${origin}: ${value}`, `  in ${next.origin}: ${next.value}`]),
     );
   }
   for (const member of stored) {
-    const title = terminalText(`${nameIn(stored, member)} at ${member.peerUrls.join()}`);
+    const title = `${nameIn(stored, member)} at ${member.peerUrls.join()}`;
     const ofLearner = `the learner ${title} is left out. Stop it, and later add it again with an empty data directory`;
     const ofNameless = `${origin} has no name for the member ${title}. If it has never run, leave it out with --initial-cluster`;
-    if (member.isLearner) err.write(`Warning: ${ofLearner}.\n`);
-    else if (member.name === "" && stored.length > 1) err.write(`Warning: ${ofNameless}.\n`);
+    if (member.isLearner) report(err, warning(`${ofLearner}.`));
+    else if (member.name === "" && stored.length > 1) report(err, warning(`${ofNameless}.`));
   }
 }
 
@@ -109,9 +120,13 @@ export function warnOfLostMembers({ io, options, file }: Restore): void {
     "initial-cluster": votersText(voters),
   });
   const names = voters.map((voter) => nameIn(voters, voter)).toSorted();
-  io.err.write(
-    `Warning: this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
-      `The snapshot lists these members: ${terminalText(names.join(", "))}. To restore that cluster:\n  ${command}\n`,
+  report(
+    io.err,
+    warning(
+      `this makes a cluster of one member at ${DEFAULT_PEER_URL}, which no other machine can join. ` +
+        `The snapshot lists these members: ${names.join(", ")}. To restore that cluster:`,
+    ),
+    commandLine(command),
   );
 }
 

@@ -1,4 +1,4 @@
-import { badArgs, onlyArgument, restoreFlags } from "@etcd-ts/cli";
+import { badArgs, onlyArgument, restoreFlags, report, sentence } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { refuseKeptFolder } from "@etcd-ts/server/tools";
 import { chownFields, printChown } from "../../chown-advice.ts";
@@ -7,9 +7,9 @@ import { strayDataDir } from "../../operand-advice.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
-import { nextStepText, RESTART_CLIENTS, refuseConflicts, withAdvice } from "./restore-advice.ts";
+import { nextStep, RESTART_CLIENTS, refuseConflicts, withAdvice } from "./restore-advice.ts";
 import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
-import { memberJson } from "./restore-members.ts";
+import { restoredJson } from "./restore-json.ts";
 import { readOldData } from "./restore-old-data.ts";
 import { type RestoreContext, readOptions } from "./restore-options.ts";
 import { restoreInPlace } from "./restore-replace.ts";
@@ -80,23 +80,18 @@ async function restoreOne(context: Restore): Promise<void> {
   await reportContent(context, restored, isDryRun);
   warnOfLogRoom(context, restored);
 
-  const { pendingChown, clusterId, memberId, members, ...rest } = restored;
-  const json = {
-    ...rest,
-    clusterId: hex(clusterId),
-    memberId: hex(memberId),
-    members: members.map(memberJson),
-  };
+  const { pendingChown, clusterId, memberId, members } = restored;
+  const json = restoredJson(restored);
   const showsNextSteps = io.err.isTerminal && !isDryRun && !isJson(context);
-  if (showsNextSteps) io.err.write(nextStepText(context, rest));
+  if (showsNextSteps) report(io.err, nextStep(context, restored));
   else
     printDoneOrPlan(context, isDryRun ? { snapshot: snapshotName, ...json } : json, [
-      ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
-      ["into", `${rest.database} (${rest.backend})`],
-      ["log", rest.walDir],
-      ["member", `${json.memberId} of cluster ${json.clusterId}`],
+      ["would restore", `${snapshotName}, ${restored.sizeBytes} bytes, revision ${restored.revision}`],
+      ["into", `${restored.database} (${restored.backend})`],
+      ["log", restored.walDir],
+      ["member", `${hex(memberId)} of cluster ${hex(clusterId)}`],
       ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
     ]);
   printChown(context, pendingChown);
-  if (showsNextSteps) io.err.write(RESTART_CLIENTS);
+  if (showsNextSteps) report(io.err, sentence(RESTART_CLIENTS));
 }

@@ -72,6 +72,16 @@ const isOwnCache = (file: string): boolean =>
   fs.statSync(file).isDirectory() &&
   namesIn(file).every((name) => name === "etcd-ts");
 
+/** Throws the error that creating a directory, or a file in it, would end in. */
+export function requireCreatable(dir: string): void {
+  const nearest = nearestExisting(dir);
+  const missing = path.join(nearest, ...path.relative(nearest, dir).split(path.sep, 1));
+  if (missing !== nearest && isLink(missing)) {
+    throw new OfflineError(`${missing} is a link to ${fs.readlinkSync(missing)}, which does not exist`);
+  }
+  if (fs.statSync(nearest).isDirectory()) fs.accessSync(nearest, fs.constants.W_OK);
+}
+
 export class FreshMember {
   /** Directory for the database and the snapshots; does not exist yet. */
   readonly snapDir: string;
@@ -153,14 +163,7 @@ export class FreshMember {
 
   /** Throws the error that creating the directories would end in, without creating any. */
   requireWritable(): void {
-    for (const dir of [this.#parent, ...(this.#isWalInPlace ? [this.walDir] : [])]) {
-      const nearest = nearestExisting(dir);
-      const missing = path.join(nearest, ...path.relative(nearest, dir).split(path.sep, 1));
-      if (missing !== nearest && isLink(missing)) {
-        throw new OfflineError(`${missing} is a link to ${fs.readlinkSync(missing)}, which does not exist`);
-      }
-      if (fs.statSync(nearest).isDirectory()) fs.accessSync(nearest, fs.constants.W_OK);
-    }
+    for (const dir of [this.#parent, ...(this.#isWalInPlace ? [this.walDir] : [])]) requireCreatable(dir);
     if (this.#names.moved?.includes("snap")) this.#requireReplaceable(path.join(this.#parent, "snap"));
   }
 

@@ -3,18 +3,26 @@ import fs from "node:fs";
 import path from "node:path";
 import { OfflineError, offlineErrorText } from "../convert/errors.ts";
 import { jobOf } from "../convert/job.ts";
-import { databaseFile, type MemberDirs } from "../convert/member-dir.ts";
+import type { MemberDirs } from "../convert/member-dir.ts";
 import { ownerKeepsAccess } from "../data-dir/access.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { type MembersOfDataDir, membersOfFiles, memberTableOfFile } from "../members/read.ts";
 import { type DirectoryState, isBlank, isUnusedRestore, judgeDirectory } from "./directory-state.ts";
-import { namesIn } from "./fresh-member.ts";
+import { namesIn, requireCreatable } from "./fresh-member.ts";
 import { isFullFor, logShortage, shortageText } from "./log-room.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
-import { type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
+import {
+  type CheckedSnapshot,
+  checkSnapshot,
+  placedIn,
+  type Restored,
+  type RestoreOptions,
+  type Room,
+  writeMember,
+} from "./restore.ts";
 import { NoSpaceError, nearestExisting } from "./space.ts";
 
 export interface Replaced extends Restored {
@@ -93,47 +101,80 @@ export async function requireStopped({ dataDir, walDir }: MemberDirs): Promise<v
   if (fs.existsSync(paths.memberDir)) await refuseIfInUse(paths);
 }
 
-/** Builds the new member before it touches the old one, and deletes nothing of that. A dry run works while etcd runs. */
-export async function replaceMember(options: RestoreOptions, nowMs: number): Promise<Replaced> {
+type ReplaceOptions = Omit<RestoreOptions, "isDryRun">;
+
+/** What is known of the directory before anything in it changes. */
+interface Replacing {
+  readonly options: ReplaceOptions;
+  readonly swap: MemberSwap;
+  readonly old: OldMember | undefined;
+  readonly owner: Owner | undefined;
+  readonly lockedOut: Owner | undefined;
+  readonly earlierKeptDir: string | undefined;
+}
+
+function survey(options: ReplaceOptions, nowMs: number): Replacing {
   const swap = new MemberSwap(options, nowMs);
-  const { paths } = swap;
   const old = oldMemberOf(swap);
-  const earlierKeptDir = old && hasUnusedRestore(old.memberDir) ? swap.earlierKept().findLast(hasServed) : undefined;
-  const restore = (staged: MemberDirs): Promise<Restored> =>
-    restoreMember(
-      { ...options, ...staged },
-      { count: 1, isForStoppedMember: true, besides: { dir: path.dirname(swap.staging), bytes: swap.logCopyBytes() } },
-    );
-  const lockedOut = old && lockedOutOwner(old);
+  return {
+    options,
+    swap,
+    old,
+    owner: serviceOwner(old?.memberDir ?? swap.paths.memberDir, nearestExisting(options.dataDir)),
+    lockedOut: old && lockedOutOwner(old),
+    earlierKeptDir: old && earlierKeptDirOf(old, swap),
+  };
+}
+
+const earlierKeptDirOf = ({ memberDir }: OldMember, swap: MemberSwap): string | undefined =>
+  hasUnusedRestore(memberDir) ? swap.earlierKept().findLast(hasServed) : undefined;
+
+const roomFor = (swap: MemberSwap): Room => ({
+  dir: path.dirname(swap.staging),
+  count: 1,
+  isForStoppedMember: true,
+  otherBytes: swap.logCopyBytes(),
+});
+
+function resultOf(
+  { options, swap, old, lockedOut, earlierKeptDir }: Replacing,
+  { pendingChown, ...restored }: CheckedSnapshot & Pick<Restored, "pendingChown">,
+  { hasKept, shortage }: { readonly hasKept: boolean; readonly shortage: string | undefined },
+): Replaced {
   const dirs = [options.dataDir, options.walDir].filter(Boolean);
-  const resultOf = ({ pendingChown, ...restored }: Restored, hasKept: boolean, shortage?: string): Replaced => ({
-    ...restored,
+  return {
+    ...placedIn(options, restored),
     ...(earlierKeptDir !== undefined && { earlierKeptDir }),
     otherFiles: swap.otherFiles(),
     ...(shortage !== undefined && { shortage }),
-    dataDir: options.dataDir,
-    walDir: paths.walDir,
-    database: databaseFile(paths, options.backend),
     keptDir: swap.interrupted ?? (hasKept ? swap.kept : undefined),
     // An old member of root shows that etcd runs as root.
     ...(pendingChown && (!old || pendingChown.owner) && { pendingChown: { ...pendingChown, dirs } }),
     ...(lockedOut && { pendingChown: { owner: lockedOut, dirs } }),
-  });
-  const owner = serviceOwner(old?.memberDir ?? paths.memberDir, nearestExisting(options.dataDir));
-  if (options.isDryRun) {
-    const planned = await restore({ dataDir: `${swap.staged.dataDir}.dry`, walDir: "" });
-    const isRunning = await requireStopped(options).then(
-      () => false,
-      (error: unknown) => error instanceof DataDirLockedError,
-    );
-    const writtenBytes = planned.dbSize + swap.logCopyBytes();
-    return resultOf(
-      planned,
-      old !== undefined,
-      checkLogRoom({ options, swap, old, owner }, { writtenBytes, isRunning, wasFull: isFullFor(owner, paths.walDir) }),
-    );
-  }
+  };
+}
 
+/** Makes the checks of {@link replaceMember}, and returns its expected result. It works while etcd runs. */
+export async function checkReplacement(options: ReplaceOptions, nowMs: number): Promise<Replaced> {
+  const replacing = survey(options, nowMs);
+  const { swap, old, owner } = replacing;
+  requireCreatable(swap.staging);
+  const checked = await checkSnapshot(options, roomFor(swap));
+
+  const isRunning = await requireStopped(options).then(
+    () => false,
+    (error: unknown) => error instanceof DataDirLockedError,
+  );
+  const writtenBytes = checked.dbSize + swap.logCopyBytes();
+  const shortage = checkLogRoom(replacing, { writtenBytes, isRunning, wasFull: isFullFor(owner, swap.paths.walDir) });
+  return resultOf(replacing, checked, { hasKept: old !== undefined, shortage });
+}
+
+/** Builds the new member before it touches the old one, and deletes nothing of that. */
+export async function replaceMember(options: ReplaceOptions, nowMs: number): Promise<Replaced> {
+  const replacing = survey(options, nowMs);
+  const { swap, old, owner } = replacing;
+  const { paths } = swap;
   await requireStopped(options);
   const { files, signal } = jobOf(options);
   const made: string[] = [];
@@ -146,8 +187,8 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
   try {
     await swap.removeStaged(files);
     const wasFull = isFullFor(owner, paths.walDir);
-    const restored = await restore(swap.staged);
-    const shortage = checkLogRoom({ options, swap, old, owner }, { writtenBytes: swap.logCopyBytes(), wasFull });
+    const restored = await writeMember({ ...options, ...swap.staged }, roomFor(swap));
+    const shortage = checkLogRoom(replacing, { writtenBytes: swap.logCopyBytes(), wasFull });
     const fresh = dataDirPaths(swap.staged.dataDir, swap.staged.walDir);
     if (options.backend === "lmdb") await writeMigrationNote({ ...fresh, walDir: options.walDir }, options.logger);
     if (old) for (const dir of [fresh.memberDir, fresh.walDir]) copyAccess(old, owner, dir);
@@ -161,7 +202,7 @@ export async function replaceMember(options: RestoreOptions, nowMs: number): Pro
       throw new OfflineError(text, { cause: error });
     });
     isDone = true;
-    return resultOf(restored, fs.existsSync(swap.kept), shortage);
+    return resultOf(replacing, restored, { hasKept: fs.existsSync(swap.kept), shortage });
   } finally {
     // The result stands, and the next run removes what is left.
     await swap.removeStaged(files, { isDone }).catch(() => {});
@@ -179,13 +220,6 @@ function lockedOutOwner({ memberDir, database = memberDir }: OldMember): Owner |
   if (lost === undefined) return undefined;
   const { uid, gid } = fs.statSync(lost);
   return { uid, gid };
-}
-
-interface Replacing {
-  readonly options: RestoreOptions;
-  readonly swap: MemberSwap;
-  readonly old: OldMember | undefined;
-  readonly owner: Owner | undefined;
 }
 
 /**

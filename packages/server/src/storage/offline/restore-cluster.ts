@@ -9,7 +9,7 @@ import { OfflineError } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { parseInitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { jobOf } from "../convert/job.ts";
-import { requireEmpty, type Restored, type RestoreOptions, restoreMember } from "./restore.ts";
+import { checkMember, requireEmpty, type Restored, type RestoreOptions, type Room, writeMember } from "./restore.ts";
 
 /** `dataDir` is the new folder. */
 export type ClusterRestoreOptions = Omit<RestoreOptions, "name" | "initialAdvertisePeerUrls" | "walDir">;
@@ -33,8 +33,9 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   });
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
+  const roomIn = (parent: string): Room => ({ dir: path.join(parent, first[0]), count: cluster.length });
   const restore = (member: typeof first, parent: string, restored?: Restored): Promise<Restored> =>
-    restoreMember(optionsOf(member, parent), { count: cluster.length, first: restored });
+    writeMember(optionsOf(member, parent), roomIn(parent), restored);
   const resultOf = ({ clusterId, revision, members, dbSize, alarms, droppedAlarms, pendingChown }: Restored) => {
     const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
     const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
@@ -50,7 +51,7 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
       ...(droppedAlarms && { droppedAlarms }),
     };
   };
-  if (isDryRun) return resultOf(await restore(first, dataDir));
+  if (isDryRun) return resultOf(await checkMember(optionsOf(first, dataDir), roomIn(dataDir)));
   // Fails before anything is created if the description of the cluster is wrong.
   await resolveInitialCluster(optionsOf(first, dataDir));
 

@@ -77,13 +77,23 @@ export interface Restored {
   readonly pendingChown?: PendingChown;
 }
 
-interface Restore {
-  readonly options: RestoreOptions;
+/** What decides the content of a restored member, wherever it is written. */
+export type SnapshotOptions = Omit<RestoreOptions, keyof MemberDirs | "isDryRun">;
+
+/** The member that a snapshot leads to. */
+export type CheckedSnapshot = Omit<Restored, keyof MemberDirs | "database" | "pendingChown">;
+
+interface Reading {
+  readonly options: SnapshotOptions;
   readonly cluster: InitialCluster;
-  readonly fresh: FreshMember;
   readonly job: Job;
   readonly snapshot: SnapshotFile;
   readonly facts: SnapshotFacts;
+}
+
+interface Restore extends Reading {
+  readonly options: RestoreOptions;
+  readonly fresh: FreshMember;
 }
 
 interface Database {
@@ -99,30 +109,40 @@ const TERM = 1;
 /** Leaves half of the safe integers for later writes. */
 const BUMPED_REVISION_MAX = 2n ** 52n;
 
-/** How a restore shares its work with those of the other members on the same disk. */
-export interface Sharing {
-  /** Number of members that still need room, including this one. */
+/** The disk space that a restore needs. */
+export interface Room {
+  /** A directory on that disk. It names the disk in an error. */
+  readonly dir: string;
+  /** Number of members that need room. */
   readonly count: number;
-  /** A member that is restored already. All members have the same database, so this one gets a copy. */
-  readonly first?: Restored | undefined;
   /** The result takes the place of a member, which will be stopped for that. So it may use root's reserve. */
   readonly isForStoppedMember?: boolean;
-  /** Space that the caller needs too, and the directory that names the disk in an error. */
-  readonly besides?: { readonly dir: string; readonly bytes: number };
+  /** Space that the caller needs too. */
+  readonly otherBytes?: number;
 }
 
-export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> => restoreMember(options, { count: 1 });
+export const restoreSnapshot = (options: RestoreOptions): Promise<Restored> =>
+  (options.isDryRun ? checkMember : writeMember)(options, { dir: options.dataDir, count: 1 });
 
-export async function restoreMember(options: RestoreOptions, sharing: Sharing): Promise<Restored> {
-  const { dataDir, logger, isDryRun = false, facts = new SnapshotFacts() } = options;
-  const { count, first, isForStoppedMember = false, besides = { dir: dataDir, bytes: 0 } } = sharing;
-  const job = jobOf(options);
+/** Checks the members and the snapshot, and with `room` the free space. Looks at no data directory. */
+export async function checkSnapshot(options: SnapshotOptions, room?: Room): Promise<CheckedSnapshot> {
+  return withSnapshot({ options, cluster: await resolveInitialCluster(options), room }, planDatabase);
+}
+
+/** Makes the checks of {@link writeMember}, and returns its expected result. */
+export async function checkMember(options: RestoreOptions, room: Room): Promise<Restored> {
   const cluster = await resolveInitialCluster(options);
-  requireEmpty(options);
-  const fresh = new FreshMember(options, job.files);
-  if (fresh.isWalDirTaken()) throw new OfflineError(`wal-dir "${options.walDir || fresh.walDir}" exists`);
-  fresh.requireWritable();
-  if (!isDryRun) await fresh.removeLeftovers();
+  checkTarget(options);
+  return placedIn(options, await withSnapshot({ options, cluster, room }, planDatabase));
+}
+
+/** @param first a member that is restored already. All members have the same database, so this one gets a copy. */
+export async function writeMember(options: RestoreOptions, room: Room, first?: Restored): Promise<Restored> {
+  const { dataDir, logger } = options;
+  const cluster = await resolveInitialCluster(options);
+  const fresh = checkTarget(options);
+  await fresh.removeLeftovers();
+
   const paths = dataDirPaths(dataDir, options.walDir);
   const fields = {
     path: options.snapshotName ?? options.snapshotPath,
@@ -131,14 +151,50 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
     "snap-dir": paths.snapDir,
     "initial-memory-map-size": options.initialMemoryMapSize,
   };
-  if (!isDryRun) logger.info("restoring snapshot", fields);
-  const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
-  const snapshot = facts.startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck && !first, job });
+  logger.info("restoring snapshot", fields);
+  const written = await withSnapshot({ options, cluster, room, isChecked: first !== undefined }, (reading) =>
+    fresh.withCleanup(() => build({ ...reading, options, fresh }, first)),
+  );
+
+  const pendingChown = fresh.pendingChown();
+  logger.info("restored snapshot", { ...fields, ...(pendingChown && options.chownFields?.(pendingChown)) });
+  return { ...placedIn(options, written), ...(pendingChown && { pendingChown }) };
+}
+
+export function placedIn({ dataDir, walDir }: MemberDirs, checked: CheckedSnapshot): Restored {
+  const paths = dataDirPaths(dataDir, walDir);
+  return { ...checked, dataDir, walDir: paths.walDir, database: databaseFile(paths, checked.backend) };
+}
+
+/** Throws unless a new member can be created in the directories. */
+function checkTarget(options: RestoreOptions): FreshMember {
+  requireEmpty(options);
+  const fresh = new FreshMember(options, jobOf(options).files);
+  if (fresh.isWalDirTaken()) throw new OfflineError(`wal-dir "${options.walDir || fresh.walDir}" exists`);
+  fresh.requireWritable();
+  return fresh;
+}
+
+interface Opening extends Pick<Reading, "options" | "cluster"> {
+  readonly room: Room | undefined;
+  /** Whether the restore of another member has checked the hash and the room. */
+  readonly isChecked?: boolean;
+}
+
+/** Starts the check of the hash, which runs beside `use`. */
+async function withSnapshot(
+  { options, cluster, room, isChecked = false }: Opening,
+  use: (reading: Reading) => Promise<Database>,
+): Promise<CheckedSnapshot> {
+  const { snapshotPath, skipHashCheck, facts = new SnapshotFacts() } = options;
+  const job = jobOf(options);
+  const { kind } = identifyDatabase(snapshotPath, { acceptsDamagedHash: skipHashCheck });
+  const snapshot = facts.startHashCheck(snapshotPath, { isRequired: !skipHashCheck && !isChecked, job });
   try {
-    const result = ({ latest, sizeBytes, dbSize, alarms }: Database): Restored => ({
-      dataDir,
-      walDir: paths.walDir,
-      database: databaseFile(paths, options.backend),
+    const reading = { options, cluster, job, snapshot, facts };
+    if (room && !isChecked) requireRoom(reading, kind, room);
+    const { latest, sizeBytes, dbSize, alarms } = await use(reading);
+    return {
       backend: options.backend,
       clusterId: cluster.clusterId,
       memberId: cluster.localId,
@@ -147,31 +203,26 @@ export async function restoreMember(options: RestoreOptions, sharing: Sharing): 
       sizeBytes,
       dbSize,
       ...(options.dropsAlarms && alarms.length > 0 ? { alarms: [], droppedAlarms: alarms } : { alarms }),
-    });
-    const plan = (): number => {
-      using store = openStore(options.snapshotPath, kind);
-      return count * plannedDbSize(keptRows(store, options, facts), { to: "bbolt" }) + besides.bytes;
     };
-    if (!first) {
-      const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
-      requireSpace(
-        besides.dir,
-        count * estimate + besides.bytes,
-        { freeBytes: options.freeBytes ?? (isForStoppedMember ? undefined : spareBytesReader()) },
-        options.backend === "bbolt" ? plan : undefined,
-      );
-    }
-    const restore = { options, cluster, fresh, job, snapshot, facts };
-    if (isDryRun) return result(await readSnapshot(restore, planDatabase));
-    const database = await fresh.withCleanup(() => build(restore, first));
-    const pendingChown = fresh.pendingChown();
-    logger.info("restored snapshot", { ...fields, ...(pendingChown && options.chownFields?.(pendingChown)) });
-    return { ...result(database), ...(pendingChown && { pendingChown }) };
   } catch (error) {
-    throw damageAsError(options.snapshotName ?? options.snapshotPath, error);
+    throw damageAsError(options.snapshotName ?? snapshotPath, error);
   } finally {
     await snapshot.stop();
   }
+}
+
+function requireRoom({ options, facts }: Reading, kind: BackendKind, room: Room): void {
+  const { dir, count, isForStoppedMember, otherBytes = 0 } = room;
+  const plan = (): number => {
+    using store = openStore(options.snapshotPath, kind);
+    return count * plannedDbSize(keptRows(store, options, facts), { to: "bbolt" }) + otherBytes;
+  };
+  requireSpace(
+    dir,
+    count * bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend }) + otherBytes,
+    { freeBytes: options.freeBytes ?? (isForStoppedMember ? undefined : spareBytesReader()) },
+    options.backend === "bbolt" ? plan : undefined,
+  );
 }
 
 function alarmsOf(store: Store): string[] {
@@ -187,11 +238,14 @@ function alarmsOf(store: Store): string[] {
 }
 
 /** A bump makes the history unreadable. etcd would remove it at its first start, which enlarges the file. */
-const keptRows = (store: Store, { compacts, bumpRevision, onProgress }: RestoreOptions, facts: SnapshotFacts): Store =>
-  compacts || bumpRevision > 0n ? withoutHistory(store, () => facts.currentRows(store, onProgress)) : store;
+const keptRows = (
+  store: Store,
+  { compacts, bumpRevision, onProgress }: SnapshotOptions,
+  facts: SnapshotFacts,
+): Store => (compacts || bumpRevision > 0n ? withoutHistory(store, () => facts.currentRows(store, onProgress)) : store);
 
 /** Returns the revision of the snapshot. Throws if the bump takes it beyond what the server can count. */
-function revisionToBump(store: Store, { bumpRevision }: RestoreOptions): number {
+function revisionToBump(store: Store, { bumpRevision }: SnapshotOptions): number {
   const revision = currentRevision(store);
   if (BigInt(revision) + bumpRevision <= BUMPED_REVISION_MAX) return revision;
   throw new OfflineError(
@@ -219,7 +273,7 @@ async function build(restore: Restore, first: Restored | undefined): Promise<Dat
   const { options, fresh, job } = restore;
   await fresh.begin();
   await fresh.makeDirectory(fresh.snapDir);
-  const database = await (first ? copyDatabase(restore, first) : readSnapshot(restore, writeDatabase));
+  const database = await (first ? copyDatabase(restore, first) : writeDatabase(restore));
   logChanges(restore, database.latest);
   await fresh.prepareWal();
   await writeRaftState(restore);
@@ -242,21 +296,29 @@ async function copyDatabase({ options, fresh, job }: Restore, first: Restored): 
 
 type Sizes = Pick<Database, "sizeBytes" | "dbSize">;
 
-const planDatabase = ({ options, snapshot }: Restore, rows: Store, changes: Changes): Sizes => ({
-  sizeBytes: snapshot.bytes,
-  dbSize: plannedDbSize(rows, { to: options.backend, changes }),
-});
+async function planDatabase(reading: Reading): Promise<Database> {
+  const database = await readSnapshot(reading, (rows, changes) => ({
+    sizeBytes: reading.snapshot.bytes,
+    dbSize: plannedDbSize(rows, { to: reading.options.backend, changes }),
+  }));
+  // Even after an abort, a check has no result without the hash.
+  await reading.snapshot.verified();
+  return database;
+}
 
-function writeDatabase({ options, fresh, job }: Restore, rows: Store, changes: Changes): Promise<Sizes> {
+function writeDatabase(restore: Restore): Promise<Database> {
+  const { options, fresh, job } = restore;
   const to = options.backend;
-  warnSkippedBuckets(rows, to, options.logger);
-  return convert(rows, { to, path: fresh.databaseFile(to), changes, job, what: "restoring" });
+  return readSnapshot(restore, (rows, changes) => {
+    warnSkippedBuckets(rows, to, options.logger);
+    return convert(rows, { to, path: fresh.databaseFile(to), changes, job, what: "restoring" });
+  });
 }
 
 /** Calls `use` while the snapshot is hashed; no file gets its final name before the hash is verified. */
 async function readSnapshot(
-  restore: Restore,
-  use: (restore: Restore, rows: Store, changes: Changes) => Sizes | Promise<Sizes>,
+  restore: Reading,
+  use: (rows: Store, changes: Changes) => Sizes | Promise<Sizes>,
 ): Promise<Database> {
   const { options, job, snapshot, facts } = restore;
   // With one thread, verify the hash first, to avoid parsing a damaged file.
@@ -265,11 +327,11 @@ async function readSnapshot(
     using store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
     const latest = revisionToBump(store, options);
     const rows = keptRows(store, options, facts);
-    const { sizeBytes, dbSize } = await use(restore, rows, changesFor(restore, store, latest));
+    const { sizeBytes, dbSize } = await use(rows, changesFor(restore, store, latest));
     return { latest, sizeBytes, dbSize, alarms: alarmsOf(store) };
   } finally {
     // If the hash is wrong, report that instead of any error caused by it. An aborted restore is abandoned anyway.
-    if (options.isDryRun || !job.signal?.aborted) await snapshot.verified();
+    if (!job.signal?.aborted) await snapshot.verified();
   }
 }
 
@@ -295,7 +357,7 @@ function logChanges({ options, cluster }: Restore, latest: number): void {
   }
 }
 
-function changesFor({ options, cluster }: Pick<Restore, "options" | "cluster">, store: Store, latest: number): Changes {
+function changesFor({ options, cluster }: Reading, store: Store, latest: number): Changes {
   const meta = appliedRows({ index: cluster.members.length, term: TERM });
   const appended = new Map<string, Row[]>();
   if (options.bumpRevision > 0n) {

@@ -1,0 +1,71 @@
+// What a restore in place says about its plan and its result.
+import { labelled, type Report, report, sentence, warning } from "@etcd-ts/cli";
+import { type CheckedSnapshot, type Replaced } from "@etcd-ts/server/tools";
+import { chownAdvice } from "../../chown-advice.ts";
+import { hex } from "../../print.ts";
+import { type LocalMember } from "./restore-members.ts";
+import { revisionLines } from "./restore-revision.ts";
+import { type Restore } from "./restore-source.ts";
+import { reportContent, warnOfMembers } from "./restore-warning.ts";
+
+const NAMED_FILES_MAX = 10;
+
+/** Prints the warnings and remarks on standard error. */
+export async function reportFindings(
+  context: Restore,
+  found: CheckedSnapshot & Partial<Replaced>,
+  { isPlan }: { readonly isPlan: boolean },
+): Promise<void> {
+  const { io, plan } = context;
+  warnOfMembers(io, plan.lists);
+  report(io.err, otherMachineWarning(context));
+  await reportContent(context, found, isPlan);
+  report(io.err, found.shortage !== undefined && warning(`${found.shortage}.`), otherFilesRemark(found));
+}
+
+function otherFilesRemark({ otherFiles = [] }: Partial<Replaced>): Report {
+  if (otherFiles.length === 0) return undefined;
+  const more = otherFiles.length > NAMED_FILES_MAX ? ` and ${otherFiles.length - NAMED_FILES_MAX} more` : "";
+  const names = otherFiles.slice(0, NAMED_FILES_MAX).join(", ");
+  return sentence(`These files stay in the data directory, and may describe the old member: ${names}${more}.`);
+}
+
+/** Only a warning, because a new machine may have a copy of another one's disk. */
+function otherMachineWarning({ old, plan: { local, members, printsCommands } }: Restore): Report {
+  const own = old?.own;
+  if (!own || !local || printsCommands) return undefined;
+  const isListed = members.urlsByName.get(own.name)?.join() === own.peerUrls.join();
+  if (!isListed || own.name === local.name.value) return undefined;
+  return warning(
+    `this command is for the member ${local.name.value}, but the old data is that of ${own.name}. If this is the machine of ${own.name}, run its command.`,
+  );
+}
+
+export function summary({ io, plan }: Restore, { name, peerUrls }: LocalMember, { revision }: Replaced): Report {
+  return labelled([
+    ["name", `${name.value} (from ${name.origin})`],
+    ["peer URLs", `${peerUrls.value} (from ${peerUrls.origin})`],
+    ["members", `${plan.members.value} (from ${plan.members.origin})`],
+    ...revisionLines(io.out, plan.bump, revision).map((line, i) => [i === 0 ? "revision" : "", line] as const),
+  ]);
+}
+
+export function outcome({ options, old }: Restore, replaced: Replaced): Report {
+  const { pendingChown, members, memberId, clusterId } = replaced;
+  const quorum = members.length > 1 ? " It answers when a majority of the restored members runs." : "";
+  return [
+    sentence(`Restored ${options.dataDir} as member ${hex(memberId)} of the new cluster ${hex(clusterId)}.`),
+    keptData(replaced),
+    old?.isEmpty && sentence("That member never had data. If etcd runs with a --wal-dir, this command needs it too."),
+    pendingChown && chownAdvice(pendingChown),
+    sentence(`Start etcd with its usual settings.${quorum}`),
+  ];
+}
+
+function keptData({ keptDir, earlierKeptDir }: Replaced): Report {
+  if (keptDir === undefined) return sentence("It had no member: check that etcd uses this directory.");
+  return [
+    sentence(`The old data is in ${earlierKeptDir ?? keptDir}.`),
+    earlierKeptDir !== undefined && sentence(`${keptDir} has only an earlier restore, which etcd has never used.`),
+  ];
+}
