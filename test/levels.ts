@@ -29,7 +29,7 @@ export const SLOW_UNIT: readonly string[] = [
 
 /** Only `--long` runs these, and those of {@link LONG_E2E}. */
 export const LONG_UNIT: readonly string[] = [
-  "packages/server/src/{auth/auth.model,raft/sim/sim}.test.ts",
+  "packages/server/src/{auth/auth.model,raft/sim/sim,storage/backend/commit-stress.seeds}.test.ts",
   "packages/server/src/storage/offline/{faults.variants,properties}.test.ts",
 ];
 

@@ -3,8 +3,8 @@ import { runProgram } from "@etcd-ts/cli";
 import { loadLmdb } from "./lmdb-on-demand.ts";
 import { runCli } from "./run.ts";
 
-// A command that writes a database must not find out halfway that lmdb is unusable.
-if (process.argv.some((word) => /^(?:restore|defrag|migrate|backup|salvage)/.test(word))) loadLmdb();
+// A salvage replays the WAL with lmdb, and must not find out halfway that it is unusable.
+if (process.argv.includes("salvage")) loadLmdb();
 // The CommonJS bundle has no top-level await.
 void runProgram(runCli).then((code) => {
   process.exitCode = code;

@@ -6,7 +6,7 @@
  * signal once everything is closed (as PID 1, it exits with 0 instead, or with 2 during startup).
  * SIGHUP only ends a process that is attached to a terminal.
  */
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readdirSync, statSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { isatty } from "node:tty";
 import type { RunningEtcd } from "./boot.ts";
@@ -35,6 +35,7 @@ import { DamageError } from "./lib/damage.ts";
 import { serveFailpoints } from "./lib/failpoint-control.ts";
 import { fileErrorText, lmdbErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
+import { softLimit } from "./lib/process-limits.ts";
 import { systemRandom } from "./lib/random.ts";
 import { StartError } from "./lib/start-error.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
@@ -302,13 +303,7 @@ function explainMissingLmdb(error: Error): never {
 
 /** Refuses to start with too few file descriptors. Without /proc, nothing is checked. */
 function checkFileLimit(logger: ZapLogger): void {
-  let limits: string;
-  try {
-    limits = readFileSync("/proc/self/limits", "utf8");
-  } catch {
-    return;
-  }
-  const limit = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Number.MAX_SAFE_INTEGER);
+  const limit = softLimit("Max open files") ?? Number.POSITIVE_INFINITY;
   if (limit <= RESERVED_FILES) {
     logger.fatal("file descriptor limit of etcd process is too low; please set higher", {
       limit,

@@ -1,5 +1,5 @@
 // Builds the shared library at the start of each Linux program: start.c, and lmdb's module from the sources in its npm
-// package, because the prebuilt one needs glibc 2.34. The compiler is conda-forge's, with the sysroot of glibc 2.28.
+// package, so that both are one file. The compiler is conda-forge's, with the sysroot of glibc 2.28.
 // @ts-check
 import { execFile, execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";

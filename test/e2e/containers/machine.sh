@@ -64,7 +64,7 @@ prepare)
     export npm_config_cache=$dir/npm-cache PATH=$dir/node/bin:$PATH
     npm ci --ignore-scripts
     mkdir global && cd global
-    npm install --ignore-scripts --prefix . $(node -p 'Object.entries(require("../packages/etcd-ts/package.json").dependencies).map((e) => e.join("@")).join(" ")')
+    npm install --ignore-scripts --prefix . $(node -p 'Object.entries(require("../packages/etcd-ts/package.json").optionalDependencies).map((e) => e.join("@")).join(" ")')
   ) > /dev/null
   cp -a "$dir/npm-cache" "$root/"
   rm -rf "$dir/warm"

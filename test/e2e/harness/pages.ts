@@ -11,15 +11,14 @@ import { type ClusterOptions, type Slot, TestCluster } from "./test-cluster.ts";
 
 export class PageLedger {
   readonly #problems: string[] = [];
-  readonly #totals = { stops: 0, used: 0, free: 0, lost: 0, lostMax: 0, bytesMax: 0, repeats: 0 };
+  readonly #totals = { stops: 0, used: 0, free: 0, lost: 0, lostMax: 0, bytesMax: 0 };
 
   /** Checks the file of a member whose process has ended. The real etcd has none. */
-  add(slot: Pick<Slot, "name" | "dataDir" | "member">): void {
+  add(slot: Pick<Slot, "name" | "dataDir">): void {
     const file = databaseOf(slot);
     if (!fs.existsSync(file)) return;
     const totals = this.#totals;
     totals.stops++;
-    totals.repeats += slot.member?.log.match(/freelist duplicates/g)?.length ?? 0;
     totals.bytesMax = Math.max(totals.bytesMax, fs.statSync(file).size);
     try {
       const counts = countLmdbPages(file);
@@ -32,12 +31,12 @@ export class PageLedger {
 
   /** Prints the sums of all stops. Throws if a page was used or listed twice, or damaged. */
   settle(print: (line: string) => void): void {
-    const { stops, used, free, lost, lostMax, bytesMax, repeats } = this.#totals;
+    const { stops, used, free, lost, lostMax, bytesMax } = this.#totals;
     if (this.#problems.length > 0) throw new Error(this.#problems.join("\n"));
     if (stops === 0) return;
     print(
       `pages at ${stops} stops: ${used} in use, ${free} free, ${lost} lost (at most ${lostMax} in one file); ` +
-        `largest file ${Math.round(bytesMax / 1e6)} MB; ${repeats} repeated commits`,
+        `largest file ${Math.round(bytesMax / 1e6)} MB`,
     );
   }
 }

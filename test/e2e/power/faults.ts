@@ -76,8 +76,7 @@ export async function runWithFault(
     if (mount.failed.length === 0) return { failed: [], hasEnded, problems };
     await mount.setFault(undefined);
     if (hasEnded) {
-      // A failed write inside LMDB can end the process before it logs a fatal line; LMDB itself prints the error then.
-      const isFatal = (line: string) => line.includes('"level":"fatal"') || line.startsWith("Write error: ");
+      const isFatal = (line: string) => line.includes('"level":"fatal"');
       const fatalLine = member?.log.split("\n").findLast(isFatal) ?? "";
       if (!/input\/output error|no space left|EIO|ENOSPC/i.test(fatalLine)) {
         problems.push(`the member exited without a fatal log line that names the error:\n${member?.log.slice(-1500)}`);

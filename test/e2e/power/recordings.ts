@@ -3,6 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { systemFiles } from "../../../packages/server/src/storage/file-system.ts";
+import { useFormOfLmdb3 } from "../../../packages/server/src/storage/testing/free-list.ts";
 import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { freePort, type Member, must, ourBin, realBin, until } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
@@ -244,11 +245,34 @@ async function catchUp(options: RecordingOptions): Promise<Recording> {
   const changes = [...readLog(fs.readFileSync(path.join(recording.folder, "log")))].filter(({ path, target }) =>
     [path, target].some((name) => /m0\/.*\.snap\.db$/.test(name)),
   );
+  return narrowTo(recording, changes);
+}
+
+/** Lets the cuts fall between the first and the last of these changes. */
+function narrowTo(recording: Recording, changes: readonly { readonly nanoseconds: number }[]): Recording {
   const [first, last] = [changes[0], changes.at(-1)];
-  if (!first || !last) throw new Error("the recording has no received database");
+  if (!first || !last) throw new Error("the recording lacks the changes that the scenario is about");
   const narrowed = { ...recording, fromNs: first.nanoseconds, untilNs: last.nanoseconds };
   fs.writeFileSync(path.join(recording.folder, "recording.json"), JSON.stringify(narrowed));
   return narrowed;
+}
+
+/** The cuts fall among the two writes and two syncs that convert the list of free pages. */
+async function conversion(options: RecordingOptions): Promise<Recording> {
+  await using session = await Session.open(1, options);
+  await session.start(0);
+  await session.write(300);
+  await session.members[0]?.stop();
+  useFormOfLmdb3(path.join((session.configs[0] as MemberConfig).dataDir, "member/snap/db.lmdb"));
+
+  const fromNs = nowNs();
+  await session.start(0);
+  await until("the list is converted", () => session.members[0]?.log.includes("converted the list of free pages"));
+  const recording = await session.finish();
+  const log = [...readLog(fs.readFileSync(path.join(recording.folder, "log")))];
+  const database = log.findLast(({ nanoseconds }) => nanoseconds < fromNs)?.inode;
+  const changes = log.filter(({ inode, nanoseconds }) => nanoseconds > fromNs && inode === database);
+  return narrowTo(recording, changes.slice(0, 4));
 }
 
 async function firstStart(options: RecordingOptions): Promise<Recording> {
@@ -379,6 +403,7 @@ export const recordings: Readonly<Record<string, RecordingScenario>> = {
     cuts: 10,
   },
   segments: { about: "one member with large values: WAL segments are created and purged", record: segments },
+  conversion: { about: "a member converts the list of free pages of release 0.8.0", record: conversion, cuts: 10 },
   defrag: { about: "etcdutl defrag", record: tool(["defrag"]) },
   migrate: {
     about: "etcdutl migrate to bbolt and back",

@@ -95,17 +95,6 @@ describe("the server refuses to start with", () => {
     expect(log).toMatch(/not a directory/);
   });
 
-  it("no native module of lmdb for the platform", async () => {
-    using folder = temporaryFolder("native");
-    const env = { npm_config_arch: "none" };
-    const advice = /lmdb has no native module for .* install again on this machine/;
-    const server = await run("etcd", ["--data-dir", path.join(folder.path, "d")], { env });
-    expect([server.code, server.stderr.trimEnd().split("\n").at(-1)]).toEqual([1, expect.stringMatching(advice)]);
-    const tool = await run("etcdutl", ["defrag", "--data-dir", folder.path], { env });
-    expect([tool.code, tool.stderr]).toEqual([1, expect.stringMatching(advice)]);
-    expect(tool.stderr).not.toMatch(STACK_LINE);
-  });
-
   it("unknown flags and invalid values, with etcd's exit codes", async () => {
     const cases: [string[], number, RegExp][] = [
       [["--no-such-flag"], 2, /flag provided but not defined: -no-such-flag/],

@@ -30,7 +30,7 @@ test("a lone member whose free list has a page in use rewrites its file, also af
   const harmed = fs.readFileSync(file);
   expect((await run("etcdutl", ["verify", dataDir])).stdout).toContain("is listed as free");
   const ledger = new PageLedger();
-  ledger.add({ name: "default", dataDir, member: first });
+  ledger.add({ name: "default", dataDir });
   expect(() => ledger.settle(() => {})).toThrow("is listed as free");
 
   const env = { NODE_OPTIONS: preload("tight-disk.cjs"), TIGHT_DISK_FILE: file, TIGHT_DISK_BYTES: "8192" };

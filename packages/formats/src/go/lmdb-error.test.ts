@@ -11,3 +11,10 @@ it("lmdbErrorText() names noexec if the native module cannot be mapped", () => {
   const error = new Error("/x/node.napi.glibc.node: failed to map segment from shared object");
   expect(lmdbErrorText(error)).toMatch(/^[^\n]* mounted noexec, install elsewhere[^\n]*$/);
 });
+
+it.each(["No native build was found for platform=win32", "Cannot find module 'lmdb'\nRequire stack:"])(
+  "lmdbErrorText() names Node for x64 on Windows on ARM after %j",
+  (message) => {
+    expect(lmdbErrorText(new Error(message), "win32-arm64")).toMatch(/^[^\n]* use Node for x64[^\n]*$/);
+  },
+);

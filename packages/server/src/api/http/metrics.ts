@@ -4,6 +4,7 @@ import { codeName } from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { counter, type Family, formatFamilies, gauge, LabelledHistograms, LabelledValues } from "../../lib/metrics.ts";
+import { softLimit } from "../../lib/process-limits.ts";
 import type { CallContext, CallHooks, MethodDescriptor, ServiceRegistration } from "../../rpc/index.ts";
 
 const GRPC_CODES = 17;
@@ -282,15 +283,10 @@ export function fileDescriptors():
   | { readonly used: number; readonly limit: number; readonly addressSpace: number }
   | undefined {
   try {
-    const limits = readFileSync("/proc/self/limits", "utf8");
-    const limitOf = (name: string, unlimited: number) => {
-      const limit = new RegExp(`^${name}\\s+(\\S+)`, "m").exec(limits)?.[1];
-      return limit === "unlimited" ? unlimited : Number(limit);
-    };
     return {
       used: readdirSync("/proc/self/fd").length,
-      limit: limitOf("Max open files", 2 ** 63),
-      addressSpace: limitOf("Max address space", 2 ** 64),
+      limit: Math.min(softLimit("Max open files") ?? 0, 2 ** 63),
+      addressSpace: Math.min(softLimit("Max address space") ?? 0, 2 ** 64),
     };
   } catch {
     return undefined;

@@ -699,7 +699,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     });
   }
   createDatabaseAtomically(options.path);
-  prepareEnvironmentFiles(options.path);
+  prepareEnvironmentFiles(options.path, options.logger);
   const settings = settingsOf(options.path, options);
   const environment = new Environment(settings);
   try {

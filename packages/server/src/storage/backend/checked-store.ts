@@ -33,8 +33,6 @@ interface Gap {
 
 interface CursorRequest {
   start: Uint8Array | undefined;
-  /** Must be present: otherwise lmdb stops a reverse cursor before the one-byte key 0x00. */
-  readonly end: undefined;
   reverse: boolean;
   exclusiveStart: boolean;
   readonly transaction: Transaction | undefined;
@@ -42,6 +40,30 @@ interface CursorRequest {
 
 const GAPS_MAX = 4;
 const NO_ROWS: Rows = { next: () => undefined, close: () => {} };
+
+/**
+ * Ends a cursor of lmdb exactly once. lmdb ends it by itself after the last row, and each further end would release the
+ * read transaction again, which a snapshot may still need.
+ */
+class Cursor implements Rows {
+  #rows: Iterator<Row> | undefined;
+
+  constructor(range: Iterable<Row>) {
+    this.#rows = range[Symbol.iterator]();
+  }
+
+  next(): Row | undefined {
+    const next = this.#rows?.next();
+    if (next && !next.done) return next.value;
+    this.#rows = undefined;
+    return undefined;
+  }
+
+  close(): void {
+    this.#rows?.return?.();
+    this.#rows = undefined;
+  }
+}
 
 export class CheckedStore {
   readonly store: Store;
@@ -59,7 +81,7 @@ export class CheckedStore {
     this.#table = table;
     this.#transaction = transaction;
     this.#fail = fail;
-    this.#request = { start: undefined, end: undefined, reverse: false, exclusiveStart: false, transaction };
+    this.#request = { start: undefined, reverse: false, exclusiveStart: false, transaction };
   }
 
   /** Returns a view that is valid until the next read. */
@@ -95,27 +117,26 @@ export class CheckedStore {
         if (from && expected && !(row && equalBytes(row.key, expected))) this.#verifyGapAt(from);
         expected = undefined;
         if (row && !isBeyond(row.key)) return row;
-        rows.return?.();
+        rows.close();
         return undefined;
       },
-      close: () => void rows.return?.(),
+      close: () => rows.close(),
     };
   }
 
   /** Opens a cursor on the rows from `key` on or, in reverse, on those below it. Without a key, on all rows. */
-  #cursor(key: Uint8Array | undefined, reverse: boolean): Iterator<Row> {
+  #cursor(key: Uint8Array | undefined, reverse: boolean): Cursor {
     const request = this.#request;
     request.start = key?.length ? key : undefined;
     request.reverse = reverse;
     request.exclusiveStart = reverse && request.start !== undefined;
     this.#range ??= this.store.withoutSums.getRange(request as unknown as RangeOptions);
-    return this.#range[Symbol.iterator]();
+    return new Cursor(this.#range);
   }
 
-  #next(rows: Iterator<Row>): Row | undefined {
-    const next = rows.next();
-    if (next.done) return undefined;
-    const row = next.value;
+  #next(rows: Cursor): Row | undefined {
+    const row = rows.next();
+    if (!row) return undefined;
     if (this.store.sumBytes > 0 && rowSum(row.key, row.value) !== this.store.decoded.sum) this.#wrongSum(row);
     return row;
   }
@@ -126,7 +147,7 @@ export class CheckedStore {
     try {
       return this.#next(rows)?.key;
     } finally {
-      rows.return?.();
+      rows.close();
     }
   }
 

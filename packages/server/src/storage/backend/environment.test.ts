@@ -1,61 +1,82 @@
-import fs from "node:fs";
-import os from "node:os";
+/** Stages what later versions of lmdb have fixed, as far as the backend could meet it. */
 import path from "node:path";
-import { expect, it, onTestFinished, vi } from "vitest";
+import { afterEach, expect, it, vi } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
-import { silentLogger } from "../../lib/log.ts";
+import { logger, removeFolders, temporaryFolder } from "../testing/small-members.ts";
 import { openBackend } from "./backend.ts";
-import { countedRowBytes } from "./counted-size.ts";
 import { Environment } from "./environment.ts";
+import type { BackendReader } from "./types.ts";
 
-const BAD_FREE_LIST =
-  "MDB_BAD_TXN: Transaction must abort, has a child, or is invalid: freelist entry 27 had bad/duplicate entries, error code 0\n";
-const KEY = Buffer.alloc(17, 1);
-
-/** Buffers a row. Each of the next transactions is aborted after its writes, with one of `messages`. */
-async function failing(messages: readonly string[]) {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "environment-"));
-  const file = { path: path.join(folder, "db.lmdb"), mapSizeBytes: 2 ** 30 };
-  const backend = await openBackend({
-    ...file,
-    clock: systemClock,
-    logger: silentLogger,
-    onFatal() {},
-    commits: "inline",
-  });
-  const { transact } = Environment.prototype;
-  const spy = vi.spyOn(Environment.prototype, "transact");
-  onTestFinished(async () => {
-    spy.mockRestore();
-    await backend.close().catch(() => {});
-    fs.rmSync(folder, { recursive: true });
-  });
-  for (const message of messages) {
-    spy.mockImplementationOnce(function (this: Environment, write) {
-      transact.call(this, (tally) => {
-        write(tally);
-        throw new Error(message);
-      });
-    });
-  }
-  backend.write((tx) => tx.put("key", KEY, Buffer.from("value")));
-  return { backend, file };
-}
-
-it("repeats a commit that lmdb has aborted for its list of free pages", async () => {
-  const { backend, file } = await failing([BAD_FREE_LIST]);
-  await backend.flush();
-  expect(Buffer.from(backend.peek("key", KEY) ?? []).toString()).toBe("value");
-  await backend.close();
-  const reopened = new Environment(file);
-  expect(reopened.sizes().rowBytes).toBe(countedRowBytes(KEY.length, "value".length));
-  await reopened.close();
+afterEach(() => {
+  vi.restoreAllMocks();
+  removeFolders();
 });
 
-it.each([[[BAD_FREE_LIST, BAD_FREE_LIST]], [["MDB_CORRUPTED: Located page was wrong type"]]])(
-  "reports a commit that fails with %j",
-  async (messages) => {
-    const { backend } = await failing(messages);
-    await expect(backend.flush()).rejects.toThrow(/failed to commit .* MDB_/);
-  },
-);
+/** The map is so small that it must grow. */
+const open = (commits: "inline" | "worker") =>
+  openBackend({
+    path: path.join(temporaryFolder(), "db.lmdb"),
+    mapSizeBytes: 2 ** 18,
+    unsafeNoFsync: true,
+    clock: systemClock,
+    logger,
+    onFatal() {},
+    commits,
+  });
+
+function valuesOf(reader: BackendReader, reverse = false) {
+  const values: Buffer[] = [];
+  reader.scan("lease", { reverse }, (_key, value) => void values.push(Buffer.from(value)));
+  return values;
+}
+
+it("a snapshot keeps its rows after scans that reach the end of a table", async () => {
+  await using backend = await open("inline");
+  const put = (value: string) => {
+    backend.write((tx) => tx.put("lease", Uint8Array.of(0), Buffer.from(value)));
+    return backend.flush();
+  };
+  await put("old");
+  await using snapshot = await backend.openSnapshot();
+
+  for (let round = 0; round < 5; round++) {
+    await put(`new ${round}`);
+    expect(valuesOf(snapshot, round % 2 === 0).map(String)).toEqual(["old"]);
+    expect(valuesOf(backend, round % 2 === 0).map(String)).toEqual([`new ${round}`]);
+  }
+});
+
+it("large values are read correctly while the map grows and defragmentations replace it", async () => {
+  await using backend = await open("worker");
+  const values: Buffer[] = [];
+  for (const [i, bytes] of [17_000, 100_000, 1_500_000, 17 * 2 ** 20].entries()) {
+    const value = Buffer.alloc(bytes, `value ${i}`);
+    values.push(value);
+    backend.write((tx) => tx.put("lease", Uint8Array.of(i), value));
+    await backend.flush();
+    expect(value.equals(backend.get("lease", Uint8Array.of(i)) as Uint8Array)).toBe(true);
+
+    await backend.defragment();
+    expect(Buffer.concat(valuesOf(backend)).equals(Buffer.concat(values))).toBe(true);
+  }
+});
+
+it("a value of a megabyte is no view of the memory map, so it outlives the database", async () => {
+  const backend = await open("inline");
+  const value = Buffer.alloc(2 ** 20, "value");
+  backend.write((tx) => tx.put("lease", Uint8Array.of(1), value));
+  await backend.flush();
+  const view = backend.peek("lease", Uint8Array.of(1)) as Uint8Array;
+  await backend.close();
+  expect(value.equals(view)).toBe(true);
+});
+
+it("flush() reports a commit that fails", async () => {
+  const backend = await open("inline");
+  vi.spyOn(Environment.prototype, "transact").mockImplementationOnce(() => {
+    throw new Error("MDB_CORRUPTED: Located page was wrong type");
+  });
+  backend.write((tx) => tx.put("lease", Uint8Array.of(1), Buffer.from("value")));
+  await expect(backend.flush()).rejects.toThrow(/failed to commit .* MDB_/);
+  await backend.close().catch(() => {});
+});

@@ -25,6 +25,7 @@ import {
   RowTally,
   type Sizes,
 } from "./counted-size.ts";
+import { requireAddressSpace } from "./address-space.ts";
 import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
 import { packRows } from "./pack.ts";
 import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf, withSum } from "./sums.ts";
@@ -42,6 +43,8 @@ export type Store = Database<Uint8Array, Uint8Array> & {
 /** Methods of lmdb that are missing from its published types. */
 interface UntypedRootMethods {
   resetReadTxn(): void;
+  /** Replaces the read buffer of this thread with one of twice that size. */
+  _allocateGetBuffer(bytes: number): void;
 }
 
 /**
@@ -111,6 +114,19 @@ function mapBytesOf({ path: file, mapSizeBytes = DEFAULT_MAP_SIZE_BYTES }: Envir
   return Math.ceil(bytes / PAGE_BYTES_MAX) * PAGE_BYTES_MAX;
 }
 
+/** Only the part that the largest value has filled takes memory. */
+const READ_BUFFER_BYTES = 16 * 1024 * 1024;
+let hasReadBuffer = false;
+
+/**
+ * Lets lmdb copy values. On Node 20, it returns those that exceed its own buffer of 16 KiB as views of the memory map,
+ * and caches them by address, although a defragmentation replaces that map.
+ */
+function provideReadBuffer(root: RootDatabase<Uint8Array, Uint8Array>): void {
+  if (!hasReadBuffer) (root as unknown as UntypedRootMethods)._allocateGetBuffer(READ_BUFFER_BYTES / 2);
+  hasReadBuffer = true;
+}
+
 export class Environment {
   readonly root: RootDatabase<Uint8Array, Uint8Array>;
   /** Indexed as in `TABLES`. */
@@ -127,6 +143,8 @@ export class Environment {
 
   constructor(options: EnvironmentOptions) {
     this.#path = options.path;
+    const mapSize = mapBytesOf(options);
+    requireAddressSpace(options.path, mapSize);
     this.root = open<Uint8Array, Uint8Array>({
       path: options.path,
       encoding: "binary",
@@ -137,9 +155,9 @@ export class Environment {
       noSubdir: true,
       maxDbs: TABLES.length + 4,
       maxReaders: READERS_MAX,
-      mapSize: mapBytesOf(options),
-      permissionsMode: 0o600,
+      mapSize,
     } as Parameters<typeof open>[0]) as RootDatabase<Uint8Array, Uint8Array>;
+    provideReadBuffer(this.root);
     this.descriptor = fs.openSync(options.path, "r");
     this.pageBytes = (this.root.getStats() as DbStats).pageSize;
     // Create all tables in one transaction: in a new file, each would need its own sync otherwise.
@@ -274,9 +292,8 @@ export class Environment {
     const { fileBytes, inUseBytes } = this.fileSizes();
     let deletions = 0;
     failpoint("beforeStartDBTxn");
-    this.#transactOrRepeat((tally) => {
+    this.transact((tally) => {
       failpoint("afterStartDBTxn");
-      deletions = 0;
       for (const batch of splitIntoParts(chunks, used)) {
         for (const [table, store] of this.stores.entries()) writeTable(store, batch, table, tally);
         const deleted = batch.inOrder(KEY).filter((row) => batch.valueBytes[row] === NO_VALUE);
@@ -289,20 +306,7 @@ export class Environment {
     // A compaction deletes all over the index, so each deletion may have replaced a leaf.
     const releasedBytes = inUseBytes - this.fileSizes().inUseBytes + deletions * this.pageBytes;
     // LMDB reuses a page only after the next commit, which would otherwise enlarge the file by its whole batch.
-    if (releasedBytes > fileBytes * LARGE_RELEASE_SHARE) this.#transactOrRepeat(() => {});
-  }
-
-  /**
-   * lmdb keeps its list of free pages in memory, and checks the copy that it is about to commit. That check can fail
-   * in a large compaction, for an unknown reason. The abort commits nothing, and makes lmdb read the list from the file again.
-   */
-  #transactOrRepeat(write: (tally: RowTally) => void): void {
-    try {
-      this.transact(write);
-    } catch (error) {
-      if (!/^MDB_BAD_TXN\b.*freelist/.test((error as Error).message)) throw error;
-      this.transact(write);
-    }
+    if (releasedBytes > fileBytes * LARGE_RELEASE_SHARE) this.transact(() => {});
   }
 
   /** The file still shows the last commit, because a transaction never overwrites the pages of the one before. */

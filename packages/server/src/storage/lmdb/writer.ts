@@ -31,16 +31,15 @@ import {
   PAGE_LEAF,
   PAGE_OVERFLOW,
   pagesOfValue,
+  TREE_BYTES,
+  type TreeRecord,
   VERSION,
 } from "./format.ts";
 
 const PAGE_BYTES = 4096;
-const PAGE_BODY_BYTES = PAGE_BYTES - PAGE_HEADER_BYTES;
-const NODE_BYTES_MAX = nodeBytesMax(PAGE_BYTES);
-const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
 /**
  * Transaction number of all pages. It must be 1, because the tree of free pages is empty: with a higher number,
- * lmdb searches that tree while it adds the first record, and crashes if that record lists more than about 250 pages.
+ * lmdb 3 in our earlier releases crashes when it adds a first record of more than about 250 pages to that tree.
  */
 const PAGE_TRANSACTION = 1;
 const MAP_SIZE = 2n ** 38n;
@@ -103,11 +102,44 @@ export class LmdbWriter {
   }
 }
 
+type PageSink = Pick<PageOutput, "position" | "buffer" | "at" | "page">;
+
+export interface EncodedTree {
+  readonly tree: TreeRecord;
+  readonly firstPage: number;
+  /** Its pages, from `firstPage` on. */
+  readonly bytes: Buffer;
+}
+
+/** Encodes a tree for an existing file, which may have another page size than the files that are written here. */
+export function encodeSingleRowTree(
+  { key, value }: Readonly<Record<"key" | "value", Uint8Array>>,
+  { firstPage, pageBytes }: Readonly<Record<"firstPage" | "pageBytes", number>>,
+): EncodedTree {
+  const start = firstPage * pageBytes;
+  const sink: PageSink = {
+    position: start,
+    buffer: Buffer.alloc((1 + pagesOfValue(value.length, pageBytes)) * pageBytes),
+    at: 0,
+    page(length) {
+      sink.at = sink.position - start;
+      sink.position += length;
+    },
+  };
+  const table = new TableWriter(sink, 0, 0, undefined, pageBytes);
+  table.put(key, value);
+  table.finish();
+  return { tree: table.tree, firstPage, bytes: sink.buffer.subarray(0, sink.position - start) };
+}
+
 class TableWriter {
   /** Root record; set by `finish`. */
   tree = EMPTY_TREE;
   rowBytes = 0;
-  readonly #output: PageOutput;
+  readonly #output: PageSink;
+  readonly #pageBytes: number;
+  readonly #bodyBytes: number;
+  readonly #nodeBytesMax: number;
   readonly #sumBytes: number;
   readonly #nodeFlags: number;
   readonly #levels: TreeLevels;
@@ -115,23 +147,27 @@ class TableWriter {
   readonly #page: Buffer;
   readonly #view: DataView;
   #lower = 0;
-  #upper = PAGE_BODY_BYTES;
+  #upper: number;
   #firstKey = EMPTY_BYTES;
   // Offsets of the current leaf's last key. They stay valid after the leaf is closed, until the next row.
   #lastAt = 0;
   #lastEnd = 0;
   readonly #counts = { branchPages: 0, leafPages: 0, overflowPages: 0, entries: 0 };
 
-  constructor(output: PageOutput, sumBytes: number, nodeFlags: number, source?: PageFile) {
+  constructor(output: PageSink, sumBytes: number, nodeFlags: number, source?: PageFile, pageBytes = PAGE_BYTES) {
+    this.#pageBytes = pageBytes;
+    this.#bodyBytes = pageBytes - PAGE_HEADER_BYTES;
+    this.#nodeBytesMax = nodeBytesMax(pageBytes);
+    this.#upper = this.#bodyBytes;
     this.#source = source;
-    this.#page = source?.takePage() ?? Buffer.from(new ArrayBuffer(PAGE_BYTES));
-    this.#view = new DataView(this.#page.buffer, this.#page.byteOffset, PAGE_BYTES);
+    this.#page = source?.takePage() ?? Buffer.from(new ArrayBuffer(this.#pageBytes));
+    this.#view = new DataView(this.#page.buffer, this.#page.byteOffset, this.#pageBytes);
     this.#output = output;
     this.#sumBytes = sumBytes;
     this.#nodeFlags = nodeFlags;
     this.#levels = new TreeLevels({
-      bytesMax: PAGE_BODY_BYTES,
-      childrenMax: PAGE_BODY_BYTES,
+      bytesMax: this.#bodyBytes,
+      childrenMax: this.#bodyBytes,
       // The first child has no key, so at least three children fit, whatever the key length.
       childBytes: ({ key }, isFirst) => even(NODE_HEADER_BYTES + (isFirst ? 0 : key.length)) + 2,
       write: (children) => this.#writeBranch(children),
@@ -159,7 +195,7 @@ class TableWriter {
     knownSum?: number,
   ): void {
     const keyLength = keyEnd - keyAt;
-    if (keyLength === 0 || keyLength > KEY_BYTES_MAX)
+    if (keyLength === 0 || keyLength > this.#nodeBytesMax - NODE_HEADER_BYTES - TREE_BYTES)
       throw new LmdbFileError(`invalid key length of ${keyLength} bytes`);
     const page = this.#page;
     const view = this.#view;
@@ -168,7 +204,7 @@ class TableWriter {
     }
     const valueLength = valueEnd - valueAt;
     const stored = valueLength + this.#sumBytes;
-    const isLong = NODE_HEADER_BYTES + keyLength + stored > NODE_BYTES_MAX;
+    const isLong = NODE_HEADER_BYTES + keyLength + stored > this.#nodeBytesMax;
     const nodeBytes = even(NODE_HEADER_BYTES + keyLength + (isLong ? LONG_VALUE_BYTES : stored));
     if (this.#upper - this.#lower < nodeBytes + 2) this.#closeLeaf();
     const isFirst = this.#lower === 0;
@@ -198,9 +234,9 @@ class TableWriter {
       }
       return;
     }
-    const pages = pagesOfValue(stored, PAGE_BYTES);
-    const number = this.#output.position / PAGE_BYTES;
-    this.#output.page(pages * PAGE_BYTES);
+    const pages = pagesOfValue(stored, this.#pageBytes);
+    const number = this.#output.position / this.#pageBytes;
+    this.#output.page(pages * this.#pageBytes);
     const { buffer, at: start } = this.#output;
     writeHeader(buffer, start, number, PAGE_OVERFLOW);
     buffer.writeUInt32LE(pages, start + 20);
@@ -210,7 +246,7 @@ class TableWriter {
       const sum = knownSum ?? crc32c(buffer.subarray(start + PAGE_HEADER_BYTES, end), crc32c(page.subarray(at, data)));
       end = buffer.writeUInt32LE(sum, end);
     }
-    buffer.fill(0, end, start + pages * PAGE_BYTES);
+    buffer.fill(0, end, start + pages * this.#pageBytes);
     page.writeBigUInt64LE(BigInt(number), data);
     page.writeBigUInt64LE(BigInt(PAGE_TRANSACTION), data + 8);
     page.writeBigUInt64LE(BigInt(pages), data + 16);
@@ -219,26 +255,26 @@ class TableWriter {
 
   #closeLeaf(): void {
     const page = this.#page;
-    const number = this.#output.position / PAGE_BYTES;
+    const number = this.#output.position / this.#pageBytes;
     writeHeader(page, 0, number, PAGE_LEAF);
     this.#view.setUint16(20, this.#lower, true);
     this.#view.setUint16(22, this.#upper, true);
     page.fill(0, PAGE_HEADER_BYTES + this.#lower, PAGE_HEADER_BYTES + this.#upper);
-    this.#output.page(PAGE_BYTES);
+    this.#output.page(this.#pageBytes);
     this.#output.buffer.set(page, this.#output.at);
     this.#counts.leafPages++;
     this.#lower = 0;
-    this.#upper = PAGE_BODY_BYTES;
+    this.#upper = this.#bodyBytes;
     this.#levels.addLeaf({ key: this.#firstKey, page: number });
   }
 
   #writeBranch(children: readonly Child[]): number {
-    const number = this.#output.position / PAGE_BYTES;
-    this.#output.page(PAGE_BYTES);
+    const number = this.#output.position / this.#pageBytes;
+    this.#output.page(this.#pageBytes);
     const { buffer, at } = this.#output;
-    buffer.fill(0, at, at + PAGE_BYTES);
+    buffer.fill(0, at, at + this.#pageBytes);
     writeHeader(buffer, at, number, PAGE_BRANCH);
-    let upper = PAGE_BODY_BYTES;
+    let upper = this.#bodyBytes;
     for (let i = 0; i < children.length; i++) {
       const { key, page: child } = children[i] as Child;
       // The first child holds everything below the second child's key, so it needs no key.

@@ -1,6 +1,7 @@
 /** Stages faults in the list of free pages of a closed LMDB file. */
 import fs from "node:fs";
 import { assert } from "../../lib/assert.ts";
+import { decodeFreeRecord } from "../lmdb/free-list.ts";
 import { LmdbFile, TreeCursor } from "../lmdb/walk.ts";
 
 /** Overwrites 64-bit numbers from the position on that `locate` returns with them. */
@@ -30,3 +31,23 @@ export function patchFreeRecord(file: string, numbersOf: (pages: { used: number;
 }
 
 export const listUsedPageAsFree = (file: string): void => patchFreeRecord(file, ({ used }) => [1, used]);
+
+/** Rewrites each record in place as lmdb 3 would store it: in ascending order, with runs and gaps. */
+export function useFormOfLmdb3(file: string): void {
+  using lmdb = new LmdbFile(file);
+  const content = fs.readFileSync(file);
+  for (const records = new TreeCursor(lmdb, lmdb.meta.free, 0, ""); records.next(); ) {
+    const pages = decodeFreeRecord(records, lmdb.meta.lastPage)
+      .runs.map(({ first }) => first)
+      .reverse();
+    const entries: number[] = [];
+    for (let first = pages[0]; first !== undefined; first = pages[entries.length]) {
+      let count = 1;
+      while (pages[entries.length + count] === first + count) count++;
+      entries.push(...(count === 1 ? [first] : [-count, first, ...Array<number>(count - 2).fill(0)]));
+    }
+    for (const [i, entry] of entries.entries())
+      content.writeBigInt64LE(BigInt(entry), records.valuePosition + 8 + 8 * i);
+  }
+  fs.writeFileSync(file, content, { flag: "r+", flush: true });
+}

@@ -13,6 +13,7 @@ import { PageSet } from "../../bolt/pages.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { laterFormatError, requireKnownFormat } from "../../lmdb/format-version.ts";
+import { decodeFreeRecord, FREE_LIST, type PageRun } from "../../lmdb/free-list.ts";
 import { findOutdatedLeaf } from "../../lmdb/outdated-leaf.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import type { RowCursor } from "../../pages/rows.ts";
@@ -31,7 +32,6 @@ const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbol
 /** LMDB's flags for a single file, and for a commit of another program that syncs in the background. */
 const HARMLESS_FLAGS = 0x5000;
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
-const FREE_LIST = "free pages";
 
 export async function verifyLmdbFile(
   file: string,
@@ -121,11 +121,6 @@ export function countLmdbPages(file: string): PageCounts {
 
 const wrongSumText = (table: string, { key, value, longPage, page }: TreeCursor): string =>
   `${describeRow(table, key, value.subarray(0, -SUM_BYTES))} is damaged (page ${longPage ?? page}): its checksum is wrong`;
-
-interface PageRun {
-  readonly first: number;
-  readonly count: number;
-}
 
 class LmdbCheck {
   readonly #path: string;
@@ -234,7 +229,9 @@ class LmdbCheck {
     const ownPages = new Set<number>();
     this.#walk(FREE_LIST, this.#file.meta.free, (cursor) => {
       ownPages.add(cursor.page);
-      this.#readFreePages(cursor, runs);
+      const record = decodeFreeRecord(cursor, this.#file.meta.lastPage);
+      for (const run of record.runs) runs.push(run);
+      for (const problem of record.problems) this.#freeListProblems.push(problem);
     });
     for (const { first, count } of runs) {
       for (let page = first; page < first + count; page++) {
@@ -261,27 +258,6 @@ class LmdbCheck {
   get pageCounts(): PageCounts {
     const { used, free } = this.#counts;
     return { used, free, lost: this.#file.meta.lastPage + 1 - used - free };
-  }
-
-  /**
-   * Reads a record of free pages as LMDB's `mdb_midl_xmerge` does: a count, then that many numbers. A negative number -n
-   * means that the next number starts a run of n pages. Stray bytes may follow.
-   */
-  #readFreePages({ value, page }: TreeCursor, runs: PageRun[]): void {
-    const numberAt = (i: number): number => (8 * i + 8 <= value.length ? Number(value.readBigInt64LE(8 * i)) : -1);
-    const length = numberAt(0);
-    if (length < 0 || length >= value.length / 8) {
-      this.#freeListProblems.push(`page ${page}: a list of free pages has a wrong length`);
-      return;
-    }
-    for (let i = 1; i <= length; i++) {
-      const number = numberAt(i);
-      if (number === 0) continue;
-      const first = number < 0 ? numberAt(++i) : number;
-      const count = number < 0 ? -number : 1;
-      if (first >= 2 && first + count - 1 <= this.#file.meta.lastPage) runs.push({ first, count });
-      else this.#freeListProblems.push(`free pages ${first} to ${first + count - 1} are out of bounds`);
-    }
   }
 
   #mark(page: number, count: number, what: string): void {

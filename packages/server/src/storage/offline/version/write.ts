@@ -10,8 +10,10 @@ import { TABLES, type Table } from "../../backend/types.ts";
 import { patchBuckets, type RowChange } from "../../bolt/patch.ts";
 import type { Job } from "../../convert/job.ts";
 import type { BackendKind } from "../../convert/member-dir.ts";
+import { damageAsError } from "../../convert/store.ts";
 import { requireCreatable } from "../../data-dir/access.ts";
 import type { DataDirPaths } from "../../data-dir/data-dir.ts";
+import { LmdbFileError } from "../../lmdb/format.ts";
 import type { ClusterLog } from "../../members/log.ts";
 import { hasV2Store } from "../../members/without-v2-store.ts";
 import { compareIds, encodeV2Store, memberToJson } from "../../schema/index.ts";
@@ -20,6 +22,7 @@ import { SnapStore } from "../../snap/index.ts";
 import { openWalToAppend, type WalStart } from "../../wal/open.ts";
 import { appliedRows, memberRow, quietOptions } from "../member-state.ts";
 import { creatingLike, shareLike } from "../ownership.ts";
+import { findLmdbDamage } from "../verify/lmdb-file.ts";
 import type { Goal } from "./obstacles.ts";
 import type { MemberState } from "./state.ts";
 import { isAbove, storedText, V3_5, type Version, versionIn } from "../../members/version.ts";
@@ -119,6 +122,9 @@ async function commit({ file, kind, job }: Files, changes: readonly RowChange<Ta
   if (changes.length === 0) return;
   if (kind === "bbolt") return patchBuckets(file, changes, job.files);
   if (!fs.existsSync(`${file}-lock`)) requireCreatable(file, `${file}-lock`);
+  // The commit would overwrite a page that an earlier release has listed as free by mistake.
+  const damage = findLmdbDamage(file);
+  if (damage?.extent === "structure") throw damageAsError(file, new LmdbFileError(damage.problem));
   prepareEnvironmentFiles(file);
   shareLike(file, `${file}-lock`);
   const environment = new Environment({ path: file });
