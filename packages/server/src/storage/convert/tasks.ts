@@ -55,9 +55,10 @@ export function sha256OfFile(path: string, bytes: number): Uint8Array {
   }
 }
 
-/** Starts {@link sha256OfFile} in another thread; without threads, it runs when the result is requested. */
+/** Starts {@link sha256OfFile} in another thread. Without threads, or if one read does it, it runs on request. */
 export function startSha256(path: string, bytes: number, { hasThreads }: Job) {
-  const thread = hasThreads ? new TaskThread<Uint8Array>({ kind: "sha256", path, bytes }) : undefined;
+  const isThreaded = hasThreads && bytes > READ_BYTES;
+  const thread = isThreaded ? new TaskThread<Uint8Array>({ kind: "sha256", path, bytes }) : undefined;
   return { result: async () => thread?.result ?? sha256OfFile(path, bytes), stop: async () => thread?.stop() };
 }
 
