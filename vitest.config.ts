@@ -2,7 +2,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
-import { HEAP_BOUND_UNIT, LONG_E2E, LONG_UNIT, QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
+import { HEAP_BOUND_UNIT, LONG_E2E, LONG_UNIT, QUICK_E2E } from "./test/levels.ts";
 import { WINDOWS_E2E, WINDOWS_UNIT } from "./test/windows.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
@@ -19,13 +19,20 @@ const CONFORMANCE: Readonly<Record<string, string>> = { all: "ours", long: "{tim
 
 const UNIT = ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"];
 const fromRoot = (name: string): string => path.join(import.meta.dirname, name);
+const SOURCES = ["packages", "scripts"]
+  .flatMap((top) => fs.readdirSync(fromRoot(top), { recursive: true }).map((name) => `${top}/${name}`))
+  .filter((file) => /\.test\.(?:ts|mjs)$/.test(file))
+  .map((file) => ({ file: file.replaceAll(path.sep, "/"), text: fs.readFileSync(fromRoot(file), "utf8") }));
+const filesWith = (pattern: RegExp): string[] =>
+  SOURCES.filter(({ text }) => pattern.test(text)).map(({ file }) => file);
+
 /** Unit tests that replace a module or a global need a process of their own. */
-const MOCKING = fs
-  .readdirSync(fromRoot("packages"), { recursive: true, encoding: "utf8" })
-  .map((name) => `packages/${name.replaceAll(path.sep, "/")}`)
-  .filter((file) => file.endsWith(".test.ts"))
-  .filter((file) => /\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/.test(fs.readFileSync(fromRoot(file), "utf8")));
-const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...SLOW_UNIT];
+const MOCKING = filesWith(/\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/);
+/** vitest would import these files only to skip all of their tests. */
+const WHOLLY_SLOW = filesWith(/@module-tag slow\b/);
+const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...WHOLLY_SLOW];
+/** These fork and collect garbage often. Both cost less in a process that has not loaded the other packages. */
+const STORAGE = ["packages/{etcdutl/src,server/src/storage}/**/*.test.ts"];
 
 const SETUP = ["./test/seed.ts", "./test/keep-logs.ts"];
 const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has --all." }];
@@ -36,6 +43,21 @@ const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   test: { environment: "node", setupFiles: SETUP, tags: TAGS, server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
 });
 
+/** Importing the sources anew for each file takes longer than most files' tests. */
+const sharingProcesses = (
+  name: string,
+  include: readonly string[],
+  exclude: readonly string[] = [],
+): TestProjectInlineConfiguration =>
+  project({
+    name,
+    include: [...include],
+    exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT, ...exclude],
+    isolate: false,
+    setupFiles: [...SETUP, "./test/shared-process.ts"],
+    testTimeout: 120_000,
+  });
+
 export default defineConfig({
   root: import.meta.dirname,
   test: {
@@ -44,20 +66,13 @@ export default defineConfig({
     // At most one test per core: the programs under test keep etcd's timeouts, such as 2 s to connect and log in.
     maxWorkers: Math.min(os.availableParallelism(), 8),
     projects: [
-      project({
-        name: "unit",
-        include: isQuickOnWindows ? [...WINDOWS_UNIT] : UNIT,
-        exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT],
-        // Importing the sources anew for each file takes longer than most files' tests.
-        isolate: false,
-        setupFiles: [...SETUP, "./test/shared-process.ts"],
-        testTimeout: 120_000,
-      }),
+      sharingProcesses("unit", isQuickOnWindows ? WINDOWS_UNIT : UNIT, STORAGE),
+      sharingProcesses("storage-unit", isQuickOnWindows ? [] : STORAGE),
       // Projects run in the order of their names, so the shortest files come last and no worker idles.
       project({
         name: "isolated-unit",
         include: level === "long" ? [...LONG_UNIT] : [...ISOLATED, ...(level ? [] : LONG_UNIT)],
-        exclude: [...defaultExclude, ...(level === "quick" ? SLOW_UNIT : [])],
+        exclude: [...defaultExclude, ...(level === "quick" ? WHOLLY_SLOW : [])],
         testTimeout: 120_000,
       }),
       project({

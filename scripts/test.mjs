@@ -115,7 +115,12 @@ if (options.all) pack();
 const level = ["all", "long"].find((name) => options[name]) ?? "quick";
 process.env.ETCD_TS_LEVEL = level;
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
-tests(...(options.long ? [] : ["unit"]), "isolated-unit", "e2e", ...(level === "quick" ? [] : ["conformance"]));
+tests(
+  ...(options.long ? [] : ["unit", "storage-unit"]),
+  "isolated-unit",
+  "e2e",
+  ...(level === "quick" ? [] : ["conformance"]),
+);
 // After the tests, which must pass in a clone without these files.
 if (options.all) check("build", "npm", ["run", "build"]);
 
@@ -132,6 +137,6 @@ if (level === "quick" && process.platform === "win32") {
   process.stdout.write(`\nSkipped on Windows: all test files but those of test/windows.ts, because ${reason}.\n`);
   process.stdout.write("To run them, use Linux, macOS or WSL.\n");
 } else if (level === "quick")
-  process.stdout.write("\nThe slow unit tests and most end-to-end tests need: npm test -- --all\n");
+  process.stdout.write("\nThe tests tagged slow and most end-to-end tests need: npm test -- --all\n");
 process.stdout.write(`\n${passed} passed, ${failed} failed${skips.length > 0 ? `, ${skips.length} skipped` : ""}\n`);
 process.exit(failed === 0 ? 0 : 1);

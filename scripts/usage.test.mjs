@@ -1,3 +1,4 @@
+// @module-tag slow
 // @ts-check
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";

@@ -1,31 +1,14 @@
-/** What `npm test` runs without `--all`: the unit tests but the slow ones, and these end-to-end tests. */
+/** What `npm test` runs without `--all`: the unit tests and these end-to-end tests, apart from those tagged `slow`. */
 export const QUICK_E2E: readonly string[] = [
   "test/promises/*.test.ts",
   "test/e2e/interop/main-job.test.ts",
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
   "test/e2e/cli/{durable-save,printed-flags}.test.ts",
+  "test/e2e/harness/environment.test.ts",
 ];
 
-/** These walk the heap, or cause many full garbage collections. That is slow in the large shared process. */
-export const HEAP_BOUND_UNIT: readonly string[] = [
-  "packages/etcdutl/src/{commands/snapshot/restore-advice,later-releases}.test.ts",
-  "packages/server/src/{api/http/pprof,storage/offline/faults}.test.ts",
-];
-
-/** Each takes more than five seconds. */
-export const SLOW_UNIT: readonly string[] = [
-  "packages/client/src/{failover,net/trust,range-pages,tls}.test.ts",
-  "packages/etcd-ts/src/*.test.ts",
-  "packages/etcdctl/src/commands/{deletions/kubernetes,revert/rescue,revert/verdict}.test.ts",
-  "packages/etcdutl/src/{cold-disk,data-formats,directories,etcdutl,input/input,snapshot-input}.test.ts",
-  "packages/etcdutl/src/commands/{inspect,several-members,snapshot/restore-all,snapshot/restore-replace}.test.ts",
-  "packages/server/src/{auth/passwords,mvcc/long-keys,mvcc/store,storage/backend/counted-size}.test.ts",
-  "packages/server/src/{boot,boot.cluster,boot.snapshot,mvcc/store.model,rpc/tls,transport/transport}.test.ts",
-  "packages/server/src/storage/{backend/backend,backend/key-filter,bolt/bolt,lmdb/intact,wal/wal}.test.ts",
-  "packages/server/src/storage/offline/{faults.other-commands,inspect,offline}.test.ts",
-  "packages/sources/src/browse.test.ts",
-  "scripts/usage.test.mjs",
-];
+/** This walks the heap, which is slow in the large shared process. */
+export const HEAP_BOUND_UNIT: readonly string[] = ["packages/server/src/api/http/pprof.test.ts"];
 
 /** Only `--long` runs these, and those of {@link LONG_E2E}. */
 export const LONG_UNIT: readonly string[] = [

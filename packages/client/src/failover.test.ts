@@ -1,3 +1,4 @@
+// @module-tag slow
 // The client against members that are connected but refuse, stall or have another history.
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { type ConnectOptions, connect, Election, toText } from "./index.ts";

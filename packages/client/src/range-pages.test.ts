@@ -1,3 +1,4 @@
+// @module-tag slow
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 import "reflect-metadata";
 import { ServerCredentials } from "@grpc/grpc-js";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";

@@ -1,3 +1,4 @@
+// @module-tag slow
 /**
  * The published packages `etcd-ts` and `@etcd-ts/client`, used in a project outside the repository: the programs, the
  * types, the examples of the README, and what is left behind by a killed test.

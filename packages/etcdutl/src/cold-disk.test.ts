@@ -1,3 +1,4 @@
+// @module-tag slow
 // Counts the reads of each command on an aged file that is not in memory. A cloud volume limits their number.
 import { createHash } from "node:crypto";
 import fs from "node:fs";

@@ -94,7 +94,9 @@ describe("etcdutl", () => {
     expect((await run(["space", file])).out).toContain("2 keys with 6 revisions, 1 of them deletions\n");
   });
 
-  it("space counts every key of a database that is too large to scan without yielding", async () => {
+  it("space counts every key of a database that is too large to scan without yielding", {
+    tags: ["slow"],
+  }, async () => {
     const file = path.join(temporaryFolder(), "s.db");
     writeSnapshot(file, 20_000);
     expect((await run(["space", file])).out).toContain("20000 keys with 20000 revisions");
@@ -331,7 +333,7 @@ describe("etcdutl", () => {
 
 const bundle = fileURLToPath(new URL("../../../dist/etcdutl.cjs", import.meta.url));
 
-describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
+describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", { tags: ["slow"] }, () => {
   const start = (words: readonly string[]): ChildProcess =>
     spawn(process.execPath, [bundle, ...words], { stdio: "ignore" });
 

@@ -24,7 +24,10 @@ function pieces(bytes: Uint8Array): Uint8Array[] {
   return all;
 }
 
-it("commands read compressed snapshots and standard input like the file itself", async () => {
+it("commands read compressed snapshots and standard input like the file itself", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { folder, file, compressed, bytes } = snapshots();
   const commands = [
     ["snapshot", "status"],
@@ -41,7 +44,7 @@ it("commands read compressed snapshots and standard input like the file itself",
     expect(await run([...words, "-"], {}, pieces(bytes))).toEqual(renamed("-"));
     expect(await run([...words, "-"], {}, pieces(fs.readFileSync(compressed)))).toEqual(renamed("-"));
   }
-}, 120_000);
+});
 
 it("snapshot restore logs the name of a compressed snapshot and leaves no temporary file", async () => {
   const { folder, compressed } = snapshots();
@@ -87,20 +90,24 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
   }
 }, 120_000);
 
-it.skipIf(process.platform === "win32")("commands read a named pipe", async () => {
+it.skipIf(process.platform === "win32")("commands read a named pipe", { tags: ["slow"] }, async () => {
   const { folder, file } = snapshots();
   const pipe = path.join(folder, "pipe");
   expect(spawnSync("sh", ["-c", 'mkfifo "$0" && (cat "$1" > "$0" &)', pipe, file], { stdio: "ignore" }).status).toBe(0);
   expect(await run(["snapshot", "status", pipe])).toEqual(await run(["snapshot", "status", file]));
 });
 
-it.runIf(process.platform === "linux")("commands read a file that has only a descriptor", async () => {
-  const { file } = snapshots();
-  const expected = await run(["snapshot", "status", file]);
-  const fd = fs.openSync(file, "r");
-  fs.rmSync(file);
-  expect(await run(["snapshot", "status", `/proc/self/fd/${fd}`]).finally(() => fs.closeSync(fd))).toEqual(expected);
-});
+it.runIf(process.platform === "linux")(
+  "commands read a file that has only a descriptor",
+  { tags: ["slow"] },
+  async () => {
+    const { file } = snapshots();
+    const expected = await run(["snapshot", "status", file]);
+    const fd = fs.openSync(file, "r");
+    fs.rmSync(file);
+    expect(await run(["snapshot", "status", `/proc/self/fd/${fd}`]).finally(() => fs.closeSync(fd))).toEqual(expected);
+  },
+);
 
 it("diff reads only one of its snapshots from standard input", async () => {
   expect(await run(["diff", "-", "-"])).toMatchObject({ code: 128 });

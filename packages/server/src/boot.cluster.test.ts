@@ -1,3 +1,4 @@
+// @module-tag slow
 /** Clusters of several members in this process, connected over their peer ports. */
 import fs from "node:fs";
 import { createServer, type Server as HttpServer } from "node:http";

@@ -1,3 +1,4 @@
+// @module-tag slow
 /** Snapshots between members, and recovery after a crash. Each test runs whole members in this process. */
 import fs from "node:fs";
 import os from "node:os";

@@ -1,3 +1,4 @@
+// @module-tag slow
 /** A whole member in this process, with a temporary data directory and without ports. */
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";

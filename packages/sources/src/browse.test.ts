@@ -1,3 +1,4 @@
+// @module-tag slow
 import { keyAndEnd } from "@etcd-ts/client";
 import { KeyValue } from "@etcd-ts/client/wire";
 import fc from "fast-check";

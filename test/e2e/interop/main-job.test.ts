@@ -5,7 +5,7 @@ import { mainJob } from "./main-job.ts";
 
 const real = realBin ?? "";
 const isWindows = process.platform === "win32";
-const tools = { tools: ourBin, ...(isWindows && { cmd: runInCmd }) };
+const tools = { tools: ourBin, isBrief: process.env["ETCD_TS_LEVEL"] === "quick", ...(isWindows && { cmd: runInCmd }) };
 vi.setConfig({ testTimeout: 600_000 });
 
 it("the main job works with our tools on our server", () => mainJob({ ...tools, server: ourBin, isSingle: isWindows }));

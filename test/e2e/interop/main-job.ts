@@ -19,6 +19,7 @@ type State = Awaited<ReturnType<typeof stateAt>>;
 /** About a third of the database is history, so a defragmentation after a compaction leaves less than this share. */
 const SHARE_LEFT_MAX = 0.8;
 const HISTORY_MEGABYTES = 4;
+const BRIEF_BYTES = 1e6;
 const LATEST = 0;
 const CALL = { timeoutMs: WAIT_LIMIT_MS };
 const BACKUP = "backup.db.gz";
@@ -78,14 +79,14 @@ async function expectRefusal({ cwd }: Cluster, reason: RegExp, command: () => Pr
   expect(layout()).toEqual(before);
 }
 
-async function fillAndSave(cluster: Cluster, { server }: Programs): Promise<State> {
+async function fillAndSave(cluster: Cluster, { server, isBrief }: Programs): Promise<State> {
   const { ctl, utl, urls } = cluster;
   await using _members = await cluster.start("old", undefined);
   await cluster.enableAuth();
   await using client = await cluster.connect();
-  await fillProduction(client, { bytes: PRODUCTION_BYTES.small });
+  await fillProduction(client, { bytes: isBrief ? BRIEF_BYTES : PRODUCTION_BYTES.small });
   const saved = await stateAt(cluster, await put(cluster));
-  expect(saved.keys.length).toBeGreaterThan(1000);
+  expect(saved.keys.length).toBeGreaterThan(isBrief ? 100 : 1000);
   expect(await keysAt(cluster, saved.revision, server)).toEqual(saved.keys);
   await ctl("snapshot save saved.db", urls.slice(0, 1));
   expect(JSON.parse(await utl("snapshot", "status", "saved.db", "-w", "json")).revision).toBe(saved.revision);
@@ -219,7 +220,7 @@ export async function mainJob(programs: Programs): Promise<void> {
   if (programs.isSingle) {
     // On Windows, our server cannot replace its open database: it neither defragments nor takes a leader's snapshot.
     await expect(cluster.ctl("defrag")).rejects.toThrow(/stop this member, and run `etcdutl defrag`/);
-  } else {
+  } else if (!programs.isBrief) {
     await replaceMember(cluster, aged, "new");
     await loseLeader(cluster, aged);
     await defragmentOnline(cluster, "", /^Finished defragmenting/gm);

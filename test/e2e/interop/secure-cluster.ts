@@ -13,6 +13,8 @@ export interface Programs {
   readonly suffix?: "" | "-ts";
   /** One member instead of three, for our server on Windows. */
   readonly isSingle?: boolean;
+  /** Less data, and neither a replaced member nor a lost leader. */
+  readonly isBrief?: boolean;
   /** The tools cannot tell that a member is running, because Wine does not see the locks of Linux. */
   readonly missesLocks?: boolean;
   /** For tools that print their commands for cmd: runs such a line. */

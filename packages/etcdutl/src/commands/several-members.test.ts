@@ -21,7 +21,10 @@ async function restoreAll(cluster: string, ...flags: string[]) {
   return { folder, dataDir, ...(await run([...words, ...flags])) };
 }
 
-it("the first restore command of salvage restores the member, and the second is for all machines", async () => {
+it("the first restore command of salvage restores the member, and the second is for all machines", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { folder, dataDir } = await restoreAll(CLUSTER);
   const member = path.join(dataDir, "a");
   const { next } = JSON.parse((await run(["salvage", member, `--output=${folder}/out.db`, "-w", "json"])).out);
@@ -39,7 +42,7 @@ it("the first restore command of salvage restores the member, and the second is 
   expect(await run(first.split(" ").slice(1))).toMatchObject({ code: 0, out: expect.stringContaining("Restored ") });
   const { voters } = JSON.parse((await run(["inspect", member, "-w", "json"])).out);
   expect(voters).toMatchObject([{ name: "a" }]);
-}, 120_000);
+});
 
 it("restore --all with a typed token says how to get equal members from several runs", async () => {
   const flags = ["--initial-cluster-token=fixed", "-w", "json"];
@@ -80,6 +83,7 @@ it.each([
   ["another machine's disk", "a=http://203.0.113.1:1,b=http://203.0.113.2:1", false],
 ])(
   "salvage tells whether etcd runs on %s, and prints no path for a plain copy of it",
+  { tags: ["slow"], timeout: 120_000 },
   async (_, cluster, isOwn) => {
     const { dataDir } = await restoreAll(cluster);
     const own = `${dataDir}/a`;
@@ -95,7 +99,6 @@ it.each([
     expect(restore?.includes("NAME=PEER_URL")).toBe(shown !== own && cluster.includes(","));
     expect((await restoresOf(`${dataDir}/copy`))[0]).toContain(" --data-dir DATA_DIR --replace");
   },
-  120_000,
 );
 
 it.each(["/etcd-data", "/bitnami/etcd/data"])("salvage takes a container's %s for etcd's own", async (dataDir) => {
@@ -104,7 +107,10 @@ it.each(["/etcd-data", "/bitnami/etcd/data"])("salvage takes a container's %s fo
   expect(await placeOf({ files, member, hasOtherVoters: true } as unknown as Salvaged)).toBe("usual");
 });
 
-it("salvage prints no path for a copy with the old file times on the member's own machine", async () => {
+it("salvage prints no path for a copy with the old file times on the member's own machine", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { dataDir } = await restoreAll(CLUSTER);
   fs.cpSync(`${dataDir}/a`, `${dataDir}/copy`, { recursive: true });
   for (const name of fs.readdirSync(`${dataDir}/copy`, { recursive: true }))
@@ -112,14 +118,17 @@ it("salvage prints no path for a copy with the old file times on the member's ow
   // Not every file system stores the time of creation.
   const shown = fs.statSync(`${dataDir}/copy`).birthtimeMs > 0 ? "DATA_DIR" : `${dataDir}/copy`;
   expect((await restoresOf(`${dataDir}/copy`))[0]).toContain(` ${shown} --replace --initial-cluster a=http:`);
-}, 120_000);
+});
 
-it("a restore of fewer members does not warn of other peer URLs, and ends with the restart of the clients", async () => {
+it("a restore of fewer members does not warn of other peer URLs, and ends with the restart of the clients", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { dataDir } = await restoreAll(CLUSTER);
   const [alone = ""] = await restoresOf(`${dataDir}/a`);
   expect((await run([...alone.replace(/:1$/, ":9").split(" "), "--dry-run"])).err).toContain("peer URLs differ");
   expect((await run(alone.split(" "))).err).toMatch(/^When the cluster runs, restart the clients .*\n$/);
-}, 120_000);
+});
 
 it("inspect of a compressed snapshot names the command that checks one", async () => {
   const file = `${temporaryFolder()}/s.db`;

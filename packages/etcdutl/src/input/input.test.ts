@@ -35,7 +35,10 @@ const readers = (file: string, dataDir: string) => [
   ["diff", file, file],
 ];
 
-it("every command reads a snapshot in gzip, zip and tar, whatever the file is called", async () => {
+it("every command reads a snapshot in gzip, zip and tar, whatever the file is called", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { at, put, bytes } = setUp();
   const outputs = async (content: Uint8Array) => {
     const all = [];
@@ -78,9 +81,9 @@ it("every command reads a snapshot in gzip, zip and tar, whatever the file is ca
     expect(await outputs(content), name).toEqual(expected);
     expect(await run(["snapshot", "status", "-"], {}, [content]), name).toEqual(expected[0]);
   }
-}, 120_000);
+});
 
-it("a compressed file of many chunks is read to its end", async () => {
+it("a compressed file of many chunks is read to its end", { tags: ["slow"] }, async () => {
   const { at, put } = setUp();
   const random = (i: number) => createHash("shake256", { outputLength: 100_000 }).update(`${i}`).digest("base64");
   writeChanges(
@@ -93,7 +96,10 @@ it("a compressed file of many chunks is read to its end", async () => {
   }
 });
 
-it("every command reads an LMDB database under any name, packed or not", async () => {
+it("every command reads an LMDB database under any name, packed or not", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { at, put } = setUp();
   await run(["snapshot", "restore", at("s.db"), "--data-dir", at("m"), "--backend", "lmdb"]);
   const lmdb = fs.readFileSync(at("m/member/snap/db.lmdb"));
@@ -105,7 +111,7 @@ it("every command reads an LMDB database under any name, packed or not", async (
     for (const words of readers(file, at("new"))) expect(await run(words), words.join(" ")).toMatchObject({ code: 0 });
   }
   expect((await run(["snapshot", "status", put(lmdb.subarray(0, 16_384))])).err).toContain("backup is incomplete");
-}, 120_000);
+});
 
 it("every command names what is wrong with a file, and never advises --skip-hash-check for it", async () => {
   const { at, put, bytes } = setUp();
@@ -175,7 +181,7 @@ it("snapshot status and verify refuse each snapshot that restore refuses, and wa
   expect((await run(["verify", "--data-dir", bare])).out).toMatch(/no sha256[\s\S]*\nclean\n$/);
 });
 
-it("input beyond a limit is refused in one line", async () => {
+it("input beyond a limit is refused in one line", { tags: ["slow"], timeout: 120_000 }, async () => {
   const { put, bytes } = setUp();
   const zeros = gzipSync(Buffer.alloc(8 << 20));
   const bomb = (start: Uint8Array) => Buffer.concat([gzipSync(start), ...Array.from({ length: 2_000 }, () => zeros)]);
@@ -194,7 +200,7 @@ it("input beyond a limit is refused in one line", async () => {
     const { code, err } = await run(["hashkv", put(content)]);
     expect([code, err.split("\n").length, err]).toEqual([1, 2, expect.stringMatching(error)]);
   }
-}, 120_000);
+});
 
 it("docs/reference/limits.md lists the limits of packed input", () => {
   const page = fs.readFileSync(new URL("../../../../docs/reference/limits.md", import.meta.url), "utf8");
@@ -205,7 +211,7 @@ it("docs/reference/limits.md lists the limits of packed input", () => {
   }
 });
 
-it("salvage unpacks a gzip file only as far as it may be a database", async () => {
+it("salvage unpacks a gzip file only as far as it may be a database", { tags: ["slow"] }, async () => {
   const { put, bytes } = setUp();
   const salvaged = (...parts: Buffer[]) => run(["salvage", put(Buffer.concat(parts)), "--dry-run"]);
   const text = gzipSync(Buffer.alloc(limits.HEADLESS_BYTES_MAX, "INSERT INTO orders VALUES (1);\n"));

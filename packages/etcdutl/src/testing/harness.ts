@@ -5,21 +5,15 @@ import os from "node:os";
 import path from "node:path";
 import { Readable } from "node:stream";
 import { BoltWriter, encodeKeyValue, encodeTombstone, revisionKey, tombstoneKey } from "@etcd-ts/server/storage";
-import { afterEach } from "vitest";
+import { TestRunner } from "vitest";
 import { runCli } from "../run.ts";
-
-const folders: string[] = [];
 
 /** Returns a new folder, which is removed after the test. */
 export function temporaryFolder(): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcdutl-"));
-  folders.push(folder);
+  TestRunner.getCurrentTest()?.context.onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
   return folder;
 }
-
-afterEach(() => {
-  for (const folder of folders.splice(0)) fs.rmSync(folder, { recursive: true, force: true });
-});
 
 export interface Result {
   readonly code: number;

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { setMaxListeners } from "node:events";
 import { describe, expect, it } from "vitest";
 import { SeededRandom } from "../lib/random.ts";

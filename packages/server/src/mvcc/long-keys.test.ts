@@ -1,3 +1,4 @@
+// @module-tag slow
 import { DeleteRangeRequest, PutRequest, RangeRequest } from "@etcd-ts/client/wire";
 import { expect, it, vi } from "vitest";
 import { utf8Bytes, utf8Text } from "../lib/bytes.ts";

@@ -120,7 +120,7 @@ describe("range()", () => {
     expect((await get(harness, "hot", "", { revision: 60 })).kvs.map((kv) => text(kv.value))).toEqual(["55"]);
   });
 
-  it("reads an old range in slices, with living and deleted keys interleaved", async () => {
+  it("reads an old range in slices, with living and deleted keys interleaved", { tags: ["slow"] }, async () => {
     await using harness = await Harness.open();
     const keys = Array.from({ length: 2500 }, (_, i) => `k${String(i).padStart(4, "0")}`);
     harness.write((tx) => {
@@ -135,7 +135,7 @@ describe("range()", () => {
     expect(await get(harness, "k", "l", { revision, limit: 7 })).toMatchObject({ count: 2500, more: true });
   });
 
-  it("distinguishes and orders keys of a megabyte", async () => {
+  it("distinguishes and orders keys of a megabyte", { tags: ["slow"] }, async () => {
     await using harness = await Harness.open();
     const long = "k".repeat(1_000_000);
     for (const end of ["b", "", "a"]) put(harness, long + end, end);
@@ -203,7 +203,7 @@ describe("txn()", () => {
     expect(seen).toEqual([[2, "1"], [3], [3, "2"], [3, "1"], [0], [3]]);
   });
 
-  it("is refused before the proposal if it compares too many keys", async () => {
+  it("is refused before the proposal if it compares too many keys", { tags: ["slow"] }, async () => {
     await using harness = await Harness.open();
     harness.write((tx) => {
       for (let i = 0; i < 5001; i++) {
@@ -583,7 +583,7 @@ describe("watching", () => {
     expect(longer.get(noDelete)?.keys).toBe("a c d");
   });
 
-  it("serves a large transaction to many watchers in slices, completely and in order", async () => {
+  it("serves a large transaction to many watchers in slices, completely and in order", { tags: ["slow"] }, async () => {
     await using harness = await Harness.open();
     const { watch } = harness.store;
     const streams = Array.from({ length: 600 }, () => watch.newStream());

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { generateKeyPairSync, webcrypto } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";

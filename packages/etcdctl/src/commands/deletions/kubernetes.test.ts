@@ -1,3 +1,4 @@
+// @module-tag slow
 import type { TxnRequest } from "@etcd-ts/client/wire";
 import { expect, test, vi } from "vitest";
 import { etcdctl } from "../../testing/harness.ts";

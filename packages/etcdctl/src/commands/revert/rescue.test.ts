@@ -1,3 +1,4 @@
+// @module-tag slow
 import { createCipheriv, createDecipheriv } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";

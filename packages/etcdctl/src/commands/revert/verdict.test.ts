@@ -1,3 +1,4 @@
+// @module-tag slow
 import { expect, test, vi } from "vitest";
 import { DEFINITION, Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
 

@@ -79,7 +79,10 @@ it("restore --print-commands prints no commands that would fail", async () => {
   expect(await print()).toMatchObject({ code: 1, out: "" });
 });
 
-it("restore --print-commands prints commands that create the same cluster on separate machines", async () => {
+it("restore --print-commands prints commands that create the same cluster on separate machines", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const { folder, file, words } = snapshot();
   const printed = await run([...restore, file, ...words, "--print-commands", "-w", "json"]);
   const { commands } = JSON.parse(printed.out) as { commands: { name: string; command: string }[] };
@@ -94,7 +97,7 @@ it("restore --print-commands prints commands that create the same cluster on sep
   const text = (await run([...restore, file, ...words, "--print-commands"])).out;
   expect(text).toContain("\n# on the machine of b:\netcdutl snapshot restore ");
   expect(text).toContain(" --name b --initial-advertise-peer-urls http://127.0.0.1:2,http://127.0.0.1:22 ");
-}, 120_000);
+});
 
 it("restore --all refuses wrong arguments and damaged snapshots, and creates nothing", async () => {
   const { folder, file, dataDir, words } = snapshot();
@@ -125,7 +128,7 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
 
 const bundle = fileURLToPath(new URL("../../../../../dist/etcdutl.cjs", import.meta.url));
 
-describe.skipIf(!fs.existsSync(bundle))("restore --all stopped at any moment", () => {
+describe.skipIf(!fs.existsSync(bundle))("restore --all stopped at any moment", { tags: ["slow"] }, () => {
   const start = (words: readonly string[]): ChildProcess =>
     spawn(process.execPath, [bundle, ...words], { stdio: "ignore" });
 

@@ -64,7 +64,7 @@ it("commits a very large batch in parts, with the last write of each key", async
   expect(Object.fromEntries(rows(backend, "meta"))).toEqual({ a: "new", c: "old" });
 });
 
-it("a layer holds more than 2 GiB", () => {
+it("a layer holds more than 2 GiB", { tags: ["slow"] }, () => {
   const layer = new Layer(new ChunkPool());
   const space = { bytes: new Uint8Array(0), keyAt: 0, valueAt: 0 };
   // The values are never written, so they take no physical memory.
@@ -253,12 +253,16 @@ async function receivedFile(folder: string): Promise<string> {
 }
 
 describe("backend", () => {
-  it.each(["inline", "worker"] as const)("equals a plain map after random steps (%s commits)", async (commits) => {
-    await fc.assert(
-      fc.asyncProperty(fc.array(anyStep, { maxLength: 40 }), (steps) => agree(steps, commits)),
-      { numRuns: commits === "inline" ? 150 : 30 },
-    );
-  });
+  it.each(["inline", "worker"] as const)(
+    "equals a plain map after random steps (%s commits)",
+    { tags: ["slow"] },
+    async (commits) => {
+      await fc.assert(
+        fc.asyncProperty(fc.array(anyStep, { maxLength: 40 }), (steps) => agree(steps, commits)),
+        { numRuns: commits === "inline" ? 150 : 30 },
+      );
+    },
+  );
 
   it("replaceWithNext() frees the old file first, keeps the users readable, and lets snapshots wait", async () => {
     const folder = temporaryFolder();
@@ -304,7 +308,7 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("pauses for thirty intervals after a commit, unless much data is buffered", async () => {
+  it("pauses for thirty intervals after a commit, unless much data is buffered", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const clock = new VirtualClock();
     const committed: number[] = [];
@@ -335,7 +339,10 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("always returns the newest writes while batches are being committed", async () => {
+  it("always returns the newest writes while batches are being committed", {
+    tags: ["slow"],
+    timeout: 120_000,
+  }, async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { batchOperationsMax: 50, batchIntervalMs: 1 }));
     const key = (n: number) => Buffer.from(String(n).padStart(8, "0"));
@@ -363,7 +370,7 @@ describe("backend", () => {
       }
     }
     await backend.close();
-  }, 120_000);
+  });
 
   it("scan() in reverse includes the smallest possible key", async () => {
     const backend = await openBackend(options(temporaryFolder(), { commits: "inline" }));
@@ -471,7 +478,7 @@ describe("backend", () => {
     await expect(backend.close()).rejects.toThrow("No space left on device");
   });
 
-  it("pressure() makes a fast writer wait, and returns undefined after flush()", async () => {
+  it("pressure() makes a fast writer wait, and returns undefined after flush()", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { clock: new VirtualClock() }));
     const value = Buffer.alloc(1024 * 1024);
@@ -491,7 +498,9 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("a snapshot is unchanged while its table is overwritten and the file is replaced", async () => {
+  it("a snapshot is unchanged while its table is overwritten and the file is replaced", {
+    tags: ["slow"],
+  }, async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder));
     const fill = (mark: string) =>
@@ -555,6 +564,7 @@ describe("backend", () => {
 
   it.each(["worker", "inline"] as const)(
     "replaceWith() switches to another state durably, within one turn of the event loop (%s)",
+    { tags: ["slow"] },
     async (commits) => {
       const folder = temporaryFolder();
       const other = await receivedFile(folder);
@@ -638,7 +648,10 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("keeps flushed data, and only complete batches, if the process is killed", async () => {
+  it("keeps flushed data, and only complete batches, if the process is killed", {
+    tags: ["slow"],
+    timeout: 120_000,
+  }, async () => {
     const folder = temporaryFolder();
     const writer = await bundledWriter();
     for (let round = 0; round < 8; round++) {
@@ -657,7 +670,7 @@ describe("backend", () => {
       await backend.close();
     }
     fs.rmSync(writer);
-  }, 120_000);
+  });
 });
 
 /** Bundles the writer for a separate process, because not every supported Node version runs TypeScript. */

@@ -183,7 +183,9 @@ describe("BoltWriter and BoltFile", () => {
     expect(() => bucket.put(new Uint8Array(32_769).fill(255), utf8Bytes(""))).toThrow(/32769 bytes/);
   });
 
-  it("detect a flipped bit, unless it changes a key or value, or lowers the number of rows in a page", () => {
+  it("detect a flipped bit, unless it changes a key or value, or lowers the number of rows in a page", {
+    tags: ["slow"],
+  }, () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "x.db");
     writeFile(
@@ -506,7 +508,7 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
-  it("never write far ahead of the last sync", async () => {
+  it("never write far ahead of the last sync", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "x.db");
     const rows = Array.from({ length: 3_000 }, (_, n) => {
@@ -538,7 +540,7 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
-  it("produce a file whose first commit can change a thousand pages", async () => {
+  it("produce a file whose first commit can change a thousand pages", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const paths = { boltPath: path.join(folder, "x.db"), backendPath: path.join(folder, "db.lmdb") };
     const keys = Array.from({ length: 30_000 }, (_, n) => revisionKey(n + 2, 0));
@@ -578,7 +580,7 @@ describe("exportBolt() and importBolt()", () => {
     expect(fs.readdirSync(folder)).toEqual(["x.db"]);
   });
 
-  it("produce the same files in worker threads, even during writes", async () => {
+  it("produce the same files in worker threads, even during writes", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const backendPath = path.join(folder, "db.lmdb");
     const backend = await openInline(backendPath);
@@ -653,7 +655,7 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
-  it("continue an export during a defragmentation, and after the backend was closed", async () => {
+  it("continue an export during a defragmentation, and after the backend was closed", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const backendPath = path.join(folder, "db.lmdb");
     const backend = await openInline(backendPath);
@@ -680,7 +682,7 @@ describe("exportBolt() and importBolt()", () => {
     await image.close();
   });
 
-  it("stop early when aborted, and release the backend", async () => {
+  it("stop early when aborted, and release the backend", { tags: ["slow"] }, async () => {
     const folder = temporaryFolder();
     const backend = await openInline(path.join(folder, "db.lmdb"));
     backend.write((tx) => {
@@ -738,6 +740,7 @@ describe("exportBolt() and importBolt()", () => {
 
   it.skipIf(process.platform !== "linux")(
     "an export aborted while its thread starts leaks no file descriptor",
+    { tags: ["slow"] },
     async () => {
       const backend = await openInline(path.join(temporaryFolder(), "db.lmdb"));
       const openModules = () =>

@@ -14,7 +14,7 @@ afterAll(removeFolders);
 /** More than 256, so that the numbers of transactions need a second byte. */
 const COMMITS = 280;
 
-test("no commit leaves damage", async () => {
+test("no commit leaves damage", { tags: ["slow"] }, async () => {
   const random = new SeededRandom(1);
   const file = path.join(temporaryFolder(), "db.lmdb");
   const backend = await openInline(file);

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { describe } from "vitest";
 import { engineChangeFaults, inPlaceFaults, saveFaults } from "../testing/fault-walks.ts";
 

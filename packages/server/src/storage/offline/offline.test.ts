@@ -366,7 +366,7 @@ describe("inspectFile()", () => {
 });
 
 describe("SortThread", () => {
-  it("leaves no file behind, whether all records were read or not", async () => {
+  it("leaves no file behind, whether all records were read or not", { tags: ["slow"] }, async () => {
     const base = path.join(temporaryFolder(), "db");
     const rows: Rows = [];
     for (let main = 2; main < 24_000; main++) {
@@ -744,6 +744,7 @@ describe("disk space and dry runs", () => {
 
   it.each([10, 300, 1_000, 1_400, 2_035, 2_060, 5_000, 100_000])(
     "the estimated space is sufficient but not excessive for values of %d bytes",
+    { tags: ["slow"] },
     async (valueBytes) => {
       const folder = temporaryFolder();
       const file = path.join(folder, "s.db");

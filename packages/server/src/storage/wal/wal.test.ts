@@ -606,7 +606,9 @@ describe("damage", () => {
     return { bytes: Buffer.from(files.bytes(`/d/wal/${FIRST}`).subarray(0, last.end)), ends };
   }
 
-  it("truncation at many offsets: recovers exactly the complete records before the cut", async () => {
+  it("truncation at many offsets: recovers exactly the complete records before the cut", {
+    tags: ["slow"],
+  }, async () => {
     const { bytes, ends } = await sample();
     const headEnd = (ends[2] as { end: number }).end;
     for (let cut = headEnd; cut <= bytes.length; cut += 1 + (cut % 11)) {
