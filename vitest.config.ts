@@ -40,7 +40,14 @@ const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
   ssr,
-  test: { environment: "node", setupFiles: SETUP, tags: TAGS, server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
+  test: {
+    environment: "node",
+    setupFiles: SETUP,
+    tags: TAGS,
+    hookTimeout: 120_000,
+    server: { deps: { inline: [/@etcd-ts\//] } },
+    ...test,
+  },
 });
 
 /** Importing the sources anew for each file takes longer than most files' tests. */
@@ -81,7 +88,6 @@ export default defineConfig({
         exclude: [...defaultExclude, ...(level === "all" ? LONG_E2E : [])],
         setupFiles: [...SETUP, "./test/e2e/harness/end-members.ts"],
         testTimeout: 300_000,
-        hookTimeout: 120_000,
       }),
       // Runs alone: the recorded command lines have timeouts of a second, which other tests' load would use up.
       project({

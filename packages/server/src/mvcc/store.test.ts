@@ -380,7 +380,7 @@ describe("compact()", () => {
   it.each([
     ["a long history of few keys", 200],
     ["a few old rows between living ones", 5000],
-  ])("hardly enlarges the file for %s", async (_what, keys) => {
+  ])("hardly enlarges the file for %s", { tags: ["slow"] }, async (_what, keys) => {
     await using harness = await Harness.open();
     for (let i = 0; i < 6000; i++) {
       put(harness, `key-${i < keys ? i : (i * 7919) % keys}`, "x".repeat(900));

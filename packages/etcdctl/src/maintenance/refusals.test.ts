@@ -1,0 +1,38 @@
+// The states of a cluster in which a planned defragmentation must block no member.
+import { afterEach, expect, test, vi } from "vitest";
+import { MemberMetrics } from "../cluster/member-metrics.ts";
+import { Metrics } from "../cluster/metrics.ts";
+import { changes, fakeCluster, urls } from "../testing/cluster.ts";
+import { type Answers, etcdctl } from "../testing/harness.ts";
+
+afterEach(() => void vi.restoreAllMocks());
+
+async function expectRefusal(answers: Answers, reason: string): Promise<void> {
+  // Each look at the clock takes an hour, so that every wait reaches its limit.
+  let nowMs = 0;
+  vi.spyOn(performance, "now").mockImplementation(() => (nowMs += 3_600_000));
+  const { exit, err, calls } = await etcdctl(["defrag", "--cluster", "--when=size > 0"], { answers });
+  expect([exit, err, changes(calls)]).toEqual([1, expect.stringContaining(reason), []]);
+}
+
+test.each([
+  ["has no leader", { leader: 0n }],
+  ["has not caught up", { raftAppliedIndex: 1 }],
+])("defrag --when refuses a cluster with a voter that %s", async (reason, fields) => {
+  const healthy = fakeCluster();
+  const answers = fakeCluster({
+    Status: (request, options) => ({
+      ...(healthy["Status"]?.(request, options) as object),
+      ...(options.endpoint === urls[2] && fields),
+    }),
+  });
+  await expectRefusal(answers, reason);
+});
+
+test.each(['grpc_server_started_total{grpc_method="Snapshot"} 1', "etcd_network_snapshot_send_inflights_total 1"])(
+  "defrag --when leaves a member alone while it reports %s",
+  async (line) => {
+    vi.spyOn(MemberMetrics.prototype, "read").mockResolvedValue(new Metrics(`${line}\n`));
+    await expectRefusal(fakeCluster(), "is still sending a snapshot");
+  },
+);
