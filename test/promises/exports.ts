@@ -29,7 +29,7 @@ function entryPoints(root: string): [name: string, file: string][] {
   return PACKAGES.flatMap((folder) => {
     const manifest = path.join(root, "packages", folder, "package.json");
     if (!fs.existsSync(manifest)) return [];
-    const { name, exports } = JSON.parse(fs.readFileSync(manifest, "utf8"));
+    const { name, exports = {} } = JSON.parse(fs.readFileSync(manifest, "utf8"));
     return Object.entries<Record<string, string>>(exports).flatMap(([subpath, conditions]): [string, string][] => {
       const source = conditions["etcd-ts-source"];
       // An entry without a built file is only for the other packages of this repository.
