@@ -58,6 +58,19 @@ describe.skipIf(!realBin)("a stopped etcd member", () => {
     },
   );
 
+  it("is salvaged from the kept file, and can be compared with it", async () => {
+    const dataDir = copy("kept");
+    const database = `${dataDir}/member/snap/db`;
+    fs.copyFileSync(database, `${database}.replacement`);
+    await must("etcdutl", ["diff", `${database}.replacement`, dataDir]);
+
+    fs.truncateSync(database);
+    const salvage = await run("etcdutl", ["salvage", dataDir, "--output", at("kept.db")]);
+    expect([salvage.code, salvage.stdout]).toEqual([0, expect.not.stringContaining("Not read")]);
+    await must("etcdutl", ["snapshot", "restore", at("kept.db"), "--data-dir", at("from-kept")], { bin });
+    expect(await servedValue(at("from-kept"))).toBe("last\n");
+  });
+
   it("is restored and defragmented on a file system without sockets, but not while etcd runs", async () => {
     const dataDir = copy("no-sockets");
     const options = share({ NO_SOCKETS: "yes" });

@@ -245,3 +245,12 @@ export function isLink(file: string): boolean {
     return false;
   }
 }
+
+/** Returns nothing for a directory that is missing or cannot be listed. */
+export function namesIfReadable(dir: string): string[] {
+  try {
+    return fs.readdirSync(dir);
+  } catch {
+    return [];
+  }
+}

@@ -693,11 +693,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 export async function openBackend(options: BackendOptions): Promise<Backend> {
   verifyBackendFile(options.path);
   const folder = path.dirname(options.path);
-  for (const spared of await removeWorkFiles(options.path, systemFiles)) {
-    options.logger.warn("kept the file of an interrupted job, because it has data that the database lacks", {
-      path: spared,
-    });
-  }
+  await removeWorkFiles(options.path, systemFiles, options.logger);
   createDatabaseAtomically(options.path);
   prepareEnvironmentFiles(options.path, options.logger);
   const settings = settingsOf(options.path, options);

@@ -2,12 +2,15 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
-import { openBackend } from "../backend/index.ts";
+import { type Backend, openBackend } from "../backend/index.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { systemFiles } from "../file-system.ts";
 import { dispensableFiles } from "../offline/dispensable.ts";
-import { defragDataDir, saveSnapshot, snapshotStatus } from "../offline/index.ts";
+import { defragDataDir, migrateEngine, saveSnapshot, snapshotStatus, verifyDataDir } from "../offline/index.ts";
+import { metaKeys } from "../schema/meta.ts";
+import { revisionKey } from "../schema/revision.ts";
 import {
+  keyRows,
   lmdbContent,
   logger,
   namesIn,
@@ -56,15 +59,80 @@ it("defrag puts the kept file in place behind a link to another disk", async () 
   expect([fs.lstatSync(file).isSymbolicLink(), snapshotStatus(elsewhere).hash]).toEqual([true, hash]);
 });
 
-it("defrag removes a kept file that the database has caught up with, and refuses one that is ahead", async () => {
+it.each(["bbolt", "lmdb"] as const)(
+  "defrag removes a kept %s file whose rows are all in the database",
+  async (kind) => {
+    const { dataDir, paths, file, defrag } = await member(kind);
+    fs.copyFileSync(file, `${file}.replacement`);
+    expect(JSON.stringify((await verifyDataDir({ dataDir, walDir: "" })).findings)).toContain("has all its rows");
+    await defrag();
+    expect(namesIn(paths.snapDir)).toEqual([path.basename(file)]);
+  },
+);
+
+it.each([
+  ["lacks a row", (tx) => tx.delete("key", revisionKey(5, 0))],
+  ["has another row of the same revision", (tx) => tx.put("key", revisionKey(5, 0), keyRows()[0]?.[1] as Uint8Array)],
+  ["lacks a lease", (tx) => tx.delete("lease", Buffer.from("0000000000000007", "hex"))],
+] satisfies [string, Parameters<Backend["write"]>[0]][])(
+  "each job keeps a replacement and goes on if the database is ahead, but %s",
+  async (_, change) => {
+    const { dataDir, paths, file } = await member("lmdb");
+    const copy = fs.readFileSync(file);
+    const backend = await openInline(file);
+    backend.write((tx) => {
+      change(tx);
+      tx.put("meta", metaKeys.consistentIndex, Buffer.from("00000000000000ff", "hex"));
+    });
+    fs.writeFileSync(`${file}.replacement`, copy);
+    await backend.defragment();
+    await backend.close();
+
+    await (await openInline(file)).close();
+    const warn = vi.fn();
+    const options = { dataDir, walDir: "", logger: { ...logger, warn }, files: plain() };
+    await defragDataDir(options);
+    expect(warn).toHaveBeenCalledWith(expect.stringMatching(/at revision 60, and .* at revision 60/), {
+      path: `${file}.replacement`,
+    });
+    await migrateEngine({ ...options, to: "bbolt" });
+
+    expect(namesIn(paths.snapDir)).toEqual(["db", "db.lmdb.replacement"]);
+    expect(fs.readFileSync(`${file}.replacement`).equals(copy)).toBe(true);
+    expect(dispensableFiles(options)).toEqual([]);
+  },
+);
+
+it("defrag keeps a complete temporary file that is ahead, beside an earlier kept file", async () => {
   const { paths, file, defrag } = await member("bbolt");
-  fs.copyFileSync(file, `${file}.replacement`);
+  fs.writeFileSync(`${file}.replacement`, "unreadable");
+  await writeSnapshotFile(`${file}.tmp.defrag`, false);
   await defrag();
+  expect(namesIn(paths.snapDir)).toEqual(["db", "db.2.replacement", "db.replacement"]);
+
+  fs.rmSync(file);
+  await defrag();
+  expect(namesIn(paths.snapDir)).toEqual(["db", "db.replacement"]);
+});
+
+it.each(["tmp.defrag", "replacement"])("db.lmdb.%s never takes the place of etcd's database", async (ending) => {
+  const { dataDir, paths, file, defrag } = await member("lmdb");
+  const copy = fs.readFileSync(file);
+  fs.writeFileSync(`${file}.${ending}`, copy);
+  await migrateEngine({ dataDir, walDir: "", logger, files: plain(), to: "bbolt" });
   expect(namesIn(paths.snapDir)).toEqual(["db"]);
 
-  await writeSnapshotFile(`${file}.replacement`, false);
-  await expect(defrag()).rejects.toThrow("db.replacement is left from an earlier run, and has data that");
-  expect(namesIn(paths.snapDir)).toEqual(["db", "db.replacement"]);
+  // The migration of an earlier release has left it.
+  fs.writeFileSync(`${file}.${ending}`, copy);
+  expect([(await defrag()).backend, fs.existsSync(file)]).toEqual(["bbolt", false]);
+});
+
+it("a copy that is behind the newest raft snapshot does not take the place of a lost database", async () => {
+  const { paths, file, defrag } = await member("bbolt");
+  fs.renameSync(file, `${file}.replacement`);
+  fs.writeFileSync(path.join(paths.snapDir, "0000000000000002-0000000000000100.snap"), "");
+  await expect(defrag()).rejects.toThrow("no such file or directory");
+  expect(namesIn(paths.snapDir)).toEqual(["db.replacement"]);
 });
 
 it("a start removes the partial file of an online defragmentation only beside a database with data", async () => {
@@ -78,14 +146,9 @@ it("a start removes the partial file of an online defragmentation only beside a 
   expect(namesIn(paths.snapDir)).toEqual(["db.lmdb", "db.lmdb.tmp.1"]);
 });
 
-it("a start removes a kept file that it cannot read only beside a database with data", async () => {
+it("a start keeps a replacement that it cannot read", async () => {
   const { paths, file } = await member("lmdb");
   fs.writeFileSync(`${file}.replacement`, "unreadable");
-  await (await openInline(file)).close();
-  expect(namesIn(paths.snapDir)).toEqual(["db.lmdb"]);
-
-  fs.writeFileSync(`${file}.replacement`, "unreadable");
-  fs.rmSync(file);
   await (await openInline(file)).close();
   expect(namesIn(paths.snapDir)).toEqual(["db.lmdb", "db.lmdb.replacement"]);
 });

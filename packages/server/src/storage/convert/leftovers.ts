@@ -1,64 +1,58 @@
-/** Deals with the files that an interrupted job has left beside a database. One of them may be the last copy. */
+/**
+ * Deals with the files that an interrupted job has left beside a database. One of them may be the last copy.
+ *
+ * - A copy takes the place of the database only if the directory has no database with data, in either format.
+ * - A `*.replacement` is removed only if a database has all its rows. Otherwise it stays, and the job goes on.
+ * - A temporary file is removed if a database has data, and is not behind it.
+ */
 import fs from "node:fs";
 import path from "node:path";
 import { publish } from "@etcd-ts/formats/publish";
 import type { Logger } from "../../lib/log.ts";
-import { latestRevision } from "../bolt/hash.ts";
 import type { DataDirPaths } from "../data-dir/data-dir.ts";
-import { replacementOf } from "../data-dir/replacement.ts";
-import { type FileSystem, linkTarget } from "../file-system.ts";
-import { metaKeys } from "../schema/meta.ts";
+import { nextReplacementOf, replacementsOf } from "../data-dir/replacement.ts";
+import { type FileSystem, linkTarget, namesIfReadable } from "../file-system.ts";
+import { hasAllRowsOf, hasData, type Progress, progressOf } from "./compare-copies.ts";
 import { OfflineError } from "./errors.ts";
-import { kindOfFile, openStore } from "./store.ts";
-
-/** How far a database has got. Both numbers are 0 for a missing one, and for the one that etcd creates in its place. */
-interface Progress {
-  readonly index: number;
-  readonly revision: number;
-}
-
-const NOTHING: Progress = { index: 0, revision: 0 };
-
-/** Returns undefined if the file cannot be read. */
-function progressOf(file: string): Progress | undefined {
-  try {
-    if (!fs.statSync(file, { throwIfNoEntry: false })?.size) return NOTHING;
-    using store = openStore(file, kindOfFile(file));
-    const index = store.get("meta", metaKeys.consistentIndex);
-    return { index: index?.length === 8 ? Number(index.readBigUInt64BE(0)) : 0, revision: latestRevision(store) ?? 0 };
-  } catch {
-    return undefined;
-  }
-}
-
-const hasData = (progress: Progress | undefined): boolean =>
-  progress !== undefined && (progress.index > 0 || progress.revision > 0);
-
-const isEmpty = (progress: Progress | undefined): boolean => progress !== undefined && !hasData(progress);
 
 /** A defragmentation writes the meta pages of its temporary file last, so that file is complete if it can be read. */
-const completeCopiesOf = (database: string): string[] => [replacementOf(database), `${database}.tmp.defrag`];
+const temporaryCopyOf = (database: string): string => `${database}.tmp.defrag`;
 
-const databasesOf = ({ backendFile, boltFile }: DataDirPaths): string[] => [
-  ...new Set([backendFile, boltFile].map(linkTarget)),
+const databasesIn = (snapDir: string): string[] => [
+  ...new Set(["db.lmdb", "db"].map((name) => linkTarget(path.join(snapDir, name)))),
 ];
+
+/** Returns the index that a database must have reached, because the WAL need not have the entries before it. */
+function indexNeededIn(snapDir: string): number {
+  const names = namesIfReadable(snapDir);
+  const indexes = names.flatMap((name) => /^[0-9a-f]{16}-([0-9a-f]{16})\.snap$/.exec(name)?.[1] ?? []);
+  // The start installs a database that the leader has sent.
+  const needed = indexes.filter((index) => !names.includes(`${index}.snap.db`));
+  return Math.max(0, ...needed.map((index) => Number.parseInt(index, 16)));
+}
 
 /** The complete copy of a database that is itself missing or empty. */
 interface Displaced {
   readonly kept: string;
   readonly database: string;
+  readonly index: number;
 }
 
-function displacedDatabase(paths: DataDirPaths): Displaced | undefined {
-  for (const database of databasesOf(paths)) {
-    const kept = completeCopiesOf(database).find((copy) => hasData(progressOf(copy)));
-    if (kept === undefined || !isEmpty(progressOf(database))) continue;
+/** Returns the newest copy, if the member has no other data, and can start with it. */
+export function displacedDatabase({ snapDir }: Pick<DataDirPaths, "snapDir">): Displaced | undefined {
+  const databases = databasesIn(snapDir);
+  const copies = databases.flatMap((database) =>
+    [...replacementsOf(database), temporaryCopyOf(database)].flatMap((kept): Displaced[] => {
+      const progress = progressOf(kept);
+      return progress && hasData(progress) ? [{ kept, database, index: progress.index }] : [];
+    }),
+  );
+  const [newest] = copies.sort((a, b) => b.index - a.index);
+  if (!newest || newest.index < indexNeededIn(snapDir)) return undefined;
 
-    // After an import, `db` is not needed any more.
-    const isSuperseded = database !== linkTarget(paths.backendFile) && hasData(progressOf(paths.backendFile));
-    if (!isSuperseded) return { kept, database };
-  }
-  return undefined;
+  // A database that cannot be read may have data.
+  const areEmpty = databases.map(progressOf).every((progress) => progress && !hasData(progress));
+  return areEmpty ? newest : undefined;
 }
 
 /** Throws if the member's data is in the copy that a failed defragmentation has kept. */
@@ -70,8 +64,6 @@ export function refuseIfDisplaced(paths: DataDirPaths): void {
       `The complete database is ${displaced.kept}: run \`etcdutl defrag\` on this data directory to put it in place`,
   );
 }
-
-export const isDisplaced = (paths: DataDirPaths): boolean => displacedDatabase(paths) !== undefined;
 
 /**
  * Finishes a replacement that has failed after it removed the old database. The directory must be locked, and the caller
@@ -88,43 +80,64 @@ export async function finishReplacement(paths: DataDirPaths, files: FileSystem, 
   });
 }
 
-/** Returns whether a leftover has data that no database in its directory has. */
+/** Returns whether a leftover may have data that no database in its directory has. */
 export function mayBeLastCopy(leftover: string, databaseName = "db"): boolean {
-  const copy = progressOf(leftover);
   const names = [...new Set([databaseName, "db.lmdb", "db"])];
   const databases = names.map((name) => path.join(path.dirname(leftover), name));
-  // This name shows that the file was complete. The disk may have failed to read it only this time.
-  const isUnreadReplacement = copy === undefined && databases.map(replacementOf).includes(path.normalize(leftover));
-  if (!hasData(copy) && !isUnreadReplacement) return false;
+  if (leftover.endsWith(".replacement"))
+    return !databases.some((database) => hasAllRowsOf({ database, copy: leftover }));
 
+  const copy = progressOf(leftover);
+  if (!copy || !hasData(copy)) return false;
   // The partial file of an online defragmentation can be a few commits ahead. The WAL has those too.
-  const isComplete = databases.some((database) => completeCopiesOf(database).includes(path.normalize(leftover)));
-  const neededIndex = isComplete ? (copy?.index ?? 0) : 0;
-  return !databases.map(progressOf).some((own) => own !== undefined && hasData(own) && own.index >= neededIndex);
+  const neededIndex = databases.map(temporaryCopyOf).includes(path.normalize(leftover)) ? copy.index : 0;
+  return !databases.map(progressOf).some((own) => own && hasData(own) && own.index >= neededIndex);
 }
 
-/** Removes the temporary files that an interrupted run left beside a database. Returns those that it has spared. */
-export async function removeWorkFiles(database: string, files: FileSystem): Promise<string[]> {
+/** Returns the `*.replacement` files of a member, in either format. */
+export const keptCopiesIn = (snapDir: string): string[] => databasesIn(snapDir).flatMap(replacementsOf);
+
+const stateText = (progress: Progress | undefined): string => {
+  if (!progress) return "cannot be read";
+  return hasData(progress) ? `is at revision ${progress.revision}` : "has no data";
+};
+
+/** Says why a copy stays, and what to do with it. */
+export function describeKeptCopy({
+  copy,
+  database,
+}: Readonly<Record<"copy" | "database", string>>): Readonly<Record<"problem" | "advice", string>> {
+  return {
+    problem:
+      "an interrupted job has left this copy, which may have data that the database lacks: " +
+      `the copy ${stateText(progressOf(copy))}, and the database ${stateText(progressOf(database))}`,
+    advice:
+      "compare the two with `etcdutl diff` while the member is stopped, and delete the copy if you need nothing from it",
+  };
+}
+
+/** Removes the files that an interrupted run left beside a database. Logs and returns those that must stay. */
+export async function removeWorkFiles(database: string, files: FileSystem, logger: Logger): Promise<string[]> {
   const folder = path.dirname(database);
-  const spared: string[] = [];
+  const temporaries = (await files.list(folder))
+    .filter((name) => name.startsWith(`${path.basename(database)}.tmp.`))
+    .map((name) => path.join(folder, name));
 
-  for (const name of await files.list(folder)) {
-    const file = path.join(folder, name);
-    if (!name.startsWith(`${path.basename(database)}.tmp.`) && name !== path.basename(replacementOf(database)))
+  const kept: string[] = [];
+  for (const file of [...replacementsOf(database), ...temporaries]) {
+    if (!mayBeLastCopy(file, path.basename(database))) {
+      await files.removeTree(file);
       continue;
+    }
 
-    if (mayBeLastCopy(file, path.basename(database))) spared.push(file);
-    else await files.removeTree(file);
+    // The next defragmentation needs the name of its temporary file.
+    const copy = file === path.normalize(temporaryCopyOf(database)) ? nextReplacementOf(database) : file;
+    if (copy !== file) await publish(file, copy, { files });
+    kept.push(copy);
+
+    const inUse = [database, ...databasesIn(folder)].find((each) => fs.existsSync(each)) ?? database;
+    const { problem, advice } = describeKeptCopy({ copy, database: inUse });
+    logger.warn(`${problem}; ${advice}`, { path: copy });
   }
-  return spared;
-}
-
-/** Like {@link removeWorkFiles}, for a job that is about to use the same names. */
-export async function freeWorkNames(database: string, files: FileSystem): Promise<void> {
-  const [spared] = await removeWorkFiles(database, files);
-  if (spared === undefined) return;
-  throw new OfflineError(
-    `${spared} is left from an earlier run, and has data that ${database} lacks: ` +
-      "compare the two with `etcdutl snapshot status`, and move the one that you do not need out of this directory",
-  );
+  return kept;
 }

@@ -7,7 +7,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { systemClock } from "../../lib/clock.ts";
-import type { Logger } from "../../lib/log.ts";
+import { type Logger, silentLogger } from "../../lib/log.ts";
 import type { FileSizes } from "../backend/counted-size.ts";
 import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots } from "../bolt/walk.ts";
@@ -18,7 +18,7 @@ import { LmdbFile } from "../lmdb/walk.ts";
 import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
 import { lockDataDir, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { replaceDatabaseFile } from "../data-dir/replacement.ts";
-import { finishReplacement, freeWorkNames, isDisplaced } from "../convert/leftovers.ts";
+import { displacedDatabase, finishReplacement, removeWorkFiles } from "../convert/leftovers.ts";
 import { convert, plannedDbSize, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
@@ -46,7 +46,7 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const { logger } = options;
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir);
-  if (!options.isDryRun && isDisplaced(paths)) {
+  if (!options.isDryRun && displacedDatabase(paths)) {
     await using _finishing = await lockDataDir(paths);
     await finishReplacement(paths, job.files, logger);
   }
@@ -58,7 +58,7 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   refuseIfUnusedIsNewer(paths, backend);
   const before = sizesOf(file, backend);
   const result = { path: file, backend, beforeBytes: before.fileBytes, beforeInUseBytes: before.inUseBytes };
-  if (!options.isDryRun) await freeWorkNames(file, job.files);
+  if (!options.isDryRun) await removeWorkFiles(file, job.files, logger);
   // A rewritten LMDB file never has more pages than were in use before.
   const needed =
     backend === "lmdb"
@@ -86,7 +86,8 @@ export async function defragBeforeStart(
   const job = jobOf(options);
   const file = realPath(named);
   const before = sizesOf(file, "lmdb");
-  await freeWorkNames(file, job.files);
+  // The backend names the files that stay, when it opens the result.
+  await removeWorkFiles(file, job.files, silentLogger);
   requireSpace(path.dirname(file), before.inUseBytes, options);
   await rewrite({ file, backend: "lmdb", beforeBytes: before.fileBytes }, job, async (temporary) => {
     await beforeRename();

@@ -13,7 +13,7 @@ export interface Dispensable {
 }
 
 function leftoverText(snapDir: string, name: string): string | undefined {
-  if (/^db(?:\.lmdb)?\.(?:tmp\.|replacement$)/.test(name) && !mayBeLastCopy(path.join(snapDir, name))) {
+  if (/^db(?:\.lmdb)?\.(?:tmp\.|(?:\d+\.)?replacement$)/.test(name) && !mayBeLastCopy(path.join(snapDir, name))) {
     return "left by an interrupted job: delete it while etcd is stopped";
   }
   const isReplaced = name === IMPORTED_DATABASE || name === "db.lmdb.damaged";

@@ -15,12 +15,12 @@ import fs from "node:fs";
 import path from "node:path";
 import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { hexId } from "../../lib/bytes.ts";
-import type { Logger } from "../../lib/log.ts";
+import { type Logger, silentLogger } from "../../lib/log.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { summarize } from "../bolt/hash.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
-import { realPath } from "../file-system.ts";
+import { linkTarget, realPath } from "../file-system.ts";
 import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
 import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { markersIn } from "../data-dir/marker.ts";
@@ -29,7 +29,7 @@ import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-n
 import { readClusterLog } from "../members/log.ts";
 import { type Converted, convert } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
-import { freeWorkNames, removeWorkFiles } from "../convert/leftovers.ts";
+import { removeWorkFiles } from "../convert/leftovers.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
   type BackendKind,
@@ -102,6 +102,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
       );
   }
   const result = { ...common, from, isChanged: true, beforeBytes };
+  if (!options.isDryRun) await removeEarlierWork({ old, fresh }, job, logger);
   requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
   if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
   logger.info("migrating database", { from: old, to: fresh, ...logFields });
@@ -115,6 +116,22 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   await job.files.syncDirectory(paths.snapDir);
   logger.info("migrated database", { path: fresh, hash, ...logFields });
   return { ...result, afterBytes, hash };
+}
+
+const temporaryOf = (database: string): string => `${database}.tmp.migrate`;
+
+/** Also covers the old format, whose files no server would remove after the migration. */
+async function removeEarlierWork(
+  { old, fresh }: Readonly<Record<"old" | "fresh", string>>,
+  { files }: Job,
+  logger: Logger,
+): Promise<void> {
+  await removeWorkFiles(linkTarget(old), files, logger);
+  const kept = await removeWorkFiles(fresh, files, logger);
+  if (!kept.includes(temporaryOf(fresh))) return;
+  throw new OfflineError(
+    `${temporaryOf(fresh)} is left from an earlier run, and has data, whereas ${old} has none: move it out of this directory`,
+  );
 }
 
 function updateNote({ snapDir }: DataDirPaths, { to, walDir, logger }: MigrateEngineOptions): Promise<void> {
@@ -134,8 +151,7 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
 /** Writes the new file, reads it back, compares the hashes and renames the file. Does not modify the old file. */
 async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind, job: Job): Promise<Converted> {
   const fresh = databaseFile(paths, to);
-  const temporary = `${fresh}.tmp.migrate`;
-  await freeWorkNames(fresh, job.files);
+  const temporary = temporaryOf(fresh);
   try {
     const converted = await convert(store, { to, path: temporary, job, what: "migrating", wantsHash: true });
     const { sizeBytes, hash } = converted;
@@ -158,7 +174,7 @@ async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind,
     return converted;
   } catch (error) {
     await job.files.removeTree(temporary);
-    await removeWorkFiles(fresh, job.files);
+    await removeWorkFiles(fresh, job.files, silentLogger);
     throw damageAsError(store.path, error);
   }
 }

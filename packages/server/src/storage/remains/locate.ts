@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { OfflineError, withPathInError } from "../convert/errors.ts";
+import { displacedDatabase } from "../convert/leftovers.ts";
 import { LOST_AND_FOUND, realPath } from "../file-system.ts";
 import { parseSegmentName } from "../wal/names.ts";
 import { SECTOR_BYTES } from "./row-bytes.ts";
@@ -9,7 +10,7 @@ import { SECTOR_BYTES } from "./row-bytes.ts";
 /** If a member has both, it uses the first. */
 const DATABASES = ["db.lmdb", "db"];
 /** Matches `db.bak` and the like, but none of the names that a server uses. */
-const RENAMED_DATABASE = /^db(?!\.lmdb|\.imported|\.tmp)./;
+const RENAMED_DATABASE = /^db(?!\.lmdb|\.imported|\.tmp).|^db\..*\.replacement$/;
 
 export interface MemberFiles {
   /** The directory with which etcd runs; undefined if the files have been taken out of it. */
@@ -56,14 +57,15 @@ function filesIn(memberDir: string, walDir: string | undefined): MemberFiles {
   requireReadable(memberDir);
   const isFlat = DATABASES.some((name) => has(memberDir, name)) && !has(memberDir, "snap");
   const snapDir = isFlat ? memberDir : path.join(memberDir, "snap");
+  const kept = displacedDatabase({ snapDir })?.kept;
   return {
     dataDir: dataDirOf(memberDir),
     memberDir,
     snapDir,
     walDir: walDir || (hasSegments(memberDir) ? memberDir : path.join(memberDir, "wal")),
-    database: path.join(snapDir, DATABASES.find((name) => has(snapDir, name)) ?? "db"),
+    database: kept ?? path.join(snapDir, DATABASES.find((name) => has(snapDir, name)) ?? "db"),
     otherSources: entriesOf(snapDir).flatMap(({ name }) =>
-      RENAMED_DATABASE.test(name) ? path.join(snapDir, name) : [],
+      RENAMED_DATABASE.test(name) && path.join(snapDir, name) !== kept ? path.join(snapDir, name) : [],
     ),
   };
 }

@@ -3,6 +3,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
 import { IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
+import { hasAllRowsOf } from "../../convert/compare-copies.ts";
+import { describeKeptCopy, keptCopiesIn } from "../../convert/leftovers.ts";
 import { indexOfDatabase } from "../../convert/member-dir.ts";
 import { V3_5, versionIn, versionText } from "../../members/version.ts";
 import { hasLostFirstRow } from "./first-row.ts";
@@ -20,7 +22,21 @@ export const MEMBER_CHECKS: readonly ((member: ReadMember) => void)[] = [
   checkDiscardedEntries,
   checkCutSegments,
   checkLastWrites,
+  checkKeptCopies,
 ];
+
+function checkKeptCopies({ paths, database, report }: ReadMember): void {
+  for (const copy of keptCopiesIn(paths.snapDir)) {
+    if (hasAllRowsOf({ database, copy })) {
+      report
+        .on(copy)
+        .note("an interrupted job has left this copy", "the database has all its rows, so you can delete it");
+    } else {
+      const { problem, advice } = describeKeptCopy({ copy, database });
+      report.on(copy).note(problem, advice);
+    }
+  }
+}
 
 function checkLogReachesDatabase({ database, index, log, report }: ReadMember): void {
   const isAhead = log && !log.isInDoubt && log.entries > 0 && index > log.lastIndex;
