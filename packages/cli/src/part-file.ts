@@ -1,13 +1,14 @@
 // A file that a command writes for the user. It is written as a part, and gets its name only when it is whole and durable.
 import fs from "node:fs";
 import path from "node:path";
-import { promisify } from "node:util";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { clearPart, lastCopyOf, partOf, publishNew, publishPart } from "@etcd-ts/formats/publish";
+import { clearPart, lastCopyOf, partOf, publishNew, publishPart, syncFile } from "@etcd-ts/formats/publish";
 import { ExitError } from "./exit.ts";
 
 /** The disk works during the download, so that the last sync has little left to do. */
 const SYNC_INTERVAL_BYTES = 16 * 2 ** 20;
+/** Leaves room for the ending of a part within the 255 bytes that a name may have. */
+const STEM_BYTES_MAX = 240;
 
 /** The command that writes a file. */
 export interface PartWriter {
@@ -47,8 +48,10 @@ export class PartFile implements AsyncDisposable {
 
   /** For a file that does not exist yet. The part gets a random name, so that no other file is replaced or removed. */
   static createUnique(file: string, writer: PartWriter): PartFile {
+    const isLong = Buffer.byteLength(path.basename(file)) > STEM_BYTES_MAX;
+    const stem = isLong ? path.join(path.dirname(file), writer.name) : file;
     // Importing node:crypto here would load it for every command.
-    const part = partOf(`${file}.${crypto.randomUUID().slice(0, 8)}`);
+    const part = partOf(`${stem}.${crypto.randomUUID().slice(0, 8)}`);
     try {
       return new PartFile({ file, part }, writer);
     } catch (error) {
@@ -79,7 +82,7 @@ export class PartFile implements AsyncDisposable {
 
   async #flush(): Promise<void> {
     this.#unsyncedBytes = 0;
-    await promisify(fs.fsync)(this.#descriptor).catch((error: unknown) => {
+    await syncFile(this.#descriptor).catch((error: unknown) => {
       this.#syncError ??= error;
     });
     this.#syncing = undefined;

@@ -38,6 +38,13 @@ export async function syncDirectory(dir: string): Promise<void> {
   }
 }
 
+/** Makes the content of a file durable. Does nothing on a file system that has no such call, like some mounted buckets. */
+export async function syncFile(descriptor: number): Promise<void> {
+  await promisify(fs.fsync)(descriptor).catch((error: unknown) => {
+    if (codeOf(error) !== "EINVAL") throw error;
+  });
+}
+
 const systemNames: Names = { rename: (from, to) => fsPromises.rename(from, to), syncDirectory };
 
 /** A rename has failed, and its target is gone or unreadable. Nobody may remove {@link kept}. */
@@ -164,7 +171,7 @@ export async function publishNew(from: string, to: string): Promise<void> {
   try {
     try {
       for await (const piece of fs.createReadStream(from)) fs.writeFileSync(descriptor, piece);
-      fs.fsyncSync(descriptor);
+      await syncFile(descriptor);
     } finally {
       fs.closeSync(descriptor);
     }
