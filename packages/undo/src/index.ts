@@ -18,7 +18,8 @@ export {
   encryptionWarning,
   isOpen,
 } from "./losses/entry.ts";
-export { type Deletions, findDeletions, isCompared } from "./losses/find.ts";
+export { findDeletions, isCompared } from "./losses/find.ts";
+export type { Deletions } from "./losses/request.ts";
 export { DELIBERATE_NOTE, historyAdvice } from "./losses/undated.ts";
 export { deletedKeys } from "./restore/deletion.ts";
 export { earlierKeys, type OpenSource, snapshotAdvice } from "./restore/keys.ts";

@@ -4,7 +4,8 @@ import { listText } from "@etcd-ts/kubernetes";
 import { eachListedKey, errorText, findCompaction } from "@etcd-ts/sources";
 import type { Connection } from "../connection.ts";
 import { type Deletion, isOpen } from "./entry.ts";
-import { type Deletions, isCompared } from "./find.ts";
+import { isCompared } from "./find.ts";
+import type { Deletions } from "./request.ts";
 
 export const DELIBERATE_NOTE =
   "comes from a comparison, so it may include deliberate deletions. " +

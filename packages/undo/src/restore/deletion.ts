@@ -6,12 +6,13 @@ import type { HeldState, WantedKey } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import { liveCluster } from "../losses/comparison.ts";
 import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
-import { type Deletions, findDeletions } from "../losses/find.ts";
+import { findDeletions } from "../losses/find.ts";
 import { DELIBERATE_NOTE, historyAdvice } from "../losses/undated.ts";
 import { readCluster } from "./kubernetes.ts";
 import { splitNamed } from "./named-keys.ts";
 import { statesOf } from "./rescued-keys.ts";
 import { keysNamedBy, type Lost, objectNamedBy, type RestoreOptions, restoredState, warnOfVolumes } from "./restore.ts";
+import type { Deletions } from "../losses/request.ts";
 
 /** The garbage collector usually deletes an owner's dependents within this many revisions. */
 const COLLECTED_REVISIONS_MAX = 1_000;
