@@ -163,7 +163,14 @@ export class Channels {
    * Returns the next connected endpoint in round-robin order. Waits for one until `deadlineMs` (as Date.now()) or until
    * the signal is aborted. `only` restricts the choice to one endpoint.
    */
-  async pick(deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
+  pick(deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
+    if (this.hasConnected && only === undefined) return this.#pick(deadlineMs, signal, only);
+    const onEnd = this.#options.onConnecting?.(only === undefined ? this.#endpoints : [only]);
+    const picked = this.#pick(deadlineMs, signal, only);
+    return onEnd ? picked.finally(onEnd) : picked;
+  }
+
+  async #pick(deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
     const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
     removeListenerLimit(signal);
     let connectionError: Promise<ConnectionError | undefined> | undefined;

@@ -153,5 +153,6 @@ export function checkedClientOptions(given: ConnectOptions, defaultEndpoint: str
     sendBytesMax: options.sendBytesMax,
     receiveBytesMax: options.receiveBytesMax,
     onAttemptFailed: options.onAttemptFailed,
+    onConnecting: options.onConnecting,
   } satisfies Record<keyof ClientOptions, unknown>);
 }

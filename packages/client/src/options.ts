@@ -67,6 +67,11 @@ export interface ClientOptions {
   readonly receiveBytesMax?: number | undefined;
   /** Called after each failed attempt of a unary call, before it is retried or fails. */
   readonly onAttemptFailed?: ((attempt: FailedAttempt) => void) | undefined;
+  /**
+   * Called when a call asks for the client's first connection, or for one to the only endpoint that it may use.
+   * The result is called when the call has it, or gives up. @internal
+   */
+  readonly onConnecting?: ((endpoints: readonly string[]) => () => void) | undefined;
 }
 
 /** Options of {@link connect}. */

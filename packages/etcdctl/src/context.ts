@@ -19,6 +19,8 @@ export interface Connected<C extends CallClient = CallClient> extends AsyncDispo
   /** --command-timeout in milliseconds. */
   readonly timeoutMs: number;
   readonly tls: TlsOptions | undefined;
+  /** Says why none of these endpoints answers, unless the result is called within some seconds. */
+  readonly beginWait?: (endpoints: readonly string[]) => () => void;
 }
 
 export interface ConnectOptions {

@@ -61,7 +61,9 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
   };
   try {
     if (isBackupOfV2(io.argv)) throw new ExitError(ERROR, BACKUP_ADVICE);
-    await program.parseAsync(io.argv, { from: "user" });
+    await program.parseAsync(io.argv, { from: "user" }).finally(() => {
+      trace.hasEnded = true;
+    });
     return SUCCESS;
   } catch (error) {
     const { reportFailure } = await import("./failure/failure.ts");

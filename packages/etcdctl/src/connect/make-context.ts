@@ -2,13 +2,21 @@
 
 import { type Command, type Flags, type Io, type Output, openColors } from "@etcd-ts/cli";
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
+import { etcdErrorFromStatus } from "@etcd-ts/client/wire";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
 import { type ActiveContext, applySavedContext, programWords } from "../contexts/apply.ts";
 import { onlyReads, permitChangeInUse } from "../contexts/guard.ts";
 import { exitWith, isTimeout } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
-import { askPassword, type Credentials, credentials, credentialsFromFlags, tokenFromFlags } from "./passwords.ts";
+import {
+  askPassword,
+  credentials,
+  type Credentials,
+  credentialsFromFlags,
+  namesStandardInput,
+  tokenFromFlags,
+} from "./passwords.ts";
 import { openPrinter, type Printer } from "../print/printer.ts";
 import {
   applyEnvironment,
@@ -19,6 +27,14 @@ import {
   tlsOptions,
   writeSettings,
 } from "./settings.ts";
+import { Waits } from "./waits.ts";
+import type { Step } from "../failure/diagnose.ts";
+
+/** Endpoints, and what is needed to reach them. */
+export interface Target {
+  readonly endpoints: readonly string[];
+  readonly tls: TlsOptions | undefined;
+}
 
 /** Progress of a command, recorded to explain a failure. */
 export interface Trace {
@@ -26,9 +42,12 @@ export interface Trace {
   /** The endpoint contacted last. */
   endpoint?: string;
   /** The endpoints of all clients opened so far. They are probed to diagnose a failure. */
-  target?: { readonly endpoints: readonly string[]; readonly tls: TlsOptions | undefined };
-  /** Whether the diagnosis has been printed. */
-  isExplained?: boolean;
+  target?: Target;
+  /** The step that has been reported as failing, by endpoint. */
+  explained?: Map<string, Step>;
+  /** Whether the last failed attempt was left out of the log. */
+  hasUnloggedAttempt?: boolean;
+  hasEnded?: boolean;
   /** Returns the first words of a command that reaches the same cluster. */
   programWords?: () => string[];
 }
@@ -90,10 +109,17 @@ export function makeContext(
   };
 
   /** Gets the credentials. Called once, regardless of the number of clients. */
-  const askLogin = (): Promise<Credentials | undefined> =>
-    // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
-    credentialsFromFlags(flags, hasOwnOutput(command, flags) ? { ...io, out: io.err } : io, savedContext()?.title);
+  const askLogin = (): Promise<Credentials | undefined> => {
+    const isAdded = !isEtcdCommandLine(command, flags);
+    // etcdctl prompts on standard output, where it would end up in the file of a command such as export. A script that
+    // pipes its password may count on that line, unless it reads JSON.
+    const isInTheWay = isAdded && (io.input.isTerminal || flags.string("write-out") === "json");
+    const prompting = isInTheWay || hasOwnOutput(command, flags) ? { ...io, out: io.err } : io;
+    const sharesInput = isAdded && !io.input.isTerminal && io.argv.some(namesStandardInput);
+    return credentialsFromFlags(flags, prompting, { cluster: savedContext()?.title, sharesInput });
+  };
 
+  const waits = new Waits(io, flags, trace);
   /** Why the quick client failed to connect. */
   let dialError: string | undefined;
   const configured = (options: ClientOptions, { logger, isProbe }: ConnectOptions = {}): ClientOptions => ({
@@ -104,8 +130,14 @@ export function makeContext(
     keepsTrying: true,
     keepAliveTimeMs: flags.milliseconds("keepalive-time"),
     keepAliveTimeoutMs: flags.milliseconds("keepalive-timeout"),
+    // A probe expects that single addresses lead nowhere.
+    onConnecting: (awaited) => waits.begin({ endpoints: isProbe ? options.endpoints : awaited, tls: options.tls }),
     onAttemptFailed: (failed) => {
       trace.endpoint = failed.target;
+      trace.hasUnloggedAttempt = isProbe === true;
+      // A member without a leader takes connections, and gives up on each attempt only after some seconds.
+      if (io.err.isTerminal && etcdErrorFromStatus(failed.code, failed.details)?.kind === "Timeout")
+        waits.explain({ endpoints: options.endpoints, tls: options.tls });
       if (isProbe || flags.string("errors") === "json") return;
       // On a terminal the command's own error explains the failure.
       if (io.err.isTerminal && !flags.bool("debug")) return;
@@ -171,6 +203,7 @@ export function makeContext(
       printer: openedPrinter,
       timeoutMs: flags.milliseconds("command-timeout"),
       tls,
+      beginWait: (awaited) => waits.begin({ endpoints: awaited, tls }),
       [Symbol.asyncDispose]: () => client[Symbol.asyncDispose](),
     };
   };
@@ -195,16 +228,16 @@ export function makeContext(
         insecureSkipVerify: false,
         serverName: "",
       });
-      return openFully({ endpoints: [endpoint], tls, ...user });
+      return openFully({ endpoints: [endpoint], tls, ...user }).catch((error: unknown) => {
+        trace.target = { endpoints: [endpoint], tls };
+        throw error;
+      });
     },
     connect: (options) => connectWith(command.isLongJob ? openFully : openForCalls, options),
     async connectFully(options) {
       const connected = await connectWith(openFully, options);
-      if (io.err.isTerminal && !options?.isProbe) {
-        const { explainOutage } = await import("../failure/failure.ts");
-        // Not awaited: the diagnosis runs concurrently with the command.
-        explainOutage(io, flags.string("color"), trace, options?.hasAnswered).catch(() => {});
-      }
+      // A stream is silent even if it has a connection, as on a member without a leader.
+      if (io.err.isTerminal && !options?.isProbe && trace.target) waits.explain(trace.target, options?.hasAnswered);
       return connected;
     },
   };

@@ -4,7 +4,8 @@ import path from "node:path";
 import type { Flags, Io } from "@etcd-ts/cli";
 import { afterAll, expect, test } from "vitest";
 import { credentialsFromFlags, passwordFromFile } from "./passwords.ts";
-import { etcdctl, header } from "../testing/harness.ts";
+import { etcdctl, fakeIo, header } from "../testing/harness.ts";
+import { runCli } from "../run.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "passwords-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
@@ -54,4 +55,39 @@ test("credentialsFromFlags() warns of spaces around a password, and refuses an e
   expect(await login("secret \n")).toEqual({ username: "a", password: "secret " });
   expect(warnings).toEqual([expect.stringContaining("count as part of the password")]);
   await expect(login("\r\n")).rejects.toThrow("the file has no password");
+});
+
+const loginBeforeData = (stdin: string | Uint8Array) => {
+  const flags = { string: (name: string) => (name === "user" ? "root" : ""), changed: () => false } as unknown as Flags;
+  return credentialsFromFlags(flags, fakeIo([], { stdin }, [], [], []), { sharesInput: true });
+};
+
+test.each(["secret", "{secret}", '{"a":1}', "[1]", "Grüße"])(
+  "the password %s may precede the data",
+  async (password) => {
+    expect(await loginBeforeData(`${password}\n{"key":"k"}\n`)).toEqual({ username: "root", password });
+  },
+);
+
+test.each([
+  ["an export", "import -", '{"key":"k","value":"v"}\n'],
+  ["an export in UTF-16", "import /dev/stdin", Buffer.from('\ufeff{"key":"k","value":"v"}\r\n', "utf16le")],
+  ["the JSON of get", "import -", '{"header":{},"kvs":[]}\n'],
+  ["indented JSON", "import -", '[\n  {\n    "key": "k"'],
+  ["a snapshot", "revert k --from -", Buffer.from("00000000000000000400000000000000edda0ced", "hex")],
+  ["a compressed snapshot", "revert k --from=-", Buffer.from("1f8b0800", "hex")],
+])("%s on standard input is not taken for the password of %s", async (_, line, stdin) => {
+  const err: Uint8Array[] = [];
+  const io = fakeIo([...line.split(" "), "--user=root", "--endpoints=127.0.0.1:1"], { stdin }, [], err, []);
+  expect(await runCli(io)).not.toBe(0);
+  expect(Buffer.concat(err).toString()).toMatch(/begins with data.*--password-file/);
+});
+
+test("the prompt stays out of the JSON of a command line that etcd lacks", async () => {
+  const out: Uint8Array[] = [];
+  const err: Uint8Array[] = [];
+  const words = "defrag --cluster --dry-run -w json --user=root --endpoints=127.0.0.1:1 --dial-timeout=1ms".split(" ");
+  await runCli(fakeIo(words, { stdin: "secret\n" }, out, err, []));
+  expect(out).toEqual([]);
+  expect(Buffer.concat(err).toString()).toContain("Password: ");
 });

@@ -1,7 +1,8 @@
 // Reads passwords from flags, files, pipes and the terminal.
-import { badArgs, type Flags, type Io, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, ExitError, type Flags, type Io, terminalText, toBytes } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { PASSWORD_FILE_BYTES_MAX } from "../limits.ts";
+import { BAD_CONNECTION } from "../exit.ts";
 
 export interface Credentials {
   readonly username: string;
@@ -21,15 +22,48 @@ export async function credentials(
   return { username: user, password: await ask() };
 }
 
+interface LoginOptions {
+  /** The title of a saved context, for the prompt. */
+  readonly cluster?: string | undefined;
+  /** The command reads its data from standard input too. */
+  readonly sharesInput?: boolean;
+}
+
+/** Returns whether a word of a command line, such as `-` or `--from=/dev/stdin`, names standard input. */
+export const namesStandardInput = (word: string): boolean => /^(?:--[\w-]+=)?(?:-|\/dev\/(?:stdin|fd\/0))$/.test(word);
+
+/** The first line of the JSON that `import` reads, indented or not. */
+const START_OF_KEYS = /^\s*(?:\[\s*[{\]]?\s*$|\{\s*$|(?:\[\s*)?\{.*"(?:key|value|header|kvs)"\s*:)/s;
+/** A snapshot or an archive has a control character in its first line. */
+const BINARY = /(?![\t\r])\p{Cc}/u;
+
+/** Returns the password from the first line of standard input. @throws ExitError if that line is part of the data */
+async function passwordBeforeData(line: Promise<string>): Promise<string> {
+  const text =
+    "standard input begins with data, and not with the password of --user: pass that with --password-file or ETCDCTL_PASSWORD";
+  const password = await line.catch((error: unknown) => {
+    // The line is too long, or is no text.
+    throw error instanceof ExitError ? new ExitError(error.exitCode, text, { cause: error }) : error;
+  });
+  // The exit code is that of a wrong password.
+  if (START_OF_KEYS.test(password) || BINARY.test(password)) throw new ExitError(BAD_CONNECTION, text);
+  return password;
+}
+
 /**
  * Returns the credentials that --user, --password and --password-file give.
  * @param io its `out` gets the prompt
- * @param cluster the title of a saved context, for the prompt
  * @throws ExitError 128
  */
-export async function credentialsFromFlags(flags: Flags, io: Io, cluster?: string): Promise<Credentials | undefined> {
+export async function credentialsFromFlags(
+  flags: Flags,
+  io: Io,
+  { cluster, sharesInput }: LoginOptions = {},
+): Promise<Credentials | undefined> {
+  const fromInput = (line: Promise<string>): Promise<string> => (sharesInput ? passwordBeforeData(line) : line);
   const file = flags.string("password-file");
   const password = file === "" ? flags.string("password") : await passwordFromFile(file);
+  if (namesStandardInput(file)) await fromInput(Promise.resolve(password));
   if (file !== "" && password !== password.trim()) {
     io.err.write(
       `Warning: ${terminalText(file)}: the spaces at the start or end of the line count as part of the password\n`,
@@ -40,9 +74,11 @@ export async function credentialsFromFlags(flags: Flags, io: Io, cluster?: strin
     // An empty value is most often an unset variable, and the script would wait at the prompt without a reason.
     if (flags.changed("password-file"))
       io.err.write("Warning: --password-file is empty, so etcdctl asks for the password\n");
-    if (cluster === undefined) return askPassword(io, "Password: ");
+    if (cluster === undefined) return fromInput(askPassword(io, "Password: "));
     // Without a flag on the command line, nobody expects a prompt in the output.
-    return askPassword({ ...io, out: io.err }, `Password of ${terminalText(flags.string("user"))} on ${cluster}: `);
+    return fromInput(
+      askPassword({ ...io, out: io.err }, `Password of ${terminalText(flags.string("user"))} on ${cluster}: `),
+    );
   });
 }
 

@@ -11,6 +11,7 @@ import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { quorumOf } from "../cluster/members.ts";
 import { fetchPage, metricsUrl } from "../cluster/metrics.ts";
 import { QuickClient } from "../connect/quick-client.ts";
+import { directUrls } from "../cluster/member-urls.ts";
 
 export type Step = "dns" | "tcp" | "tls" | "no leader" | "repair" | "time-out";
 
@@ -23,6 +24,8 @@ export interface Finding {
   readonly silence?: Silence;
   /** Set with the step `tls`, if the server wants a client certificate, or another one. */
   readonly isClientRefused?: boolean;
+  /** Set with the step `tls`, if the settings of the client and of the server do not fit together. */
+  readonly isMisconfigured?: boolean;
 }
 
 /** What an open port that answers no call does with the HTTP/2 preface: it accepts, ignores or rejects it. */
@@ -88,7 +91,9 @@ export async function diagnoseAll(
     });
     if (!list) return { problem: "nobody can log in without one", advice: "start the members that are down" };
     const voters = list.members.filter(({ isLearner }) => !isLearner);
-    const probes = voters.map(async ({ name, clientUrls }) => {
+    const probes = voters.map(async (voter) => {
+      const { name } = voter;
+      const clientUrls = directUrls(voter, list.members);
       const status = Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {})));
       return {
         name: name || clientUrls[0] || "a member that never started",
@@ -126,6 +131,10 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
   const silent = (silence: Silence): Finding => ({ endpoint, step: "time-out", silence, ...SILENCES[silence] });
+  const misfit = (problem: string, advice: string): Finding => ({
+    ...found("tls", problem, advice),
+    isMisconfigured: true,
+  });
   const refused = (reaction: string): Finding => ({
     ...found("tls", ...refusedClient(options.tls, reaction)),
     isClientRefused: true,
@@ -158,18 +167,20 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
         else if (reply === "closed") return await orRepair(refused("closes the connection"));
       } catch (error) {
         const alert = CLIENT_ALERT.exec((error as Error).message)?.[1];
-        if (alert) return refused(`answers "${alert}"`);
+        if (alert) return { ...refused(`answers "${alert}"`), isMisconfigured: true };
+        if (/ALTNAME/.test((error as NodeJS.ErrnoException).code ?? ""))
+          return misfit(reason(error), await nameAdvice(endpoint, options.tls));
         const plain = await connectTo(where).then(replyToPreface, () => "none");
         if (plain === "none" && reason(error) === "no answer") return silent("not serving");
         return plain === "settings" || plain === "other"
-          ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
-          : found("tls", reason(error), tlsAdvice(error));
+          ? misfit("the server does not use TLS", "use http:// and no TLS files")
+          : { ...found("tls", reason(error), tlsAdvice(error)), isMisconfigured: reason(error) !== "no answer" };
       }
     } else {
       reply = await replyToPreface(socket);
       if (reply === "closed")
         return (await succeeds(serverCertificate(endpoint, undefined)))
-          ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
+          ? misfit("the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
           : orRepair(found("tls", "the server closed the connection immediately", PORT_ADVICE));
     }
   } finally {
@@ -298,12 +309,22 @@ function tcpAdvice(error: unknown): string {
     : "check the address and any firewalls";
 }
 
+/** Lists the names and addresses of the certificate. The error has only those of the kind that was asked for. */
+async function nameAdvice(endpoint: string, tls: TlsOptions | undefined): Promise<string> {
+  const certificate = await serverCertificate(endpoint, tls).catch(() => undefined);
+  if (!certificate) return "the certificate is for a different host name: use that name in --endpoints";
+
+  const hosts = certificate.subjectAltName?.match(/(?<=(?:^|, )(?:DNS|IP Address):)[^,]+/g);
+  return hosts
+    ? `the certificate is for ${terminalText(hosts.join(", "))}: use such a host in --endpoints`
+    : "issue the server's certificate again, with this host as a subject alternative name";
+}
+
 function tlsAdvice(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   if (/CERT_HAS_EXPIRED|expired/i.test(code + message))
     return "renew the server's certificate or its CA, or correct this machine's clock";
   if (/CERT_REJECTED|EXTENSION/.test(code)) return "issue the server's certificate again, without this defect";
-  if (/ALTNAME/i.test(code)) return "the certificate is for a different host name: use that name in --endpoints";
   if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";
   return "the server may require a client certificate: --cert and --key";
 }

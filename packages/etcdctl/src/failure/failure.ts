@@ -2,7 +2,6 @@
 import {
   type AnyCommand,
   BAD_ARGS,
-  type Colors,
   ERROR,
   ExitError,
   FlagError,
@@ -23,11 +22,11 @@ import {
   UnknownCommandError,
 } from "@etcd-ts/cli";
 import { codeName } from "@etcd-ts/client/wire";
-import type { Finding } from "./diagnose.ts";
 import { errorText, isTransient, rpcCodeOf } from "../errors.ts";
-import { distributionHint } from "../contexts/kubernetes-nodes.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";
+import { writeFindings } from "./connection.ts";
+import { causeOf, type Findings, findingsIn, findingsOf } from "./outage.ts";
 
 /** Advice to print if an error message contains the given text. */
 const ADVICE: readonly (readonly [text: string, advice: string])[] = [
@@ -71,13 +70,23 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
 async function explain(io: Io, error: unknown, context: FailureContext): Promise<number> {
   const { command, trace, flags } = context;
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
+  const diagnosis = async (): Promise<Findings> =>
+    isTransient(error) ? (findingsIn(error) ?? (await findingsOf(trace.target))) : [];
   if (errorsFormat(io, flags) === "json") {
-    const finding = isTransient(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
+    const finding = (await diagnosis()).find((found) => found !== undefined);
     const rpcCode = rpcCodeOf(error);
     const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
     const endpoint = finding?.endpoint ?? trace.endpoint;
     const stack = stackText(error, io.env) || undefined;
-    const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode, stack };
+    const object = {
+      code,
+      message: errorText(error),
+      step: finding?.step ?? trace.step,
+      endpoint,
+      exitCode,
+      problem: finding?.problem,
+      stack,
+    };
     io.err.write(`${terminalJson(JSON.stringify(object))}\n`);
     return exitCode;
   }
@@ -105,7 +114,11 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   }
   // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.
   const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
-  if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}\n`);
+  // A terminal gets the cause below. A log has it in the lines about failed attempts, unless the command omits those.
+  const lacksCause = !isReported && !io.err.isTerminal && trace.hasUnloggedAttempt && !findingsIn(error);
+  const cause = lacksCause ? causeOf(await diagnosis()) : undefined;
+  const ending = cause === undefined ? "" : `; ${terminalText(cause)}`;
+  if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}${ending}\n`);
   const lastCopy = lastCopyAdvice(error);
   if (lastCopy !== "") io.err.write(lastCopy);
   if (!io.err.isTerminal) return exitCode;
@@ -120,40 +133,13 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   } else if (advice !== undefined) {
     const program = shellCommand(trace.programWords?.() ?? ["etcdctl"]);
     io.err.write(`  ${colors.faint(`try: ${advice.replace(/^etcdctl\b/, () => program)}`)}\n`);
-  } else if (isTransient(error) && !trace.isExplained) {
-    writeFindings(io, colors, trace, await findings(trace));
+  } else if (isTransient(error)) {
+    writeFindings(io, colors, trace, await diagnosis());
   } else if (trace.step === "authentication") {
     const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
     io.err.write(`  ${colors.faint(hint)}\n`);
   }
   return exitCode;
-}
-
-/** Prints a diagnosis if no endpoint is usable. Streams would otherwise wait silently and without a timeout. */
-export async function explainOutage(io: Io, color: string, trace: Trace, hasAnswered?: () => boolean): Promise<void> {
-  const found = await findings(trace);
-  if (found.length === 0 || found.includes(undefined) || hasAnswered?.()) return;
-  trace.isExplained = true;
-  const colors = await openColors(color, io.err.isTerminal, io.env);
-  io.err.write("Waiting for a usable endpoint:\n");
-  writeFindings(io, colors, trace, found);
-}
-
-function writeFindings(io: Io, colors: Colors, trace: Trace, findings: readonly (Finding | undefined)[]): void {
-  const found = findings.filter((each) => each !== undefined);
-  if (found.length === 0 && findings.length > 0) {
-    io.err.write(`  all endpoints answer now\n    ${colors.faint("try: again, or with a longer --command-timeout")}\n`);
-  }
-  // Print "no leader" only once: the reason is the same for all members.
-  const first = found.find(({ step }) => step === "no leader");
-  const shown = found.filter((each) => each.step !== "no leader" || each === first);
-  for (const { advice, endpoint, problem, step } of shown) {
-    io.err.write(`  ${colors.name(terminalText(endpoint))}: ${step}: ${terminalText(problem)}\n`);
-    io.err.write(`    ${colors.faint(`try: ${terminalText(advice)}`)}\n`);
-  }
-  if (found.length === findings.length && found.length > 0 && !first && !trace.target?.tls?.cert) {
-    io.err.write(distributionHint());
-  }
 }
 
 /** Returns --errors or ETCDCTL_ERRORS; searches the raw arguments if the command line could not be parsed. */
@@ -163,10 +149,4 @@ function errorsFormat(io: Io, flags: Flags | undefined): string {
   const word = at < 0 ? undefined : io.argv[at];
   if (word === "--errors") return io.argv[at + 1] ?? "text";
   return word?.slice("--errors=".length) ?? io.env.ETCDCTL_ERRORS ?? "text";
-}
-
-async function findings({ target }: Trace) {
-  if (!target) return [];
-  const { diagnoseAll } = await import("./diagnose.ts");
-  return diagnoseAll(target.endpoints, target.tls);
 }

@@ -82,7 +82,7 @@ export async function etcdctl(words: readonly string[], options: FakeOptions = {
 
 const text = (pieces: readonly Uint8Array[]): string => fromBytes(Buffer.concat(pieces));
 
-function fakeIo(
+export function fakeIo(
   words: readonly string[],
   options: FakeOptions,
   out: Uint8Array[],

@@ -1,5 +1,5 @@
 // Runs `defrag` without checks, as etcd's tool does.
-import { ERROR, exitSilently, writeLine } from "@etcd-ts/cli";
+import { ERROR, ExitError, writeLine } from "@etcd-ts/cli";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { errorText, isTransient, rpcCodeOf, withConsequence } from "../../errors.ts";
@@ -11,6 +11,8 @@ import { chosenEndpoints } from "../endpoint.ts";
 export async function defragmentEndpoints(context: CommandContext): Promise<void> {
   const { flags, io } = context;
   let hasFailed = false;
+  /** A failure to connect, which the report of the command's failure explains. */
+  let cause: unknown;
   const endpoints = await chosenEndpoints(context);
   await using connected = await context.connect({ endpoints });
   const { client, timeoutMs, tls } = connected;
@@ -25,9 +27,12 @@ export async function defragmentEndpoints(context: CommandContext): Promise<void
       const left = endpoints.slice(at + 1);
       if (!isTransient(error) || (left.length === 0 && !io.err.isTerminal)) continue;
       const [finding] = await diagnoseAll([endpoint], tls);
-      if (io.err.isTerminal) writeLine(io.err, `  ${hint(error, finding)}`);
+      // A short timeout can end the call before the client knows why it has no connection.
+      const wasSent = !isUnsent(error) && !finding?.isMisconfigured;
+      if (!wasSent) cause = error;
+      else if (io.err.isTerminal) writeLine(io.err, `  ${hint(error, finding)}`);
       // A listed endpoint may be anything, so only one that is seen to be busy is worth a wait.
-      if (left.length === 0 || !(flags.bool("cluster") || finding?.silence === "busy")) continue;
+      if (!wasSent || left.length === 0 || !(flags.bool("cluster") || finding?.silence === "busy")) continue;
       const onWaiting = (): void =>
         writeLine(io.err, `Waiting until ${endpoint} has finished, because two busy members can stop the cluster`);
       await untilDefragmented(connected, endpoint.trim(), onWaiting).catch((failure: unknown) => {
@@ -35,8 +40,12 @@ export async function defragmentEndpoints(context: CommandContext): Promise<void
       });
     }
   }
-  if (hasFailed) throw exitSilently(ERROR, "an endpoint could not be defragmented");
+  if (hasFailed) throw new ExitError(ERROR, "an endpoint could not be defragmented", { cause, isReported: true });
 }
+
+/** Returns whether the call has ended without a connection, so that the member cannot be at work on it. */
+const isUnsent = (error: unknown): boolean =>
+  error instanceof Error && (error.name === "ConnectionError" || isUnsent(error.cause));
 
 function hint(error: unknown, finding: Finding | undefined): string {
   if (finding?.step === "dns" || finding?.step === "tcp") {
