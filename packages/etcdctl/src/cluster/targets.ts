@@ -5,6 +5,7 @@ import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { errorText, isRefused, isTransient } from "../errors.ts";
 import { findTwins } from "./identity.ts";
+import { directUrls, isSharedUrl } from "./member-urls.ts";
 
 /** A member, or an endpoint that belongs to no known member. */
 export interface Target {
@@ -40,7 +41,8 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
     const list = canList
       ? await client.call(Cluster.methods.memberList, { linearizable: false }, options).catch(() => undefined)
       : undefined;
-    return { endpoint, header: header ?? list?.header, members: list?.members ?? [], silence };
+    const isBalanced = Boolean(header && list?.header && header.memberId !== list.header.memberId);
+    return { endpoint, header: header ?? list?.header, members: list?.members ?? [], silence, isBalanced };
   };
   const all = await Promise.all(client.endpoints.map((endpoint) => ask(endpoint.trim())));
   const twins = await findTwins(client, all, timeoutMs);
@@ -51,30 +53,39 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
     .sort((a, b) => votes(b.header?.clusterId) - votes(a.header?.clusterId) || b.members.length - a.members.length);
   const clusterId = chosen?.header?.clusterId;
   const members = chosen?.members ?? [];
-  const answerOf = ({ id, clientUrls }: Member) =>
-    answers.find(({ header }) => header?.memberId === id && header.clusterId === clusterId) ??
+  type Answer = (typeof answers)[number];
+  const mayWander = ({ endpoint, isBalanced }: Answer): boolean => isBalanced || isSharedUrl(endpoint, members);
+  const steadyFirst = answers.toSorted((a, b) => Number(mayWander(a)) - Number(mayWander(b)));
+  const answerOf = (member: Member) =>
+    steadyFirst.find(({ header }) => header?.memberId === member.id && header.clusterId === clusterId) ??
     answers.find(({ endpoint, header }) => {
-      const isOther = members.some((member) => member.id === header?.memberId) && header?.clusterId === clusterId;
-      return !isOther && clientUrls.map(endpointKey).includes(endpointKey(endpoint));
+      const isOther = members.some(({ id }) => id === header?.memberId) && header?.clusterId === clusterId;
+      return !isOther && directUrls(member, members).map(endpointKey).includes(endpointKey(endpoint));
     });
-  /** Chooses among several client URLs, of which this machine may reach only one. */
+  /** Chooses among several addresses, of which this machine may reach only one. A balancer is the last resort. */
   const reachedUrl = async (member: Member): Promise<string | undefined> => {
-    const { id, clientUrls } = member;
-    if (clientUrls.length < 2 || answerOf(member)?.header) return clientUrls[0];
-    const probes = clientUrls.map(async (url) => ((await ask(url)).header?.memberId === id ? url : Promise.reject()));
-    return Promise.any(probes).catch(() => clientUrls[0]);
+    const answer = answerOf(member);
+    if (answer?.header && !mayWander(answer)) return answer.endpoint;
+
+    const given = answer?.header && answer.endpoint;
+    const direct = directUrls(member, members);
+    if (member.clientUrls.length < 2 && given === undefined) return direct[0];
+    const confirm = async (url: string) => ((await ask(url)).header?.memberId === member.id ? url : Promise.reject());
+    const shared = member.clientUrls.filter((url) => !direct.includes(url));
+    const lastResort = given ?? Promise.any(shared.map(confirm)).catch(() => direct[0]);
+    return Promise.any(direct.map(confirm)).catch(() => lastResort);
   };
   const urls = await Promise.all(members.map(reachedUrl));
-  const target = (name: string, member: Member | undefined, answer: (typeof answers)[0] | undefined): Target => ({
+  const target = (name: string, member: Member | undefined, answer: Answer | undefined): Target => ({
     name,
     member,
-    endpoint: answer?.header || !member ? answer?.endpoint : urls[members.indexOf(member)],
+    endpoint: member ? urls[members.indexOf(member)] : answer?.endpoint,
     clusterId,
     ownClusterId: answer?.header?.clusterId,
     silence: answer?.silence,
   });
   const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(endpointKey)));
-  const isMember = ({ endpoint, header }: (typeof answers)[0]): boolean =>
+  const isMember = ({ endpoint, header }: Answer): boolean =>
     known.has(endpointKey(endpoint)) ||
     (header?.clusterId === clusterId && members.some(({ id }) => id === header?.memberId));
   return [

@@ -1,4 +1,4 @@
-import { ERROR, ExitError, flag, formatDuration, isPerson, writeLine } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, formatDuration, isPerson, report, warning, writeLine } from "@etcd-ts/cli";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
 import { type CommandContext, command } from "../context.ts";
@@ -6,6 +6,7 @@ import { errorText, exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../cluster/members.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
+import { isSharedUrl } from "../cluster/member-urls.ts";
 
 export const endpoint = () =>
   command("endpoint", "<subcommand>")
@@ -20,6 +21,7 @@ const alarmTexts: readonly string[] = ["UNKNOWN", "NOSPACE ", "CORRUPT "];
 /** Checks all endpoints concurrently and lists them in the order of their responses. */
 const endpointHealth = () =>
   command("health")
+    .suggestedFor("cluster-health")
     .readsOnly()
     .summary("Check endpoint health and latency")
     .examples("etcdctl endpoint health", "etcdctl endpoint health --cluster -w table")
@@ -133,7 +135,12 @@ export async function chosenEndpoints(context: CommandContext): Promise<readonly
   const { client, timeoutMs } = connected;
   try {
     const { members } = await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
-    return members.flatMap(({ clientUrls }) => clientUrls);
+    const urls = members.flatMap(({ clientUrls }) => clientUrls);
+    // Scripts count on a line for each URL, as etcd's tool prints it.
+    const shared = context.io.err.isTerminal && urls.find((url) => isSharedUrl(url, members));
+    if (shared)
+      report(context.io.err, warning(`several members advertise ${shared}, so any of them may answer there.`));
+    return urls;
   } catch (error) {
     throw exitWith(ERROR, error, (reason) => `failed to fetch endpoints from etcd cluster member list: ${reason}`);
   }

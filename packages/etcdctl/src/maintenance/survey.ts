@@ -7,9 +7,12 @@ import type { Connected } from "../context.ts";
 import { errorText, isRefused, isTransient } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
 import { explainedFailure } from "../failure/outage.ts";
+import { directUrls, isSharedUrl } from "../cluster/member-urls.ts";
 
 /** An advertised URL that is this much slower than another endpoint of its member is examined. */
 const HEAD_START_MS = 100;
+/** A balancer that chooses among three members at random passes this many calls once in 59,000 times. */
+const STEADY_CALLS = 10;
 
 export interface Answering {
   readonly member: Member;
@@ -70,11 +73,9 @@ export async function survey(
     asked.set(endpoint, status);
     return status;
   };
+  const search = { members, endpoints, statusAt, askStatus };
   const found = await Promise.all(
-    members.map(
-      (member) =>
-        givenUp.find((each) => each.member.id === member.id) ?? locate(member, endpoints, statusAt, connected),
-    ),
+    members.map((member) => givenUp.find((each) => each.member.id === member.id) ?? locate(member, search, connected)),
   );
   const answering = found.filter((each) => "status" in each);
   return {
@@ -85,14 +86,22 @@ export async function survey(
   };
 }
 
+interface Search {
+  readonly members: readonly Member[];
+  readonly endpoints: readonly string[];
+  /** Asks each endpoint only once. */
+  readonly statusAt: (endpoint: string) => Promise<StatusResponse>;
+  readonly askStatus: (endpoint: string) => Promise<StatusResponse>;
+}
+
 /** Trusts only the ID in an answer: members may advertise a load balancer, or all the same loopback address. */
 async function locate(
   member: Member,
-  endpoints: readonly string[],
-  statusAt: (endpoint: string) => Promise<StatusResponse>,
-  { tls }: Connected,
+  { members, endpoints, statusAt, askStatus }: Search,
+  { tls, beginWait }: Connected,
 ): Promise<Answering | Silent> {
-  const { id, clientUrls } = member;
+  const { id } = member;
+  const clientUrls = directUrls(member, members);
   if (clientUrls.length === 0) return { member, problem: "has no client URL" };
   const answerAt = async (endpoint: string): Promise<Answering> => {
     const status = await statusAt(endpoint);
@@ -100,27 +109,40 @@ async function locate(
     if (answeringId !== id) throw new Error(`member ${hexId(answeringId)} answers there`);
     return { member, endpoint, status, isLeader: status.leader === id };
   };
-  const others = endpoints.filter((endpoint) => !clientUrls.some((url) => endpointKey(url) === endpointKey(endpoint)));
-  // Ask all at once, but prefer the advertised URLs, which stay with their member.
-  const elsewhere = Promise.any(others.map(answerAt)).catch(() => undefined);
-  const advertised = Promise.any(clientUrls.map(answerAt));
+  /** One answer does not show where the next call goes, because a service mesh balances each call. */
+  const steadyAnswerAt = async (endpoint: string): Promise<Answering> => {
+    const found = await answerAt(endpoint);
+    const statuses = await Promise.all(Array.from({ length: STEADY_CALLS }, () => askStatus(endpoint)));
+    if (statuses.every(({ header }) => header?.memberId === id)) return found;
+    throw new Error("several members answer there in turn, so add each member's own address to --endpoints");
+  };
+  const isDirect = (endpoint: string): boolean => clientUrls.map(endpointKey).includes(endpointKey(endpoint));
+  const others = [...new Set([...endpoints, ...member.clientUrls])].filter((endpoint) => !isDirect(endpoint));
+  const elsewhere = (ask: typeof answerAt) => Promise.any(others.map(ask)).catch(() => undefined);
+
+  // Ask all at once, but prefer the member's own URLs, which stay with it.
+  const advertised = Promise.any(clientUrls.map((url) => (isSharedUrl(url, members) ? steadyAnswerAt : answerAt)(url)));
   // A call to an address that leads nowhere fails only at its timeout.
-  const detour = elsewhere.then(async (found) => {
+  const detour = elsewhere(answerAt).then(async (found) => {
     if (!found || (await Promise.race([advertised, delay(HEAD_START_MS)]))) return advertised;
     const findings = await diagnoseAll(clientUrls, tls);
-    return findings.every((each) => each && each.step !== "no leader") ? found : advertised;
+    const leadsNowhere = findings.every((each) => each && each.step !== "no leader");
+    return (leadsNowhere && (await elsewhere(steadyAnswerAt))) || advertised;
   });
   try {
-    return await Promise.race([advertised, detour]);
+    return await Promise.race([advertised, detour]).finally(beginWait?.(clientUrls));
   } catch (failure) {
     const errors = (failure as AggregateError).errors as unknown[];
     const refusal = errors.find(isRefused);
     if (refusal) throw rootNeeded(refusal);
     const problem = terminalText(`does not answer at ${clientUrls[0]}: ${errorText(errors[0])}`);
-    const found = await elsewhere;
+    const found = await elsewhere(steadyAnswerAt);
     if (found || !isTransient(errors[0])) return found ?? { member, problem };
-    const open = (await diagnoseAll(clientUrls, tls)).find((each) => each?.silence);
-    if (!open) return { member, problem };
-    return { member, isRunning: open.silence !== "other service", problem: `${problem} (${open.problem})` };
+
+    const findings = await diagnoseAll(clientUrls, tls);
+    const cause = findings.find((each) => each?.silence) ?? findings[0];
+    if (!cause) return { member, problem };
+    const isRunning = cause.silence === "busy" || cause.silence === "not serving";
+    return { member, isRunning, problem: `${problem} (${cause.problem})` };
   }
 }

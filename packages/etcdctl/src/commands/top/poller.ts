@@ -9,6 +9,7 @@ import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
 import type { Target } from "../../cluster/targets.ts";
 import { type MemberMetrics, selectMetrics, type Sample } from "./sample.ts";
 import type { MemberSamples } from "./report.ts";
+import { directUrls } from "../../cluster/member-urls.ts";
 
 /** Timeout of each request, so that one slow member does not delay the others. */
 const ANSWER_TIMEOUT_MS = 2_000;
@@ -98,7 +99,8 @@ export class Poller {
   }
 
   #endpoint({ member }: PolledMember): string | undefined {
-    return this.#endpoints.get(member.id) ?? member.clientUrls[0];
+    const members = this.#members.map((each) => each.member);
+    return this.#endpoints.get(member.id) ?? directUrls(member, members)[0];
   }
 
   /** Returns undefined if the member can be reached but serves no metrics at its endpoint. */
