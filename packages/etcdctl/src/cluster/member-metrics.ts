@@ -64,3 +64,7 @@ export class MemberMetrics {
 
 /** Returns whether the page is that of a member of etcd-ts. */
 export const isOwnServer = (metrics: Metrics | undefined): boolean => metrics?.value(FILE_METRIC) !== undefined;
+
+/** Returns whether the page may lack calls: etcd 3.6.0 to 3.6.5 count those of only one of their client listeners. */
+export const mayMissCalls = (metrics: Metrics): boolean =>
+  metrics.labelsOf("etcd_server_version", "server_version").some((version) => /^3\.6\.[0-5](?!\d)/.test(version));

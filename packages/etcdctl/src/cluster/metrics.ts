@@ -17,6 +17,10 @@ export const durationsSince = (first: Durations, last: Durations): Durations => 
   buckets: last.buckets.map(({ bound, count }, i) => ({ bound, count: count - (first.buckets[i]?.count ?? 0) })),
 });
 
+/** Returns a lower bound of the longest duration, from the buckets. */
+export const slowestSeconds = ({ count, buckets }: Durations): number =>
+  buckets.findLast((bucket) => bucket.count < count)?.bound ?? 0;
+
 type Labels = Readonly<Record<string, string>>;
 
 interface Series {

@@ -2,11 +2,12 @@
 import { ERROR, hexId, humanBytes, type Io, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { errorText, exitWith } from "../errors.ts";
-import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
+import { REWRITE_TIMEOUT_MS, refreshSizes, untilCompacted } from "./idle.ts";
 import { findLongLease } from "./long-leases.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
 import { decideTurn, type Turn, type TurnFacts, type TurnPolicy } from "./turn.ts";
+import { untilSnapshotsEnd } from "./downloads.ts";
 
 const RECHECK_AFTER_MS = 2_000;
 /** A leader that stays because of a long lease is the ordinary case on Kubernetes. Only a turn this slow endangers locks. */
@@ -89,13 +90,13 @@ export class Defragmentation {
 
   /** Returns false if the voter is skipped. */
   async #takeTurn(voter: Answering, found: Survey, maySkip: boolean): Promise<boolean> {
-    const { connected, metrics } = this.#cluster;
+    const { connected } = this.#cluster;
     const { client, timeoutMs } = connected;
     const { member, endpoint } = voter;
     if (maySkip && (await this.skips(voter, "rough"))) return false;
     const waitStartMs = performance.now();
     await untilCompacted(connected, endpoint);
-    await untilSnapshotsEnd(metrics, voter, this.#options.log);
+    await untilSnapshotsEnd(this.#cluster, voter, this.#options);
     let { status } = voter;
     if (maySkip) {
       await refreshSizes(connected, endpoint);

@@ -1,15 +1,13 @@
-// Waits until a member has ended the work that a defragmentation must not meet: a compaction, a snapshot download, or
-// another defragmentation.
+// Waits until a member has ended the work that a defragmentation must not meet: a compaction, or another
+// defragmentation.
 import { setTimeout as delay } from "node:timers/promises";
-import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
 import { confirmRead } from "../cluster/members.ts";
-import { isOwnServer, type MemberMetrics } from "../cluster/member-metrics.ts";
-import { type Metrics, readMetrics } from "../cluster/metrics.ts";
+import { readMetrics } from "../cluster/metrics.ts";
 import type { Connected } from "../context.ts";
 import { isRefused, kindOf } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
-import type { Answering } from "./survey.ts";
 
 /** Timeout for operations that rewrite a database. */
 export const REWRITE_TIMEOUT_MS = 3_600_000;
@@ -41,7 +39,8 @@ export async function refreshSizes(connected: Connected, endpoint: string): Prom
   for (let commits = 0; commits < 2; commits++) await untilCompacted(connected, endpoint);
 }
 
-async function whileBusy(problem: string, isBusy: () => Promise<boolean>, onWaiting: () => void): Promise<void> {
+/** @throws ExitError with `problem` if the member stays busy */
+export async function whileBusy(problem: string, isBusy: () => Promise<boolean>, onWaiting: () => void): Promise<void> {
   const endMs = performance.now() + WAIT_MINUTES_MAX * 60_000;
   if (!(await isBusy())) return;
   onWaiting();
@@ -50,26 +49,6 @@ async function whileBusy(problem: string, isBusy: () => Promise<boolean>, onWait
     await delay(POLL_INTERVAL_MS);
   } while (await isBusy());
 }
-
-function isSendingSnapshot(metrics: Metrics | undefined): boolean {
-  // A member of etcd-ts defragments beside its snapshots.
-  if (!metrics || isOwnServer(metrics)) return false;
-  const calls = (name: string): number => metrics.value(name, { grpc_method: "Snapshot" }) ?? 0;
-  const toPeers = metrics.value("etcd_network_snapshot_send_inflights_total") ?? 0;
-  return toPeers > 0 || calls("grpc_server_started_total") > calls("grpc_server_handled_total");
-}
-
-/** etcd blocks all requests from the start of a defragmentation, and cannot end it before its snapshots have been read. */
-export const untilSnapshotsEnd = (
-  metrics: MemberMetrics,
-  voter: Answering,
-  log: (line: string) => void,
-): Promise<void> =>
-  whileBusy(
-    `${terminalText(voter.endpoint)} is still sending a snapshot`,
-    async () => isSendingSnapshot(await metrics.read(voter)),
-    () => log(`${terminalText(voter.endpoint)}: waiting until it has sent a snapshot`),
-  );
 
 /** A defragmentation goes on after its call has timed out. Also returns if the member is down. */
 export async function untilDefragmented(connected: Connected, endpoint: string, onWaiting: () => void): Promise<void> {

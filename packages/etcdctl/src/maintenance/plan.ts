@@ -10,6 +10,7 @@ import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { isRefused, withConsequence } from "../errors.ts";
 import { type Answering, rootNeeded, type Survey, survey, titleOf } from "./survey.ts";
+import type { Durations } from "../cluster/metrics.ts";
 
 /** How long a member may take to find a leader, and to catch up with it. */
 const ELECTION_TIMEOUT_MS = 15_000;
@@ -23,7 +24,7 @@ export const NOTHING_CHANGED = "nothing was changed";
 /** Throws if a command must not go on in this cluster. */
 export type Requirement = (cluster: Survey) => void;
 
-export interface Step {
+export interface Step<Result = void> {
   /** Shown while the step runs. */
   readonly title: string;
   /** Time to wait before the health check. */
@@ -31,7 +32,7 @@ export interface Step {
   /** Ends the error message if the cluster is not healthy before the step, or the step fails. */
   readonly ifStopped: () => string;
   /** @param cluster the result of the health check */
-  run(cluster: Survey): Promise<void>;
+  run(cluster: Survey): Promise<Result>;
 }
 
 /** What a member's status and metrics tell. */
@@ -41,6 +42,8 @@ export interface MemberFacts {
   readonly isOwnServer: boolean;
   /** Undefined if the member does not report it. */
   readonly disks: readonly Disk[];
+  /** Those since its start. Undefined if it does not report them. */
+  readonly defragmentations: Durations | undefined;
   /** Says which checks cannot run, if its metrics cannot be read. */
   readonly unchecked: string | undefined;
 }
@@ -124,7 +127,8 @@ export class MaintainedCluster implements AsyncDisposable {
     ];
     const text = `cannot read the metrics of ${terminalText(at.endpoint)}, so ${lacking.join(" and ")} ${lacking.length > 1 ? "are" : "is"} unknown: ${METRICS_ADVICE}`;
     const unchecked = lacking.length > 0 ? text : undefined;
-    return { quota, isOwnServer: isOwnServer(metrics), disks: disksOf(metrics), unchecked };
+    const defragmentations = metrics?.durations("etcd_disk_backend_defrag_duration_seconds");
+    return { quota, isOwnServer: isOwnServer(metrics), disks: disksOf(metrics), defragmentations, unchecked };
   }
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */
@@ -135,23 +139,26 @@ export class MaintainedCluster implements AsyncDisposable {
   }
 
   /** @throws ExitError at the first failure; the remaining steps are not taken */
-  async carryOut(steps: readonly Step[], requirement: Requirement, onSlow?: (step: Step) => void): Promise<void> {
-    for (const step of steps) {
-      if (step.pauseMs) await delay(step.pauseMs);
-      const progress = await startProgress(this.#context.io, step.title);
-      const remind = (): void => {
-        onSlow?.(step);
-        reminder = setTimeout(remind, REMINDER_INTERVAL_MS);
-      };
-      let reminder = setTimeout(remind, SLOW_STEP_MS);
-      try {
-        await step.run(await this.healthy(requirement));
-      } catch (error) {
-        throw withConsequence(error, step.ifStopped());
-      } finally {
-        clearTimeout(reminder);
-        progress.stop();
-      }
+  async carryOut(steps: readonly Step[], requirement: Requirement): Promise<void> {
+    for (const step of steps) await this.take(step, requirement);
+  }
+
+  /** Takes one step if the cluster is healthy, and returns its result. @throws ExitError */
+  async take<Result>(step: Step<Result>, requirement: Requirement, onSlow?: () => void): Promise<Result> {
+    if (step.pauseMs) await delay(step.pauseMs);
+    const progress = await startProgress(this.#context.io, step.title);
+    const remind = (): void => {
+      onSlow?.();
+      reminder = setTimeout(remind, REMINDER_INTERVAL_MS);
+    };
+    let reminder = setTimeout(remind, SLOW_STEP_MS);
+    try {
+      return await step.run(await this.healthy(requirement));
+    } catch (error) {
+      throw withConsequence(error, step.ifStopped());
+    } finally {
+      clearTimeout(reminder);
+      progress.stop();
     }
   }
 

@@ -17,6 +17,7 @@ export const durations = (small: number, medium: number, large: number): Duratio
 };
 
 export const metrics = (given: Partial<MemberMetrics> = {}): MemberMetrics => ({
+  mayMissCalls: false,
   startedAt: 1,
   received: new Map(),
   failed: new Map(),

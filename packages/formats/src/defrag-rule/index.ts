@@ -39,3 +39,13 @@ function parseComparison(text: string): Rule {
     return operator === ">=" ? value >= limit : value <= limit;
   };
 }
+
+/** Returns the comparisons whose number has no unit, and so counts as bytes, but looks like a ratio or a percentage. */
+export const comparisonsWithoutUnit = (text: string): string[] =>
+  text
+    .split(/&&|\|\|/)
+    .map((each) => each.trim())
+    .filter((each) => {
+      const [, , , digits, unit] = COMPARISON.exec(each) ?? [];
+      return unit === undefined && Number(digits) > 0 && Number(digits) <= 100;
+    });

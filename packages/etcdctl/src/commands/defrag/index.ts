@@ -1,5 +1,5 @@
-import { badArgs, flag, longDuration, shellCommand, withoutPasswords } from "@etcd-ts/cli";
-import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
+import { badArgs, flag, longDuration, report, shellCommand, warning, withoutPasswords } from "@etcd-ts/cli";
+import { comparisonsWithoutUnit, parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
@@ -50,6 +50,8 @@ export const defrag = () =>
         if (dataDir !== "" || !flags.bool("cluster"))
           throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for --cluster`, planAdvice(context));
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
+        for (const text of comparisonsWithoutUnit(flags.string("when")))
+          report(io.err, warning(`the number in \`${text}\` counts as bytes. Add a unit, as in 80% or 200MiB.`));
         await warnOfSeveralClusters(context);
         return defragmentByPlan(context, rule);
       }

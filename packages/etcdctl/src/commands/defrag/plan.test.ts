@@ -169,3 +169,14 @@ test("defrag --when goes on without a member that is removed before its turn", a
   expect([exit, changes(calls)]).toEqual([0, ["Defragment 1", "Defragment 0"]]);
   expect(out).toContain("on 2 of 3 members");
 });
+
+test.each([
+  ["size > 0.8", true],
+  ["free > 1MB && free > 50", true],
+  ["size > 0", false],
+  ["free > 50%", false],
+  ["free > 5000", false],
+])("defrag --when '%s' warns of a missing unit: %s", async (rule, warns) => {
+  const { err } = await etcdctl(defrag("--dry-run", "--when", rule), { answers: fakeCluster() });
+  expect(err.includes("counts as bytes")).toBe(warns);
+});

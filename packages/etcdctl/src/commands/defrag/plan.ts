@@ -1,12 +1,14 @@
-import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, terminalText } from "@etcd-ts/cli";
+import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, report, terminalText } from "@etcd-ts/cli";
 import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import type { CommandContext } from "../../context.ts";
 import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
-import { refreshSizes, untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
+import { refreshSizes, untilCompacted } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering } from "../../maintenance/survey.ts";
 import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
 import { handoverOf } from "../../maintenance/turn.ts";
+import { untilSnapshotsEnd } from "../../maintenance/downloads.ts";
+import { pausesReport } from "./pauses.ts";
 
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -29,7 +31,8 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     // The sizes are final only then.
     const settle = async (voter: Answering): Promise<void> => {
       await untilCompacted(cluster.connected, voter.endpoint);
-      if (!flags.bool("dry-run")) await untilSnapshotsEnd(cluster.metrics, voter, (line) => io.err.write(`${line}\n`));
+      if (!flags.bool("dry-run"))
+        await untilSnapshotsEnd(cluster, voter, { io, log: (line) => io.err.write(`${line}\n`) });
       await refreshSizes(cluster.connected, voter.endpoint);
     };
     await Promise.all(voters.map(settle));
@@ -66,6 +69,13 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   if (flags.bool("dry-run")) {
     await turns.announceHandover(voters, found);
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });
+    if (io.err.isTerminal) {
+      const members = voters.map(async (voter) => ({
+        endpoint: voter.endpoint,
+        facts: await cluster.firstFactsOf(voter),
+      }));
+      report(io.err, pausesReport(await Promise.all(members), found.voters.length));
+    }
     return;
   }
   await cluster.carryOut(turns.steps(voters, { maySkip: false }), allVotersAnswer);

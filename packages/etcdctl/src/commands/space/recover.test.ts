@@ -147,3 +147,16 @@ test("space recover names a learner that raises the alarm again, and no voter", 
   const { exit, err } = await etcdctl(["space", "recover"], { answers });
   expect([exit, err]).toEqual([1, expect.stringContaining("Error: member 2 (m1) has raised the alarm again. Stop it")]);
 });
+
+test.each([
+  ["NOSPACE", true],
+  ["CORRUPT", false],
+])("space recover beside the alarm %s advises alarm disarm: %s", async (alarm, advises) => {
+  const { Status } = fakeCluster();
+  const errors = ["memberID:2 alarm:NOSPACE ", `memberID:1 alarm:${alarm} `];
+  const answers = fakeCluster({
+    Status: (request, options) => ({ ...(Status?.(request, options) as object), dbSize: 1_000, errors }),
+  });
+  const { err } = await etcdctl(["space", "recover", "--dry-run"], { answers });
+  expect(err.includes("alarm disarm")).toBe(advises);
+});

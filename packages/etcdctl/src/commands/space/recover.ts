@@ -1,25 +1,25 @@
-import { badArgs, ERROR, ExitError, flag, humanBytes, prefixFlags, terminalText } from "@etcd-ts/cli";
-import { AlarmType, KV } from "@etcd-ts/client/wire";
-import { disksNeedRecovery, shortDiskNotes } from "./short-disks.ts";
-import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
-import { type CommandContext, type Connected, command } from "../../context.ts";
-import { errorText, isRefused, kindOf, withConsequence } from "../../errors.ts";
-import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
-import { compact } from "../../maintenance/idle.ts";
-import {
-  allVotersAnswer,
-  MaintainedCluster,
-  NOTHING_CHANGED,
-  type Requirement,
-  type Step,
-} from "../../maintenance/plan.ts";
-import { type Answering, rootNeeded } from "../../maintenance/survey.ts";
+import { badArgs, flag, prefixFlags, report, sentence, terminalText, warning } from "@etcd-ts/cli";
+import { disksNeedRecovery } from "./short-disks.ts";
+import { type CommandContext, command } from "../../context.ts";
+import { isRefused, withConsequence } from "../../errors.ts";
+import { learnerNotes } from "../../maintenance/defragment.ts";
+import { MaintainedCluster, NOTHING_CHANGED } from "../../maintenance/plan.ts";
+import { rootNeeded } from "../../maintenance/survey.ts";
 import { handoverOf, moveLeaderFlag } from "../../maintenance/turn.ts";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
-import { disarmIsEnough, haveRoom, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { disarmIsEnough, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
-import { fullLearnerWarnings, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
+import {
+  canRecover,
+  isDisarmEnough,
+  membersJson,
+  planLines,
+  planRecovery,
+  quotaIn,
+  type RecoveryPlan,
+} from "./recover-plan.ts";
+import { Recovery, spaceAlarms } from "./recovery.ts";
 
 export const spaceRecover = () =>
   command("recover")
@@ -54,13 +54,6 @@ export const spaceRecover = () =>
       await recover(context);
     });
 
-const canRecover: Requirement = (cluster) => {
-  allVotersAnswer(cluster);
-  if (alarmsIn(cluster.voters.map(({ status }) => status)).some(({ alarm }) => alarm === "CORRUPT")) {
-    throw new ExitError(ERROR, "the CORRUPT alarm is raised too, and prevents a compaction: see `etcdctl doctor`");
-  }
-};
-
 async function recover(context: CommandContext): Promise<void> {
   const { flags, io } = context;
   context.prepare();
@@ -75,155 +68,47 @@ async function recover(context: CommandContext): Promise<void> {
     if (io.err.isTerminal) io.err.write("To compact the history and defragment anyway, add --without-alarm.\n");
     return;
   }
+
   await using cluster = await MaintainedCluster.open(context);
-  const { connected } = cluster;
-  const share = flags.number("below");
-  const answering = [...cluster.initial.voters, ...cluster.initial.learners];
-  const facts = new Map(
-    await Promise.all(answering.map(async (each) => [each.member.id, await cluster.firstFactsOf(each)] as const)),
-  );
-  const quotaOf = ({ member }: Answering): number | undefined => facts.get(member.id)?.quota;
-  const sizes = answering.map((each) => ({ size: each.status.dbSize, quota: quotaOf(each) }));
-  if (hasAlarm && haveRoom(sizes, share)) io.err.write(`${disarmIsEnough(share)}.\n`);
+  const goal = { hasAlarm, share: flags.number("below") };
+  // Also if the validation fails: while a voter is down, this is the only way to end the alarm.
+  if (await isDisarmEnough(cluster, goal)) report(io.err, sentence(`${disarmIsEnough(goal.share)}.`));
   const found = await cluster.validate(canRecover);
-  const revision = Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0));
-  const members = found.voters.map((voter) => {
-    const {
-      endpoint,
-      isLeader,
-      status: { dbSize, dbSizeInUse },
-    } = voter;
-    const quota = quotaOf(voter);
-    const limit = quotaText(quota);
-    log(`${endpoint}: ${humanBytes(dbSize)} ${limit}, ${humanBytes(dbSizeInUse)} in use${isLeader ? ", leader" : ""}`);
-    return { endpoint, isLeader, dbSize, dbSizeInUse, quota: Number.isFinite(quota) ? quota : undefined };
-  });
-  log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
-  log("2. Defragment the members in this order.");
-  if (hasAlarm) log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
-  if (hasAlarm && found.voters.some((voter) => quotaOf(voter) === undefined)) {
-    log("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");
-  }
-  const warnings = fullLearnerWarnings(found, quotaOf);
-  const notChecked = [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []);
-  io.err.write([...learnerNotes(found), ...[...notChecked, ...warnings].map((text) => `Warning: ${text}\n`)].join(""));
-  const withoutRoom = new Set<bigint>();
-  // The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure.
-  const isTolerated = ({ member, endpoint }: Answering, error: unknown): boolean => {
-    if (!facts.get(member.id)?.isOwnServer || !errorText(error).includes("no space left on device")) return false;
-    io.err.write(noRoomNote(endpoint));
-    withoutRoom.add(member.id);
-    return true;
-  };
-  const goal = { kind: "recover", alarmPercent: hasAlarm ? share : undefined } as const;
-  const turns = new Defragmentation(cluster, { io, goal, handover: handoverOf(flags), log, isTolerated });
+
+  const plan = await planRecovery(cluster, found, goal);
+  const { revision, warnings, notChecked } = plan;
+  const members = membersJson(plan);
+  planLines(plan).forEach(log);
+  io.err.write(learnerNotes(found).join(""));
+  report(
+    io.err,
+    [...notChecked, ...warnings].map((text) => warning(text)),
+  );
+
+  const recovery = new Recovery(cluster, plan, { io, log, handover: handoverOf(flags) });
   if (flags.bool("dry-run")) {
-    await turns.announceHandover(found.voters, found);
+    await recovery.turns.announceHandover(found.voters, found);
     printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
   }
   await cluster.confirm("Continue?");
+  await recovery.run();
 
-  let isCompactionSent = false;
-  const compaction: Step = {
-    title: "compacting",
-    ifStopped: () =>
-      isCompactionSent ? `the history may be compacted${hasAlarm ? ", and the alarm remains" : ""}` : NOTHING_CHANGED,
-    async run() {
-      isCompactionSent = true;
-      await compact(connected, revision);
-      log(`compacted up to revision ${revision}`);
-    },
-  };
-  const { done, skipped } = turns;
-  const steps = turns.steps(found.voters, { maySkip: true });
-  let disarmed = 0;
-  /** The second round for skipped members, if the cluster turns out to be full. */
-  let late: readonly Step[] | undefined;
-  const lacksRoom = (voter: Answering): boolean => {
-    const quota = quotaOf(voter);
-    return hasAlarm && quota !== undefined && !haveRoom([{ size: voter.status.dbSize, quota }], share);
-  };
-  /** All members have the same data, so one that etcd has rewritten shows the size that another would get. */
-  const wouldShrink = ({ status }: Answering): boolean =>
-    [...done].some(([id, { afterBytes }]) => !facts.get(id)?.isOwnServer && afterBytes < status.dbSize);
-  /** Plans the second round. Returns false if it has no member, or is over. */
-  const planLate = (isChosen: (voter: Answering) => boolean): boolean => {
-    const chosen = late ? [] : skipped.filter(isChosen);
-    if (chosen.length > 0) late = turns.steps(chosen, { maySkip: false });
-    return chosen.length > 0;
-  };
-  const disarming: Step = {
-    title: "disarming the alarm",
-    ifStopped: () =>
-      `the history is compacted${done.size === found.voters.length ? " and the members are defragmented" : ""}`,
-    async run({ voters, learners }) {
-      const full = voters.find(lacksRoom);
-      if (full) {
-        if (planLate(wouldShrink)) return;
-        const room = ". First free space on its disk, so that the defragmentation fits";
-        const gaps =
-          ". If `etcdctl space` shows far less than that size, its pages have gaps, which `etcdctl defrag` closes";
-        const isLeft = !late && skipped.some(({ member }) => member.id === full.member.id);
-        throw stillFull(full, quotaText(quotaOf(full)), withoutRoom.has(full.member.id) ? room : isLeft ? gaps : "");
-      }
-      // Other members may have raised the alarm in the meantime.
-      for (const alarm of await spaceAlarms(connected)) {
-        await disarm(connected, alarm);
-        disarmed++;
-      }
-      // Even the test request would make a full learner raise the alarm again.
-      if (warnings.length > 0) return;
-      for (const voter of voters) {
-        if (await acceptsWrites(connected, voter.endpoint)) continue;
-        if (planLate((each) => quotaOf(each) === undefined)) return;
-        const owners = (await spaceAlarms(connected)).map(({ memberId }) => memberId);
-        const owner = [...learners, ...voters].find(({ member }) => owners.includes(member.id)) ?? voter;
-        throw stillRefuses(owner, await cluster.factsOf(owner));
-      }
-    },
-  };
-  const sayWhatItWaitsFor = (step: Step): void => {
-    const what = step === compaction ? `removing the history up to revision ${revision}` : step.title;
-    const say = (text: string): void => io.err.write(`${terminalText(text)}\n`);
-    say(`Waiting: still ${what}.`);
-    void shortDiskNotes(connected, found.voters).then((notes) => notes.forEach(say));
-  };
-  await cluster.carryOut([compaction, ...steps, disarming], canRecover, sayWhatItWaitsFor);
-  if (late) await cluster.carryOut([...late, disarming], canRecover, sayWhatItWaitsFor);
-  const defragmented = [...done.values()];
-  const isLearnerUnknown = found.learners.some((each) => quotaOf(each) === undefined);
-  const outlook =
-    warnings.length > 0
-      ? ", but the learner will raise it again: see the warning"
-      : isLearnerUnknown
-        ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
-        : ": writes are accepted again";
+  const defragmented = [...recovery.turns.done.values()];
   printer.print("report", {
     text: isEarly
       ? `compacted the history, and defragmented ${defragmented.length} of ${found.voters.length} voters\n`
-      : `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlook}\n`,
-    json: { revision, members, defragmented, disarmed, warnings, notChecked },
+      : `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlookOf(plan)}\n`,
+    json: { revision, members, defragmented, disarmed: recovery.disarmed, warnings, notChecked },
   });
 }
 
-/**
- * Sends a put in the branch of a transaction that is never taken. The member checks it against the alarm and its quota, and
- * raises the alarm if it is full, but no key or revision changes.
- */
-async function acceptsWrites({ client, timeoutMs }: Connected, endpoint: string): Promise<boolean> {
-  const put = { request: { kind: "requestPut", value: { key: Buffer.from("health") } } } as const;
-  try {
-    await client.call(KV.methods.txn, { failure: [put] }, { timeoutMs, endpoint });
-    return true;
-  } catch (error) {
-    if (kindOf(error) === "NoSpace") return false;
-    throw withConsequence(error, "the alarm is disarmed, but it is unknown whether writes are accepted");
-  }
+function outlookOf(plan: RecoveryPlan): string {
+  if (plan.warnings.length > 0) return ", but the learner will raise it again: see the warning";
+  return plan.found.learners.some((learner) => quotaIn(plan, learner) === undefined)
+    ? ": the voters accept writes, and it is unknown whether the learner will raise it again"
+    : ": writes are accepted again";
 }
-
-const spaceAlarms = async (connected: Connected) =>
-  (await listAlarms(connected)).alarms.filter(({ alarm }) => alarm === AlarmType.NoSpace);
 
 async function hasSpaceAlarm(context: CommandContext): Promise<boolean> {
   await using connected = await context.connect({ isProbe: true });

@@ -1,5 +1,15 @@
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, flag, keyText, prefixFlags, toBytes, longDuration, terminalText } from "@etcd-ts/cli";
+import {
+  badArgs,
+  flag,
+  keyText,
+  longDuration,
+  prefixFlags,
+  report,
+  terminalText,
+  toBytes,
+  warning,
+} from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { isRefused } from "../../errors.ts";
@@ -73,6 +83,7 @@ export const top = () =>
       const last = viewBy(await refresh(), "writes");
       const text = reportLines(last).map((line) => `${line.text}\n`);
       printer.print("report", { text: text.join(""), json: reportJson(last) });
+      if (last.report.ratesProblem) report(io.err, warning(last.report.ratesProblem));
     });
 
 /** @throws an error of the client if no endpoint answers */
@@ -100,6 +111,7 @@ const reportJson = ({ report, leases, prefixes, problem }: View) => ({
   alarms: report.alarms,
   members: report.members.map(({ outage, ...member }) => ({ ...member, problem: outage?.problem })),
   methods: report.methods,
+  ratesProblem: report.ratesProblem,
   writes: prefixes?.map(({ prefix, sums: [writesPerSecond = 0, bytesPerSecond = 0] }) => ({
     prefix: keyText(prefix),
     writesPerSecond,

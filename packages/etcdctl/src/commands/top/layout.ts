@@ -44,7 +44,8 @@ export const reportLines = (view: View): readonly Line[] => [
 
 /** Returns lines for a whole screen: the tables of methods and prefixes fill the space below the members. */
 export function screenLines(view: View, { columns, rows }: Size): readonly Line[] {
-  const top = clusterLines(view, columns);
+  const { ratesProblem } = view.report;
+  const top = [...clusterLines(view, columns), ...(ratesProblem === undefined ? [] : [plain(ratesProblem)])];
   const rates = rateLines(view).slice(0, Math.max(0, rows - top.length - 2));
   const lines = [...top, ...rates].slice(0, Math.max(0, rows - 1));
   const blanks = Array.from({ length: Math.max(0, rows - 1 - lines.length) }, () => plain(""));

@@ -27,6 +27,8 @@ export interface Report {
   readonly members: readonly MemberReport[];
   /** The methods that were called; undefined before the second sample. */
   readonly methods: readonly MethodRate[] | undefined;
+  /** Says why the rates may be too low. */
+  readonly ratesProblem?: string | undefined;
 }
 
 /** Undefined values are not known. */
@@ -86,6 +88,9 @@ export function reportOf(members: readonly MemberSamples[]): Report {
     alarms: alarmsIn(statuses).map(({ memberId, alarm }) => `${alarm} of ${nameOf(memberId)}`),
     members: members.map((member) => memberReport(member, { leader, committed })),
     methods: steps.length === 0 ? undefined : methodRates(steps),
+    ratesProblem: steps.some(({ after }) => after.mayMissCalls)
+      ? "rates may be incomplete: etcd 3.6.0 to 3.6.5 count only one client listener"
+      : undefined,
   };
 }
 

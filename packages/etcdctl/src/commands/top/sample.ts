@@ -2,6 +2,7 @@
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Metrics } from "../../cluster/metrics.ts";
 import { QUOTA_METRIC } from "../../cluster/quota.ts";
+import { mayMissCalls } from "../../cluster/member-metrics.ts";
 
 export interface Sample {
   readonly atMs: number;
@@ -20,6 +21,7 @@ export function selectMetrics(metrics: Metrics) {
   return {
     /** Start time of the process. If it changes, all counters have been reset. */
     startedAt: metrics.value("process_start_time_seconds"),
+    mayMissCalls: mayMissCalls(metrics),
     /** Messages received, by gRPC method: unary requests and messages on streams. */
     received: nonZero(metrics.valuesBy("grpc_method", "grpc_server_msg_received_total")),
     /** Calls that ended with an error, by gRPC method. */
