@@ -9,7 +9,7 @@ import {
   familiesDuringRepair,
   mapBytesFor,
 } from "../etcdserver/index.ts";
-import { DAMAGE_TEXT, type DamageError, DivergenceError } from "../lib/damage.ts";
+import { DAMAGE_TEXT, type DamageError, type DatabaseState, DivergenceError } from "../lib/damage.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { StartError } from "../lib/start-error.ts";
@@ -124,11 +124,16 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
 }
 
 /** Lets the member's probes and metrics say why it does not serve yet. */
-export function reportRepair({ config, onRepair }: Start, text: string, isDamaged: boolean): void {
+export function reportRepair(
+  { config, onRepair }: Start,
+  text: string,
+  isDamaged: boolean,
+  name: DatabaseState = "repairing",
+): void {
   const state = isDamaged ? `${DAMAGE_TEXT} and is being repaired` : "etcdserver: this member does not serve yet";
   onRepair?.({
     reason: `${state}: ${text}`,
-    families: familiesDuringRepair(repairs.get(config.dataDir) ?? 0, isDamaged),
+    families: familiesDuringRepair(repairs.get(config.dataDir) ?? 0, isDamaged, name),
   });
 }
 
@@ -147,7 +152,7 @@ function checkAndRepair(
     walOptions,
     knownDamage: start.knownDamage,
     isInline: start.backendCommits === "inline",
-    onStatus: (text) => reportRepair(start, text, !(start.knownDamage instanceof DivergenceError)),
+    onStatus: (text, state) => reportRepair(start, text, !(start.knownDamage instanceof DivergenceError), state),
     peers: {
       remote: peerClient(start),
       connect: ({ cluster, sink, saveDatabase }) => {

@@ -128,7 +128,7 @@ async function createServer(
   const auth = await openAuth(start, backend, store, (index, signal) => server.waitUntilApplied(index, signal));
   const observer = {
     ...serverMetrics(metrics, cluster, config),
-    ...repairMetrics(metrics, () => server.damage.text !== undefined, files.repairCount),
+    ...repairMetrics(metrics, () => server.damage.state, files.repairCount),
     proposed: () => pace.recordRequest(),
   };
   const audit = await startAudit(start, booted, store);
@@ -140,7 +140,8 @@ async function createServer(
     exportImage: (options) => exportBolt(backend, { ...options, isInline }),
     received,
     markers: files.markers,
-    onStartStatus: (text) => reportRepair(start, text, false),
+    onStartStatus: (text) =>
+      reportRepair(start, text, false, server.damage.state === "disputed" ? "disputed" : "repairing"),
     transport,
   });
   answerPeers(transport, server, cluster, store);

@@ -8,7 +8,7 @@ import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnos
 import { errorText, isRefused, isTransient } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { METRICS_ADVICE, MemberMetrics, parseMetricsPage } from "../../cluster/member-metrics.ts";
-import { fetchPage, type Metrics } from "../../cluster/metrics.ts";
+import { fetchPage, type Metrics, readMetrics } from "../../cluster/metrics.ts";
 import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
@@ -16,6 +16,8 @@ import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
 import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
+import { stateOnPage } from "./database-state.ts";
+import { uncheckedLinks } from "./checks/network.ts";
 
 /** Number of timed reads between the two samples. */
 const READS = 5;
@@ -99,6 +101,7 @@ export async function examine(
   });
   const comparison = await compareMembers(connected, members, { comparesHashes });
   const statuses = runs.map(({ target, after }) => ({ target, status: after.status }));
+  const nowMs = Date.now();
   return {
     members,
     sides: await findSides(context, connected, statuses, expected),
@@ -108,9 +111,9 @@ export async function examine(
     undecided: comparison.undecided ?? [],
     areHashesEqual: comparison.areHashesEqual ?? false,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
-    nowMs: Date.now(),
+    nowMs,
     certificates: [...clientCertificate(context, connected), ...certificates],
-    unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked],
+    unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked, ...uncheckedLinks({ members, nowMs })],
   };
 }
 
@@ -143,7 +146,7 @@ async function measure(
   const intervalMs = after ? 0 : context.io.now() - startMs;
   const wasSilent = after !== undefined;
   after ??= await sample();
-  const [cause] = endpoint === undefined || after.status ? [] : await diagnoseAll([endpoint], connected.tls);
+  const cause = endpoint === undefined || after.status ? undefined : await causeAt(connected, endpoint);
   // It answers again.
   if (wasSilent && (!cause || cause.step === "no leader")) after = await sample();
   let { ownClusterId } = target;
@@ -152,11 +155,17 @@ async function measure(
   return { target: { ...target, ownClusterId }, before, after, cause, calls, readError, intervalMs };
 }
 
+async function causeAt(connected: Connected, endpoint: string): Promise<Outage | undefined> {
+  const [cause] = await diagnoseAll([endpoint], connected.tls);
+  if (cause?.step !== "repair") return cause;
+  return { ...cause, databaseState: stateOnPage(await readMetrics(connected, endpoint)) };
+}
+
 function outageOf(sample: Sample, cause: Outage | undefined, loginError: unknown): Outage {
   const { error } = sample;
   if (cause && (!sample.isRefused || cause.step === "no leader")) return cause;
   return sample.isRefused
-    ? { step: "login", problem: error, advice: refusalAdvice(error, loginError) }
+    ? { step: "login", problem: error, advice: refusalAdvice(error, loginError), needsVoter: loginError !== undefined }
     : { step: "etcd", problem: error, advice: "see the log of the member" };
 }
 

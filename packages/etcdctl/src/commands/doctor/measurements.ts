@@ -1,7 +1,7 @@
 // Input of the checks, collected by examine.ts.
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
-import { durationsSince, type Metrics } from "../../cluster/metrics.ts";
+import { durationsSince, type Metrics, slowestSeconds } from "../../cluster/metrics.ts";
 import { limitOf, QUOTA_METRIC, quotaOf as reportedQuota } from "../../cluster/quota.ts";
 
 export interface Examination {
@@ -78,6 +78,10 @@ export interface MemberMeasurements {
 
 export type Outage = Pick<Diagnosis, "problem" | "advice" | "isClientRefused" | "silence"> & {
   readonly step: Diagnosis["step"] | "login" | "cluster" | "twin" | "etcd";
+  /** Set with the step `repair`, if the member reports it. */
+  readonly databaseState?: string | undefined;
+  /** Set with the step `login`, if --user is set but could not log in. */
+  readonly needsVoter?: boolean;
 };
 
 export interface Samples<T> {
@@ -156,9 +160,9 @@ export function timing(
   if (!last || last.count === 0) return undefined;
   // A smaller count shows that the member has restarted in between.
   const isRecent = last.count > (first?.count ?? 0);
-  const { count, seconds, buckets } = isRecent && first ? durationsSince(first, last) : last;
-  const below = buckets.findLast((bucket) => bucket.count < count);
-  return { count, meanMs: (seconds / count) * 1000, slowestMs: (below?.bound ?? 0) * 1000, isRecent };
+  const durations = isRecent && first ? durationsSince(first, last) : last;
+  const { count, seconds } = durations;
+  return { count, meanMs: (seconds / count) * 1000, slowestMs: slowestSeconds(durations) * 1000, isRecent };
 }
 
 /** Returns the quota of a member's database in bytes; undefined if it is disabled or not reported. */

@@ -1,8 +1,9 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
-import { alignColumns, type Colors, hexId, percent, terminalText, wordsOfSentence, wrap } from "@etcd-ts/cli";
+import { alignColumns, type Colors, hexId, percent, renderReport, sentence, terminalText } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
 import { groupConsecutive } from "../../bulk/group.ts";
-import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
+import { measuredSteps, medianReadMs } from "./checks/latency.ts";
+import { ROUND_TRIP } from "./checks/network.ts";
 import {
   answers,
   type Examination,
@@ -116,7 +117,7 @@ function measurementsTable({ members, intervalMs }: Examination): string {
 }
 
 const wrapped = (text: string, indent = ""): string =>
-  `${indent}${wrap(wordsOfSentence(terminalText(withoutSecrets(text))), COLUMNS - indent.length, `\n${indent}`)}\n`;
+  renderReport({ columns: COLUMNS }, sentence(withoutSecrets(text), { lead: indent }));
 
 export function pageJson(examination: Examination, findings: readonly Finding[]): Json {
   const { members, intervalMs, nowMs, certificates, unchecked } = examination;

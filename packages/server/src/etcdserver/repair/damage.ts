@@ -6,7 +6,7 @@
  * cluster's halts too, but keeps its database unless a majority has other keys.
  */
 import { hexId } from "../../lib/bytes.ts";
-import { type DamageError, DIVERGENCE_TEXT, DivergenceError } from "../../lib/damage.ts";
+import { type DamageError, type DatabaseState, DIVERGENCE_TEXT, DivergenceError } from "../../lib/damage.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
 import type { Cluster, Member } from "../../membership/index.ts";
@@ -67,6 +67,14 @@ export class Damage {
     const detail = this.found instanceof DivergenceError ? this.found.detail : this.#disagreement;
     if (this.found && !(this.found instanceof DivergenceError)) return `${this.found.message}; ${this.#advice()}`;
     return detail && `${DIVERGENCE_TEXT}: ${detail}`;
+  }
+
+  /** What {@link text} says, for programs. */
+  get state(): DatabaseState {
+    if (this.found instanceof DivergenceError) return "diverged";
+    if (!this.found) return this.#disagreement ? "disputed" : "intact";
+    if (!this.hasPeers) return this.#deps.isLogWhole() ? "needs_rebuild" : "needs_salvage";
+    return this.#shortage() === undefined ? "needs_leader" : "needs_space";
   }
 
   reportDisagreement(text: string | undefined): void {

@@ -1,7 +1,7 @@
 /** Runs a {@link RepairingNode} among the other members, until the member's database can be replaced. */
 import { electionTimeoutMs, requestTimeoutMs } from "../../config/index.ts";
 import { EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
-import { type DamageError, DivergenceError } from "../../lib/damage.ts";
+import { type DamageError, type DatabaseState, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { deferred } from "../../lib/wait.ts";
 import { Cluster, type Member } from "../../membership/index.ts";
@@ -49,7 +49,7 @@ export interface FetchDeps {
   /** Returns what keeps the repair from beginning, if anything. */
   shortage(): string | undefined;
   /** Gets what the repair is waiting for, again and again. */
-  onStatus(text: string): void;
+  onStatus(text: string, state: DatabaseState): void;
 }
 
 /** After this many election timeouts without a leader, the status says what to do about it. */
@@ -66,6 +66,7 @@ class StateFetch {
   readonly #transport: Transport;
   readonly #result = deferred<LeaderState>();
   readonly #stop = new AbortController();
+  #areOthersSplit = false;
   #shortage: string | undefined;
   #others: readonly Member[];
   /** Members whose keys are those of most others that run, so that their snapshot is acceptable. */
@@ -225,6 +226,13 @@ class StateFetch {
     );
   }
 
+  #state(): DatabaseState {
+    if (this.#shortage !== undefined) return "needs_space";
+    const { leaderId, isLeader } = this.#loop;
+    const lacksSource = !isLeader && leaderId !== 0n && !this.#isLeaderASource;
+    return lacksSource && this.#areOthersSplit ? "disputed" : "repairing";
+  }
+
   #status(): string {
     if (this.#shortage !== undefined) return this.#shortage;
     if (this.#transfers > 0) return "it is receiving the leader's database";
@@ -263,6 +271,7 @@ class StateFetch {
       if (ids.length < 2 || largest.length === ids.length) this.#sources = [leaderId, ...largest];
       else this.#sources = 2 * largest.length > ids.length ? largest : [];
       this.#disagreement = undefined;
+      this.#areOthersSplit = groups.length > 1;
       if (this.#sources.includes(leaderId)) continue;
       this.#disagreement =
         groups.length < 2
@@ -291,7 +300,7 @@ class StateFetch {
     const { env, knownDamage, onStatus, shortage } = this.#deps;
     const cause = knownDamage instanceof DivergenceError ? `${knownDamage.detail}; ` : "";
     for (;;) {
-      onStatus(cause + this.#status());
+      onStatus(cause + this.#status(), this.#state());
       this.#strandedId = undefined;
       this.#leaderlessTimeouts = this.#loop.isLeader || this.#loop.leaderId === 0n ? this.#leaderlessTimeouts + 1 : 0;
       await env.clock.sleep(electionTimeoutMs(env.config), this.#stop.signal);

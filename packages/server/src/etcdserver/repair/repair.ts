@@ -14,7 +14,7 @@
  */
 import fs from "node:fs";
 import { publish } from "@etcd-ts/formats/publish";
-import { DamageError, DivergenceError } from "../../lib/damage.ts";
+import { DamageError, type DatabaseState, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { StartError } from "../../lib/start-error.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
@@ -57,7 +57,7 @@ export interface RepairDeps {
   /** Checks and converts databases in this thread, for tests. */
   readonly isInline: boolean;
   /** Gets the state of a repair, for the operator. */
-  onStatus(text: string): void;
+  onStatus(text: string, state?: DatabaseState): void;
 }
 
 /** What the rest of the start must do. */

@@ -8,7 +8,8 @@ import { isMostlyFree, learnerRemedy } from "./storage.ts";
 
 export function checkAlarms(examination: Examination): readonly Finding[] {
   const { members } = examination;
-  return alarmsIn(members.flatMap(({ status }) => status?.last ?? [])).map(({ memberId, alarm }): Finding => {
+  const alarms = alarmsIn(members.flatMap(({ status }) => status?.last ?? []));
+  return alarms.map(({ memberId, alarm }): Finding => {
     const owner = members.find(({ id }) => id === memberId);
     const member = owner?.name ?? (memberId === 0n ? undefined : hexId(memberId));
     const isGone = member !== undefined && !owner && !isUnlisted(members);
@@ -19,6 +20,12 @@ export function checkAlarms(examination: Examination): readonly Finding[] {
       return { ...finding, text: `${raised}: the cluster refuses reads and writes. ${advice}`, next };
     }
     const refusal = `${raised}: the cluster refuses writes`;
+    // `alarm disarm` would clear that one too, and `space recover` refuses to run beside it.
+    const other = alarms.find((each) => each.alarm !== "NOSPACE");
+    if (other) {
+      const text = `${refusal}. Deal with the alarm ${other.alarm} first`;
+      return { ...finding, text, next: "etcdctl doctor --hashes", cause: "space" };
+    }
     const answering = members.filter(({ status }) => status);
     const enough = answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
     const down = members.filter(({ status, isLearner }) => !status && !isLearner).map(({ name }) => name);

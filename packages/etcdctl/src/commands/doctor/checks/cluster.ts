@@ -77,7 +77,7 @@ export function checkConnections(examination: Examination): readonly Finding[] {
     if (!outage || outage.step === "no leader" || outage.step === "repair") return [];
     if (outage.step === "login") {
       const text = `it answers, but refuses to tell its status: ${outage.problem}`;
-      const next = "etcdctl doctor --user root";
+      const next = outage.needsVoter ? "etcdctl doctor --endpoints VOTER" : "etcdctl doctor --user root";
       return [{ ...finding, step: "permission", cause: "permission", text, source: outage.advice, next }];
     }
     if (outage.step === "twin") {

@@ -14,7 +14,8 @@ import {
 } from "./cluster.ts";
 import { checkData } from "./data.ts";
 import { checkDisk } from "./disk.ts";
-import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
+import { checkDurations, checkReads } from "./latency.ts";
+import { checkNetwork } from "./network.ts";
 import { checkFormerMembers } from "./former-members.ts";
 import { checkPeerLinks } from "./peer-links.ts";
 import { checkRestore } from "./restored.ts";

@@ -1,6 +1,4 @@
-// Checks for slow disks, requests, links and reads.
-import { hexId, shellCommand } from "@etcd-ts/cli";
-import { addressOf } from "../../../failure/diagnose.ts";
+// Checks for slow disks, requests and reads.
 import { type Finding, formatMs } from "../finding.ts";
 import { type CallTimes, type Examination, isLeader, type Timing, timing } from "../measurements.ts";
 
@@ -72,7 +70,7 @@ export const checkDurations = ({ members, intervalMs }: Examination): readonly F
   );
 
 /** Durations from before the first sample are reported only if their average is slow: the problem may be over. */
-function severityOf({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): Finding["severity"] | undefined {
+export function severityOf({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): Finding["severity"] | undefined {
   const isSlow = meanMs >= limits.problemMs;
   if (isRecent)
     return isSlow || slowestMs >= limits.stallMs ? "problem" : meanMs >= limits.noticeMs ? "notice" : undefined;
@@ -80,37 +78,11 @@ function severityOf({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): Fi
 }
 
 /** `62 ms on average, slowest over 128 ms (24 times in 5 s)` */
-function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs: number): string {
+export function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs: number): string {
   const slowest = slowestMs > meanMs ? `, slowest over ${formatMs(slowestMs)}` : "";
   const when = isRecent ? `in ${formatMs(intervalMs)}` : "since the member started, none recently";
   return `${formatMs(meanMs)} on average${slowest} (${count} ${count === 1 ? "time" : "times"} ${when})`;
 }
-
-export const ROUND_TRIP = "etcd_network_peer_round_trip_time_seconds";
-/**
- * etcd recommends a heartbeat interval of about one round trip, and an election timeout of ten round trips. The default
- * heartbeat interval is 100 ms.
- */
-const ROUND_TRIP_LIMITS = { noticeMs: 50, problemMs: 100, stallMs: 500 };
-
-/** Finds slow links between members. */
-export const checkNetwork = ({ members, intervalMs }: Examination): readonly Finding[] =>
-  members.flatMap((from) =>
-    members.flatMap((to): Finding[] => {
-      const time = to.id === undefined ? undefined : timing(from, ROUND_TRIP, { To: hexId(to.id) });
-      const severity = time && severityOf(time, ROUND_TRIP_LIMITS);
-      if (!time || !severity) return [];
-      const text = `round trip to ${to.name} takes ${formatTiming(time, intervalMs)}`;
-      // etcd 3.5 measures round trips every 30 s, so a short interval may contain no measurement.
-      const next = time.isRecent
-        ? {
-            next: shellCommand(["ping", "-c", "10", addressOf(to.peerUrls[0] ?? to.name, undefined).host]),
-            nextOn: from.name,
-          }
-        : { next: "etcdctl doctor --interval 35s" };
-      return [{ step: "network", severity, member: from.name, text, source: `metrics page: ${ROUND_TRIP}`, ...next }];
-    }),
-  );
 
 /** etcd logs reads that take longer than this. */
 const SLOW_READ_MS = 100;
@@ -140,3 +112,7 @@ const medianOf = (values: readonly number[]): number =>
   values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
 
 export const medianReadMs = (calls: readonly CallTimes[]): number => medianOf(calls.map(({ readMs }) => readMs));
+
+/** Returns how long a member's reads wait for other members. */
+export const quorumWaitMs = (calls: readonly CallTimes[]): number =>
+  medianOf(calls.map(({ readMs, statusMs }) => readMs - statusMs));

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { examined, type MemberChanges } from "../../../testing/examination.ts";
 import { checkAlarms } from "./alarms.ts";
-import { checkSpace } from "./storage.ts";
+import { checkDamage, checkSpace } from "./storage.ts";
 
 const QUOTA = "etcd_server_quota_backend_bytes 1e9";
 const ofOurs = (free: number) => [QUOTA, `etcd_ts_disk_free_bytes ${free}`, "etcd_ts_database_file_bytes 1e6"];
@@ -30,4 +30,21 @@ test("checkSpace() compares the quota with the size that the member counts", () 
   const page = [QUOTA, "etcd_ts_quota_used_bytes 85e7"];
   const b = { status: { dbSize: 148e7, dbSizeInUse: 8e8 }, metrics: [page, page] } as const;
   expect(checkSpace(examined({ b }))).toMatchObject([{ severity: "notice", text: expect.stringContaining("85% of") }]);
+});
+
+test("checkAlarms() does not advise alarm disarm for NOSPACE beside CORRUPT", () => {
+  const finding = alarm([QUOTA], { status: { errors: ["memberID:2 alarm:NOSPACE ", "memberID:1 alarm:CORRUPT "] } });
+  expect(finding?.text).toContain("CORRUPT first");
+  expect(JSON.stringify(finding)).not.toContain("disarm");
+});
+
+test.each([
+  ["needs_space", "df -h"],
+  ["needs_rebuild", "mv member/snap/db.lmdb member/snap/db.lmdb.damaged"],
+  ["needs_leader", "etcdctl member replace 2"],
+  ["diverged", "etcdctl endpoint hashkv --cluster"],
+])("checkDamage() takes the state %s from the metric, whatever the member's words", (state, next) => {
+  const page = [`etcd_ts_database_state{state="${state}"} 1`];
+  const b = { status: { errors: ["etcdserver: in other words"] }, metrics: [page, page] as const };
+  expect(checkDamage(examined({ b }))).toMatchObject([{ next }]);
 });

@@ -12,6 +12,7 @@ import {
   REPAIRS_METRIC,
   wasRepaired,
 } from "../measurements.ts";
+import { databaseStateOf } from "../database-state.ts";
 
 /**
  * etcd counts compacted pages as in use until later commits. So a learner, which is not defragmented with the voters, is
@@ -36,12 +37,10 @@ export const learnerRemedy = (name: string, text: string, then = ""): Pick<Findi
   nextOn: name,
 });
 
-const DAMAGE = /database of this member is damaged; [^`]*`/;
-const DIVERGENCE = /(?<=etcdserver: )the data of this member may differ.*/;
-const SHORTAGE = /the repair needs [^`]*free some space there/;
-const WHOLE_LOG = /to rebuild it from the log/;
-const HAS_PEERS = /it repairs itself/;
-const DISAGREEMENT = /\bmembers disagree\b/;
+/** Returns the member's own account of its database, to be quoted. Its other errors are alarms, or a lack of a leader. */
+const accountOf = ({ status }: MemberMeasurements): string =>
+  status?.last.errors.findLast((text) => text.startsWith("etcdserver: "))?.replace("etcdserver: ", "") ??
+  "its log has the details";
 
 /** A member does not know the names under which the tools are installed, and what it sends is not to be pasted. */
 const withoutCommands = (text: string): string =>
@@ -50,17 +49,20 @@ const withoutCommands = (text: string): string =>
     return command.includes("member replace") ? "`etcdctl member replace`" : "the command in its log";
   });
 
-/** The member's text selects the remedy: only it knows its disk and its log, and a learner lists no members. */
+/** The member's state selects the remedy: only it knows its disk and its log, and a learner lists no members. */
 function damageRemedy(
-  { id, name, status }: MemberMeasurements,
+  measured: MemberMeasurements,
   members: readonly MemberMeasurements[],
-  errors: string,
+  state: string,
 ): Pick<Finding, "text" | "next" | "nextOn"> {
   const text = "its database is damaged, and its log names the key";
-  const [shortage] = SHORTAGE.exec(errors) ?? [];
-  if (shortage !== undefined)
-    return { text: `${text}; ${shortage}, and the repair begins by itself`, next: "df -h", nextOn: name };
-  if (WHOLE_LOG.test(errors)) {
+  const { id, name, status } = measured;
+  if (state === "needs_space") {
+    // Only the member knows the sizes. Its first clause and its command are said here already.
+    const shortage = withoutCommands(accountOf(measured)).replace(/^[^;]*; | \(.*?\)/g, "");
+    return { text: `${text}; ${shortage}`, next: "df -h", nextOn: name };
+  }
+  if (state === "needs_rebuild") {
     return {
       text: `${text}. It can rebuild it from the log, and loses nothing: stop it, run this in its data directory, and start it again`,
       next: "mv member/snap/db.lmdb member/snap/db.lmdb.damaged",
@@ -69,7 +71,7 @@ function damageRemedy(
   }
   const ownId = id ?? status?.last.header?.memberId;
   const listsVoter = members.some((other) => other.id !== undefined && other.id !== ownId && !other.isLearner);
-  if (ownId !== undefined && (listsVoter || HAS_PEERS.test(errors))) {
+  if (ownId !== undefined && (listsVoter || state === "needs_leader")) {
     return {
       text: `${text}. It repairs itself as soon as a member with an intact database leads. Otherwise, replace it`,
       next: `etcdctl member replace ${hexId(ownId)}`,
@@ -87,7 +89,8 @@ function damageRemedy(
 /** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
 export const checkDamage = ({ members }: Examination): readonly Finding[] =>
   members.flatMap((measured): Finding[] => {
-    const { name: member, status, metrics, outage } = measured;
+    const { name: member, metrics, outage } = measured;
+    const state = databaseStateOf(measured);
     const finding = { step: "damage", member, nextOn: member } as const;
     if (outage?.step === "repair") {
       const repair = {
@@ -98,25 +101,20 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
         source: "/readyz",
       } as const;
       // Its advice is then about another member, and it does not know which.
-      if (DISAGREEMENT.test(outage.problem)) return [{ ...repair, next: "etcdctl doctor --hashes" }];
-      return [
-        { ...repair, next: SHORTAGE.test(outage.problem) ? "df -h" : "journalctl -u etcd -n 50", nextOn: member },
-      ];
+      if (state === "disputed") return [{ ...repair, next: "etcdctl doctor --hashes" }];
+      return [{ ...repair, next: state === "needs_space" ? "df -h" : "journalctl -u etcd -n 50", nextOn: member }];
     }
-    const errors = status?.last.errors.join("\n") ?? "";
-    if (DAMAGE.test(errors))
-      return [
-        { ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members, errors) },
-      ];
-    const [difference] = DIVERGENCE.exec(withoutCommands(errors)) ?? [];
-    if (difference !== undefined) {
+    if (state === "damaged" || state.startsWith("needs_"))
+      return [{ ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members, state) }];
+    if (state === "diverged" || state === "disputed") {
+      const difference = withoutCommands(accountOf(measured));
       const data = {
         step: "data",
         severity: "problem",
         source: "Status: errors",
         next: "etcdctl endpoint hashkv --cluster",
       } as const;
-      if (!DISAGREEMENT.test(difference)) return [{ ...data, member, text: difference }];
+      if (state === "diverged") return [{ ...data, member, text: difference }];
       return [{ ...data, text: `it is unknown which member is wrong. ${member} reports that ${difference}` }];
     }
     if (!wasRepaired({ metrics })) return [];

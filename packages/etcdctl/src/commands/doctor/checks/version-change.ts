@@ -37,10 +37,23 @@ export function checkTargetVersion({ members, targetVersion: target }: Examinati
   // The files of 3.4 need no migration.
   const migrated = members.filter(({ status }) => !status || minorOf(status.last.version) >= 5);
   return [
+    ...(target === "3.7" ? patchFindings(members) : []),
     ...members.flatMap((member) => [...v2Findings(member, target), ...flagFindings(member, target)]),
     ...migrated.map((member) => dryRun(member, target, isRollback && members.length > 1)),
   ];
 }
+
+/** etcd's upgrade guide requires this patch release of 3.6 before 3.7. */
+const PATCH_BEFORE_37 = 11;
+
+const patchFindings = (members: readonly MemberMeasurements[]): readonly Finding[] =>
+  members.flatMap(({ name, status }): Finding[] => {
+    const [version, patch] = /^3\.6\.(\d+)/.exec(status?.last.version ?? "") ?? [];
+    if (version === undefined || Number(patch) >= PATCH_BEFORE_37) return [];
+    const text = `it runs etcd ${version}, and etcd's upgrade guide requires 3.6.${PATCH_BEFORE_37} or later before 3.7`;
+    const next = "etcdctl endpoint status --cluster -w table";
+    return [{ step: "version", severity: "notice", member: name, text, source: "Status: version", next }];
+  });
 
 const oldestMinorOf = (members: readonly MemberMeasurements[]): number =>
   Math.min(...members.flatMap(({ status }) => (status ? minorOf(status.last.version) : [])));
