@@ -6,6 +6,7 @@ export { isBeforeEnd, type KeyRequest, type KeySpan, keyAfter, overlap, scanPage
 export { findCompaction, restartIfCompacted } from "./compaction.ts";
 export { comparedKeys, eachKey, pairedKeys } from "./compare.ts";
 export { type LeasedKey, leasedKeys, writeExportLines } from "./export.ts";
+export { folderWarning, isFolder, warnOfFolder } from "./folder.ts";
 export {
   changeOf,
   eachChange,

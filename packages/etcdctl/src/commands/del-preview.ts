@@ -1,6 +1,6 @@
 // `del --dry-run`: prints the keys of a range, as `revert --dry-run` prints deletions.
 import { type DeleteRangeRequest, Event, EventType, type Init } from "@etcd-ts/client/wire";
-import { eachKey, restartIfCompacted } from "@etcd-ts/sources";
+import { eachKey, restartIfCompacted, warnOfFolder } from "@etcd-ts/sources";
 import { type KeyRange, keyCountText, listableRange } from "../args/keys.ts";
 import type { CommandContext } from "../context.ts";
 import { memberKeys } from "../sources/cluster-keys.ts";
@@ -23,5 +23,7 @@ export async function previewDeletion(
     return count;
   };
   const count = await restartIfCompacted(0, () => printer.holding(print));
+  if (count === 0 && range.rangeEnd.length === 0)
+    await warnOfFolder(context.io.err, memberKeys(connected), { key: range.key, verb: "delete" });
   context.io.err.write(`This would delete ${keyCountText(count)}.\n`);
 }

@@ -1,5 +1,5 @@
 import { Rate, badArgs, flag, HeldOutput, startProgress } from "@etcd-ts/cli";
-import { leasedKeys, type StateSource, writeExportLines } from "@etcd-ts/sources";
+import { leasedKeys, prefixSpan, type StateSource, warnOfFolder, writeExportLines } from "@etcd-ts/sources";
 import { keyCountText, keyRange, listableRange } from "../args/keys.ts";
 import { currentHeader } from "../bulk/current-header.ts";
 import { command, connectForBulk } from "../context.ts";
@@ -38,7 +38,8 @@ export const exportKeys = () =>
       const { flags, io } = context;
       const [key = "", ...surplus] = args;
       if (surplus.length > 0) throw badArgs("export takes at most one key or, with --prefix, one prefix");
-      const range = listableRange(keyRange(key, undefined, flags.bool("prefix") || key === "", false));
+      const isPrefix = flags.bool("prefix") || key === "";
+      const range = listableRange(keyRange(key, undefined, isPrefix, false));
       const selection = selectedSource(context);
       const rate = new Rate(flags.number("rate"));
       let count = 0;
@@ -57,12 +58,15 @@ export const exportKeys = () =>
         } finally {
           progress.stop();
         }
+        if (count === 0 && !isPrefix)
+          await warnOfFolder(io.err, source, { key: range.key, verb: "export", revision: wanted });
         return `Exported ${keyCountText(count)} of revision ${revision}.\n`;
       };
       const incomplete = (error: unknown, advice = ""): unknown =>
         count === 0 ? error : withConsequence(error, `the output is incomplete, with ${keyCountText(count)}${advice}`);
       if (selection) {
-        await using stored = await openStored(io, selection, { scope: range, use: "state", acceptsDamage: true });
+        const scope = isPrefix ? range : prefixSpan(range.key);
+        await using stored = await openStored(io, selection, { scope, use: "state", acceptsDamage: true });
         return io.err.write(
           await write(stored, 0, io.out).catch((error: unknown) => Promise.reject(incomplete(error))),
         );

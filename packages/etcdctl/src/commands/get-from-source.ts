@@ -2,13 +2,17 @@
 import { badArgs, ERROR, ExitError } from "@etcd-ts/cli";
 import { type Init, RangeRequest, RangeResponse, ResponseHeader, SortTarget } from "@etcd-ts/client/wire";
 import {
+  isBeforeEnd,
   type KeySource,
+  onlyKey,
   openFilter,
   type Patterns,
+  prefixSpan,
   restartIfCompacted,
+  searchKeys,
   type Selection,
   type StoredKey,
-  searchKeys,
+  warnOfFolder,
   withoutValue,
 } from "@etcd-ts/sources";
 import { listableRange } from "../args/keys.ts";
@@ -96,7 +100,11 @@ export async function getFromSource(
 
   if (selection) {
     const printer = checked(await context.printer());
-    const scope = { key: request.key, rangeEnd: request.rangeEnd };
+    const { key, rangeEnd } = request;
+    const mayBeFolder = !given.rangeEnd?.length;
+    // A reversed range has no keys, and its search reads only the first one, to learn the revision.
+    const range = isBeforeEnd(key, rangeEnd) ? { key, rangeEnd } : onlyKey(key);
+    const scope = mayBeFolder ? prefixSpan(key) : range;
     const omitsValues = keysOnly && request.sortTarget !== SortTarget.Value && !filter.needsValues;
     await using source = await openStored(context.io, selection, {
       scope,
@@ -110,6 +118,7 @@ export async function getFromSource(
       clusterId: BigInt(`0x${clusterId}`),
     });
     await printer.holding(() => print(printer, source, 0, () => header));
+    if (mayBeFolder && !first) await warnOfFolder(context.io.err, source, { key, verb: "get" });
   } else {
     // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.
     await using connected = await context.connect({ isProbe: true });

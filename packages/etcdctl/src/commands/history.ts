@@ -4,14 +4,16 @@ import {
   type Change,
   CompactedError,
   gapWarnings,
-  type HistoryFilter,
   historyFilter,
+  type HistoryFilter,
   historyFlags,
   isKeyHistory,
   onlyKey,
   partsOf,
-  type Source,
+  prefixSpan,
   selectedChanges,
+  type Source,
+  warnOfFolder,
 } from "@etcd-ts/sources";
 import type { Authors, LoggedChange } from "@etcd-ts/sources/audit-history";
 import { type CommandContext, command } from "../context.ts";
@@ -74,7 +76,7 @@ export const history = () =>
         const printer = await context.printer();
         printer.require("history");
         await using source = await openStored(io, selection, {
-          scope: filter.span,
+          scope: prefixSpan(filter.key),
           use: "history",
           acceptsDamage: true,
         });
@@ -125,6 +127,9 @@ async function printHistory({ io }: CommandContext, printer: Printer, source: So
   if (hasMore) return io.err.write("There are older changes; --limit=0 prints all.\n");
   const isRepository = source.about.kind === "repository";
   if (!oldest) {
+    // A backup reads a base snapshot for this, which a script should not wait for.
+    if (!filter.isPrefix && (!isRepository || io.err.isTerminal))
+      await warnOfFolder(io.err, source, { key: filter.key, verb: "see", revision: job.to });
     const since = isRepository ? `in ${source.about.name}` : "since the last compaction";
     const text = isKeyHistory(filter) ? `${quote(name)} has not existed` : `there is no ${filter.text}`;
     throw new ExitError(ERROR, `${text} ${since}`);

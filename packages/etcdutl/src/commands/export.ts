@@ -12,7 +12,7 @@ import {
   walDirFlag,
 } from "@etcd-ts/cli";
 import { withPathInError } from "@etcd-ts/server/storage";
-import { leasedKeys, onlyKey, prefixSpan, memberSelectionOf, writeExportLines } from "@etcd-ts/sources";
+import { leasedKeys, memberSelectionOf, onlyKey, prefixSpan, warnOfFolder, writeExportLines } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { runJob } from "../run-job.ts";
 import { withSource } from "../sources/open.ts";
@@ -40,13 +40,16 @@ export const exportKeys = () =>
       const [location, name = "", ...surplus] = args;
       if (location === undefined || surplus.length > 0)
         throw badArgs("export requires a source, and takes at most one key");
-      const scope = (flags.bool("prefix") || name === "" ? prefixSpan : onlyKey)(toBytes(name));
+      const key = toBytes(name);
+      const isPrefix = flags.bool("prefix") || name === "";
+      const scope = prefixSpan(key);
       const path = flags.string("output");
       const selection = memberSelectionOf(flags, location);
       if (path !== "") refuseExisting(path);
 
       await withSource(context, selection, { scope, use: "state", acceptsDamage: true }, async (source) => {
-        const pages = leasedKeys(source, scope, 0);
+        if (!isPrefix) await warnOfFolder(io.err, source, { key, verb: "export" });
+        const pages = leasedKeys(source, isPrefix ? scope : onlyKey(key), 0);
         if (path !== "") return runJob(context, ({ signal }) => exportToFile(pages, path, signal));
         for await (const { keys } of pages) writeExportLines(keys, (text) => io.out.write(text));
       });

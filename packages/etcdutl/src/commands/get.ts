@@ -15,14 +15,15 @@ import {
   walDirFlag,
 } from "@etcd-ts/cli";
 import {
+  memberSelectionOf,
   onlyKey,
   openFilter,
   prefixSpan,
   searchFlags,
   searchKeys,
   searchPatterns,
-  memberSelectionOf,
   type StoredKey,
+  warnOfFolder,
 } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../context.ts";
 import { requireFormat } from "../print.ts";
@@ -72,7 +73,12 @@ export const get = () =>
       const read = options && (await (await import("@etcd-ts/kubernetes")).openValueReader(options));
       const filter = await openFilter(patterns);
       const scope = (isPrefix ? prefixSpan : onlyKey)(toBytes(name));
-      const needs = { scope, use: "state", acceptsDamage: true, omitsValues: keysOnly && !filter.needsValues } as const;
+      const needs = {
+        scope: prefixSpan(toBytes(name)),
+        use: "state",
+        acceptsDamage: true,
+        omitsValues: keysOnly && !filter.needsValues,
+      } as const;
       await withSource(context, memberSelectionOf(flags, location), needs, async (source) => {
         const { last: revision } = await source.revisions();
         const layout = await layoutOf(context, revision);
@@ -95,8 +101,10 @@ export const get = () =>
           }
           if (parts.length > 0) out.write(joined(parts));
         }
-        if (!isPrefix && count === 0)
+        if (!isPrefix && count === 0) {
+          await warnOfFolder(io.err, source, { key: scope.key, verb: "get" });
           throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
+        }
         out.write(toBytes(layout.end(count === 0)));
         held?.release();
         const note = filter.note();

@@ -4,7 +4,8 @@ import type { ReadSource } from "@etcd-ts/kubernetes";
 import {
   comparedKeys,
   eachKey,
-  type KeySource,
+  folderWarning,
+  isFolder,
   type KeySpan,
   leasedKeys,
   onlyKey,
@@ -76,19 +77,13 @@ export async function earlierKeys(connection: Connection, options: RevertOptions
   const saved = openSource && (await readKeys(openSource, span, revision, mayBeFolder));
   const { keys, sourceRevision = revision } = saved ?? {};
   if (saved?.isFolder ?? (mayBeFolder && (await isFolder(connection.keys, span.key, revision))))
-    report(`Warning: ${keyText(span.key)} is not a key, but the prefix of other keys. To revert those, add --prefix.`);
+    report(folderWarning(span.key, "revert"));
   else if (keys?.count === 0) report("Warning: the source has no such keys.");
   const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);
   const checked = skipsChecks
     ? wanted
     : withChecks(connection, wanted, { ...options, ...aboutSource(options, revision), sourceRevision });
   return { ...checked, [Symbol.dispose]: () => keys?.[Symbol.dispose]() };
-}
-
-/** Returns whether keys start with a name that is no key itself; false if they cannot be read, as without permission. */
-async function isFolder(source: KeySource, name: Uint8Array, revision: number): Promise<boolean> {
-  const found = await source.read({ ...prefixSpan(name), revision, limit: 1, keysOnly: true }).catch(() => undefined);
-  return (found?.kvs[0]?.key.length ?? 0) > name.length;
 }
 
 async function readKeys(openSource: OpenSource, span: KeySpan, revision: number, mayBeFolder: boolean) {
