@@ -10,4 +10,13 @@ vi.setConfig({ testTimeout: 600_000 });
 
 it("the main job works with our tools on our server", () => mainJob({ ...tools, server: ourBin, isSingle: isWindows }));
 
-it.skipIf(!real)("the main job works with our tools on etcd", () => mainJob({ ...tools, server: real }));
+it.skipIf(!real)("the main job works with our tools on etcd", () =>
+  mainJob({ ...tools, server: real, isLikeKubeadm: !tools.isBrief }),
+);
+
+it.for(["3.6", "3.7"])("the main job works with our tools on etcd %s", (version, { skip }) => {
+  const variable = `ETCD_REAL_${version.replace(".", "")}_BIN`;
+  const server = process.env[variable] ?? "";
+  skip(server === "", `needs ${variable}`);
+  return mainJob({ ...tools, server, isLikeKubeadm: true });
+});

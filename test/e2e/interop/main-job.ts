@@ -158,6 +158,27 @@ async function restoreInPlace(
   return { keys, revision };
 }
 
+/** Returns the members' version without its patch number. */
+const versionOf = async ({ ctl }: Cluster): Promise<string> =>
+  JSON.parse(await ctl("endpoint status -w json"))[0]
+    .Status.version.split(".", 2)
+    .join(".");
+
+const hashCheckFlag = (version: string): string =>
+  version === "3.5" ? "--experimental-initial-corrupt-check" : "--feature-gates=InitialCorruptCheck=true";
+
+/** What `doctor` rightly reports while other tests load the machine. Even then, no round trip takes seconds. */
+const OF_BUSY_MACHINE = /^(?:disk sync|backend commit|apply|reads|lag|leader changes):|^network: .* ms on average/;
+
+async function expectNoProblem({ words, tools, cwd, env }: Cluster): Promise<void> {
+  const { stdout } = await run("etcdctl", [...words(), "doctor", "-w", "json"], { bin: tools, cwd, env });
+  const findings: Record<"step" | "severity" | "text", string>[] = JSON.parse(stdout).findings;
+  const problems = findings
+    .filter(({ step, severity }) => severity === "problem" || step === "network")
+    .map(({ step, text }) => `${step}: ${text}`);
+  expect(problems.filter((problem) => !OF_BUSY_MACHINE.test(problem))).toEqual([]);
+}
+
 async function defragmentOffline(cluster: Cluster, { server }: Programs, reported: readonly number[]): Promise<void> {
   const name = server === ourBin ? "db.lmdb" : "db";
   const before = databaseSizes(cluster, name);
@@ -167,12 +188,14 @@ async function defragmentOffline(cluster: Cluster, { server }: Programs, reporte
   if (server !== ourBin) expectShrunk(reported, databaseSizes(cluster, name));
 }
 
-/** Migrates each member to 3.6 and back. Converts the database of the first one to the other format, and back. */
-async function migrate({ cwd, utl, names }: Cluster, { server }: Programs): Promise<void> {
-  for (const [from, to, ...flags] of [
-    ["3.5", "3.6"],
-    ["3.6", "3.5", "--cluster-stopped"],
-  ]) {
+/** Migrates each member to a neighbouring version and back. Converts the database of the first one to the other format, and back. */
+async function migrate({ cwd, utl, names }: Cluster, { server }: Programs, version: string): Promise<void> {
+  const other = version === "3.6" ? "3.7" : "3.6";
+  for (const [from, to] of [
+    [version, other],
+    [other, version],
+  ] as const) {
+    const flags = to < from ? ["--cluster-stopped"] : [];
     for (const i of names.keys()) {
       const result = await utl("migrate", `--data-dir=new-${i}`, `--target-version=${to}`, ...flags, "-w", "json");
       expect(JSON.parse(result)).toMatchObject({ from, to, isChanged: true });
@@ -228,8 +251,10 @@ export async function mainJob(programs: Programs): Promise<void> {
   // etcd's tools lack the flags of the next steps, and cannot open the database of this server.
   if (programs.tools === realBin) return;
 
+  const version = await versionOf(cluster);
   const saved = await restoreInPlace(cluster, aged, programs);
-  await using restored = await cluster.start("new", undefined);
+  await using restored = await cluster.start("new", undefined, programs.isLikeKubeadm ? [hashCheckFlag(version)] : []);
+  if (programs.isLikeKubeadm) await expectNoProblem(cluster);
   expect(await keysAt(cluster, LATEST)).toEqual(saved.keys);
   expect(await put(cluster)).toBeGreaterThan(saved.revision);
   if (!programs.isSingle) await defragmentOnline(cluster, " --when free>20%", /defragmented from/g);
@@ -238,7 +263,7 @@ export async function mainJob(programs: Programs): Promise<void> {
   await restored.stop();
 
   await defragmentOffline(cluster, programs, sizes);
-  await migrate(cluster, programs);
+  await migrate(cluster, programs, version);
   await using migrated = await cluster.start("new", undefined);
   await expectServed(cluster, state);
   // Advice runs with the tools of the checkout.

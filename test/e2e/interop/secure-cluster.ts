@@ -15,6 +15,11 @@ export interface Programs {
   readonly isSingle?: boolean;
   /** Less data, and neither a replaced member nor a lost leader. */
   readonly isBrief?: boolean;
+  /**
+   * The members check their hashes when they start after the restore in place, as kubeadm's do. Other starts omit that,
+   * because it can take 14 s. All members have two client URLs in any case.
+   */
+  readonly isLikeKubeadm?: boolean;
   /** The tools cannot tell that a member is running, because Wine does not see the locks of Linux. */
   readonly missesLocks?: boolean;
   /** For tools that print their commands for cmd: runs such a line. */
