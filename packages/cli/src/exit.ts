@@ -7,6 +7,7 @@ export const BAD_ARGS = 128;
 interface ExitOptions extends ErrorOptions {
   readonly isReported?: boolean;
   readonly advice?: string | undefined;
+  readonly command?: string | undefined;
 }
 
 /** Ends a command: prints `Error: MESSAGE` to standard error and exits with this code. */
@@ -17,12 +18,15 @@ export class ExitError extends Error {
   readonly isReported: boolean;
   /** What to type next. Only a terminal shows it, so that scripts keep getting etcd's text alone. */
   readonly advice: string | undefined;
+  /** The command with which the message ends. A terminal does not wrap it. */
+  readonly command: string | undefined;
 
   constructor(exitCode: number, message: string, options: ExitOptions = {}) {
     super(message, options);
     this.exitCode = exitCode;
     this.isReported = options.isReported ?? false;
     this.advice = options.advice;
+    this.command = options.command;
   }
 }
 

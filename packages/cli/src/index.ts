@@ -110,7 +110,6 @@ export { aborted } from "./aborted.ts";
 export { keyCountText } from "./key-count.ts";
 export { Rate } from "./rate.ts";
 export { etcdctl as etcdctlName } from "./program-names.ts";
-export { wordsOfSentence, wrapping } from "./wrap-report.ts";
 export {
   blankLine,
   commandLine,
@@ -119,6 +118,7 @@ export {
   renderReport,
   report,
   sentence,
+  sentenceEndingIn,
   table,
   warning,
 } from "./report.ts";

@@ -1,5 +1,15 @@
 import { expect, it } from "vitest";
-import { blankLine, commandLine, labelled, type Report, renderReport, sentence, table, warning } from "./report.ts";
+import {
+  blankLine,
+  commandLine,
+  labelled,
+  renderReport,
+  type Report,
+  sentence,
+  sentenceEndingIn,
+  table,
+  warning,
+} from "./report.ts";
 
 const NARROW = { columns: 20 };
 const PIPE = {};
@@ -12,6 +22,10 @@ it.each<[string, Report]>([
   ["the directory\n/etcd  data is full\n", sentence("the directory /etcd  data is full")],
   ["then run\n`etcdctl alarm disarm`,\nand wait\n", sentence("then run `etcdctl alarm disarm`, and wait")],
   ["then run:\nsystemctl restart etcd\n", sentence("then run:", { command: "systemctl restart etcd" })],
+  [
+    "then run:\ncp -a /var/lib/etcd /mnt\n",
+    sentenceEndingIn("then run: cp -a /var/lib/etcd /mnt", "cp -a /var/lib/etcd /mnt"),
+  ],
   ["  cp -a /var/lib/etcd /mnt/copy\n", commandLine("cp -a /var/lib/etcd /mnt/copy")],
   ["a row with only single spaces\nb\n", table("a row with only single spaces\nb\n")],
 ])("a terminal wraps only the sentences of a report: %j", (text, parts) => {

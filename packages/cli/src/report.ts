@@ -30,6 +30,12 @@ export const sentence = (text: string, options: SentenceOptions = {}): Report =>
   ...options,
 });
 
+/** Like {@link sentence}, for a text that has its command at the end already, because JSON or an error needs one string. */
+export const sentenceEndingIn = (text: string, command: string | undefined, options: SentenceOptions = {}): Report =>
+  command !== undefined && text.endsWith(` ${command}`)
+    ? sentence(text.slice(0, -command.length - 1), { ...options, command })
+    : sentence(text, options);
+
 export const warning = (text: string, options?: SentenceOptions): Report => sentence(`Warning: ${text}`, options);
 
 /** Returns a line to paste into a shell. @param line a result of `shellCommand` */

@@ -1,5 +1,5 @@
 // Log lines on standard error in zap's console format: tab-separated columns, then the fields as one JSON object.
-import { terminalText } from "@etcd-ts/cli";
+import { type Report, report, sentence } from "@etcd-ts/cli";
 import type { Logger } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 
@@ -42,17 +42,17 @@ function line(level: string, message: string, fields: LogFields): string {
   return `${columns.join("\t")}\n`;
 }
 
-function plainLine(label: string, message: string, { error, ...fields }: LogFields): string {
+function plainLine(label: string, message: string, { error, ...fields }: LogFields): Report {
   const details = Object.entries(fields).map(([name, value]) => `${name} ${jsonText(value)}`);
   const reason = error === undefined ? "" : `: ${error instanceof Error ? error.message : String(error)}`;
   const text = `${label}: ${message}${reason}${details.length > 0 ? ` (${details.join(", ")})` : ""}`;
-  return `${terminalText(text)}\n`;
+  return sentence(text);
 }
 
 /** On a terminal only warnings and errors are printed, as plain text. */
 export function log({ err }: ToolIo, level: Level, message: string, fields: LogFields = {}): void {
   if (!err.isTerminal) err.write(line(level, message, fields));
-  else if (level !== "info") err.write(plainLine(level === "warn" ? "Warning" : "Error", message, fields));
+  else if (level !== "info") report(err, plainLine(level === "warn" ? "Warning" : "Error", message, fields));
 }
 
 export function consoleLogger(io: ToolIo): Logger {

@@ -5,16 +5,21 @@ import {
   ExitError,
   humanBytes,
   isPerson,
+  labelled,
   noColors,
+  renderReport,
+  type Report,
+  report,
+  sentence,
   terminalJson,
   terminalText,
-  wrap,
 } from "@etcd-ts/cli";
 import { type Rows, renderTable } from "@etcd-ts/cli/table";
 import type { CommandContext } from "./context.ts";
 
 export interface Answer {
-  readonly simple: string;
+  /** A string is one line, which is never wrapped. */
+  readonly simple: string | Report;
   readonly json: Readonly<Record<string, unknown>>;
   /** `"Name" : value` lines. */
   readonly fields: readonly (readonly [name: string, value: number | string])[];
@@ -71,35 +76,34 @@ export function printAnswer(context: CommandContext, answer: Answer): void {
       io.out.write(renderTable({ ...table, rows: [table.row] }, { colors, columns: io.out.columns }));
       break;
     default:
-      io.out.write(`${answer.simple}\n`);
+      io.out.write(typeof answer.simple === "string" ? `${answer.simple}\n` : renderReport(io.out, answer.simple));
   }
-  if (note !== undefined && isPerson(io)) io.err.write(`${wrap(note.split(" "), io.err.columns ?? 80)}\n`);
+  if (note !== undefined && isPerson(io)) report(io.err, sentence(note));
 }
 
 /**
- * With `-w json`, prints the result as one object. In other formats, prints "Done" on a terminal; elsewhere the log
+ * With `-w json`, prints the result as one object. In other formats, prints `done` on a terminal; elsewhere the log
  * lines have already reported the result.
  */
-export function printDone(context: CommandContext, result: Answer["json"]): void {
+export function printDone(context: CommandContext, result: Answer["json"], done: Report = sentence("Done.")): void {
   const { err } = context.io;
   if (isJson(context)) printJson(context, result);
-  else if (err.isTerminal) {
-    const { beforeBytes, afterBytes } = result;
-    const hasSizes = typeof beforeBytes === "number" && typeof afterBytes === "number";
-    err.write(`Done${hasSizes ? `: ${humanBytes(beforeBytes)} before, ${humanBytes(afterBytes)} after` : ""}.\n`);
-  }
+  else if (err.isTerminal) report(err, done);
 }
+
+export const doneWithSizes = ({
+  beforeBytes,
+  afterBytes,
+}: Readonly<Record<"beforeBytes" | "afterBytes", number>>): Report =>
+  sentence(`Done: ${humanBytes(beforeBytes)} before, ${humanBytes(afterBytes)} after.`);
 
 type Plan = readonly (readonly [label: string, value: string])[];
 
 /** Like {@link printDone}, but prints the plan if `--dry-run` is set. */
-export function printDoneOrPlan(context: CommandContext, result: Answer["json"], plan: Plan): void {
-  if (!context.flags.bool("dry-run")) printDone(context, result);
+export function printDoneOrPlan(context: CommandContext, result: Answer["json"], plan: Plan, done?: Report): void {
+  if (!context.flags.bool("dry-run")) printDone(context, result, done);
   else if (isJson(context)) printJson(context, { dryRun: true, ...result });
-  else {
-    const width = Math.max(...plan.map(([label]) => label.length));
-    for (const [label, value] of plan) context.io.out.write(`${label.padEnd(width)}  ${terminalText(value)}\n`);
-  }
+  else report(context.io.out, labelled(plan));
 }
 
 export const hex = (id: bigint): string => id.toString(16);

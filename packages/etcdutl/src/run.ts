@@ -15,13 +15,14 @@ import {
   openColors,
   otherToolAdvice,
   plainText,
-  SUCCESS,
+  renderReport,
+  sentenceEndingIn,
   shortUsage,
   stackText,
+  SUCCESS,
   terminalText,
   UnknownCommandError,
   usageText,
-  wrapping,
   writeCandidates,
 } from "@etcd-ts/cli";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
@@ -31,16 +32,10 @@ import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
 import { dataDirAdvice, hasSourceSecond } from "./operand-advice.ts";
-import { isJson, loadFormat } from "./print.ts";
+import { loadFormat } from "./print.ts";
 import { etcdutl } from "./program.ts";
 import { rightsAdvice } from "./rights-advice.ts";
 import { spaceAdvice } from "./space-advice.ts";
-
-/** These commands print sentences, and no keys or values, whose lines must stay as they are. */
-const REPORTS = new Set(["restore", "inspect", "salvage", "verify", "migrate", "defrag"]);
-
-const withWrapping = (io: ToolIo): ToolIo =>
-  Object.create(io, { out: { value: wrapping(io.out) }, err: { value: wrapping(io.err) } });
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
@@ -57,13 +52,11 @@ export async function runCli(io: ToolIo): Promise<number> {
     contextOf(command, flags) {
       chosen = command;
       io.treatOutputAs?.(command.outputKind(flags) ?? "result");
-      if (REPORTS.has(command.name()) && !isJson({ flags })) shown = withWrapping(io);
-      return { command, flags, io: shown, logger: consoleLogger(shown) };
+      return { command, flags, io, logger: consoleLogger(io) };
     },
     showHelp: (command) => (explainUnknownCommand(io, command) ? undefined : printHelp(io, command)),
   };
   let chosen: Command<CommandContext> = program;
-  let shown = io;
   try {
     const { command, rest } = program.resolve(io.argv);
     program.hook("preAction", () => waitForMembers(command, io));
@@ -75,7 +68,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {
-    const exitCode = await reportFailure(shown, error, chosen);
+    const exitCode = await reportFailure(io, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
     const ways = lastCopyAdvice(error) + spaceAdvice(error, chosen);
@@ -89,10 +82,14 @@ export async function runCli(io: ToolIo): Promise<number> {
 async function reportFailure(io: ToolIo, error: unknown, command: Command<CommandContext>): Promise<number> {
   const colors = await openColors("auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
-  const shown = (text: string): string => (isTty(io.err) ? terminalText(text, { keepsLines: true }) : text);
+  const printError = (text: string, ending?: string): void => {
+    const lines = `Error: ${text}`.split("\n").map((line) => sentenceEndingIn(line, ending));
+    const shown = label + renderReport(io.err, lines).slice("Error:".length);
+    // A pipe gets the bytes of etcd's tool, unescaped.
+    io.err.write(isTty(io.err) ? shown : `Error: ${text}\n`);
+  };
   if (error instanceof ExitError) {
-    if (!error.isReported)
-      io.err.write(`${label} ${shown(io.err.isTerminal ? plainText(error.message) : error.message)}\n`);
+    if (!error.isReported) printError(io.err.isTerminal ? plainText(error.message) : error.message, error.command);
     if (!io.err.isTerminal) return error.exitCode;
     if (error.advice !== undefined) io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
     else if (error.exitCode === BAD_ARGS) io.err.write(`Usage: ${shortUsage(command)}\n`);
@@ -108,7 +105,7 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
   } else if (error instanceof OfflineFatal) {
     log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {
-    io.err.write(`${label} ${shown(offlineErrorText(error))}\n`);
+    printError(offlineErrorText(error));
     if (io.err.isTerminal && hasSourceSecond(command)) io.err.write(`Usage: ${shortUsage(command)}\n`);
   }
   return ERROR;

@@ -1,4 +1,5 @@
 // Tests of what etcdutl prints only on a terminal.
+import { execFileSync } from "node:child_process";
 import { Readable } from "node:stream";
 import { noColors, terminalHelp } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
@@ -110,4 +111,12 @@ test("a restore wraps its sentences at 80 columns on a terminal, but neither its
 
 test("an error escapes a path on a terminal without a size too", async () => {
   expect(await shownAt(undefined, "inspect", "a\x1b[2Jb")).toContain("a\\x1b[2Jb");
+});
+
+test("migrate ends with the directory, both versions and the next step", async () => {
+  const folder = temporaryFolder();
+  const archive = `${import.meta.dirname}/../../../test/e2e/testdata/later-etcd/etcd-3.6.tar.gz`;
+  execFileSync("tar", ["-xzf", archive], { cwd: folder });
+  const { err } = await etcdutl(["migrate", `--data-dir=${folder}/a`, "--target-version=3.7"]);
+  expect(err.replaceAll("\n", " ")).toBe(`Migrated ${folder}/a from 3.6 to 3.7. Start this member with etcd 3.7. `);
 });

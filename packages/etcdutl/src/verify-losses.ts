@@ -84,6 +84,7 @@ export async function withLosses(
     path: name,
     problem: found.isComplete ? `all ${found.keys} keys can be salvaged` : lossText(found),
     consequence: `${hasOtherCopies ? "if no other member is intact, " : ""}to write a snapshot of them, run: ${command}`,
+    command,
   };
   if (!isOnlyVoter || !found.isComplete) return { ...verified, findings: [...verified.findings, summary] };
   const repairable = (finding: Finding): Finding => {

@@ -5,7 +5,7 @@ import { DataDirLockedError, defragDataDir, NoDatabaseError, offlineErrorText } 
 import { refuseKeptFolder } from "@etcd-ts/server/tools";
 import { command } from "../context.ts";
 import { NO_DATABASE } from "../exit.ts";
-import { printDoneOrPlan } from "../print.ts";
+import { doneWithSizes, printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
 
 function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string | undefined {
@@ -51,9 +51,14 @@ export const defrag = () =>
           advice: adviceFor(error, dataDir, isDryRun),
         });
       }
-      printDoneOrPlan(context, { ...result }, [
-        ["would defragment", `${result.path} (${result.backend})`],
-        ["current bytes", String(result.beforeBytes)],
-        ["estimated bytes", String(result.afterBytes)],
-      ]);
+      printDoneOrPlan(
+        context,
+        { ...result },
+        [
+          ["would defragment", `${result.path} (${result.backend})`],
+          ["current bytes", String(result.beforeBytes)],
+          ["estimated bytes", String(result.afterBytes)],
+        ],
+        doneWithSizes(result),
+      );
     });

@@ -1,6 +1,6 @@
 import type { Copy } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
-import { nextStep } from "./inspect-advice.ts";
+import { nextStep, stepJson } from "./inspect-advice.ts";
 
 const copy = (
   name: string,
@@ -13,7 +13,7 @@ const copy = (
     verified: { lastIndex, lastTerm, revision: 7 },
   }) as Copy;
 
-const adviceFor = (...copies: Copy[]) => nextStep({ copies, clusterId: 1n, voters: [], quorum: undefined });
+const adviceFor = (...copies: Copy[]) => stepJson(nextStep({ copies, clusterId: 1n, voters: [], quorum: undefined }));
 
 it.each(["learner", "removed", "damaged"] as const)("inspect salvages a %s member only if it is ahead", (problem) => {
   const voter = copy("a", undefined, 7);
@@ -46,7 +46,7 @@ function adviceAmong(voters: number, count: number, more: Partial<Copy> = {}, is
     return { ...copy(name, undefined, 7), members, verified, ...more } as Copy;
   });
   const quorum = count > voters / 2 ? copies : undefined;
-  return nextStep({ copies, clusterId: 0xabn, voters: members, quorum }, { isTerminal });
+  return stepJson(nextStep({ copies, clusterId: 0xabn, voters: members, quorum }, { isTerminal }));
 }
 
 it.each([

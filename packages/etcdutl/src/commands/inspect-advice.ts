@@ -1,6 +1,6 @@
 // Says how a cluster can continue from the directories that `inspect` has compared.
 import fs from "node:fs";
-import { shellCommand } from "@etcd-ts/cli";
+import { blankLine, commandLine, renderReport, type Report, sentence, shellCommand } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
 import { isKeptFolder, isMemberFolder } from "@etcd-ts/server/tools";
 import { unlockCommands } from "../chown-advice.ts";
@@ -22,9 +22,16 @@ export const idText = (id: bigint | undefined): string => (id === undefined ? "u
 export const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
 export interface NextStep {
-  readonly text: string;
+  readonly explanation: Report;
   readonly commands: string[];
 }
+
+export const sentences = (lines: readonly string[]): Report => lines.map((line) => sentence(line));
+
+export const stepJson = ({ explanation, commands }: NextStep): { text: string; commands: string[] } => ({
+  text: renderReport({}, explanation).trimEnd(),
+  commands,
+});
 
 /** A member stores its commit index late, so the end of its log may have acknowledged writes too. */
 function entriesAhead(copy: Copy, other: Copy): number {
@@ -66,27 +73,36 @@ const longestLogOf = (first: Copy, others: readonly Copy[]): Copy =>
   );
 
 /** Returns how to continue from a directory that etcd cannot start a new cluster on. */
-function salvageStep(copy: Copy, copies: readonly Copy[]): NextStep {
+function salvageStep(copy: Copy, copies: readonly Copy[], opening: string): NextStep {
   const isDamaged = copy.problem === "damaged";
   const intact = newestIntact(copies);
   const lines = [
-    `Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
+    sentence(
+      `${opening}Directory ${copies.indexOf(copy) + 1} is ${isDamaged ? "damaged" : "not that of a voter"}, but it has the newest data.`,
+    ),
   ];
   if (intact && intact !== copy) {
     const behind = entries(entriesAhead(copy, intact));
+    let command: string | undefined;
     let advice = "If the salvage loses more than that, run inspect on it alone.";
     if (databaseFor(copy, intact)) advice = "The salvage can continue its database with the newer log.";
     else if (canContinue(copy, intact))
       advice =
         "It may have keys that the damage has taken. First unpack it, and run inspect again with its directory, so that the salvage keeps them.";
-    else if (copy.logAfter !== undefined)
-      advice = `It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare: ${salvageOf(intact, [], "intact.db")}`;
-    lines.push(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`);
+    else if (copy.logAfter !== undefined) {
+      advice = "It may have keys that the damage has taken. If the report has a loss, salvage it too, and compare:";
+      command = salvageOf(intact, [], "intact.db");
+    }
+    lines.push(
+      sentence(`Directory ${copies.indexOf(intact) + 1} is intact, but ${behind} behind. ${advice}`, { command }),
+    );
   }
   lines.push(
-    "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
+    sentence(
+      "Write a snapshot of the newest data. The report says what is lost, and prints the `snapshot restore` command for it:",
+    ),
   );
-  return { text: lines.join("\n"), commands: [salvageOf(copy, copies)] };
+  return { explanation: lines, commands: [salvageOf(copy, copies)] };
 }
 
 /** Returns the directory with the newest data; undefined if none has any. */
@@ -117,36 +133,38 @@ export function nextStep(inspected: Inspected, { hasEndpoints = false, isTermina
   const isKept = (quorum ?? [source]).some((copy) => copy && isMemberFolder(copy.dataDir));
   // A quorum has every committed entry in one of its logs.
   if (quorum && !isKept) return startStep(inspected, quorum, isTerminal);
-  const { text, commands } = recoveryStep(inspected, source, isKept);
   const isEnded = source !== undefined && isKeptFolder(source.dataDir);
-  return { text: (isEnded ? "" : question(copies, source, hasEndpoints)) + text, commands };
+  const asked = !isEnded && question(copies, source, hasEndpoints);
+  const opening = asked ? "No, if they have no leader or do not answer. " : "";
+  const { explanation, commands } = recoveryStep(inspected, source, isKept, opening);
+  return { explanation: [asked, explanation], commands };
 }
 
 /**
  * Returns nothing if the other members cannot be a quorum. Its commands are no part of the step, because scripts run all
  * of those.
  */
-function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoints: boolean): string {
+function question(copies: readonly Copy[], source: Copy | undefined, hasEndpoints: boolean): Report {
   const members = source?.members ?? [];
   const voters = members.filter(({ isLearner }) => !isLearner);
   const machines = copies.filter(({ problem }) => problem !== "learner" && problem !== "removed");
   const seen = new Set(machines.map(({ verified, dataDir }) => verified.memberId ?? dataDir)).size;
-  if (voters.length > 0 && seen >= voters.length / 2) return "";
+  if (voters.length > 0 && seen >= voters.length / 2) return undefined;
 
   const member = copies.length === 1 ? members.find(({ id }) => id === source?.verified.memberId) : undefined;
   const known = { member, members, hasEndpoints };
   const hasKeys = source !== undefined && !source.isKeyless;
-  const cure = source?.verified.judgement?.isRemoved
-    ? `Only ${ADD_AGAIN}:\n  ${addCommand(known)}`
-    : `If this member does not start, replace it:\n  ${replaceCommand(known)}`;
+  const isRemoved = source?.verified.judgement?.isRemoved;
   return [
-    "Does the cluster still work? Ask the other members, with your usual flags:",
-    `  ${askOthers(known, "endpoint", "status", "-w", "fields")}`,
-    `\nYes, if they have a leader and ${(hasKeys && proofOf(source)) || "your keys"}.`,
-    `Then restore nothing. ${cure}`,
-    ...(hasKeys ? ["With a leader but other data, save both theirs and this before you choose."] : []),
-    "\nNo, if they have no leader or do not answer. ",
-  ].join("\n");
+    sentence("Does the cluster still work? Ask the other members, with your usual flags:"),
+    commandLine(askOthers(known, "endpoint", "status", "-w", "fields")),
+    blankLine,
+    sentence(`Yes, if they have a leader and ${(hasKeys && proofOf(source)) || "your keys"}.`),
+    sentence(`Then restore nothing. ${isRemoved ? `Only ${ADD_AGAIN}` : "If this member does not start, replace it"}:`),
+    commandLine(isRemoved ? addCommand(known) : replaceCommand(known)),
+    hasKeys && sentence("With a leader but other data, save both theirs and this before you choose."),
+    blankLine,
+  ];
 }
 
 /** Returns what `endpoint status` shows for a cluster that has all of this data. It prints the ID in decimal. */
@@ -195,30 +213,45 @@ function startStep(inspected: Inspected, quorum: readonly Copy[], isTerminal: bo
   const start = isOnly ? "it with its usual flags" : "them with their usual flags";
   if (isKeyless) lines.push(`Only if no machine has keys, start ${start}:`);
   else lines.push(`Start ${start}; nothing is lost, unless ${isOnly ? "this" : "one"} is an older copy:`);
-  return { text: lines.join("\n"), commands: quorum.flatMap((copy) => [...unlockCommands(copy), startCommand(copy)]) };
+  return {
+    explanation: sentences(lines),
+    commands: quorum.flatMap((copy) => [...unlockCommands(copy), startCommand(copy)]),
+  };
 }
 
-function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: boolean): NextStep {
+/** @param opening begins the first line */
+function recoveryStep(inspected: Inspected, source: Copy | undefined, isKept: boolean, opening: string): NextStep {
   const { copies, clusterId } = inspected;
   if (!source) {
     return {
-      text: "None of these directories has data. If no other machine has any, restore the latest snapshot of the cluster. This prints the command for each machine:",
+      explanation: sentence(
+        `${opening}None of these directories has data. If no other machine has any, restore the latest snapshot of the cluster. This prints the command for each machine:`,
+      ),
       commands: [
         restoreCommandLine("SNAPSHOT", { "data-dir": [PLACEHOLDERS.dataDir], replace: true, "print-commands": true }),
       ],
     };
   }
-  if (source.problem !== undefined) return salvageStep(source, copies);
+  if (source.problem !== undefined) return salvageStep(source, copies, opening);
   const situation = isKept
-    ? `This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's directory may be newer, so name all of them.\n` +
-      "If the members have not run since, put each directory back as `member`, and run inspect on the data directories."
-    : `The usable directories are not a quorum of the ${inspected.voters.length} voting members.\nIf you can, start more members with their data, because that loses nothing.`;
+    ? [
+        `${opening}This data of cluster ${idText(clusterId)} is set aside, as by a restore. Another machine's directory may be newer, so name all of them.`,
+        "If the members have not run since, put each directory back as `member`, and run inspect on the data directories.",
+      ]
+    : [
+        `${opening}The usable directories are not a quorum of the ${inspected.voters.length} voting members.`,
+        "If you can, start more members with their data, because that loses nothing.",
+      ];
   const choice =
     source === copies[0]
       ? "directory 1, the newest"
       : `directory ${copies.indexOf(source) + 1}, whose log ends with further entries that may have been acknowledged`;
   return {
-    text: `${situation}\nOtherwise, write a snapshot from ${choice}.\nThe report then prints the \`snapshot restore\` command for it:`,
+    explanation: sentences([
+      ...situation,
+      `Otherwise, write a snapshot from ${choice}.`,
+      "The report then prints the `snapshot restore` command for it:",
+    ]),
     commands: [salvageOf(source, copies)],
   };
 }

@@ -1,7 +1,7 @@
 // Describes the several clusters that `inspect` has found, and leaves the choice to the operator.
-import { terminalText } from "@etcd-ts/cli";
+import { blankLine, type Report } from "@etcd-ts/cli";
 import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { bestSource, idText, type NextStep, numbersOf, salvageOf } from "./inspect-advice.ts";
+import { bestSource, idText, type NextStep, numbersOf, salvageOf, sentences } from "./inspect-advice.ts";
 
 export interface Content {
   readonly revision: number | undefined;
@@ -33,18 +33,16 @@ export async function sidesOf(
   return sides;
 }
 
-export function sidesText(sides: readonly Side[], { copies }: Inspected): string {
-  if (sides.length === 0) return "";
+export function sidesReport(sides: readonly Side[], { copies }: Inspected): Report {
+  if (sides.length === 0) return [];
   const lines = sides.map(({ label, cluster, names, revision, keys }) => {
     const content = `revision ${revision ?? "unknown"}, ${keys ?? "an unknown number of"} ${keys === 1 ? "key" : "keys"}`;
-    const members = terminalText(names.join(", ")) || "unknown";
-    return `Cluster ${label} (${idText(cluster.clusterId)}), in ${numbersOf(cluster.copies, copies)}: ${content}; members ${members}\n`;
+    const members = names.join(", ") || "unknown";
+    return `Cluster ${label} (${idText(cluster.clusterId)}), in ${numbersOf(cluster.copies, copies)}: ${content}; members ${members}`;
   });
   const sharesId = new Set(sides.map(({ cluster }) => cluster.clusterId)).size < sides.length;
-  const note = sharesId
-    ? "An ID is the same, but the data does not fit together, as after a start on empty disks.\n"
-    : "";
-  return `${lines.join("")}${note}\n`;
+  if (sharesId) lines.push("An ID is the same, but the data does not fit together, as after a start on empty disks.");
+  return [sentences(lines), blankLine];
 }
 
 /** Returns undefined if at most one cluster has data. */
@@ -58,5 +56,5 @@ export function choiceStep(sides: readonly Side[]): NextStep | undefined {
     "Then move the directory `member` and any separate WAL away on the machines that you give up, and run inspect on the directories of your choice:",
   ];
   const commands = rivals.map(({ label, source, cluster }) => salvageOf(source, cluster.copies, `cluster-${label}.db`));
-  return { text: text.join("\n"), commands };
+  return { explanation: sentences(text), commands };
 }

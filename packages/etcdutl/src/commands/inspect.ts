@@ -1,5 +1,17 @@
 import path from "node:path";
-import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
+import {
+  alignColumns,
+  badArgs,
+  blankLine,
+  commandLine,
+  exitSilently,
+  flag,
+  type Report,
+  report,
+  sentence,
+  shellCommand,
+  table,
+} from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, type JobOptions, NoDatabaseError, verifyDataDir } from "@etcd-ts/server/storage";
 import { inspectWith, isMemberFolder, verifyBareDir } from "@etcd-ts/server/tools";
@@ -11,8 +23,8 @@ import { hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
 import { salvageCommand } from "../salvage-command.ts";
 import { dryRun, withoutSuspicion } from "../verify-losses.ts";
-import { dirFlags, entries, idText, isArchive, isUsable, nextStep } from "./inspect-advice.ts";
-import { choiceStep, type Side, sidesOf, sidesText } from "./inspect-clusters.ts";
+import { dirFlags, entries, idText, isArchive, isUsable, nextStep, stepJson } from "./inspect-advice.ts";
+import { choiceStep, type Side, sidesOf, sidesReport } from "./inspect-clusters.ts";
 import { type Dirs, withDirectories } from "./inspect-input.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
@@ -63,7 +75,7 @@ export const inspect = () =>
         printJson(context, {
           ...jsonOf(inspected),
           ...(sides.length > 0 && { clusters: sides.map(jsonOfSide) }),
-          next,
+          next: stepJson(next),
         });
       else {
         // While the choice is open, no cluster is the other one.
@@ -72,9 +84,16 @@ export const inspect = () =>
           : [];
         const copies = inspected.copies.map((copy) => own.find(({ verified }) => verified === copy.verified) ?? copy);
         const rows = copies.map(rowOf);
-        io.out.write(format === "table" ? renderTable({ header: HEADER, rows }) : alignColumns([HEADER, ...rows]));
-        io.out.write(`\n${copies.map(describe).join("")}\n${sidesText(sides, inspected)}${next.text}\n`);
-        for (const each of next.commands) io.out.write(`  ${each}\n`);
+        report(
+          io.out,
+          table(format === "table" ? renderTable({ header: HEADER, rows }) : alignColumns([HEADER, ...rows])),
+          blankLine,
+          copies.map(describe),
+          blankLine,
+          sidesReport(sides, inspected),
+          next.explanation,
+          next.commands.map((each) => commandLine(each)),
+        );
       }
       if (!isUsable(inspected.copies[0])) throw exitSilently(LOST);
     });
@@ -126,21 +145,25 @@ function rowOf(
 }
 
 /** Returns the legend line for a table row: its directory and its problem, if any. */
-function describe(copy: Copy, i: number): string {
+function describe(copy: Copy, i: number): Report {
   const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
-    damaged: `it is damaged; for details, run: ${isArchive(copy) ? salvageCommand({ source: dataDir }) : shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
+    damaged: "it is damaged; for details, run:",
     "other cluster": `it belongs to a separate cluster, ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
     learner: "its member is a learner, which does not count for a quorum",
     empty: "it has never had data, as on a new disk, or where a disk is not mounted",
     outdated: "a majority lacks committed entries, so this is an older copy; do not start it",
   };
-  const [unlock] = unlockCommands(copy);
-  const detail = problem
-    ? details[problem]
-    : unlock && `its owner cannot open it; unless etcd runs as root, run: ${unlock}`;
-  return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${detail ? `: ${detail}` : ""}\n`;
+  const [unlock] = problem ? [] : unlockCommands(copy);
+  const detail = problem ? details[problem] : unlock && "its owner cannot open it; unless etcd runs as root, run:";
+  const check = isArchive(copy)
+    ? salvageCommand({ source: dataDir })
+    : shellCommand(["etcdutl", "verify", ...dirFlags(copy)]);
+  const title = name === "" ? dataDir : `${dataDir} (${name})`;
+  return sentence(`${i + 1}: ${title}${detail ? `: ${detail}` : ""}`, {
+    command: problem === "damaged" ? check : unlock,
+  });
 }
 
 const jsonOfSide = ({ label, cluster, names, revision, keys }: Side) => ({

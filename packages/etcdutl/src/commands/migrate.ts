@@ -1,9 +1,19 @@
-import { badArgs, ERROR, ExitError, flag, shellCommand } from "@etcd-ts/cli";
+import {
+  badArgs,
+  commandLine,
+  ERROR,
+  ExitError,
+  flag,
+  type Report,
+  report,
+  sentence,
+  shellCommand,
+} from "@etcd-ts/cli";
 import { migrateEngine, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
 import { type Preparation, prepareForVersion, refuseKeptFolder } from "@etcd-ts/server/tools";
 import { parseBackend } from "../backend-flag.ts";
 import { type CommandContext, command } from "../context.ts";
-import { hex, isJson, printDoneOrPlan } from "../print.ts";
+import { doneWithSizes, hex, isJson, printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
@@ -96,40 +106,64 @@ async function migrateToVersion(context: CommandContext, options: Options, versi
 
   const { path, from, to, isChanged, obstacles, v2Keys, firstRound, refusal } = result;
   if (refusal === undefined || isDryRun) {
-    printDoneOrPlan(context, { path, from, to, isChanged, obstacles, v2Keys, firstRound }, [
-      refusal === undefined
-        ? ["would migrate", changeText(result)]
-        : ["cannot migrate", `from ${result.from} to ${result.to}`],
-      ["in", result.path],
-      ...obstacleLines(result),
-    ]);
+    printDoneOrPlan(
+      context,
+      { path, from, to, isChanged, obstacles, v2Keys, firstRound },
+      [
+        refusal === undefined
+          ? ["would migrate", changeText(result)]
+          : ["cannot migrate", `from ${result.from} to ${result.to}`],
+        ["in", result.path],
+        ...obstacleLines(result),
+      ],
+      migratedReport(result, options),
+    );
   }
   if (result.firstRound && !isJson(context)) {
     if (refusal === undefined && !options.isDryRun)
-      context.io.err.write(
-        "This member is migrated. The next lines are for the other members, before you start this one.\n",
+      report(
+        context.io.err,
+        sentence("This member is migrated. The next lines are for the other members, before you start this one."),
       );
-    context.io.err.write(firstRoundText(result.firstRound, options));
+    report(context.io.err, firstRoundReport(result.firstRound, options));
   }
   if (refusal !== undefined) throw new ExitError(ERROR, refusal);
   if (options.isDryRun && result.obstacles?.length === 0 && !isJson(context)) {
-    context.io.err.write(`The data directory has no obstacle to etcd ${result.to}.\n`);
+    report(context.io.err, sentence(`The data directory has no obstacle to etcd ${result.to}.`));
   }
 }
 
-function firstRoundText(
+function migratedReport(
+  { from, to, isChanged, firstRound }: Preparation,
+  { dataDir, isClusterStopped }: Options,
+): Report {
+  const change = from === to ? `Prepared ${dataDir} for etcd ${to}.` : `Migrated ${dataDir} from ${from} to ${to}.`;
+  const next = isClusterStopped
+    ? `Migrate every other member too, and then start them all with etcd ${to}.`
+    : `Start this member with etcd ${to}.`;
+  return [
+    sentence(isChanged ? change : `Nothing was changed: ${dataDir} is already at version ${to}.`),
+    // A first round has its own steps.
+    !firstRound && sentence(next),
+  ];
+}
+
+function firstRoundReport(
   { version, dropsV2Keys }: NonNullable<Preparation["firstRound"]>,
   { dataDir, walDir }: Readonly<Record<"dataDir" | "walDir", string>>,
-): string {
+): Report {
   const line = shellCommand([
     ...["etcdutl", "migrate", "--data-dir", dataDir, ...(walDir ? ["--wal-dir", walDir] : [])],
     ...["--target-version", version, ...(dropsV2Keys ? ["--drop-v2-keys"] : [])],
   ]);
-  return (
-    `A leader of ${version} can send such an obstacle back. Remove it from all members before you upgrade the first.\n` +
-    (dropsV2Keys ? "This deletes the keys of the v2 API, so first copy those that you need.\n" : "") +
-    `Stop one member at a time, run this command with its directory, and start it with ${version} again:\n  ${line}\n`
-  );
+  return [
+    sentence(
+      `A leader of ${version} can send such an obstacle back. Remove it from all members before you upgrade the first.`,
+    ),
+    dropsV2Keys && sentence("This deletes the keys of the v2 API, so first copy those that you need."),
+    sentence(`Stop one member at a time, run this command with its directory, and start it with ${version} again:`),
+    commandLine(line),
+  ];
 }
 
 /** The error that follows has the remedies that are the operator's. */
@@ -153,10 +187,22 @@ async function migrateToEngine(context: CommandContext, options: Options, format
   const { from, path, isChanged, beforeBytes, afterBytes, hash } = result;
   const clusterId = hex(result.clusterId);
   const memberId = hex(result.memberId);
-  printDoneOrPlan(context, { path, to, from, isChanged, beforeBytes, afterBytes, hash, clusterId, memberId }, [
-    ["would migrate", changeText(result)],
-    ["into", path],
-    ["current bytes", String(beforeBytes)],
-    ["member", `${memberId} of cluster ${clusterId}, unchanged`],
-  ]);
+  const done = [
+    sentence(
+      isChanged ? `Converted ${dataDir} from ${from} to ${to}.` : `Nothing was changed: ${dataDir} is already ${to}.`,
+    ),
+    isChanged && doneWithSizes(result),
+    sentence(`Start this member with ${to === "lmdb" ? "etcd-ts" : "the original etcd"}.`),
+  ];
+  printDoneOrPlan(
+    context,
+    { path, to, from, isChanged, beforeBytes, afterBytes, hash, clusterId, memberId },
+    [
+      ["would migrate", changeText(result)],
+      ["into", path],
+      ["current bytes", String(beforeBytes)],
+      ["member", `${memberId} of cluster ${clusterId}, unchanged`],
+    ],
+    done,
+  );
 }

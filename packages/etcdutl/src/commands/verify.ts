@@ -7,8 +7,9 @@ import {
   isRepository,
   openColors,
   readerFlags,
+  sentence,
+  sentenceEndingIn,
   shellCommand,
-  terminalText,
 } from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
 import { TruncatedFileError } from "@etcd-ts/server/tools";
@@ -55,13 +56,15 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
 /** Completes the commands of the findings, so that they can be pasted. */
 function withDirFlags(verified: Verified, dirs: Readonly<Record<"dataDir" | "walDir", string>>): Verified {
   const flags = shellCommand(dirFlags(dirs));
-  const findings = verified.findings.map((finding) => ({
-    ...finding,
-    consequence:
-      finding.kind === "owner"
-        ? `${finding.consequence}: ${unlockCommands({ ...dirs, verified }).join()}`
-        : finding.consequence.replace(/(?<= migrate )(?=--target-version \d)/, () => `${flags} `),
-  }));
+  const command = unlockCommands({ ...dirs, verified }).join();
+  const findings = verified.findings.map((finding) =>
+    finding.kind === "owner"
+      ? { ...finding, consequence: `${finding.consequence}: ${command}`, command }
+      : {
+          ...finding,
+          consequence: finding.consequence.replace(/(?<= migrate )(?=--target-version \d)/, () => `${flags} `),
+        },
+  );
   return { ...verified, findings };
 }
 
@@ -106,18 +109,18 @@ export const verify = () =>
       const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);
-      const lines = findings.map(
-        ({ severity, path, problem, consequence }) =>
-          `${terminalText(`${severity}: ${path}: ${problem}`)}\n  ${terminalText(consequence)}`,
-      );
-      for (const [path, count] of omitted) lines.push(`${count} more findings in ${terminalText(path)}`);
-      const facts = `${terminalText(rest.database)} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
+      const lines = findings.flatMap(({ severity, path, problem, consequence, command }) => [
+        sentence(`${severity}: ${path}: ${problem}`),
+        sentenceEndingIn(consequence, command, { lead: "  " }),
+      ]);
+      for (const [path, count] of omitted) lines.push(sentence(`${count} more findings in ${path}`));
+      const facts = `${rest.database} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
       printAnswer(context, {
-        simple: [...lines, facts, colors[tone](verdict)].join("\n"),
+        simple: [lines, sentence(facts), sentence(verdict, { paint: colors[tone] })],
         json: {
           verdict,
           ...(judgement && { state: judgement.state }),
-          findings,
+          findings: findings.map(({ command: _command, ...finding }) => finding),
           untold: Object.fromEntries(omitted),
           ...rest,
           hash: hash ?? null,

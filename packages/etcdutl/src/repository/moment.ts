@@ -1,5 +1,5 @@
 // A moment of a repository as the source of a command.
-import { terminalText } from "@etcd-ts/cli";
+import { report, sentence, terminalText, warning } from "@etcd-ts/cli";
 import {
   type Base,
   chooseMoment,
@@ -94,9 +94,9 @@ export function announceMoment(
   const source = `${terminalText(repository.location)} (chain ${chain}, cluster ${bases[0]!.clusterId})`;
   const isLate = wanted.revision !== undefined && reached.earliestMs !== undefined;
   const when = isLate ? `made ${whenText(asOfMs, reached.earliestMs)}` : `as of ${timeText(asOfMs)}`;
-  io.err.write(`Using revision ${reached.revision} of ${source}, ${when} (time zone ${zoneText()}).\n`);
+  report(io.err, sentence(`Using revision ${reached.revision} of ${source}, ${when} (time zone ${zoneText()}).`));
   const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
-  for (const line of remarksOn(catalog, moment, reached, isLatest)) io.err.write(`Warning: ${terminalText(line)}\n`);
+  for (const line of remarksOn(catalog, moment, reached, isLatest)) report(io.err, warning(`${line}`));
 }
 
 /** An earlier base and its changes lead to the same keys, so a damaged one need not stop a restore. */
@@ -120,9 +120,7 @@ export async function fromNewestBase<T>(
         );
       }
       const auth = earlier.auth === base.auth ? "" : ", with the users and roles of that time";
-      context.io.err.write(
-        `Warning: ${terminalText(error.message)}; using the base of ${timeText(earlier.timeMs)}${auth}.\n`,
-      );
+      report(context.io.err, warning(`${error.message}; using the base of ${timeText(earlier.timeMs)}${auth}.`));
     }
   }
   throw new RepositoryError(`${repository.location} has no base snapshot before that restore point`);

@@ -1,5 +1,5 @@
 // Opens the repository that the user names.
-import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, report, warning } from "@etcd-ts/cli";
 import { announceReader, type Catalog, problemLines, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
 import type { Selection } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
@@ -26,8 +26,7 @@ export async function withRepository<T>(
     await repository.unlock(place.identityFile || io.env["ETCDCTL_IDENTITY"] || "");
     await using reader = await announceReader(repository);
     const catalog = await readCatalog(repository);
-    for (const line of place.reportsProblems ? [] : problemLines(catalog))
-      io.err.write(`Warning: ${terminalText(line)}\n`);
+    for (const line of place.reportsProblems ? [] : problemLines(catalog)) report(io.err, warning(`${line}`));
     return await use({ repository, catalog, allowPruning: async () => reader[Symbol.asyncDispose]() });
   } catch (error) {
     throw error instanceof RepositoryError ? new ExitError(ERROR, error.message, { cause: error }) : error;

@@ -1,6 +1,6 @@
 // `verify` of a repository: reads every object, restores the last hashed revision after each base, and compares the hash.
 import os from "node:os";
-import { exitSilently, openColors, terminalText } from "@etcd-ts/cli";
+import { exitSilently, openColors, report, sentence } from "@etcd-ts/cli";
 import {
   type Base,
   type Chain,
@@ -87,12 +87,12 @@ export function verifyRepository(context: CommandContext, location: string): Pro
       else {
         for (const { time, revision, hash } of checked) {
           const result = hash === null ? "the cluster's hash was not recorded" : `hashkv ${hash}, as the cluster had`;
-          io.out.write(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}\n`);
+          report(io.out, sentence(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}`));
         }
-        for (const line of archived) io.out.write(`not verified: ${terminalText(line)}\n`);
-        for (const problem of problems) io.out.write(`lost: ${terminalText(problem)}\n`);
+        for (const line of archived) report(io.out, sentence(`not verified: ${line}`));
+        for (const problem of problems) report(io.out, sentence(`lost: ${problem}`));
         const colors = await openColors("auto", io.out.isTerminal, io.env);
-        io.out.write(`${colors[verdict === "clean" ? "good" : "bad"](verdict)}\n`);
+        report(io.out, sentence(verdict, { paint: verdict === "clean" ? colors.good : colors.bad }));
       }
       if (verdict !== "clean") throw exitSilently(LOST, verdict);
     },

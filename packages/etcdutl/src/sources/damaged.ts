@@ -54,9 +54,11 @@ async function withRemains(
       return use({ ...source, about: { ...source.about, name: location, damage } });
     }).catch((failure: unknown) => {
       if (!(failure instanceof ExitError) || failure.exitCode !== ERROR) throw failure;
-      throw new ExitError(ERROR, `${failure.message.replaceAll(output, () => location)}; ${damage}`);
+      throw new ExitError(ERROR, `${failure.message.replaceAll(output, () => location)}; ${damage}`, {
+        command: report,
+      });
     });
-    throw new ExitError(ERROR, damage);
+    throw new ExitError(ERROR, damage, { command: report });
   } finally {
     remove();
   }

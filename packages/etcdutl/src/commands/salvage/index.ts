@@ -1,5 +1,15 @@
 import path from "node:path";
-import { badArgs, cannotWriteTemporary, exitSilently, flag, isRepository, openColors } from "@etcd-ts/cli";
+import {
+  badArgs,
+  cannotWriteTemporary,
+  exitSilently,
+  flag,
+  isRepository,
+  openColors,
+  report,
+  sentence,
+  warning,
+} from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { findV2Keys, isKeptFolder, membersOfFiles, v2KeysText } from "@etcd-ts/server/tools";
 import { type CommandContext, command } from "../../context.ts";
@@ -93,15 +103,18 @@ export const salvage = () =>
       const found = await salvageSource(context, request);
       const { keys } = await findV2Keys({ dataDir: source, walDir: request.walDir ?? "" });
       if (keys.length > 0) {
-        io.err.write(
-          `Warning: a snapshot cannot hold the member's ${v2KeysText(keys)}.\n` +
-            "To keep them after a lost quorum, copy an intact data directory, and start etcd on it once with --force-new-cluster.\n",
+        report(
+          io.err,
+          warning(`a snapshot cannot hold the member's ${v2KeysText(keys)}.`),
+          sentence(
+            "To keep them after a lost quorum, copy an intact data directory, and start etcd on it once with --force-new-cluster.",
+          ),
         );
       }
       const { nextSteps } = await import("./next-steps.ts");
       const { placeOf } = await import("./place.ts");
-      const { reportJson, reportText } = await import("./report.ts");
-      const report = {
+      const { reportJson, salvageReport } = await import("./report.ts");
+      const outcome = {
         found,
         output: request.output,
         steps: nextSteps(found, {
@@ -113,7 +126,7 @@ export const salvage = () =>
           hasEndpoints: Boolean(io.env["ETCDCTL_ENDPOINTS"]),
         }),
       };
-      if (isJson(context)) printJson(context, reportJson(report));
-      else io.out.write(reportText(report, await openColors("auto", io.out.isTerminal, io.env)));
+      if (isJson(context)) printJson(context, reportJson(outcome));
+      else report(io.out, salvageReport(outcome, await openColors("auto", io.out.isTerminal, io.env)));
       if (!found.isComplete) throw exitSilently(LOST);
     });

@@ -1,12 +1,24 @@
 // The result of `salvage`, as text and as JSON.
-import { alignColumns, type Colors, fromBytes, humanBytes, jsonBytes, terminalText } from "@etcd-ts/cli";
+import {
+  alignColumns,
+  blankLine,
+  type Colors,
+  commandLine,
+  fromBytes,
+  humanBytes,
+  jsonBytes,
+  type Report,
+  sentence,
+  table,
+  terminalText,
+} from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, placeOf, prefixesOf } from "@etcd-ts/kubernetes";
 import type { KeyDoubt, Salvaged } from "@etcd-ts/server/salvage";
 import { hex } from "../../print.ts";
 import { counted, lossSentence } from "./loss.ts";
 import type { Step, Steps } from "./next-steps.ts";
 
-export interface Report {
+export interface Outcome {
   readonly found: Salvaged;
   /** Undefined for a dry run. */
   readonly output: string | undefined;
@@ -26,7 +38,12 @@ const ROOTS = {
   none: ", from single pages",
 } as const;
 
-const indented = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join("");
+const indented = (text: string): Report => sentence(text, { lead: "  " });
+const section = (title: string, lines: readonly string[]): Report => [sentence(title), lines.map(indented)];
+const titledTable = (title: string, rows: readonly string[]): Report => [
+  sentence(title),
+  table(rows.map((row) => `  ${row}`)),
+];
 
 function listed(lines: readonly string[], count = lines.length): string[] {
   const more = count > LISTED_MAX ? [`and ${count - LISTED_MAX} more; -w json lists all`] : [];
@@ -55,56 +72,70 @@ function objectCounts({ doubtfulKeys }: Salvaged): ObjectCounts[] {
   return [...groups.values()].sort((a, b) => total(b) - total(a));
 }
 
-/** Returns the lines that say what is in doubt, safe for a terminal. */
-export function doubtsText(found: Salvaged): string {
+function doubtsReport(found: Salvaged): Report {
   const { doubts, lostRevisions, lostEntries, doubtfulKeys } = found;
-  let text = `In doubt:\n${indented(listed(doubts).map((line) => terminalText(line)))}`;
-  if (found.isOnlyUncommitted)
-    text +=
-      "That is usual after a kill. Each of those writes was acknowledged or timed out, so the snapshot keeps them.\n";
-  if (lostRevisions.length > 0) {
-    text += `Revisions without a copy in the database: ${spansText(lostRevisions)}\n`;
-    text +=
-      "  A key that was last written in one of them is missing or outdated, unless the log still had that write.\n";
-  }
-  if (lostEntries.length > 0) text += `Lost entries of the log: ${spansText(lostEntries)}\n`;
-  if (doubtfulKeys.length === 0) return text;
+  return [
+    section("In doubt:", listed(doubts)),
+    found.isOnlyUncommitted &&
+      sentence(
+        "That is usual after a kill. Each of those writes was acknowledged or timed out, so the snapshot keeps them.",
+      ),
+    lostRevisions.length > 0 &&
+      section(`Revisions without a copy in the database: ${spansText(lostRevisions)}`, [
+        "A key that was last written in one of them is missing or outdated, unless the log still had that write.",
+      ]),
+    lostEntries.length > 0 && sentence(`Lost entries of the log: ${spansText(lostEntries)}`),
+    doubtfulKeys.length > 0 && doubtfulKeysReport(found),
+  ];
+}
+
+function doubtfulKeysReport(found: Salvaged): Report {
+  const { doubtfulKeys } = found;
   const worstFirst = doubtfulKeys.toSorted((a, b) => BY_URGENCY.indexOf(a.doubt) - BY_URGENCY.indexOf(b.doubt));
   const keyLines = worstFirst.slice(0, LISTED_MAX).map(({ key, doubt }) => {
     const shown = terminalText(key.subarray(0, KEY_BYTES_MAX));
     return `may be ${doubt.padEnd(8)}  ${shown}${key.length > KEY_BYTES_MAX ? "..." : ""}`;
   });
-  if (!found.isLossKnown) text += "Keys that are not listed below may be missing or wrong too.\n";
-  text += `${counted(doubtfulKeys.length, "key")} to check:\n${indented(listed(keyLines, doubtfulKeys.length))}`;
-  const groups = objectCounts(found);
-  if (groups.length === 0) return text;
-  const rows = groups.map((group) => [
+  const rows = objectCounts(found).map((group) => [
     String(total(group)),
     `${group.resource}${group.namespace && ` in ${group.namespace}`}`,
   ]);
-  return `${text}Kubernetes objects among them:\n${indented(listed(alignColumns(rows).trimEnd().split("\n")))}`;
+  return [
+    !found.isLossKnown && sentence("Keys that are not listed below may be missing or wrong too."),
+    titledTable(`${counted(doubtfulKeys.length, "key")} to check:`, listed(keyLines, doubtfulKeys.length)),
+    rows.length > 0 && titledTable("Kubernetes objects among them:", listed(alignColumns(rows).trimEnd().split("\n"))),
+  ];
 }
 
-const stepsText = (steps: readonly Step[], { isNumbered }: { readonly isNumbered: boolean }): string =>
-  steps
-    .map(
-      ({ text, commands }, i) =>
-        `${isNumbered ? `${i + 1}. ` : ""}${text}\n${indented(commands.map((each) => ` ${each}`))}`,
-    )
-    .join("");
+const stepReport = ({ text, commands }: Step, lead = ""): Report => [
+  sentence(text, { lead }),
+  commands.map((each) => commandLine(each, "   ")),
+];
 
-function nextText({ betterWays, steps, hasAlternatives, remark }: Steps): string {
+function betterWaysReport({ isRemoved }: Salvaged, { shownWays }: Steps): Report {
+  const reason = isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
+  return shownWays.map(({ text, commands }, i) =>
+    stepReport({ text: i === 0 ? `${reason}. ${text}` : text, commands }),
+  );
+}
+
+function nextReport({ betterWays, steps, hasAlternatives, remark }: Steps): Report {
   const title = hasAlternatives ? "To restore, stop all members." : betterWays.length > 0 ? "To restore:" : "Next:";
   const isNumbered = steps.length > 1 && !hasAlternatives;
-  return `${title}\n${remark === undefined ? "" : `${terminalText(remark)}\n`}${stepsText(steps, { isNumbered })}`;
+  return [
+    sentence(title),
+    remark !== undefined && sentence(remark),
+    steps.map((step, i) => stepReport(step, isNumbered ? `${i + 1}. ` : "")),
+  ];
 }
 
-export function reportText({ found, output, steps }: Report, colors: Colors): string {
-  const { damage, database, replayed, sizeBytes = 0, auth } = found;
-  const parts = found.isComplete && damage.length === 0 ? [] : [`${terminalText(lossSentence(found))}\n`];
-  if (damage.length > 0) parts.push(`Damage:\n${indented(listed(damage).map((line) => terminalText(line)))}`);
+const AUTH_LOST =
+  "authentication is OFF in the result, because its setting could not be read: set it up again before clients connect";
+
+function resultReport({ found, output }: Outcome, colors: Colors): Report {
+  const { database, replayed, sizeBytes = 0, auth } = found;
   const used = [
-    ...(database ? [`${terminalText(database.path)}${ROOTS[database.root]}`] : []),
+    ...(database ? [`${database.path}${ROOTS[database.root]}`] : []),
     ...(replayed ? [`the entries ${replayed.from} to ${replayed.to} of the log`] : []),
   ];
   const others = [counted(found.leases, "lease"), counted(found.users, "user"), counted(found.roles, "role")];
@@ -113,28 +144,32 @@ export function reportText({ found, output, steps }: Report, colors: Colors): st
     [...others, found.members.length > 0 ? counted(found.members.length, "member") : "no readable member list"].join(
       ", ",
     ),
-    auth === "unknown"
-      ? colors.bad(
-          "authentication is OFF in the result, because its setting could not be read: set it up again before clients connect",
-        )
-      : `authentication is ${auth}`,
   ];
-  const title =
-    output === undefined ? "Would salvage" : `Salvaged into ${terminalText(output)} (${humanBytes(sizeBytes)})`;
-  parts.push(`Used:\n${indented(used)}${title}:\n${indented(result)}`);
-  const unread = found.files?.otherSources.map((dir) => terminalText(dir)) ?? [];
-  if (unread.length > 0)
-    parts.push(`Not read. If one of these has your keys, salvage it by name:\n${indented(unread)}`);
-  parts.push(found.isComplete ? `${colors.good("Complete:")} this is all that the files held.\n` : doubtsText(found));
-  if (steps.betterWays.length > 0) {
-    const title = found.isRemoved ? "This member was removed from its cluster" : "This cluster has other voters";
-    parts.push(`${title}. ${stepsText(steps.shownWays, { isNumbered: false })}`);
-  }
-  parts.push(nextText(steps));
-  return parts.join("\n");
+  const title = output === undefined ? "Would salvage" : `Salvaged into ${output} (${humanBytes(sizeBytes)})`;
+  return [
+    section("Used:", used),
+    section(`${title}:`, result),
+    auth === "unknown" ? sentence(AUTH_LOST, { lead: "  ", paint: colors.bad }) : indented(`authentication is ${auth}`),
+  ];
 }
 
-export function reportJson({ found, output, steps }: Report): object {
+export function salvageReport(outcome: Outcome, colors: Colors): Report {
+  const { found, steps } = outcome;
+  const { damage, isComplete } = found;
+  const unread = found.files?.otherSources ?? [];
+  const paragraphs = [
+    (!isComplete || damage.length > 0) && sentence(lossSentence(found)),
+    damage.length > 0 && section("Damage:", listed(damage)),
+    resultReport(outcome, colors),
+    unread.length > 0 && titledTable("Not read. If one of these has your keys, salvage it by name:", unread),
+    isComplete ? sentence("Complete: this is all that the files held.", { paint: colors.good }) : doubtsReport(found),
+    steps.betterWays.length > 0 && betterWaysReport(found, steps),
+    nextReport(steps),
+  ];
+  return paragraphs.filter(Boolean).map((paragraph, i) => [i > 0 && blankLine, paragraph]);
+}
+
+export function reportJson({ found, output, steps }: Outcome): object {
   const {
     isComplete,
     isTreeStale,

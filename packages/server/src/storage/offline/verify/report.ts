@@ -21,6 +21,8 @@ export interface Finding {
    * `chown` repairs it. @internal
    */
   readonly kind?: FindingKind;
+  /** The command with which `consequence` ends. @internal */
+  readonly command?: string;
 }
 
 export const RESTORE_OR_REMOVE =
