@@ -182,7 +182,7 @@ _${program}() {
       ?*) plain+=("$line") ;;
     esac
   done
-  [[ $next == files ]] && { _files; return }
+  [[ $next == files ]] && { compset -P 1 '--*='; _files; return }
   [[ $next == nospace ]] && options=(-S '')
   (( \${#described} )) && _describe -V '${program}' described "\${options[@]}"
   (( \${#plain} )) && compadd "\${options[@]}" -a plain

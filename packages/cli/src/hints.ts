@@ -12,6 +12,19 @@ export const plainText = (message: string): string =>
     .replace(/strconv\.ParseBool: parsing ("[^"]*"): invalid syntax/, "$1 is neither true nor false")
     .replace(/strconv\.Parse\w+: parsing ("[^"]*"): value out of range/, "$1 is out of range");
 
+/** Flags of etcdctl's v2 API, of the server and of kubectl, and what they are called here. */
+const FOREIGN_FLAGS: ReadonlyMap<string, string> = new Map([
+  ["ca-file", "cacert"],
+  ["trusted-ca-file", "cacert"],
+  ["cert-file", "cert"],
+  ["key-file", "key"],
+  ["peers", "endpoints"],
+  ["username", "user"],
+  ["recursive", "prefix"],
+  ["output", "write-out"],
+  ["o", "write-out"],
+]);
+
 /** Returns the error with one line of advice. @param better replaces that advice */
 export function mistakeText(error: FlagError | UnknownCommandError, program: AnyCommand, better = ""): string {
   if (better !== "") return `${mistakeText(error, program).split("\n")[0]}\n${better}`;
@@ -19,7 +32,11 @@ export function mistakeText(error: FlagError | UnknownCommandError, program: Any
   const { command, message } = error;
   const [, typed] = /^unknown flag: --(.+)$/.exec(message) ?? [];
   const names = [...command.options, ...command.inheritedFlags].map((flag) => flag.name());
-  const flags = typed === undefined ? [] : nearest(names, typed).map((name) => `--${name}`);
+  const [, letter = ""] = /^unknown shorthand flag: '(.)'/.exec(message) ?? [];
+  // Where a command writes a file, -o more likely stands for --output.
+  const own = letter === "o" && names.includes("output") ? "output" : FOREIGN_FLAGS.get(typed ?? letter);
+  const similar = typed === undefined ? [] : nearest(names, typed);
+  const flags = (own !== undefined && names.includes(own) ? [own] : similar).map((name) => `--${name}`);
   const meant = command.commands.find((each) => each.name() === typed);
   const near = meant && flags.length === 0 ? [meant.fullName] : flags;
   return `${terminalText(plainText(message))}\n${advice(near, command)}\n`;
@@ -44,6 +61,7 @@ function meantCommands(group: AnyCommand, typed: string): readonly string[] {
     .slice(-1);
   const guesses = [
     [...longestBeginning, ...leavesNamed(word)],
+    word === "ls" ? leavesNamed("list") : [],
     nearest(names, word),
     nearest(
       group.leaves.map((each) => each.name()),

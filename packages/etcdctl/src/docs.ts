@@ -33,7 +33,7 @@ On a terminal, etcdctl differs from the original:
   their tabs and line ends. To see the bytes as they are, pipe the output to \`cat\`. Commands with a star escape in a pipe too.
 
 Piped output is the same as the original's. With \`--errors=json\`, an error is printed to standard error as one JSON
-object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`.
+object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`. If an endpoint does not answer, \`problem\` says why.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdctl())}`;

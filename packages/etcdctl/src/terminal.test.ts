@@ -131,6 +131,7 @@ test.each([
   ["save", "snapshot save"],
   ["set", "put"],
   ["health", "endpoint health"],
+  ["cluster-health", "endpoint health"],
   ["promot", "member promote"],
   ["status", "auth status or backup status or endpoint status or snapshot status"],
   ["delete", "del or role delete or user delete"],
@@ -185,9 +186,9 @@ test("healthy is green and unhealthy is red", async () => {
     Alarm: () => ({ header: header(2), alarms: [] }),
   };
   const check = (options: object, ...words: string[]) => etcdctl(["endpoint", "health", ...words], options);
-  expect((await check({ answers, isTerminal: true })).out).toContain(" is \x1b[32mhealthy\x1b[39m: ");
+  expect((await check({ answers, isTerminal: true })).out).toContain("\x1b[32m127.0.0.1:2379 is healthy: ");
   const unhealthy = { answers: fail(new Error("out of order")), isTerminal: true };
-  expect((await check(unhealthy)).err).toContain(" is \x1b[31munhealthy\x1b[39m: ");
+  expect((await check(unhealthy)).err).toContain("\x1b[31m127.0.0.1:2379 is unhealthy: ");
   expect((await check({ ...unhealthy, isTerminal: false })).err).toContain(" is unhealthy: ");
   expect((await check(unhealthy, "-w", "table")).out).toContain("\x1b[31mfalse\x1b[39m");
   expect((await check({ ...unhealthy, env: { TERM: "dumb" } })).err).toContain(" is unhealthy: ");
@@ -328,4 +329,16 @@ test("diagnose() escapes control characters in the name of a certificate", async
   const options = { tls: { ca: authority.cert }, hasLeader: unused, explainQuorum: unused };
   const finding = await diagnose(`https://localhost:${portOf(server)}`, options);
   expect(finding?.problem).toContain("a\\x1b[2Jb");
+});
+
+test.each([
+  ["get k --ca-file=ca.crt", "Did you mean --cacert?"],
+  ["get k -o json", "Did you mean --write-out?"],
+  ["member ls", "Did you mean list?"],
+  ["move-leader node-1", "first column of `etcdctl member list`"],
+  ["member remove 10276657743932975437", "try: 8e9e05c52164694d,"],
+  ["get --prefix k --sort-by=CREATE --limit=1", "Add --order=ASCEND"],
+])("etcdctl %s gets the working form on a terminal", async (line, hint) => {
+  const { err } = await etcdctl(line.split(" "), { isTerminal: true, env: { TERM: "dumb" } });
+  expect(err).toContain(hint);
 });

@@ -41,7 +41,9 @@ export const get = () =>
     .takesRangeAt(0)
     .flags(
       consistencyFlag(),
-      flag.string("order", "sort order: ASCEND (default) or DESCEND", { values: ["ASCEND", "DESCEND"] }),
+      flag.string("order", "sort order: ASCEND (default) or DESCEND; set it if --sort-by has a --limit", {
+        values: ["ASCEND", "DESCEND"],
+      }),
       flag.string("sort-by", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION", {
         values: ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
       }),
@@ -103,6 +105,8 @@ export const get = () =>
         }
         return flags.bool("count-only") ? undefined : printResultHint(context, first);
       }
+      if (request.limit && request.sortTarget && !request.sortOrder && context.io.err.isTerminal)
+        context.io.err.write("Warning: without --order, etcd may apply --limit before it sorts. Add --order=ASCEND.\n");
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;

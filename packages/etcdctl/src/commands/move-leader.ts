@@ -1,6 +1,7 @@
-import { badArgs, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
+import { badArgs, onlyArgument } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
+import { parseMemberId } from "./member/arguments.ts";
 
 /** Requests the status of each endpoint until it finds the leader, and sends the request there. */
 export const moveLeader = () =>
@@ -11,7 +12,7 @@ export const moveLeader = () =>
     .completes("member")
     .run(async (context, args) => {
       const text = onlyArgument(args, "move-leader command needs 1 argument");
-      const to = parseArgument(() => parseUint64(text, 16));
+      const to = parseMemberId(text);
       const endpoints = await context.endpoints();
       await using connected = await context.connect({ endpoints });
       const { client, printer, timeoutMs } = connected;

@@ -91,14 +91,13 @@ export const simple: Format = {
   endpointHealth(target, list) {
     for (const { endpoint, took, error } of list) {
       const { colors, errColors } = target;
+      // Scripts search these lines on a pseudo-terminal too, so no colour code may stand between the words.
       if (error === "") {
-        target.out(
-          `${target.text(endpoint)} is ${colors.good("healthy")}: successfully committed proposal: took = ${took}\n`,
-        );
+        const line = `${target.text(endpoint)} is healthy: successfully committed proposal: took = ${took}`;
+        target.out(`${colors.good(line)}\n`);
       } else {
-        target.errLine(
-          `${target.errText(endpoint)} is ${errColors.bad("unhealthy")}: failed to commit proposal: ${target.errText(error)}`,
-        );
+        const line = `${target.errText(endpoint)} is unhealthy: failed to commit proposal: ${target.errText(error)}`;
+        target.errLine(errColors.bad(line));
       }
     }
   },

@@ -1,14 +1,24 @@
-import { BAD_ARGS, ERROR, ExitError, hexId, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
+import { BAD_ARGS, badArgs, ERROR, ExitError, hexId, onlyArgument, parseUint64 } from "@etcd-ts/cli";
 import type { Member } from "@etcd-ts/client/wire";
 import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 
 /** @throws ExitError 128 */
 export function memberId(args: readonly string[]): bigint {
   const text = onlyArgument(args, "member ID is not provided");
-  return parseArgument(
-    () => parseUint64(text, 16),
-    (reason) => `bad member ID arg (${reason}), expecting ID in Hex`,
-  );
+  return parseMemberId(text, (reason) => `bad member ID arg (${reason}), expecting ID in Hex`);
+}
+
+/** @throws ExitError 128, with advice for a name, and for the decimal form that `-w json` prints */
+export function parseMemberId(text: string, describe = (reason: string): string => reason): bigint {
+  try {
+    return parseUint64(text, 16);
+  } catch (error) {
+    const isDecimal = /^\d+$/.test(text) && BigInt(text) < 2n ** 64n;
+    const advice = isDecimal
+      ? `${hexId(BigInt(text))}, which is that ID in hexadecimal`
+      : "the member's ID, from the first column of `etcdctl member list`";
+    throw badArgs(describe((error as Error).message), advice);
+  }
 }
 
 const HEX_ID = /^0*[\da-f]{1,16}$/i;
