@@ -7,19 +7,20 @@ import { type Entry, EntryType, type HardState, type Snapshot } from "../../pb/r
 import type { Job } from "../convert/job.ts";
 import { systemFiles } from "../file-system.ts";
 import type { DataDirPaths } from "../data-dir/data-dir.ts";
-import { requestOf } from "../schema/requests.ts";
+import { isKeyRequest, requestOf } from "../schema/requests.ts";
 import { isSnapFile, SnapStore } from "../snap/snap-store.ts";
+import type { SkimmedEntries } from "../wal/entry-list.ts";
 import { listSegments, selectSegments } from "../wal/names.ts";
 import { SEGMENT_BYTES, type WalSnapshot } from "../wal/types.ts";
 import { skimWal, validSnapshots } from "../wal/open.ts";
 import { startingSnapshot, storageVersionIn } from "./without-v2-store.ts";
 
-export interface ClusterLog {
+export interface ClusterLog extends SkimmedEntries {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   /** The raft snapshot from which the member would start. Without data if only the database has the members. */
   readonly snapshot: Snapshot | undefined;
-  /** All entries after the snapshot. Clients' requests of the v3 API have undefined data here, and empty entries have 0 bytes. */
+  /** The entries after the snapshot. Clients' requests of the v3 API are not wanted, and empty entries have 0 bytes. */
   readonly entries: readonly Entry[];
   readonly hardState: HardState;
   /** Whether etcd would read discarded entries after the snapshot. Recording the snapshot again hides them. */
@@ -30,9 +31,6 @@ export interface LogFiles extends Pick<DataDirPaths, "snapDir" | "walDir"> {
   /** For a member that need not start again: at its start, etcd also reads the segments before the snapshot. */
   readonly skipsOldSegments?: boolean;
 }
-
-/** The first byte of a put, a deletion and a transaction. Decoding those would take most of the time. */
-const KEY_REQUEST_TAGS: ReadonlySet<number | undefined> = new Set([0x22, 0x2a, 0x32]);
 
 export const readOnlySnaps = (dir: string): SnapStore =>
   new SnapStore({ dir, clock: systemClock, logger: silentLogger, isReadOnly: true });
@@ -73,13 +71,16 @@ async function readFrom(
     return concernsCluster(entry);
   };
   const segments = skipsOldSegments ? recent : all;
-  const { metadata, entries, hardState, end, lastSnapshot } = await skimWal(walDir, start, isWanted, segments);
+  const { metadata, entries, lastIndex, hardState, end, lastSnapshot } = await skimWal(walDir, start, isWanted, {
+    segments,
+  });
   const { nodeId: memberId, clusterId } = Metadata.decode(metadata);
   return {
     memberId,
     clusterId,
     snapshot,
     entries,
+    lastIndex,
     hardState,
     lastSnapshot,
     showsDiscarded: end.lastDiscardedAfter(start) !== undefined,
@@ -88,7 +89,7 @@ async function readFrom(
 
 function concernsCluster(entry: Entry): boolean {
   if (entry.type !== EntryType.EntryNormal || !entry.data?.length) return true;
-  if (KEY_REQUEST_TAGS.has(entry.data[0])) return false;
+  if (isKeyRequest(entry.data)) return false;
   const { v2, clusterMemberAttrSet, clusterVersionSet, downgradeInfoSet, downgradeVersionTest } =
     requestOf(entry) ?? {};
   return (v2 ?? clusterMemberAttrSet ?? clusterVersionSet ?? downgradeInfoSet ?? downgradeVersionTest) !== undefined;

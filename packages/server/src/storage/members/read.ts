@@ -53,7 +53,7 @@ export async function membersOfFiles(files: LogFiles & { readonly database: stri
         .newest()
         .catch(() => undefined);
   const firstIndex = snapshot?.metadata.index ?? 0;
-  const logIndex = log?.entries.at(-1)?.index ?? firstIndex;
+  const logIndex = log?.lastIndex ?? firstIndex;
   const tableIndex = table?.index ?? 0;
   const known: KnownLog | undefined = log && {
     memberId: log.memberId,

@@ -15,9 +15,12 @@ import { LOST_AND_FOUND } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
+import { isKeyRequest } from "../schema/requests.ts";
 import { hasV2Store, startingSnapshot, storageVersionIn, v2StoreOfFile } from "../members/without-v2-store.ts";
 import { SnapStore } from "../snap/index.ts";
-import { createWal, readWal, validSnapshots, type WalContent, type WalSnapshot, type WalStart } from "../wal/index.ts";
+import { readInBatches } from "../wal/entry-batches.ts";
+import { createWal, validSnapshots, type WalSnapshot, type WalStart } from "../wal/index.ts";
+import { type SkimmedWal, skimWal } from "../wal/open.ts";
 import { ListCursor, type Row } from "../pages/rows.ts";
 import { convert, warnSkippedBuckets } from "../convert/convert.ts";
 import { OfflineFatal } from "../convert/errors.ts";
@@ -111,7 +114,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     // A killed member may have left a snapshot file that its WAL does not record.
     const recorded = await step("unable to read WAL", () => validSnapshots(source.walDir, { fileSystem: files }));
     const start = await step("saveSnap(Snapshoter.Load) failed", () => copySnapFile(backup, recorded));
-    const content = await step("unable to read WAL", () => readWal(source.walDir, start, { fileSystem: files }));
+    const content = await step("unable to read WAL", () => skimWal(source.walDir, start, () => false, { files }));
     await step("saveDB failed", () => copyDatabase(backup, content));
     await step("wal.Create failed", async () => {
       await fresh.prepareWal();
@@ -169,7 +172,7 @@ async function copySnapFile(backup: Backup, recorded: readonly WalSnapshot[]): P
   return { index, term };
 }
 
-async function copyDatabase({ options, source, fresh, job, member }: Backup, content: WalContent): Promise<void> {
+async function copyDatabase({ options, source, fresh, job, member }: Backup, content: SkimmedWal): Promise<void> {
   const { logger, backend } = options;
   const replaced = new Map<string, Row[]>([
     ["cluster", []],
@@ -210,14 +213,22 @@ const EMPTY_STORE: Store = {
   [Symbol.dispose]: () => {},
 };
 
-async function writeLog({ options, fresh, job, member }: Backup, content: WalContent, start: WalStart): Promise<void> {
+async function writeLog(
+  { options, source, fresh, job, member }: Backup,
+  content: SkimmedWal,
+  start: WalStart,
+): Promise<void> {
   const wal = await createWal(fresh.walDir, content.metadata, quietOptions(options.logger, job));
   try {
-    const entries = content.entries.map((entry) => withoutMembership(entry, options.withV3));
-    // `--force-new-cluster` removes only the members that the log or its snapshot names. etcd 3.7 takes its voters
-    // from the database, and would wait for the placeholder's vote.
-    if (entries[0]?.index === 1) entries[0] = additionOf(member, entries[0]);
-    await wal.save(content.hardState, entries);
+    await readInBatches({ dir: source.walDir, files: job.files }, content, async (batch) => {
+      job.signal?.throwIfAborted();
+      const entries = batch.map((entry) => withoutMembership(entry, options.withV3));
+      // `--force-new-cluster` removes only the members that the log or its snapshot names. etcd 3.7 takes its voters
+      // from the database, and would wait for the placeholder's vote.
+      if (entries[0]?.index === 1) entries[0] = additionOf(member, entries[0]);
+      await wal.save(undefined, entries);
+    });
+    await wal.save(content.hardState, []);
     if (start.index > 0) await wal.saveSnapshot({ ...start, confState: confStateOf([member]) });
   } finally {
     await wal.close();
@@ -230,6 +241,7 @@ const emptyEntry = (entry: Entry): Entry => Entry.create({ term: entry.term, ind
 function withoutMembership(entry: Entry, withV3: boolean): Entry {
   if (entry.type !== EntryType.EntryNormal) return emptyEntry(entry);
   if (!entry.data || entry.data.length === 0) return entry;
+  if (isKeyRequest(entry.data)) return withV3 ? entry : emptyEntry(entry);
   const v2 = decodeV2Request(entry.data);
   if (v2) return describesCluster(v2) ? emptyEntry(entry) : entry;
   const request = InternalRaftRequest.decode(entry.data);

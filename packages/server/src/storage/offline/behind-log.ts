@@ -9,7 +9,9 @@ import { isKeptFolder } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
 import { membersOfFiles } from "../members/read.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { readWal, validSnapshots, WalError } from "../wal/index.ts";
+import { isKeyRequest } from "../schema/requests.ts";
+import { validSnapshots, WalError } from "../wal/index.ts";
+import { skimWal } from "../wal/open.ts";
 import { decodeV2Request } from "./backup.ts";
 import { type NamedLog, type NamedPath, refuseIfInstalling, salvageAdvice } from "./installing.ts";
 import { OfflineError, withPathInError } from "../convert/errors.ts";
@@ -118,9 +120,11 @@ export async function isBehindLog(database: string, walDir: string): Promise<boo
 /** Returns the index of the last request, of the last one that is known to be committed, and of the last snapshot. */
 async function lastRequests(walDir: string): Promise<Record<"last" | "committed" | "snapshotIndex", number>> {
   const start = (await validSnapshots(walDir)).at(-1) ?? { index: 0, term: 0 };
-  const { entries, hardState } = await readWal(walDir, start);
-  const lastUpTo = (limit: number): number =>
-    entries.findLast((entry) => entry.index <= limit && isRequest(entry))?.index ?? start.index;
+  const { entries, lastIndex, hardState } = await skimWal(walDir, start, (entry) => !isRequest(entry));
+  const lastUpTo = (limit: number): number => {
+    const run = entries.findLastIndex(({ index, data }) => index <= limit && data === undefined);
+    return run < 0 ? start.index : Math.min(limit, (entries[run + 1]?.index ?? lastIndex + 1) - 1);
+  };
   return {
     last: lastUpTo(Number.POSITIVE_INFINITY),
     committed: lastUpTo(hardState.commit),
@@ -141,7 +145,14 @@ function isIndexExact(file: string): boolean {
 
 /** Returns whether an entry is a client's request; those of the members themselves change no data. */
 function isRequest({ type, data }: Entry): boolean {
-  if (type !== EntryType.EntryNormal || !data || data.length === 0 || decodeV2Request(data)) return false;
-  const { v2, clusterMemberAttrSet, clusterVersionSet, alarm, authenticate } = InternalRaftRequest.decode(data);
-  return !(v2 ?? clusterMemberAttrSet ?? clusterVersionSet ?? alarm ?? authenticate);
+  if (type !== EntryType.EntryNormal || !data || data.length === 0) return false;
+  if (isKeyRequest(data)) return true;
+  if (decodeV2Request(data)) return false;
+  try {
+    const { v2, clusterMemberAttrSet, clusterVersionSet, alarm, authenticate } = InternalRaftRequest.decode(data);
+    return !(v2 ?? clusterMemberAttrSet ?? clusterVersionSet ?? alarm ?? authenticate);
+  } catch {
+    // An entry that cannot be read must not hide the writes after it.
+    return true;
+  }
 }

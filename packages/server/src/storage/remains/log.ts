@@ -167,7 +167,7 @@ export class LogRemains implements Disposable {
     const file = await systemFiles.open(name, "read");
     try {
       const size = await file.size();
-      const reader = new RecordReader([{ file, size }]);
+      const reader = new RecordReader([{ file, size }], { reusesMemory: true });
       const lose = (from: number, to: number, count: "one" | "any"): void => {
         if (this.problems.length <= PROBLEMS_MAX && this.#damagedBytes === 0) {
           this.problems.push(`${name}: the record at byte ${from} is damaged`);

@@ -75,3 +75,9 @@ export function isClientV2Request(entry: Entry): boolean {
   if (!request) return false;
   return request.method !== "PUT" || !(request.path === VERSION_PATH || ATTRIBUTES_PATH.test(request.path));
 }
+
+/** The first byte of a put, a deletion and a transaction. */
+const KEY_REQUEST_TAGS: ReadonlySet<number | undefined> = new Set([0x22, 0x2a, 0x32]);
+
+/** Recognizes most entries of a log without decoding them, which would take most of the time. */
+export const isKeyRequest = (data: Uint8Array): boolean => KEY_REQUEST_TAGS.has(data[0]);

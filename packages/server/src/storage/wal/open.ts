@@ -6,6 +6,7 @@ import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
 import { type FileSystem, hasCode, type OpenFile, syncParent, systemFiles, writeFully } from "../file-system.ts";
+import { EntryList, type SkimmedEntries } from "./entry-list.ts";
 import { LogEnd, UNKNOWN_TERM } from "./log-end.ts";
 import { listSegments, parseSegmentName, type SegmentName, segmentName, selectSegments } from "./names.ts";
 import { RecordReader, type SegmentFile } from "./reader.ts";
@@ -70,6 +71,7 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
 }
 
 interface Scan extends WalContent {
+  readonly lastIndex: number;
   readonly crc: number;
   readonly offset: number;
   readonly end: LogEnd;
@@ -81,8 +83,8 @@ interface ScanOptions {
   readonly toleratesTornEnd?: boolean;
   /** Whether the log may lack a snapshot record at the start. */
   readonly isStartOptional?: boolean;
-  /** Returns what to keep of an entry. Its data is valid only during the call. */
-  readonly keep?: (entry: Entry) => Entry;
+  /** Keeps only the data of these entries, as {@link SkimmedEntries}. The data is valid only during the call. */
+  readonly isWanted?: (entry: Entry) => boolean;
 }
 
 const isTornWrite = (error: unknown): error is WalError => error instanceof WalError && error.kind === "unexpectedEof";
@@ -118,18 +120,18 @@ function plainEntryIndex(data: Uint8Array): number | undefined {
 async function scan(
   segments: readonly SegmentFile[],
   start: WalStart,
-  { toleratesTornEnd = false, isStartOptional = false, keep }: ScanOptions = {},
+  { toleratesTornEnd = false, isStartOptional = false, isWanted }: ScanOptions = {},
 ): Promise<Scan> {
-  const reader = new RecordReader(segments, { reusesMemory: keep !== undefined });
+  const reader = new RecordReader(segments, { reusesMemory: isWanted !== undefined });
   const unread = segments.map(({ file }) => parseSegmentName(path.basename(file.path))?.firstIndex ?? 0);
   const end = new LogEnd();
-  let entries: Entry[] = [];
+  let list = new EntryList(start.index);
   /** What etcd takes for the entries after `start`, while there are none. */
-  let discarded: Entry[] = [];
+  let discarded = new EntryList(start.index);
   const discardEntries = (): void => {
-    if (entries.length === 0) return;
-    discarded = entries;
-    entries = [];
+    if (list.entries.length === 0) return;
+    discarded = list;
+    list = new EntryList(start.index);
   };
   let metadata: Uint8Array | undefined;
   let hardState = HardState.create();
@@ -165,19 +167,19 @@ async function scan(
           discardEntries();
           break;
         }
-        const at = entry.index - start.index - 1;
+        const previous = entry.index - 1;
         // If etcd has continued the discarded entries, they are part of the log again.
-        if (entries.length === 0 && at > 0 && at <= discarded.length) entries = discarded;
-        if (at > entries.length) {
+        if (list.entries.length === 0 && previous > start.index && previous <= discarded.lastIndex) list = discarded;
+        if (previous > list.lastIndex) {
           throw new WalError(
             "sliceOutOfRange",
             `wal: slice bounds out of range, snapshot[Index: ${start.index}, Term: ${start.term}], ` +
-              `current entry[Index: ${entry.index}, Term: ${entry.term}], len(ents): ${entries.length}`,
+              `current entry[Index: ${entry.index}, Term: ${entry.term}], len(ents): ${list.lastIndex - start.index}`,
           );
         }
-        // An entry of a later leader replaces the previous one at its index, and all entries after it.
-        if (at < entries.length) entries.length = at;
-        entries.push(keep ? keep(entry) : entry);
+        if (!isWanted) list.add(entry);
+        else if (isWanted(entry)) list.add({ ...entry, data: copyBytes(entry.data ?? EMPTY_BYTES) });
+        else list.addUnwanted(entry);
         break;
       }
       case RecordType.state:
@@ -188,7 +190,7 @@ async function scan(
         if (metadata && !equalBytes(metadata, data)) {
           throw new WalError("metadataConflict", "wal: conflicting metadata found");
         }
-        metadata = keep ? copyBytes(data) : data;
+        metadata = isWanted ? copyBytes(data) : data;
         break;
       }
       case RecordType.crc:
@@ -212,7 +214,8 @@ async function scan(
   }
   if (!hasStart) throw new WalError("snapshotNotFound", "wal: snapshot not found");
   const { crc, offset } = reader;
-  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, end, lastSnapshot };
+  const { entries, lastIndex } = list;
+  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, lastIndex, crc, offset, end, lastSnapshot };
 }
 
 export async function withSegments<T>(
@@ -263,8 +266,7 @@ async function open(dir: string, start: WalStart, options: WalOptions, scanOptio
 
 /** Like {@link openWal}, for recording a snapshot at `at`. Keeps no entry's data in memory. */
 export async function openWalToAppend(dir: string, at: WalStart, options: WalOptions): Promise<Wal> {
-  const keep = (entry: Entry): Entry => ({ ...entry, data: undefined });
-  return (await open(dir, at, options, { isStartOptional: true, keep })).wal;
+  return (await open(dir, at, options, { isStartOptional: true, isWanted: () => false })).wal;
 }
 
 async function startWriting(
@@ -295,7 +297,7 @@ async function startWriting(
   return { wal, metadata, hardState, entries, lastSnapshot: found.lastSnapshot };
 }
 
-/** Reads what follows `start` without writing anything; treats a torn write as the end. For tools. */
+/** Reads what follows `start` without writing anything; treats a torn write as the end. Holds all entries in memory. */
 export async function readWal(dir: string, start: WalStart, options: WalReadOptions = {}): Promise<WalContent> {
   const files = options.fileSystem ?? systemFiles;
   const segments = selectSegments(await listSegments(files, dir, options.logger ?? silentLogger), start.index);
@@ -303,18 +305,20 @@ export async function readWal(dir: string, start: WalStart, options: WalReadOpti
   return { metadata: found.metadata, hardState: found.hardState, entries: found.entries };
 }
 
-/** Like {@link readWal}, but returns the entries that are not wanted without their data, which may be gigabytes. */
+export type SkimmedWal = SkimmedEntries & Pick<Scan, "metadata" | "hardState" | "end" | "lastSnapshot">;
+
+/**
+ * Like {@link readWal}, but keeps only the wanted entries, because the others may be gigabytes.
+ * @param options.segments by default, those from `start` on
+ */
 export async function skimWal(
   dir: string,
   start: WalStart,
   isWanted: (entry: Entry) => boolean,
-  segments: readonly SegmentName[],
-): Promise<WalContent & Pick<Scan, "end" | "lastSnapshot">> {
-  const keep = (entry: Entry): Entry => ({
-    ...entry,
-    data: isWanted(entry) ? copyBytes(entry.data ?? EMPTY_BYTES) : undefined,
-  });
-  return withSegments(systemFiles, dir, segments, (opened) => scan(opened, start, { toleratesTornEnd: true, keep }));
+  { segments, files = systemFiles }: { readonly segments?: readonly SegmentName[]; readonly files?: FileSystem } = {},
+): Promise<SkimmedWal> {
+  const names = segments ?? selectSegments(await listSegments(files, dir, silentLogger), start.index);
+  return withSegments(files, dir, names, (opened) => scan(opened, start, { toleratesTornEnd: true, isWanted }));
 }
 
 /** Returns the recorded snapshots up to the last saved commit index, oldest first. */
@@ -331,7 +335,7 @@ export async function recordedSnapshots(
   const files = options.fileSystem ?? systemFiles;
   const segments = await listSegments(files, dir, options.logger ?? silentLogger);
   return withSegments(files, dir, segments, async (opened) => {
-    const reader = new RecordReader(opened);
+    const reader = new RecordReader(opened, { reusesMemory: true });
     const snapshots: WalSnapshot[] = [];
     let commit = 0;
     try {
@@ -363,7 +367,7 @@ export async function repairWal(dir: string, options: WalOptions): Promise<boole
   const file = await files.open(name, "write");
   try {
     const size = await file.size();
-    const reader = new RecordReader([{ file, size }]);
+    const reader = new RecordReader([{ file, size }], { reusesMemory: true });
     try {
       while ((await reader.next()) !== undefined) {
         // Only the position of the end is needed.

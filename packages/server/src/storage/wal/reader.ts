@@ -50,7 +50,7 @@ export class RecordReader {
   /** The file's bytes from #validOffset on are at #chunk[#at...]. Records are views of it. */
   #chunk: Uint8Array = EMPTY_BYTES;
   #at = 0;
-  readonly #reused: Buffer | undefined;
+  #reused: Buffer | undefined;
 
   /** With `reusesMemory`, a record is valid only until the next one is read. */
   constructor(segments: readonly SegmentFile[], { reusesMemory = false } = {}) {
@@ -172,7 +172,8 @@ export class RecordReader {
     if (have >= wanted || have === segment.size - this.#validOffset) return have;
     const chunkBytes = Math.min(Math.max(CHUNK_BYTES, wanted), segment.size - this.#validOffset);
     const bytes = Math.max(chunkBytes, have);
-    const chunk = this.#reused?.length === bytes ? this.#reused : Buffer.allocUnsafeSlow(bytes);
+    if (this.#reused && this.#reused.length < bytes) this.#reused = Buffer.allocUnsafeSlow(bytes);
+    const chunk = this.#reused?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes);
     chunk.set(this.#chunk.subarray(this.#at), 0);
     let filled = have;
     while (filled < chunk.length) {

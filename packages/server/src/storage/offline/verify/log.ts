@@ -125,7 +125,7 @@ async function verifySegment(
   const file = await systemFiles.open(segmentPath, "read");
   try {
     const size = await file.size();
-    const reader = new RecordReader([{ file, size }]);
+    const reader = new RecordReader([{ file, size }], { reusesMemory: true });
     let count = 0;
     for (;;) {
       const at = reader.offset;
@@ -228,7 +228,7 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
         if (!hasOnlyFields(data, METADATA_TAGS)) return "invalid metadata";
         if (state.metadata && !equalBytes(state.metadata, data))
           return "the member or cluster ID differs from that in earlier segments";
-        state.metadata = data;
+        state.metadata = copyBytes(data);
         return undefined;
       case RecordType.state: {
         const hardState = HardState.decode(data);
@@ -272,6 +272,9 @@ function continuesDiscarded({ index }: Entry, { end, snapshots, hardState }: Sta
   return index - 1 <= (end.lastDiscardedAfter(snapshot) ?? 0);
 }
 
+/** The reader reuses the memory of its records. */
+const copyOf = (entry: Entry): Entry => ({ ...entry, data: entry.data && copyBytes(entry.data) });
+
 function checkEntry(data: Uint8Array, state: State): string | undefined {
   const entry = Entry.decode(data);
   if (!hasOnlyFields(data, ENTRY_TAGS)) return "invalid entry";
@@ -284,7 +287,7 @@ function checkEntry(data: Uint8Array, state: State): string | undefined {
     return `entry ${entry.index} is written again after it was committed`;
   }
   if (entry.index <= state.appliedIndex && entry.index > state.appliedIndex - LAST_APPLIED_MAX) {
-    state.lastApplied = [...state.lastApplied.filter(({ index }) => index < entry.index), entry];
+    state.lastApplied = [...state.lastApplied.filter(({ index }) => index < entry.index), copyOf(entry)];
   }
   state.entries++;
   state.end.addEntry(entry.index, entry.term);

@@ -67,10 +67,9 @@ export function firstRoundOf(state: MemberState, goal: Goal, obstacles: readonly
   return dropsV2Keys || has("members") ? { version: versionText(present), dropsV2Keys } : undefined;
 }
 
-function mismatchOf({ at, table, membership, store, log: { snapshot, entries } }: MemberState): string | undefined {
+function mismatchOf({ at, table, membership, store, log: { snapshot, lastIndex } }: MemberState): string | undefined {
   const first = snapshot?.metadata.index ?? 0;
-  if (!at)
-    return `the database is at index ${table.index}, but the log goes from ${first} to ${first + entries.length}`;
+  if (!at) return `the database is at index ${table.index}, but the log goes from ${first} to ${lastIndex}`;
   if (table.members.size > 0 && ![...table.members.keys()].some((id) => membership.members.has(id))) {
     return "the database and the log have no member in common";
   }

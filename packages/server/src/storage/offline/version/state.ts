@@ -12,6 +12,7 @@ import { decodeV2Store, emptyV2Content, type V2Content } from "../../schema/inde
 import { clusterKeys, downgradeFromJson, metaKeys } from "../../schema/meta.ts";
 import { clusterChangeOf, requestOf } from "../../schema/requests.ts";
 import { type V2Keys, v2KeysOf } from "../v2-keys.ts";
+import { skimmedEntryAt } from "../../wal/entry-list.ts";
 import { type Version, versionIn } from "../../members/version.ts";
 
 export interface DatabaseState {
@@ -82,8 +83,7 @@ export function memberStateOf(database: DatabaseState, log: ClusterLog, isRunnin
   const others = [...applied.members.values(), ...latest.members.values()].filter(({ id }) => id !== log.memberId);
   // The only voter commits whatever its log has.
   const committedIndex = others.every(({ isLearner }) => isLearner) ? Number.POSITIVE_INFINITY : log.hardState.commit;
-  let at =
-    snapshot?.metadata.index === table.index ? snapshot.metadata : entries.find(({ index }) => index === table.index);
+  let at = snapshot?.metadata.index === table.index ? snapshot.metadata : skimmedEntryAt(log, table.index);
   // etcd stores its index only with a change of the database, so after a kill it is behind the last health probes.
   for (const entry of entries) {
     if (at?.index === entry.index - 1 && entry.index <= committedIndex && needsNoServer(entry)) at = entry;
