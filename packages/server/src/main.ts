@@ -303,7 +303,7 @@ function explainMissingLmdb(error: Error): never {
 
 /** Refuses to start with too few file descriptors. Without /proc, nothing is checked. */
 function checkFileLimit(logger: ZapLogger): void {
-  const limit = softLimit("Max open files") ?? Number.POSITIVE_INFINITY;
+  const limit = softLimit("Max open files");
   if (limit <= RESERVED_FILES) {
     logger.fatal("file descriptor limit of etcd process is too low; please set higher", {
       limit,

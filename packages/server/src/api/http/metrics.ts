@@ -285,8 +285,8 @@ export function fileDescriptors():
   try {
     return {
       used: readdirSync("/proc/self/fd").length,
-      limit: Math.min(softLimit("Max open files") ?? 0, 2 ** 63),
-      addressSpace: Math.min(softLimit("Max address space") ?? 0, 2 ** 64),
+      limit: Math.min(softLimit("Max open files"), 2 ** 63),
+      addressSpace: Math.min(softLimit("Max address space"), 2 ** 64),
     };
   } catch {
     return undefined;

@@ -3,6 +3,7 @@
  * so that other clients can continue.
  */
 import { getHeapStatistics } from "node:v8";
+import { memoryLimitBytes } from "../process-limits.ts";
 
 /** Memory overhead of one Buffer or string. It matters because a client can send a request in one-byte pieces. */
 export const PIECE_COST_BYTES = 128;
@@ -58,18 +59,13 @@ export class MemoryBudget {
   }
 }
 
-/** Returns the memory limit of the process's container or service (its cgroup); Infinity without one. */
-function containerBytes(): number {
-  return process.constrainedMemory() || Number.POSITIVE_INFINITY;
-}
-
 /** Memory that the fixed budgets are made for; together they take less than half of it. */
 const FULL_BUDGETS_BYTES = 2 * 1024 * 1024 * 1024;
 /** Budgets shrink no further, so that each still holds several requests of the default maximum size. */
 const BUDGET_SHARE_MIN = 1 / 8;
 
 /** Returns a fixed budget, reduced in proportion if the container has less memory than it is made for. */
-export function budgetBytes(fullBytes: number, limitBytes: number = containerBytes()): number {
+export function budgetBytes(fullBytes: number, limitBytes: number = memoryLimitBytes()): number {
   return Math.floor(fullBytes * Math.min(1, Math.max(BUDGET_SHARE_MIN, limitBytes / FULL_BUDGETS_BYTES)));
 }
 
@@ -77,7 +73,7 @@ export function budgetBytes(fullBytes: number, limitBytes: number = containerByt
  * Returns the heap that budgets may count on: Node's limit, but at most half of the container's, because buffers are
  * outside the heap. Node's limit alone can exceed a small container.
  */
-export function usableHeapBytes(limitBytes: number = containerBytes()): number {
+export function usableHeapBytes(limitBytes: number = memoryLimitBytes()): number {
   return Math.min(getHeapStatistics().heap_size_limit, limitBytes / 2);
 }
 

@@ -8,7 +8,7 @@ const MARGIN_BYTES = 8 * 1024 * 1024;
 
 /** Throws if a map of `bytes` would exceed `ulimit -v`. All threads share the map of a file, so only the first needs room. */
 export function requireAddressSpace(file: string, bytes: number): void {
-  const limitBytes = softLimit("Max address space") ?? Number.POSITIVE_INFINITY;
+  const limitBytes = softLimit("Max address space");
   if (limitBytes === Number.POSITIVE_INFINITY) return;
   if (fs.readFileSync("/proc/self/maps", "utf8").includes(` ${fs.realpathSync(file)}\n`)) return;
 

@@ -8,6 +8,7 @@
  */
 import os from "node:os";
 import { GAP_BYTES, type PageLayout, Sweep } from "./sweep.ts";
+import { memoryLimitBytes } from "../../lib/process-limits.ts";
 
 /** Pages that a walk reads between two looks at the disk's counter. */
 const INTERVAL_PAGES = 32;
@@ -32,8 +33,7 @@ const diskBytes = (): number => (process.platform === "linux" ? process.resource
 /** Returns how much can be read ahead. A container's memory limit includes the page cache. */
 function cacheRoomBytes(): number {
   try {
-    const limitBytes = process.constrainedMemory() || Number.POSITIVE_INFINITY;
-    const freeBytes = Math.min(os.freemem(), limitBytes - process.memoryUsage.rss());
+    const freeBytes = Math.min(os.freemem(), memoryLimitBytes() - process.memoryUsage.rss());
     return Math.max(ROOM_BYTES_MIN, ROOM_SHARE * freeBytes);
   } catch {
     // These read /proc, which takes a free file descriptor.
