@@ -2,6 +2,7 @@
 import os from "node:os";
 import path from "node:path";
 import { type Command, Flags, humanBytes, terminalText } from "@etcd-ts/cli";
+import { isOutOfSpace } from "@etcd-ts/formats/go/errno";
 import { bytesOnDisk, dispensableFiles, NoSpaceError } from "@etcd-ts/server/tools";
 import type { CommandContext } from "./context.ts";
 
@@ -14,8 +15,7 @@ interface Shortage {
 function shortageOf(error: unknown): Shortage | undefined {
   if (error instanceof NoSpaceError) return error;
   if (!(error instanceof Error) || "isOfOutput" in error) return undefined;
-  const { code, path: file } = error as NodeJS.ErrnoException;
-  return code === "ENOSPC" || code === "EDQUOT" ? { path: file } : shortageOf(error.cause);
+  return isOutOfSpace(error) ? { path: (error as NodeJS.ErrnoException).path } : shortageOf(error.cause);
 }
 
 function linesFor(shortage: Shortage, command: Command<CommandContext>): string[] {

@@ -7,7 +7,7 @@ import { constants, type Stats } from "node:fs";
 import fs, { type FileHandle } from "node:fs/promises";
 import path from "node:path";
 import type { Clock, Timer } from "./lib/clock.ts";
-import { fileErrorText } from "./lib/go-errors.ts";
+import { errnoCode, fileErrorText, isOutOfSpace } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { StartError } from "./lib/start-error.ts";
 import { backupPath, compressFile, expiredBackups, mustRotate, type RotationConfig } from "./log-rotation.ts";
@@ -90,7 +90,7 @@ export class AuditFile {
           `--audit-log: ${options.file} is a socket, which cannot be opened; name a file or a pipe`,
         );
       }
-      if (!["ENOSPC", "EDQUOT", "ENXIO"].includes((error as NodeJS.ErrnoException).code ?? "")) {
+      if (!isOutOfSpace(error) && errnoCode(error) !== "ENXIO") {
         throw new StartError(OPEN_FAILED, `--audit-log: ${fileErrorText("open", options.file, error)}`);
       }
     }

@@ -10,7 +10,7 @@ import path from "node:path";
 import { type FlagSet, SetupError } from "./config/index.ts";
 import { asBuffer } from "./lib/bytes.ts";
 import type { Clock } from "./lib/clock.ts";
-import { fileErrorText } from "./lib/go-errors.ts";
+import { fileErrorText, namedMessage } from "./lib/go-errors.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
 import {
@@ -49,7 +49,7 @@ function jsonValue(value: unknown, depth = 0): string {
   if (typeof value === "number" && !Number.isFinite(value)) return jsonString(String(value).replace("Infinity", "Inf"));
   if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") return String(value);
   if (typeof value !== "object" || value === null) return "null";
-  if (value instanceof Error) return jsonString(value.message);
+  if (value instanceof Error) return jsonString(namedMessage(value));
   if (value instanceof Uint8Array) return `"${asBuffer(value).toString("base64")}"`;
   if (depth > 8) return jsonString("...");
   if (Array.isArray(value)) return `[${value.map((item) => jsonValue(item, depth + 1)).join(",")}]`;

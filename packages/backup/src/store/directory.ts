@@ -4,7 +4,7 @@ import descriptors from "node:fs";
 import fs from "node:fs/promises";
 import path from "node:path";
 import { promisify } from "node:util";
-import { errnoText } from "@etcd-ts/formats/go/errno";
+import { errnoText, isOutOfSpace } from "@etcd-ts/formats/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { lastCopyOf, linkSafely, renameSafely, syncDirectory } from "@etcd-ts/formats/publish";
 import { isOwnFolder, WRITERS } from "../names.ts";
@@ -170,8 +170,7 @@ export class DirectoryStore implements ObjectStore {
       const [text, code = ""] = [`cannot ${verb} ${path.join(this.#root, name)}: ${errnoText(error)}`, codeOf(error)];
       const refusal = verb === "read" ? REFUSALS[code] : undefined;
       if (refusal) throw new UnreadableObjectError(text, refusal, { cause: error });
-      const isFull = code === "ENOSPC" || code === "EDQUOT";
-      throw new RepositoryError(isFull ? `${text}; ${NO_ROOM_ADVICE}` : text, { cause: error });
+      throw new RepositoryError(isOutOfSpace(error) ? `${text}; ${NO_ROOM_ADVICE}` : text, { cause: error });
     }
   }
 }

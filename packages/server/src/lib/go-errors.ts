@@ -6,7 +6,7 @@ export { lmdbErrorText } from "@etcd-ts/formats/go/lmdb-error";
 
 export { isRuntimeLimit, runtimeLimitText } from "@etcd-ts/formats/go/runtime-limit";
 
-export { errnoText };
+export { errnoCode, errnoText, isOutOfSpace, namedMessage } from "@etcd-ts/formats/go/errno";
 
 interface SystemError extends Error {
   readonly code?: string;

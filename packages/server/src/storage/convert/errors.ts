@@ -1,5 +1,5 @@
 /** Errors of the offline tools, with the texts of Go's os package. */
-import { errnoText, runtimeLimitText } from "../../lib/go-errors.ts";
+import { errnoText, namedMessage, runtimeLimitText } from "../../lib/go-errors.ts";
 
 /** Ends a command; the message is the complete explanation. */
 export class OfflineError extends Error {
@@ -55,7 +55,8 @@ interface Operation {
 
 /** Returns `open /x/y: no such file or directory`, or names a limit of the runtime. Other messages stay. */
 export function offlineErrorText(error: unknown, operation: Operation = {}): string {
-  if (!isSystemError(error)) return runtimeLimitText(error) ?? (error instanceof Error ? error.message : String(error));
+  if (!isSystemError(error))
+    return runtimeLimitText(error) ?? (error instanceof Error ? namedMessage(error) : String(error));
   const text = errnoText(error);
   const call = operation.call ?? error.syscall ?? "";
   const path = operation.path ?? error.path;

@@ -3,11 +3,12 @@ import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { assert } from "../../lib/assert.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
-import { type FileSystem, hasCode, type OpenFile, systemFiles } from "../file-system.ts";
+import { type FileSystem, type OpenFile, systemFiles } from "../file-system.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import type { Store } from "./store.ts";
 import { TaskThread } from "./tasks.ts";
+import { errnoCode, errnoText, isOutOfSpace } from "../../lib/go-errors.ts";
 
 /** Bytes written between two syncs. Syncing more at once would delay the WAL's syncs. */
 const SYNC_INTERVAL_BYTES = 4 * 1024 * 1024;
@@ -58,9 +59,9 @@ export async function importStore(
     return { revision, rows };
   } catch (error) {
     if (!lastCopyOf(error)) await files.removeTree(temporary);
-    if (!hasCode(error, "ENOSPC")) throw error;
-    const text = `cannot convert ${source.path} to ${backendPath}: no space left on device; the new file needs up to twice the old one's size`;
-    throw Object.assign(new Error(text, { cause: error }), { code: "ENOSPC" });
+    if (!isOutOfSpace(error)) throw error;
+    const text = `cannot convert ${source.path} to ${backendPath}: ${errnoText(error)}; the new file needs up to twice the old one's size`;
+    throw Object.assign(new Error(text, { cause: error }), { code: errnoCode(error) });
   }
 }
 

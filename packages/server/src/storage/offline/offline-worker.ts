@@ -4,7 +4,7 @@ import { ownPort } from "../../lib/worker-file.ts";
 import { findLmdbDamage } from "./verify/lmdb-file.ts";
 import { importBolt, tryImport } from "../convert/import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "../convert/tasks.ts";
-import { runtimeLimitText } from "../../lib/go-errors.ts";
+import { errnoCode, namedMessage, runtimeLimitText } from "../../lib/go-errors.ts";
 import { keysOfFile } from "./count-keys.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
@@ -29,7 +29,8 @@ try {
   const result = await perform(workerData as TaskRequest, port);
   port.postMessage({ kind: "done", result } satisfies TaskAnswer);
 } catch (error) {
-  const { message, code } = error as Error & { code?: string };
+  const code = errnoCode(error);
+  const message = namedMessage(error as Error);
   // A programming error keeps its stack, which the tools print.
   const cause = !code && (error instanceof TypeError || error instanceof ReferenceError) ? error : undefined;
   port.postMessage({ kind: "failed", message: runtimeLimitText(error) ?? message, code, cause } satisfies TaskAnswer);
