@@ -214,3 +214,17 @@ it.runIf(process.platform === "linux")(
     expect(fs.readdirSync(dir)).toEqual([]);
   },
 );
+
+it.runIf(process.platform === "linux")("a lock taken on a full disk holds after space was freed", async () => {
+  using _listen = vi.spyOn(net.Server.prototype, "listen").mockImplementationOnce(function (this: net.Server) {
+    process.nextTick(() => this.emit("error", Object.assign(new Error("injected"), { code: "ENOSPC" })));
+    return this;
+  });
+  const lock = await lockDataDir(target());
+  await expect(lockDataDir(target())).rejects.toThrow("is in use by another process");
+  await expect(lockForServer(target())).rejects.toThrow("is in use by another process");
+  await lock.release();
+
+  await (await lockForServer(target())).release();
+  expect(fs.readdirSync(dir)).toEqual([]);
+});

@@ -15,8 +15,9 @@
  *
  * Progress: if candidates find each other, the one whose name sorts first waits for the others to give up.
  *
- * SMB, exFAT and some FUSE file systems cannot hold a socket. There the tools take flock(2) on the directory itself, which
- * has the same reach, and leaves no file. The server does not start there.
+ * SMB, exFAT and some FUSE file systems cannot hold a socket, and a full disk may have no room for one. There the tools
+ * take flock(2) on the directory itself, which has the same reach, and leaves no file. The server does not start there.
+ * Each kind of holder first takes its own lock, and then looks for the other kind, so the two exclude each other too.
  *
  * On Windows, the lock is a named pipe: only one process on the machine can create a pipe with a given name.
  */
@@ -27,6 +28,7 @@ import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { renameSafely } from "@etcd-ts/formats/publish";
+import { errnoCode, errnoText, isOutOfSpace } from "../../lib/go-errors.ts";
 import { findLockedFile, openLocked } from "./file-locks.ts";
 import { hasCode } from "../file-system.ts";
 import { DataDirError, isKeptFolder } from "./data-dir.ts";
@@ -88,10 +90,16 @@ async function takeLock(target: LockTarget, { needsSocket }: { readonly needsSoc
 
 /**
  * Locks the directory for tools that only read the member's files. If the directory is read-only, not writable for
- * the user, or kept by a restore, checks once that no other process uses it.
+ * the user, kept by a restore, or too full for a lock, checks once that no other process uses it.
  */
 export async function lockOrCheck(target: LockTarget): Promise<DataDirLock> {
-  if (!isKeptFolder(target.memberDir) && (await isWritable(target.memberDir))) return lockDataDir(target);
+  if (!isKeptFolder(target.memberDir) && (await isWritable(target.memberDir))) {
+    try {
+      return await lockDataDir(target);
+    } catch (error) {
+      if (!isOutOfSpace((error as Error).cause)) throw error;
+    }
+  }
   await refuseIfInUse(target);
   const release = async (): Promise<void> => {};
   return { release, setDirectory: () => {}, [Symbol.asyncDispose]: release };
@@ -111,12 +119,14 @@ async function isWritable(dir: string): Promise<boolean> {
 export async function refuseIfInUse(target: LockTarget): Promise<void> {
   const dir = await fs.realpath(target.memberDir);
   await refuseIfAnswered(dir);
-  if (process.platform !== "win32") {
-    const probing = await openLocked(dir).catch(() => undefined);
-    if (probing === "taken") throw inUseError(dir);
-    await probing?.close();
-  }
+  if (process.platform !== "win32") await refuseIfLockedWithoutSocket(dir);
   await refuseIfFilesAreLocked(target);
+}
+
+async function refuseIfLockedWithoutSocket(dir: string): Promise<void> {
+  const probing = await openLocked(dir).catch(() => undefined);
+  if (probing === "taken") throw inUseError(dir);
+  await probing?.close();
 }
 
 async function refuseIfAnswered(dir: string): Promise<void> {
@@ -164,35 +174,52 @@ class LockSocket implements DataDirLock {
 
   async lockDirectory(needsSocket: boolean): Promise<void> {
     const temporary = { dir: this.#dir, name: temporaryName(this.#id) };
-    const errorCode = await withSocketPath(temporary, (address) => this.#listen(address));
-    if (errorCode) {
+    const failure = await this.#createSocket(temporary);
+    if (failure) {
       await fs.rm(path.join(this.#dir, temporary.name), { force: true }).catch(() => {});
-      const problem = `cannot lock data directory ${this.#dir}: creating a socket failed: ${errorCode}`;
-      const lacksSockets = NO_SOCKETS.includes(errorCode) && (await isWritable(this.#dir));
-      if (needsSocket || !lacksSockets) throw new DataDirLockedError(problem);
-      return this.#lockWithoutSocket(problem);
-    }
-    try {
-      // Connecting needs write permission, and other users must be able to find out that this process has died. The
-      // directory's permissions decide who can reach the socket.
-      await fs.chmod(path.join(this.#dir, temporary.name), 0o666);
-      await renameSafely(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
-    } catch (error) {
-      // Only a process that has just got the lock removes the temporary names of others.
-      if (hasCode(error, "ENOENT")) throw inUseError(this.#dir);
-      throw error;
+      return this.#lockWithoutSocket(failure, needsSocket);
     }
     for (let polls = 0; await this.#hasOtherCandidates(polls >= CANDIDATE_POLLS_MAX); polls++)
       await delay(POLL_INTERVAL_MS);
     this.#isHolder = true;
+    await refuseIfLockedWithoutSocket(this.#dir);
     for (const name of await fs.readdir(this.#dir)) {
       if (isLockFile(name) && name.endsWith(".new")) await fs.rm(path.join(this.#dir, name), { force: true });
     }
   }
 
-  async #lockWithoutSocket(problem: string): Promise<void> {
+  /** Returns the error if the file system refuses the socket. */
+  async #createSocket(temporary: SocketFile): Promise<Error | undefined> {
+    const failure = await withSocketPath(temporary, (address) => this.#listen(address));
+    if (failure) return failure;
+    try {
+      // Connecting needs write permission, and other users must be able to find out that this process has died. The
+      // directory's permissions decide who can reach the socket.
+      await fs.chmod(path.join(this.#dir, temporary.name), 0o666);
+      await renameSafely(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
+      return undefined;
+    } catch (error) {
+      if (isOutOfSpace(error)) return error as Error;
+      // Only a process that has just got the lock removes the temporary names of others.
+      throw hasCode(error, "ENOENT") ? inUseError(this.#dir) : error;
+    }
+  }
+
+  async #lockWithoutSocket(cause: Error, needsSocket: boolean): Promise<void> {
+    const code = errnoCode(cause) ?? cause.message;
+    const isFull = isOutOfSpace(cause);
+    const reason = isFull || code === "EROFS" ? errnoText(cause) : `creating a socket failed: ${code}`;
+    const problem = `cannot lock data directory ${this.#dir}: ${reason}`;
+    const lacksSockets = isFull || (NO_SOCKETS.includes(code) && (await isWritable(this.#dir)));
+    if (needsSocket || !lacksSockets) throw new DataDirLockedError(problem);
+
     const handle = await openLocked(this.#dir, { isExclusive: true });
     if (handle === "taken") throw inUseError(this.#dir);
+    if (!handle && isFull) {
+      // The advice about space is for a stopped member.
+      await refuseIfAnswered(this.#dir);
+      throw new DataDirError(problem, { cause });
+    }
     if (!handle) throw new DataDirError(`${problem}; on a file system without sockets, install flock (util-linux)`);
     this.#lockedDirectory = handle;
     // The refusal may apply to this process only, so that a member has a socket here.
@@ -206,7 +233,7 @@ class LockSocket implements DataDirLock {
     for (const name of await lockSockets(this.#dir)) {
       if (name === own) continue;
       const answer = await probe({ dir: this.#dir, name });
-      if (answer.state === "dead") await fs.rm(path.join(this.#dir, name), { force: true });
+      if (answer.state === "dead") await fs.rm(path.join(this.#dir, name), { force: true }).catch(unlessOutOfSpace);
       else if (answer.state === "forbidden") throw forbiddenError({ dir: this.#dir, name });
       else if (answer.state === "holder" || name < own || isLastPoll) throw inUseError(this.#dir, answer.pid);
       else hasOthers = true;
@@ -216,15 +243,14 @@ class LockSocket implements DataDirLock {
 
   async lockPipe(): Promise<void> {
     const name = pipeName(this.#dir);
-    const errorCode = await this.#listen(name);
-    if (errorCode) throw inUseError(this.#dir, (await probe(name)).pid);
+    if (await this.#listen(name)) throw inUseError(this.#dir, (await probe(name)).pid);
     this.#isHolder = true;
   }
 
-  /** Returns the error code, or undefined on success. */
-  #listen(address: string): Promise<string | undefined> {
+  /** Returns the error, or undefined on success. */
+  #listen(address: string): Promise<Error | undefined> {
     return new Promise((resolve) => {
-      this.#server.on("error", (error: NodeJS.ErrnoException) => resolve(error.code ?? error.message));
+      this.#server.on("error", resolve);
       this.#server.listen(address, () => resolve(undefined));
       this.#server.unref();
     });
@@ -242,8 +268,14 @@ class LockSocket implements DataDirLock {
     await this.#lockedDirectory?.close();
     this.#lockedDirectory = undefined;
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    if (process.platform !== "win32") await fs.rm(path.join(this.#dir, socketName(this.#id)), { force: true });
+    if (process.platform === "win32") return;
+    // A full btrfs may refuse even a deletion. The socket is dead, so the next holder removes it.
+    await fs.rm(path.join(this.#dir, socketName(this.#id)), { force: true }).catch(unlessOutOfSpace);
   }
+}
+
+function unlessOutOfSpace(error: unknown): void {
+  if (!isOutOfSpace(error)) throw error;
 }
 
 interface SocketFile {
