@@ -49,7 +49,7 @@ const MAY_IMPORT = {
   "undo/src": ["sources/src", "cli/src", "kubernetes/src", "client/src", "client/src/wire"],
   "formats/src/defrag-rule": [],
   "formats/src/cluster-id": [],
-  "formats/src/disk-space": [],
+  "formats/src/disk-space": ["formats/src/go"],
   "formats/src/key-table": [],
   "formats/src/publish": ["formats/src/go"],
   "cli/src/table": ["cli/src"],

@@ -6,7 +6,13 @@ import fs from "node:fs";
 const CAUSES = [
   ["no package repository has etcd 3.6 or 3.7", /interop\/(?:releases|upgrade)\.test|\b3\.[67]\b/],
   ["this machine has no FUSE device", /e2e\/power\//, !fs.existsSync("/dev/fuse")],
-  ["this machine has no loop device", /restore-room\.test.*\broot\b/, !fs.existsSync("/dev/loop-control")],
+  [
+    "this machine has no loop device",
+    /restore-room\.test.*\broot\b|file-systems\.test/,
+    !fs.existsSync("/dev/loop-control"),
+  ],
+  ["this kernel has no XFS", /file-systems\.test.*XFS/, !fs.existsSync("/sys/fs/xfs")],
+  ["this kernel has no btrfs", /file-systems\.test.*btrfs/, !fs.existsSync("/sys/fs/btrfs")],
   ["this machine has no cgroups of version 1", /e2e\/containers\//, !fs.existsSync("/sys/fs/cgroup/memory")],
   ["this copy is no git repository", /tools of the git URL/, !fs.existsSync(new URL("../../.git", import.meta.url))],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],

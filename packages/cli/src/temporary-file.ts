@@ -5,8 +5,8 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
-import { spareBytesReader } from "@etcd-ts/formats/disk-space";
-import { errnoText } from "@etcd-ts/formats/go/errno";
+import { mayExceedFreeSpace, spareBytesReader } from "@etcd-ts/formats/disk-space";
+import { errnoCode, errnoText } from "@etcd-ts/formats/go/errno";
 
 const OWN_DESCRIPTORS = "/proc/self/fd";
 const NO_ROOM = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);
@@ -45,7 +45,7 @@ export function cannotWriteTemporary(error: unknown, folder: string): ExitError 
 
 /** Translates a full disk under a temporary file that was written through its descriptor. Returns other errors as is. */
 export const temporaryFileError = (error: unknown, folder: string = os.tmpdir()): unknown =>
-  NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWriteTemporary(error, folder) : error;
+  NO_ROOM.has(errnoCode(error) ?? "") ? cannotWriteTemporary(error, folder) : error;
 
 interface Created {
   readonly descriptor: number;
@@ -87,8 +87,9 @@ export function openTemporaryFile(options: TemporaryFileOptions = {}): Temporary
   const requireRoom = (sizeBytes: number): void => {
     if (sizeBytes <= allowedBytes) return;
     const bytesMax = fs.fstatSync(descriptor).size + freeBytes(folder);
-    if (sizeBytes > bytesMax) throw cannotWriteTemporary(noSpace(), folder);
-    allowedBytes = Math.min(bytesMax, sizeBytes + ROOM_STEP_BYTES);
+    if (sizeBytes <= bytesMax) allowedBytes = Math.min(bytesMax, sizeBytes + ROOM_STEP_BYTES);
+    else if (mayExceedFreeSpace(folder)) allowedBytes = Number.POSITIVE_INFINITY;
+    else throw cannotWriteTemporary(noSpace(), folder);
   };
   const write = (position: number, bytes: Uint8Array): void => {
     requireRoom(position + bytes.length);

@@ -29,6 +29,7 @@ import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import { SERVE_ARGUMENT } from "@etcd-ts/sources";
 import type { CommandContext, ToolIo } from "./context.ts";
 import { printHelp } from "./help.ts";
+import { layerAdvice } from "./layer-advice.ts";
 import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
 import { dataDirAdvice, hasSourceSecond } from "./operand-advice.ts";
@@ -71,7 +72,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     const exitCode = await reportFailure(io, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
-    const ways = lastCopyAdvice(error) + spaceAdvice(error, chosen);
+    const ways = lastCopyAdvice(error) + layerAdvice(error) + spaceAdvice(error, chosen);
     if (ways !== "") io.err.write(ways);
     const stack = stackText(error, io.env);
     if (stack !== "") io.err.write(stack);

@@ -23,7 +23,7 @@ async function staged({ isExt4 }: { isExt4: boolean }) {
   fs.mkdirSync(bin);
   fs.symlinkSync(`${realBin}/etcd`, `${bin}/etcd`);
   fs.symlinkSync(`${ourBin}/etcdutl`, `${bin}/etcdutl`);
-  const disk = await smallDisk(volume, 400 * MB, bin, { isExt4 });
+  const disk = await smallDisk(volume, 400 * MB, bin, { type: isExt4 ? "ext4" : "tmpfs" });
   for (const name of ["etcd", "tmp"]) fs.mkdirSync(`${disk.root}/${name}`, 0o700);
   if (isExt4) fs.chownSync(`${disk.root}/etcd`, SERVICE_ID, SERVICE_ID);
   const dataDir = `${volume}/etcd`;

@@ -7,6 +7,8 @@ export interface DiskSpace {
   /** The part of `freeBytes` that is open to every user. */
   readonly sharedBytes: number;
   readonly totalBytes: number;
+  /** More may fit: the file system can compress, and reports freed space late. */
+  readonly isEstimate: boolean;
 }
 
 /** What statfs() does not tell about a file system. */
@@ -17,6 +19,7 @@ interface Traits {
 
 /** The type of ext2, ext3 and ext4. Elsewhere, as on btrfs or NFS, even root cannot count on all free blocks. */
 const EXT4 = 0xef53;
+const BTRFS_AND_ZFS = [0x9123683e, 0x2fc12fc1];
 /** ext4 counts the blocks that it keeps for its own metadata as free: `reserved_clusters` in its manual. */
 const METADATA_BLOCKS_MAX = 4096;
 const METADATA_SHARE = 0.02;
@@ -41,7 +44,12 @@ export function diskSpaceOf(path: string): DiskSpace | undefined {
     const metadata = Math.min(METADATA_BLOCKS_MAX, Math.floor(blocks * METADATA_SHARE));
     const free = traits.mayUseReserve ? Math.max(bavail, bfree - metadata) : bavail;
     const { blockBytes } = traits;
-    return { freeBytes: free * blockBytes, sharedBytes: bavail * blockBytes, totalBytes: blocks * blockBytes };
+    return {
+      freeBytes: free * blockBytes,
+      sharedBytes: bavail * blockBytes,
+      totalBytes: blocks * blockBytes,
+      isEstimate: BTRFS_AND_ZFS.includes(stats.type >>> 0),
+    };
   } catch {
     // The write itself will fail with a better message.
     return undefined;

@@ -1,3 +1,5 @@
 /** disk-space: the space that this process can, and may, still write to a disk. */
+export { tryAllocation } from "./allocation.ts";
 export { type DiskSpace, diskSpaceOf, freeBytesOf, sharedBytesOf } from "./free-space.ts";
-export { spareBytesReader } from "./reserve.ts";
+export { mountOf } from "./mounts.ts";
+export { mayExceedFreeSpace, spareBytesReader } from "./reserve.ts";

@@ -1,28 +1,42 @@
-/** Decides whether a job beside which a member may run can use the blocks that ext4 reserves for root. */
+/** Decides whether a job beside which a member may run can use more than the space that is surely free. */
 import fs from "node:fs";
 import { diskSpaceOf } from "./free-space.ts";
+import { ifPresent, type Mount, mountOf, mountOfDescriptor } from "./mounts.ts";
 
 const MEMBER_DATABASE = /\/member\/snap\/db(?:\.lmdb)?$|\/[0-9a-f]{16}-[0-9a-f]{16}\.wal$/;
 
-/** Processes and their files come and go during the search. */
-function ifPresent<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
-
-/** Returns whether a process of another user has a member's file open on this disk. It misses those of other containers. */
-function hasRunningMember(dir: string): boolean {
-  const { dev } = fs.statSync(dir);
-  const isOnDisk = (link: string): boolean =>
-    ifPresent(() => MEMBER_DATABASE.test(fs.readlinkSync(link)) && fs.statSync(link).dev === dev) ?? false;
+/** Returns whether a process has a member's file open that `matches`. It misses those of other containers. */
+function hasMemberFile(matches: (pid: string, descriptor: number) => boolean): boolean {
+  const isMemberFile = (pid: string, name: string): boolean =>
+    MEMBER_DATABASE.test(fs.readlinkSync(`/proc/${pid}/fd/${name}`)) && matches(pid, Number(name));
   const isMember = (pid: string): boolean =>
-    fs.statSync(`/proc/${pid}`).uid !== process.geteuid?.() &&
-    fs.readdirSync(`/proc/${pid}/fd`).some((descriptor) => isOnDisk(`/proc/${pid}/fd/${descriptor}`));
+    fs.readdirSync(`/proc/${pid}/fd`).some((name) => ifPresent(() => isMemberFile(pid, name)));
   const pids = ifPresent(() => fs.readdirSync("/proc")) ?? [];
   return pids.some((pid) => /^\d+$/.test(pid) && ifPresent(() => isMember(pid)));
+}
+
+function hasMemberOfOtherUser(dir: string): boolean {
+  const { dev } = fs.statSync(dir);
+  return hasMemberFile(
+    (pid, descriptor) =>
+      fs.statSync(`/proc/${pid}`).uid !== process.geteuid?.() &&
+      fs.statSync(`/proc/${pid}/fd/${descriptor}`).dev === dev,
+  );
+}
+
+/** Every user and every container sees the kind of lock that etcd holds on its WAL segments. */
+function hasSegmentLock({ device }: Mount): boolean {
+  const hex = device.replace(/\d+/g, (number) => Number(number).toString(16).padStart(2, "0"));
+  const locks = ifPresent(() => fs.readFileSync("/proc/locks", "latin1")) ?? "";
+  return new RegExp(`OFDLCK +ADVISORY +WRITE +-1 ${hex}:\\d+ 0 EOF`).test(locks);
+}
+
+/** Returns whether a job may try to write more than is reported as free. If that fails, it has filled the disk for a moment. */
+export function mayExceedFreeSpace(dir: string): boolean {
+  const mount = diskSpaceOf(dir)?.isEstimate ? mountOf(dir) : undefined;
+  if (!mount || hasSegmentLock(mount)) return false;
+  const own = fs.readlinkSync("/proc/self");
+  return !hasMemberFile((pid, descriptor) => pid !== own && mountOfDescriptor(pid, descriptor)?.pool === mount.pool);
 }
 
 /**
@@ -34,7 +48,7 @@ export function spareBytesReader(): (dir: string) => number {
   return (dir) => {
     const space = diskSpaceOf(dir);
     if (!space) return Number.POSITIVE_INFINITY;
-    if (space.freeBytes > space.sharedBytes && !isInUse.has(dir)) isInUse.set(dir, hasRunningMember(dir));
+    if (space.freeBytes > space.sharedBytes && !isInUse.has(dir)) isInUse.set(dir, hasMemberOfOtherUser(dir));
     return isInUse.get(dir) ? space.sharedBytes : space.freeBytes;
   };
 }

@@ -19,7 +19,8 @@ export { type DirectoryState, judgeDirectory } from "./offline/directory-state.t
 export { dispensableFiles } from "./offline/dispensable.ts";
 export { verifyBareDir } from "./offline/verify/index.ts";
 export { CURE_OF_EMPTY } from "./offline/verify/state.ts";
-export { bytesOnDisk, logShortage, shortageText } from "./offline/log-room.ts";
+export { bytesOnDisk, logShortage } from "./offline/log-room.ts";
+export { UnmovableError } from "./offline/exchange-failure.ts";
 export { serviceOwner } from "./offline/ownership.ts";
 export { type CheckedSnapshot, checkSnapshot } from "./offline/restore.ts";
 export { checkReplacement, findOldMember, type Replaced, replaceMember, requireStopped } from "./offline/replace.ts";

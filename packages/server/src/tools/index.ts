@@ -23,7 +23,7 @@ export {
   requireStopped,
   logShortage,
   serviceOwner,
-  shortageText,
+  UnmovableError,
   TruncatedFileError,
 } from "../storage/internal.ts";
 export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";

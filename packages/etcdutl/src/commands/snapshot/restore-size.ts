@@ -1,6 +1,6 @@
 // Compares the size of a restored database with the quota, and with its disk.
 import { humanBytes, percent, report, sentence, warning } from "@etcd-ts/cli";
-import { logShortage, serviceOwner, shortageText } from "@etcd-ts/server/tools";
+import { logShortage, serviceOwner } from "@etcd-ts/server/tools";
 import type { CommandContext, ToolIo } from "../../context.ts";
 import type { Chosen } from "../../repository/moment.ts";
 import type { Restore } from "./restore-source.ts";
@@ -56,13 +56,13 @@ export function warnOfLogRoom(
   { dataDir, walDir = dataDir, backend, dbSize }: NewDirectory,
 ): void {
   if (backend === "lmdb") return;
-  const lackingBytes = logShortage({
+  const shortage = logShortage({
     dataDir,
     walDir,
     owner: serviceOwner(dataDir),
     writtenBytes: options.isDryRun ? dbSize : 0,
+    isDryRun: options.isDryRun,
     leaving: file === options.snapshotName ? [] : [file],
   });
-  if (lackingBytes > 0)
-    report(io.err, warning(`${shortageText(walDir, lackingBytes)}. Free that space before you start etcd here.`));
+  if (shortage) report(io.err, warning(`${shortage.text}. Free that space before you start etcd here.`));
 }

@@ -1,5 +1,6 @@
 /** Options common to all long-running commands: file operations, progress, abort signal. */
 import fs from "node:fs";
+import { permissionsOf, setPermissions } from "../data-dir/permissions.ts";
 import { type FileSystem, hasCode, systemFiles } from "../file-system.ts";
 
 export interface Progress {
@@ -52,12 +53,14 @@ function changeOwner(file: string, uid: number, gid: number): boolean {
 }
 
 /**
- * Copies mode and owner from a file to its replacement. Only root can give a file away, so any other user keeps it, and
+ * Copies mode, ACL and owner from a file to its replacement. Only root can give a file away, so any other user keeps it, and
  * sets its group. Throws if the former owner could then not write to it.
  */
 export function keepModeAndOwner(from: string, to: string): void {
-  const { mode, uid, gid } = fs.statSync(from);
-  fs.chmodSync(to, mode & 0o777);
+  const { uid, gid } = fs.statSync(from);
+  const permissions = permissionsOf(from);
+  const mode = permissions.mode & 0o777;
+  setPermissions(to, { ...permissions, mode });
   const own = fs.statSync(to);
   if ((own.uid === uid && own.gid === gid) || changeOwner(to, uid, gid)) return;
   const hasGroup = changeOwner(to, -1, gid);

@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import { permissionsOf } from "./permissions.ts";
 
 const GROUP_WRITES = 0o020;
 const OTHERS_WRITE = 0o002;
@@ -27,7 +28,7 @@ export function ownerKeepsAccess(file: string): boolean {
   // Root gives its files away, and as their user needs no rights.
   if (own === undefined || own === 0 || stat.uid === 0 || stat.uid === own) return true;
   if (stat.mode & OTHERS_WRITE) return true;
-  return (stat.mode & GROUP_WRITES) !== 0 && canKeepGroup(file, stat) && isOwnerInGroup(file, stat);
+  return (permissionsOf(file).mode & GROUP_WRITES) !== 0 && canKeepGroup(file, stat) && isOwnerInGroup(file, stat);
 }
 
 /** Returns whether users other than the owner may write to a file. */

@@ -190,7 +190,14 @@ export class MemberSwap {
       await files.syncDirectory(this.#home);
       for (const name of leaving) {
         const target = name === "wal" && hasLog ? "wal.unused" : name;
-        await renameSafely(path.join(memberDir, name), path.join(this.kept, target), { files });
+        await renameSafely(path.join(memberDir, name), path.join(this.kept, target), { files }).catch(
+          async (error: unknown) => {
+            // The old member is still whole, so nothing should look like a kept one.
+            if (name === leaving[0])
+              await renameSafely(this.kept, path.dirname(this.#logCopy), { files }).catch(() => {});
+            throw error;
+          },
+        );
       }
       // The log may be on another disk, so only a sync orders its changes with those of this one.
       await files.syncDirectory(this.kept);

@@ -1,17 +1,19 @@
 /** `snapshot restore --replace`: restores a snapshot in the place of a stopped member. */
 import fs from "node:fs";
 import path from "node:path";
-import { OfflineError, offlineErrorText } from "../convert/errors.ts";
+import { OfflineError } from "../convert/errors.ts";
 import { jobOf } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { ownerKeepsAccess } from "../data-dir/access.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
+import { permissionsOf, setPermissions } from "../data-dir/permissions.ts";
 import { type MembersOfDataDir, membersOfFiles, memberTableOfFile } from "../members/read.ts";
 import { type DirectoryState, isBlank, isUnusedRestore, judgeDirectory } from "./directory-state.ts";
+import { exchangeFailure } from "./exchange-failure.ts";
 import { namesIn, requireCreatable } from "./fresh-member.ts";
-import { isFullFor, logShortage, shortageText } from "./log-room.ts";
+import { isFullFor, logShortage } from "./log-room.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { giveTo, isRoot, type Owner, serviceOwner } from "./ownership.ts";
 import {
@@ -159,14 +161,19 @@ export async function checkReplacement(options: ReplaceOptions, nowMs: number): 
   const replacing = survey(options, nowMs);
   const { swap, old, owner } = replacing;
   requireCreatable(swap.staging);
-  const checked = await checkSnapshot(options, roomFor(swap));
+  const checked = await checkSnapshot(options, { ...roomFor(swap), isPreview: true });
 
   const isRunning = await requireStopped(options).then(
     () => false,
     (error: unknown) => error instanceof DataDirLockedError,
   );
   const writtenBytes = checked.dbSize + swap.logCopyBytes();
-  const shortage = checkLogRoom(replacing, { writtenBytes, isRunning, wasFull: isFullFor(owner, swap.paths.walDir) });
+  const shortage = checkLogRoom(replacing, {
+    writtenBytes,
+    isRunning,
+    isDryRun: true,
+    wasFull: isFullFor(owner, swap.paths.walDir),
+  });
   return resultOf(replacing, checked, { hasKept: old !== undefined, shortage });
 }
 
@@ -188,7 +195,7 @@ export async function replaceMember(options: ReplaceOptions, nowMs: number): Pro
     await swap.removeStaged(files);
     const wasFull = isFullFor(owner, paths.walDir);
     const restored = await writeMember({ ...options, ...swap.staged }, roomFor(swap));
-    const shortage = checkLogRoom(replacing, { writtenBytes: swap.logCopyBytes(), wasFull });
+    const shortage = checkLogRoom(replacing, { writtenBytes: swap.logCopyBytes(), wasFull, isDryRun: false });
     const fresh = dataDirPaths(swap.staged.dataDir, swap.staged.walDir);
     if (options.backend === "lmdb") await writeMigrationNote({ ...fresh, walDir: options.walDir }, options.logger);
     if (old) for (const dir of [fresh.memberDir, fresh.walDir]) copyAccess(old, owner, dir);
@@ -196,10 +203,7 @@ export async function replaceMember(options: ReplaceOptions, nowMs: number): Pro
     await requireStopped(options);
     signal?.throwIfAborted();
     await swap.exchange(files).catch((error: unknown) => {
-      const place = fs.existsSync(path.join(swap.kept, "snap")) ? swap.kept : paths.memberDir;
-      const state = old ? ` The old data is in ${swap.interrupted ?? place}.` : "";
-      const text = `${offlineErrorText(error)}.${state} Do not start etcd: run this command again`;
-      throw new OfflineError(text, { cause: error });
+      throw exchangeFailure(error, swap, old !== undefined);
     });
     isDone = true;
     return resultOf(replacing, restored, { hasKept: fs.existsSync(swap.kept), shortage });
@@ -228,7 +232,12 @@ function lockedOutOwner({ memberDir, database = memberDir }: OldMember): Owner |
  */
 function checkLogRoom(
   { options, swap, old, owner }: Replacing,
-  state: { readonly writtenBytes: number; readonly wasFull: boolean; readonly isRunning?: boolean },
+  state: {
+    readonly writtenBytes: number;
+    readonly wasFull: boolean;
+    readonly isDryRun: boolean;
+    readonly isRunning?: boolean;
+  },
 ): string | undefined {
   // etcd-ts reserves nothing.
   if (options.backend === "lmdb" || old?.database?.endsWith(".lmdb")) return undefined;
@@ -241,24 +250,25 @@ function checkLogRoom(
     ...(state.isRunning ? spares : []),
     ...(isInputTemporary ? [options.snapshotPath] : []),
   ]);
-  const lackingBytes = logShortage({ ...options, ...state, walDir, owner, leaving: [...leaving] });
-  if (lackingBytes === 0) return undefined;
-  const text = shortageText(walDir, lackingBytes);
-  if (state.wasFull)
+  const shortage = logShortage({ ...options, ...state, walDir, owner, leaving: [...leaving] });
+  if (!shortage) return undefined;
+  const { text } = shortage;
+  if (state.wasFull || !shortage.isCertain)
     return `${text}. Free that space before you start etcd, for example by moving the old data to another disk`;
   throw new NoSpaceError(`not enough space: ${text}. Nothing was changed`, { path: walDir, counted: [...leaving] });
 }
 
-/** Gives a tree the owner of the old member, and the modes of its directory and its database. */
+/** Gives a tree the owner of the old member, and the permissions of its directory and its database. */
 function copyAccess(old: OldMember, owner: Owner | undefined, dir: string): void {
   const folder = fs.statSync(old.memberDir);
-  const fileMode = old.database === undefined ? 0 : fs.statSync(old.database).mode;
+  const ofFolders = permissionsOf(old.memberDir);
+  const ofFiles = old.database === undefined ? { mode: 0 } : permissionsOf(old.database);
   const given = owner ?? { uid: isRoot() ? folder.uid : -1, gid: folder.gid };
   for (const name of ["", ...fs.readdirSync(dir, { recursive: true, encoding: "utf8" })]) {
     const file = path.join(dir, name);
     giveTo(given, file);
     const stat = fs.statSync(file);
-    const mode = stat.isDirectory() ? folder.mode | 0o700 : fileMode | stat.mode;
-    if (mode !== stat.mode) fs.chmodSync(file, mode & 0o7777);
+    if (stat.isDirectory()) setPermissions(file, { ...ofFolders, mode: ofFolders.mode | 0o700 });
+    else setPermissions(file, { ...ofFiles, mode: ofFiles.mode | (stat.mode & 0o777) });
   }
 }

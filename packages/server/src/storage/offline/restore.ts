@@ -111,6 +111,8 @@ const BUMPED_REVISION_MAX = 2n ** 52n;
 
 /** The disk space that a restore needs. */
 export interface Room {
+  /** Nothing is written yet, and the member may still run. */
+  readonly isPreview?: boolean;
   /** A directory on that disk. It names the disk in an error. */
   readonly dir: string;
   /** Number of members that need room. */
@@ -220,7 +222,11 @@ function requireRoom({ options, facts }: Reading, kind: BackendKind, room: Room)
   requireSpace(
     dir,
     count * bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend }) + otherBytes,
-    { freeBytes: options.freeBytes ?? (isForStoppedMember ? undefined : spareBytesReader()) },
+    {
+      freeBytes: options.freeBytes ?? (isForStoppedMember ? undefined : spareBytesReader()),
+      logger: options.logger,
+      isPreview: room.isPreview,
+    },
     options.backend === "bbolt" ? plan : undefined,
   );
 }

@@ -4,8 +4,9 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { freeBytesOf } from "@etcd-ts/formats/disk-space";
+import { diskSpaceOf, freeBytesOf, mayExceedFreeSpace } from "@etcd-ts/formats/disk-space";
 import { humanBytes } from "../../lib/go-format.ts";
+import type { Logger } from "../../lib/log.ts";
 import { SUM_BYTES } from "../backend/sums.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { BoltPages } from "../bolt/pages.ts";
@@ -65,18 +66,29 @@ export function nearestExisting(dir: string): string {
   return nearest;
 }
 
+interface SpaceOptions extends JobOptions {
+  readonly logger?: Logger | undefined;
+  /** The member on this disk will be stopped before anything is written. */
+  readonly isPreview?: boolean | undefined;
+}
+
 /**
- * Throws if the disk of `dir` is too full for the command.
+ * Throws if the disk of `dir` is too full for the command. Where the free space is only an estimate, it warns instead,
+ * unless a member runs on that disk.
  * @param plan returns the exact size of the new database. It reads all rows, so it is called only if the estimate is too high
  */
-export function requireSpace(dir: string, estimatedBytes: number, options: JobOptions, plan?: () => number): void {
-  const free = (options.freeBytes ?? freeBytesOf)(nearestExisting(dir));
+export function requireSpace(dir: string, estimatedBytes: number, options: SpaceOptions, plan?: () => number): void {
+  const disk = nearestExisting(dir);
+  const free = (options.freeBytes ?? freeBytesOf)(disk);
   if (free >= estimatedBytes) return;
   const neededBytes = plan ? Math.min(estimatedBytes, plan() + MARGIN_BYTES) : estimatedBytes;
   if (free >= neededBytes) return;
-  throw new NoSpaceError(
-    `not enough space on the disk of ${dir}: ${humanBytes(neededBytes)} are needed, ${humanBytes(free)} are free`,
-    { path: dir },
+
+  const sizes = `${humanBytes(neededBytes)} are needed, ${humanBytes(free)} are free`;
+  const mayFit = options.isPreview ? diskSpaceOf(disk)?.isEstimate : mayExceedFreeSpace(disk);
+  if (!mayFit) throw new NoSpaceError(`not enough space on the disk of ${dir}: ${sizes}`, { path: dir });
+  options.logger?.warn(
+    `the disk of ${dir} may be too full: ${sizes}. Going on, because this file system only estimates its free space`,
   );
 }
 
