@@ -9,16 +9,14 @@
 // database. Uses the bundles in dist/, so build first; --ours names the programs of another build.
 // The saves read a member of the original etcd. `restore --replace` also runs on --keys small keys, and on a terminal,
 // for which it needs `script`. A further row adds the time until the original etcd has taken a write on its result.
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { importBundled } from "../../scripts/bundled.mjs";
 import { root } from "../../scripts/ensure.mjs";
-import { cpuOf } from "../generator/measure.mjs";
+import { measureIn } from "./measure.mjs";
 
 const { values: options } = parseArgs({
   options: {
@@ -42,33 +40,7 @@ const snapshot = await productionSnapshot(path.resolve(options.dir ?? folder), {
   bytes: Number(options.megabytes) * 1e6,
 });
 
-const childOf = (pid) => Number.parseInt(fs.readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), 10);
-
-/** Returns the duration in seconds and the peak resident memory of one run. */
-async function measure(program, args) {
-  // Writes of the run before must not count for this one.
-  execFileSync("sync");
-  const isOnTerminal = program === "script";
-  const started = process.hrtime.bigint();
-  const child = spawn(program, args, { stdio: [isOnTerminal ? "pipe" : "ignore", "ignore", "pipe"], cwd: folder });
-  child.stdin?.write("y\n");
-  let peakBytes = 0;
-  let cpuSeconds = 0;
-  const sampling = setInterval(() => {
-    try {
-      const pid = isOnTerminal ? childOf(child.pid) : child.pid;
-      const kb = /VmHWM:\s+(\d+) kB/.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
-      peakBytes = Math.max(peakBytes, Number(kb ?? 0) * 1024);
-      cpuSeconds = cpuOf([pid]) / 1000;
-    } catch {
-      // The process has just ended, or this is not Linux.
-    }
-  }, 10);
-  const [err, [code]] = await Promise.all([text(child.stderr), once(child, "close")]);
-  clearInterval(sampling);
-  if (code !== 0) throw new Error(`${program} ${args.join(" ")}: exit code ${code}\n${err}`);
-  return { seconds: Number(process.hrtime.bigint() - started) / 1e9, cpuSeconds, peakBytes };
-}
+const measure = (program, args) => measureIn(folder, program, args);
 
 const DATA_DIR = "member.etcd";
 const database = path.join(folder, DATA_DIR, "member", "snap", "db");
