@@ -9,7 +9,7 @@ import { expect, test } from "vitest";
  */
 const release = (...args) =>
   spawnSync(process.execPath, [path.join(import.meta.dirname, "release.mjs"), ...args], {
-    env: { PATH: import.meta.dirname },
+    env: { HOME: process.env.HOME, PATH: import.meta.dirname },
     encoding: "utf8",
   });
 
