@@ -223,7 +223,10 @@ describe("etcdutl", () => {
     expect((await run(["snapshot", "restore", file, "--data-dir", "x", "--backend", "y"])).code).toBe(128);
   });
 
-  it("snapshot and maintenance commands print JSON, and dry runs print their plan", async () => {
+  it("snapshot and maintenance commands print JSON, and dry runs print their plan", {
+    tags: ["slow"],
+    timeout: 120_000,
+  }, async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "s.db");
     writeSnapshot(file, 100);
@@ -265,9 +268,12 @@ describe("etcdutl", () => {
     expect((await run([...migrate, "--to", "lmdb", "--target-version", "3.5"])).code).toBe(128);
     expect((await run(migrate)).err).toBe("Error: either --target-version or --to is required\n");
     expect((await run([...migrate, "--target-version", "3"])).code).toBe(128);
-  }, 120_000);
+  });
 
-  it("verify names the damage, and its exit code reports the severity", async () => {
+  it("verify names the damage, and its exit code reports the severity", {
+    tags: ["slow"],
+    timeout: 120_000,
+  }, async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "s.db");
     writeSnapshot(file, 100);
@@ -292,7 +298,7 @@ describe("etcdutl", () => {
     expect([repairable.code, repairable.out.trim().split("\n").at(-1)]).toEqual([10, "repairable"]);
     expect(repairable.out).toContain('of "live" is damaged: its checksum is wrong');
     expect((await run(["verify", "--data-dir", path.join(folder, "none")])).code).toBe(1);
-  }, 120_000);
+  });
 
   it("a progress line shows percentage, sizes, rate and remaining time, at most ten times a second", () => {
     const gigabyte = 1e9;

@@ -113,7 +113,10 @@ it("diff reads only one of its snapshots from standard input", async () => {
   expect(await run(["diff", "-", "-"])).toMatchObject({ code: 128 });
 });
 
-it("get reads an LMDB data directory and its database file, and leaves them unchanged", async () => {
+it("get reads an LMDB data directory and its database file, and leaves them unchanged", {
+  tags: ["slow"],
+  timeout: 120_000,
+}, async () => {
   const folder = temporaryFolder();
   const [file, dataDir] = [path.join(folder, "s.db"), path.join(folder, "data")];
   // Enough rows that the scan has to yield to the event loop.
@@ -126,4 +129,4 @@ it("get reads an LMDB data directory and its database file, and leaves them unch
   expect(await keysOf(dataDir)).toEqual(expected);
   expect(await keysOf(path.join(dataDir, "member", "snap", "db.lmdb"))).toEqual(expected);
   expect(fs.readdirSync(dataDir, { recursive: true })).toEqual(before);
-}, 120_000);
+});

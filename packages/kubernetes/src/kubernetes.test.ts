@@ -165,7 +165,9 @@ const objects = gunzipSync(fs.readFileSync(new URL("testdata/objects.jsonl.gz", 
   .split("\n")
   .map((line) => Buffer.from((JSON.parse(line) as { value: string }).value, "base64"));
 
-test("readKubernetes() never throws for damaged objects, and returns undefined for truncated ones", () => {
+test("readKubernetes() never throws for damaged objects, and returns undefined for truncated ones", {
+  tags: ["slow"],
+}, () => {
   const anyObject = fc.constantFrom(...objects);
   fc.assert(
     fc.property(anyObject, fc.nat(), (value, at) => {

@@ -193,12 +193,14 @@ describe("strict decoding", () => {
 
   it("limits the nesting depth", () => {
     const nested = (depth: number) => {
-      let bytes: Uint8Array = TxnRequest.encode({});
-      for (let i = 0; i < depth; i++) {
-        const op = Buffer.concat([hex("22"), varint(bytes.length), bytes]);
-        bytes = Buffer.concat([hex("12"), varint(op.length), op]);
+      // From the inside out: a transaction in an operation, and that in a transaction.
+      const headers: Buffer[] = [];
+      for (let i = 0, length = 0; i < 2 * depth; i++) {
+        const header = Buffer.concat([hex(i % 2 === 0 ? "22" : "12"), varint(length)]);
+        headers.push(header);
+        length += header.length;
       }
-      return bytes;
+      return Buffer.concat(headers.reverse());
     };
     expect(TxnRequest.decode(nested(100)).success).toHaveLength(1);
     expect(() => TxnRequest.decode(nested(NESTING_MAX))).toThrow(WireError);
@@ -247,7 +249,7 @@ describe("strings", () => {
     );
   });
 
-  it("keeps the valid characters between invalid bytes", () => {
+  it("keeps the valid characters between invalid bytes", { tags: ["slow"] }, () => {
     // Overlong forms, a surrogate, a code point above U+10FFFF, a truncated sequence, and invalid lead bytes.
     const invalid = fc.constantFrom("c080", "e09fbf", "f08fbfbf", "eda080", "f4908080", "e282", "80", "f8", "ff");
     const valid = fc.string({ unit: "binary" }).map((random) => `${random}\x7f\x80\u07ff\u0800\uffff\u{10080}`);

@@ -26,7 +26,7 @@ afterAll(() => {
   server.close();
 });
 
-it("a trace ends early at its byte limit, and the next one works as well", async () => {
+it("a trace ends early at its byte limit, and the next one works as well", { tags: ["slow"] }, async () => {
   // Generates many events: Node delivers them in batches of several tens of thousands.
   let isOver = false;
   const busy = (async () => {

@@ -52,7 +52,9 @@ describe("listings by blocks", () => {
     expect(await listing).toMatchObject({ count: 0 });
   });
 
-  it("return the pairs of one revision, whatever is cached or written between their slices", async () => {
+  it("return the pairs of one revision, whatever is cached or written between their slices", {
+    tags: ["slow"],
+  }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 120, size: "max" }), async (steps) => {
         await using harness = await Harness.open({ countBlockKeys: 4, firstSliceKeys: 3, readSliceKeys: 3 });

@@ -101,7 +101,7 @@ it("a count at the revision of a listing scans only the blocks that have changed
   expect(turns).toBeLessThan(8);
 });
 
-it("counts at older revisions stay right while blocks are split, merged and emptied", async () => {
+it("counts at older revisions stay right while blocks are split, merged and emptied", { tags: ["slow"] }, async () => {
   await using harness = await filled(1500);
   await harness.range(RangeRequest.create(ALL));
   const part = { key: Buffer.from(keyOf(205)), rangeEnd: Buffer.from(keyOf(1290)) };

@@ -543,7 +543,7 @@ describe("migrateEngine()", () => {
   });
 });
 
-describe("verifyDataDir()", () => {
+describe("verifyDataDir()", { tags: ["slow"] }, () => {
   it("reports what is lost if the database is missing but the log exists", async () => {
     const folder = temporaryFolder();
     const dataDir = await writeMember(folder, "lmdb");
