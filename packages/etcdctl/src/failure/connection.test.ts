@@ -142,6 +142,9 @@ const FAULTS = [
   ["a closed port", "--endpoints=http://127.0.0.1:1", /connection refused|ECONNREFUSED/],
 ] as const;
 
+/** All combinations take minutes. In the whole suite, each command meets one fault on a terminal, and another in a log. */
+const TAKES_TURNS = process.env["ETCD_TS_LEVEL"] === "all";
+
 /** Begins with a short timeout, which a handshake can outlast on a busy machine. */
 async function explanationOf(line: string, isTerminal: boolean, cause: RegExp): Promise<string> {
   let printed = "";
@@ -155,9 +158,11 @@ async function explanationOf(line: string, isTerminal: boolean, cause: RegExp): 
 test.for(FAULTS)(
   "every command names %s, on a terminal and in a log",
   { tags: ["slow"], timeout: 300_000 },
-  async ([, flags, cause]) => {
+  async (fault) => {
+    const [, flags, cause] = fault;
     const runs = lines.flatMap((line) => [true, false].map((isTerminal) => ({ line, isTerminal })));
-    await mapBounded(runs, 2, async ({ line, isTerminal }) => {
+    const chosen = runs.filter((_, i) => !TAKES_TURNS || FAULTS[(i + Math.floor(i / 4)) % FAULTS.length] === fault);
+    await mapBounded(chosen, 2, async ({ line, isTerminal }) => {
       const printed = await explanationOf(`${line} ${flags}`, isTerminal, cause);
       expect.soft(printed, `${line} ${isTerminal ? "on a terminal" : "in a log"}`).toMatch(cause);
     });
