@@ -51,10 +51,13 @@ describe.skipIf(!realBin)("doctor's command shows the fault", () => {
     });
     const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
     // Probes name no sender.
-    cluster.network.delay("?", c.name, 1500);
+    cluster.network.delay("?", c.name, 600);
     await cluster.moveLeader(a);
-    cluster.network.delay(c.name, a.name, 200);
+    cluster.network.delay(c.name, a.name, 400);
     expect(await follow(await finding(a.endpoint, /spent waiting for the leader/))).toContain("IS LEADER");
+    // So soon after the start, the round trips count only while the reads are slow too.
+    const network = await finding(a.endpoint, /round trip to m3/);
+    expect(network.command).toMatch(/^ping -c 10 127.0.0.1$| doctor --interval 35s$/);
     cluster.network.delay(c.name, a.name, 0);
 
     let turn = 0;
@@ -66,9 +69,6 @@ describe.skipIf(!realBin)("doctor's command shows the fault", () => {
     );
     await until("there were several elections", () => elect().then(() => turn > 4));
     await journalShows(cluster, await finding(a.endpoint, /changes of leader/), /leader/);
-
-    const network = await finding(a.endpoint, /round trip to m3/);
-    expect(network.command).toMatch(/^ping -c 10 127.0.0.1$| doctor --interval 35s$/);
 
     await cluster.moveLeader(a);
     cluster.network.isolate(c.name, [a.name, b.name], "reset");
