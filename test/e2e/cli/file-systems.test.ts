@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { codeBlocks } from "../harness/doc-blocks.ts";
 import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
 import { canMount, hasExt4Disks, smallDisk } from "../harness/small-disk.ts";
 
@@ -50,7 +51,7 @@ describe.skipIf(!realBin || !hasExt4Disks)("a stopped etcd member", () => {
     };
   }
 
-  it.skipIf(!canMount("xfs"))("is saved from a full XFS, and defragmented by the advice", async () => {
+  it.skipIf(!canMount("xfs"))("is saved from a full XFS, and shrunk by the advice and the manual", async () => {
     using disk = await staged("xfs");
     await disk.sh("cp -a --sparse=never ../original data");
     await disk.shell("for size in 1M 4k 4k; do dd if=/dev/zero bs=$size >> filler; sync -f .; done");
@@ -62,7 +63,15 @@ describe.skipIf(!realBin || !hasExt4Disks)("a stopped etcd member", () => {
     const refused = await disk.utl("defrag --data-dir data");
     await disk.sh(`rm ${/\S+wal\/[01]\.tmp/.exec(refused.stderr)?.[0]} && sync -f .`);
     expect(await disk.utl("defrag --data-dir data")).toMatchObject({ code: 0 });
-    await disk.sh("rm filler");
+
+    const [moveAway = "", compact = "", moveBack = ""] = codeBlocks("docs/operating/space.md", "bash").map((block) =>
+      block.trim().replaceAll("/var/lib/etcd", "data").replaceAll("/mnt/spare", disk.outside),
+    );
+    await disk.sh(moveAway);
+    await using member = await disk.start("data");
+    await disk.sh(`ETCDCTL_ENDPOINTS=${member.endpoint} "${ourBin}"/${compact}`);
+    await member.stop();
+    await disk.sh(`rm filler && sync -f . && ${moveBack}`);
     expect(await disk.served("data")).toBe("later");
   });
 
