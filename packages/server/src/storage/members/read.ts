@@ -4,7 +4,7 @@ import type { MemberDirs } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { compareIds, type Member } from "../schema/index.ts";
-import { type LogFiles, readClusterLog, readOnlySnaps } from "./log.ts";
+import { type ClusterLog, type LogFiles, readClusterLog, readOnlySnaps } from "./log.ts";
 import { type KnownLog, newestMembers } from "./newest-members.ts";
 import { type MemberTable, readMemberTable } from "./table.ts";
 import type { Membership } from "./true-members.ts";
@@ -44,7 +44,14 @@ export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<Membe
   return membersOfFiles({ ...paths, database: fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile });
 }
 
-export async function membersOfFiles(files: LogFiles & { readonly database: string }): Promise<MembersOfDataDir> {
+type Files = LogFiles & { readonly database: string };
+
+export const membersOfFiles = async (files: Files): Promise<MembersOfDataDir> => (await membersWithLog(files)).found;
+
+/** Also returns what it has read of the WAL, so that the caller need not read that again. */
+export async function membersWithLog(
+  files: Files,
+): Promise<Pick<ClusterLog, "snapshot" | "entries"> & { readonly found: MembersOfDataDir }> {
   const table = memberTableOfFile(files.database);
   const log = await readClusterLog(files).catch(() => undefined);
   const snapshot = log
@@ -62,10 +69,11 @@ export async function membersOfFiles(files: LogFiles & { readonly database: stri
     isUnbroken: (after, last) => after >= firstIndex && last <= logIndex,
   };
   const membership = newestMembers({ log: known, snapshot, table });
-  return {
+  const found = {
     members: listOf(membership),
     removed: membership.removed,
     memberId: log?.memberId,
     lastIndex: Math.max(logIndex, tableIndex),
   };
+  return { found, snapshot, entries: log?.entries ?? [] };
 }

@@ -6,7 +6,7 @@ import { countCurrentKeys } from "./current-rows.ts";
 import { identifyDatabase } from "./identify.ts";
 
 /** Returns undefined if the file is damaged. Takes no lock, so a read beside a running member can fail too. */
-export function readFact(file: string, read: (store: Store) => number): number | undefined {
+export function readFact<T>(file: string, read: (store: Store) => T): T | undefined {
   try {
     using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
     return read(store);

@@ -22,7 +22,7 @@ const FIRST_KEYS_BYTES = 10 * 2 ** 20;
 /** What the table needs for a key beside its bytes, including the room to grow. */
 const ENTRY_BYTES = 64;
 /** Gives a small row about 10 bits, so that less than 1% of the keys enter the table in vain. */
-const FILE_BYTES_PER_FILTER_BYTE = 64;
+export const FILE_BYTES_PER_FILTER_BYTE = 64;
 const BYTES_PER_REPEATED_KEY = 4;
 const ROWS_PER_REPORT = 256;
 
@@ -151,7 +151,7 @@ function progressOf(source: KeyRows, what: string, onProgress: JobOptions["onPro
 }
 
 /** The place of a user key in the `valueIn` of a cursor. A view for each row would cost more than the whole search. */
-class UserKey {
+export class UserKey {
   start = 0;
   end = 0;
   hash = 0;

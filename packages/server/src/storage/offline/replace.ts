@@ -9,9 +9,9 @@ import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { DataDirLockedError, lockDataDir, refuseIfInUse } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { permissionsOf, setPermissions } from "../data-dir/permissions.ts";
-import { type MembersOfDataDir, membersOfFiles, memberTableOfFile } from "../members/read.ts";
-import { type DirectoryState, isBlank, isUnusedRestore, judgeDirectory } from "./directory-state.ts";
 import { exchangeFailure } from "./exchange-failure.ts";
+import { type MembersOfDataDir, membersWithLog } from "../members/read.ts";
+import { type DirectoryState, judgeDirectory } from "./directory-state.ts";
 import { namesIn, requireCreatable } from "./fresh-member.ts";
 import { isFullFor, logShortage } from "./log-room.ts";
 import { MemberSwap } from "./member-swap.ts";
@@ -26,6 +26,8 @@ import {
   writeMember,
 } from "./restore.ts";
 import { NoSpaceError, nearestExisting } from "./space.ts";
+import { databaseIn, hasServed, hasUnusedRestore, refuseWrongLevel } from "./nearby-members.ts";
+import { v2KeysOf } from "./v2-keys.ts";
 
 export interface Replaced extends Restored {
   /** The folder with the old member; undefined if there was none. */
@@ -46,47 +48,68 @@ export interface OldMember {
   readonly database: string | undefined;
 }
 
-const databaseIn = (memberDir: string): string | undefined =>
-  ["db.lmdb", "db"].map((name) => path.join(memberDir, "snap", name)).find(fs.existsSync);
-
 function oldMemberOf({ interrupted, paths }: MemberSwap): OldMember | undefined {
   const memberDir = interrupted ?? paths.memberDir;
   const walDir = interrupted === undefined ? paths.walDir : path.join(interrupted, "wal");
   return fs.existsSync(memberDir) ? { memberDir, walDir, database: databaseIn(memberDir) } : undefined;
 }
 
-const hasUnusedRestore = (memberDir: string): boolean =>
-  isUnusedRestore(memberTableOfFile(databaseIn(memberDir) ?? ""));
-const hasServed = (memberDir: string): boolean => !hasUnusedRestore(memberDir) && !isBlank(databaseIn(memberDir) ?? "");
+interface ReadOldMember extends OldMember, MembersOfDataDir {
+  readonly isDamaged: boolean;
+  readonly v2Keys: readonly string[];
+}
 
-export type JudgedMember = OldMember & MembersOfDataDir & { readonly state: DirectoryState };
+export interface JudgedMember extends ReadOldMember {
+  readonly state: DirectoryState;
+  /** The member itself, or the one before it if it is a restore that etcd has never used. */
+  readonly served: ReadOldMember;
+}
+
+const filesOf = ({ memberDir, walDir, database = "" }: OldMember) => ({
+  memberDir,
+  walDir,
+  database,
+  snapDir: path.join(memberDir, "snap"),
+});
+
+async function readOldMember(old: OldMember): Promise<ReadOldMember> {
+  try {
+    const { found, snapshot, entries } = await membersWithLog({ ...filesOf(old), skipsOldSegments: true });
+    return { ...old, ...found, isDamaged: false, v2Keys: readableV2Keys({ snapshot, entries }) };
+  } catch {
+    return { ...old, members: [], removed: new Set(), memberId: undefined, lastIndex: 0, isDamaged: true, v2Keys: [] };
+  }
+}
+
+/** A damaged v2 store must not cost the restore the members that were found without it. */
+function readableV2Keys(log: Parameters<typeof v2KeysOf>[0]): readonly string[] {
+  try {
+    return v2KeysOf(log).keys;
+  } catch {
+    return [];
+  }
+}
 
 /** Finds the member, also after an interrupted run. Throws if the directories are not those with which etcd runs. */
-export async function findOldMember(dirs: MemberDirs, nowMs: number): Promise<JudgedMember | undefined> {
+export async function findOldMember(
+  dirs: MemberDirs,
+  nowMs: number,
+  source?: string,
+): Promise<JudgedMember | undefined> {
   const { dataDir } = dirs;
   // First, because a directory that the user cannot read would look empty.
-  const names = namesIn(dataDir);
+  namesIn(dataDir);
   const swap = new MemberSwap(dirs, nowMs);
   namesIn(swap.paths.memberDir);
   swap.requirePossible();
   const old = oldMemberOf(swap);
   if (!old) {
-    const near = names.includes("snap")
-      ? [".."]
-      : names.filter((name) => !hasUnusedRestore(path.join(dataDir, name, "member")));
-    const meant = near.map((name) => path.join(dataDir, name)).find((dir) => fs.existsSync(dataDirPaths(dir).snapDir));
-    if (meant !== undefined) {
-      throw new OfflineError(
-        `${dataDir} has no member, but ${meant} has one: pass that as --data-dir. ` +
-          `If etcd does run with ${dataDir}, first create the empty folder ${swap.paths.memberDir}`,
-      );
-    }
+    refuseWrongLevel({ dataDir, source });
     return undefined;
   }
-  const files = { ...old, snapDir: path.join(old.memberDir, "snap"), database: old.database ?? "" };
-  const unknown = { members: [], removed: new Set<bigint>(), memberId: undefined, lastIndex: 0 };
-  const read = await membersOfFiles({ ...files, skipsOldSegments: true }).catch(() => unknown);
-  const { state } = judgeDirectory(files, { ...read, isDamaged: read === unknown });
+  const files = filesOf(old);
+  const read = await readOldMember(old);
+  const { state } = judgeDirectory(files, read);
   const lacksLog = fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir);
   if (dirs.walDir === "" && state === "damaged" && lacksLog) {
     throw new OfflineError(
@@ -94,7 +117,9 @@ export async function findOldMember(dirs: MemberDirs, nowMs: number): Promise<Ju
         `If it runs without one, pass --wal-dir=${old.walDir}`,
     );
   }
-  return { ...old, ...read, state };
+  const keptDir = earlierKeptDirOf(old, swap);
+  const kept = keptDir && { memberDir: keptDir, walDir: path.join(keptDir, "wal"), database: databaseIn(keptDir) };
+  return { ...read, state, served: kept ? await readOldMember(kept) : read };
 }
 
 /** Rejects with DataDirLockedError if a process uses the member. */

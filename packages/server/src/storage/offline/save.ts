@@ -27,6 +27,8 @@ export interface SaveOptions extends JobOptions {
   readonly databasePath?: string | undefined;
   /** Leaves out the history. */
   readonly compacts?: boolean | undefined;
+  /** Gets the database of `dataDir` under its lock, and may refuse it. @internal */
+  readonly checkDatabase?: ((file: string) => Promise<void>) | undefined;
   readonly snapshotPath: string;
   readonly logger: Logger;
 }
@@ -48,6 +50,7 @@ export async function saveSnapshot(options: SaveOptions) {
   await using _lock = await lockForReading(paths);
   refuseIfUnusedIsNewer(paths, kind);
   await refuseIfBehindLog(source, logger, { walDir: options.walDir });
+  await options.checkDatabase?.(source);
   return await write(source, kind, options);
 }
 

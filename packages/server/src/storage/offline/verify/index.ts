@@ -11,15 +11,16 @@ import { hasRightHash } from "../database-file.ts";
 import { type Judgement, judgeDirectory } from "../directory-state.ts";
 import { identifyDatabase } from "../identify.ts";
 import { type JobOptions, jobOf } from "../../convert/job.ts";
-import { type BackendKind, type MemberDirs } from "../../convert/member-dir.ts";
+import type { BackendKind, MemberDirs } from "../../convert/member-dir.ts";
 import { unknownVersionIn } from "../../members/version.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
-import { type LogContent } from "./log.ts";
-import { type Finding, LOST, LOST_UNTIL_SALVAGE, Report, type Verdict, withAdvice } from "./report.ts";
+import type { LogContent } from "./log.ts";
+import { type FileReport, type Finding, LOST, LOST_UNTIL_SALVAGE, Report, type Verdict, withAdvice } from "./report.ts";
 import { reportState } from "./state.ts";
 import { MEMBER_CHECKS } from "./member-checks.ts";
 import { hasLog, readMember } from "./read-member.ts";
+import { findTear, type Tear } from "../torn-copy.ts";
 
 export interface Verified {
   readonly verdict: Verdict;
@@ -60,7 +61,21 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
   else if (!hasRightHash(file)) onFile.lost("the sha256 does not match the content", `the changed data is ${LOST}`);
   const verify = kind === "lmdb" ? verifyLmdbFile : verifyBoltFile;
   const content = await verify(file, onFile, (bytes) => progress("verifying", bytes, size));
+  const mayBeTorn = kind === "bbolt" && !hasHash && report.verdict !== "lost";
+  if (mayBeTorn) reportTear(findTear(file, options.onProgress), onFile);
   return verifiedOf(report, { database: file, backend: kind, size }, content, undefined);
+}
+
+function reportTear(tear: Tear | undefined, report: FileReport): void {
+  if (!tear || report.doubts(tear.problem)) return;
+  const rescue = "`etcdutl salvage` reads all of its pages";
+  if (tear.kind === "unknown")
+    report.note(tear.problem, `without its WAL, it cannot be judged whether keys are missing: ${rescue}`);
+  else
+    report.lost(
+      tear.problem,
+      `a copy of a running member is torn like this, and a restore of it can lack any key: ${rescue}`,
+    );
 }
 
 /** Throws if there is no member, or if it is running. */

@@ -12,6 +12,8 @@ import { missingLastPut } from "./last-write.ts";
 import { LOST, RESTORE_OR_REMOVE } from "./report.ts";
 import { hasMembersInLog, membersAt, type ReadMember, receivedDatabase } from "./read-member.ts";
 
+const MAY_BE_STALE = "a page may be stale, which `etcdutl salvage` finds out";
+
 /** In the order of their findings. A check may depend on what the earlier ones have reported. */
 export const MEMBER_CHECKS: readonly ((member: ReadMember) => void)[] = [
   checkLogReachesDatabase,
@@ -23,6 +25,7 @@ export const MEMBER_CHECKS: readonly ((member: ReadMember) => void)[] = [
   checkCutSegments,
   checkLastWrites,
   checkKeptCopies,
+  checkTear,
 ];
 
 function checkKeptCopies({ paths, database, report }: ReadMember): void {
@@ -135,5 +138,13 @@ function checkLastWrites({ backend, database, index, log, report, onDatabase }: 
   const missing = missingLastPut(database, log.lastApplied);
   if (missing === undefined && !hasLostFirstRow(database)) return;
   const what = missing === undefined ? "the first rows of its previous commit" : `the write of entry ${missing}`;
-  onDatabase.note(`it lacks ${what}`, "a page may be stale, which `etcdutl salvage` finds out", "suspect");
+  onDatabase.note(`it lacks ${what}`, MAY_BE_STALE, "suspect");
+}
+
+/** etcd applies the WAL to whichever tree it finds, so newer pages do no harm unless that tree is stale. */
+function checkTear({ tear, report, onDatabase }: ReadMember): void {
+  if (!tear || onDatabase.doubts(tear.problem)) return;
+  if (tear.kind === "incomplete") onDatabase.lost(tear.problem, `those rows are ${LOST}`);
+  else if (!report.findings.some(({ kind }) => kind === "suspect"))
+    onDatabase.note(tear.problem, MAY_BE_STALE, "suspect");
 }

@@ -24,6 +24,7 @@ import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
 import { type FileReport, LOST, LOST_UNTIL_REBUILD, LOST_UNTIL_START, Report, withAdvice } from "./report.ts";
 import type { MemberTable } from "../../members/table.ts";
+import { findTear, type Tear } from "../torn-copy.ts";
 
 /** A part that is missing or cannot be read is undefined. */
 export interface ReadMember {
@@ -36,6 +37,7 @@ export interface ReadMember {
   readonly content: DatabaseContent | undefined;
   /** The last entry that the database has applied. */
   readonly index: number;
+  readonly tear: Tear | undefined;
   readonly newer: UnusedDatabase | undefined;
   readonly log: LogContent | undefined;
   readonly snap: SnapContent | undefined;
@@ -81,6 +83,7 @@ export async function readMember(options: JobOptions & MemberDirs): Promise<Read
     table,
     content,
     index: content?.facts.consistentIndex ?? 0,
+    tear: backend === "bbolt" && !report.isLost(database) ? findTear(database, options.onProgress) : undefined,
     newer: backend && newerUnusedDatabase(paths, backend),
     log,
     snap,
