@@ -43,3 +43,4 @@ export { type Place, Repository } from "./repository.ts";
 export { hasRule } from "./retention.ts";
 export { isLost, RepositoryError, refusalOf, UnusableObjectError } from "./store/object-store.ts";
 export { DAY_MS, HOUR_MS, parseTime, timeText, whenText, zoneText } from "./time.ts";
+export { SingleObjectError, SnapshotObject } from "./snapshot-object.ts";

@@ -1,6 +1,6 @@
 // An open repository: its store, its description and its keys.
 import { createHash, randomUUID } from "node:crypto";
-import { REPOSITORY_FILE } from "@etcd-ts/cli";
+import { isBucketAddress, REPOSITORY_FILE } from "@etcd-ts/cli";
 import { DirectoryStore } from "./store/directory.ts";
 import type { Cipher } from "./encryption.ts";
 import { JSON_BYTES_MAX } from "./limits.ts";
@@ -13,6 +13,8 @@ import {
   type StoredObject,
   UnusableObjectError,
 } from "./store/object-store.ts";
+import { SingleObjectError, SnapshotObject } from "./snapshot-object.ts";
+import { statusOf } from "./store/s3-errors.ts";
 
 /** The format that this release writes, and the highest that it reads. */
 const FORMAT = 1;
@@ -41,7 +43,7 @@ export interface Place {
 const unchanged: Cipher = { bytes: async (input) => input, stream: async (input) => input };
 
 async function storeAt({ location, s3Endpoint = "" }: Place): Promise<ObjectStore> {
-  if (/^s3:\/\//i.test(location)) return new (await import("./store/s3.ts")).S3Store(location, s3Endpoint);
+  if (isBucketAddress(location)) return new (await import("./store/s3.ts")).S3Store(location, s3Endpoint);
   if (location === "" || /^(\w+:\/\/|s3:)/i.test(location)) {
     throw new RepositoryError(`a repository is a directory or s3://BUCKET/FOLDER, not "${location}"`);
   }
@@ -53,6 +55,8 @@ const checksumOf = (value: object): string => createHash("sha256").update(JSON.s
 function unlessUnusable(error: unknown): undefined {
   if (!isLost(error)) throw error;
 }
+
+const isDenied = (error: unknown): boolean => error instanceof RepositoryError && statusOf(error.cause ?? {}) === 403;
 
 /** Without a description or a base, a lifecycle rule has left nothing but a writer's or a reader's state. */
 const isRemnant = (name: string): boolean => /^(writers|readers)\//.test(name);
@@ -76,12 +80,24 @@ export class Repository {
   /** Opens an existing repository. Its timeline can be read without a key. */
   static async open(place: Place): Promise<Repository> {
     const repository = new Repository(place.location, await storeAt(place));
-    if (await repository.#readDescription()) return repository;
-    if (await repository.#recoverDescription(await repository.store.list())) return repository;
-    const advice = /^s3:.*\.(?:db|gz|tgz|zip|tar)$/i.test(place.location)
-      ? ". If it is a snapshot, download it first"
-      : "";
-    throw new RepositoryError(`${place.location} is not a backup repository: it has no ${REPOSITORY_FILE}${advice}`);
+    const refuseSingleObject = async (): Promise<void> => {
+      if (await SnapshotObject.exists(place))
+        throw new SingleObjectError(`${place.location} is a single file, not a backup repository`);
+    };
+    try {
+      if (await repository.#readDescription()) return repository;
+      if (await repository.#recoverDescription(await repository.store.list())) return repository;
+    } catch (error) {
+      // The right to read one snapshot covers neither a listing nor the names below it.
+      if (isDenied(error))
+        await refuseSingleObject().catch((other: unknown) => {
+          if (other instanceof SingleObjectError) throw other;
+        });
+      throw error;
+    }
+    await refuseSingleObject();
+    const ofObject = isBucketAddress(place.location) ? ", and no snapshot has that address" : "";
+    throw new RepositoryError(`${place.location} is not a backup repository: it has no ${REPOSITORY_FILE}${ofObject}`);
   }
 
   /** Opens a repository, or creates it in an empty place. */

@@ -68,6 +68,7 @@ export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";
 export {
+  isBucketAddress,
   isRepository,
   momentFlags,
   walDirFlag,

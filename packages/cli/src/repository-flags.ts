@@ -5,9 +5,14 @@ import { flag } from "./flag.ts";
 
 export const REPOSITORY_FILE = "repository.json";
 
-/** Returns whether a source names a backup repository, even one whose description is lost. */
+export const isBucketAddress = (source: string): boolean => /^s3:\/\//i.test(source);
+
+/**
+ * Returns whether a source names a backup repository, even one whose description is lost. An address in S3 counts as one,
+ * although it may turn out to be a snapshot when it is opened.
+ */
 export function isRepository(source: string): boolean {
-  if (/^s3:\/\//i.test(source)) return true;
+  if (isBucketAddress(source)) return true;
   return [REPOSITORY_FILE, "writers"].some((name) => fs.existsSync(path.join(source, name)));
 }
 

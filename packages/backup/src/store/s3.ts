@@ -1,4 +1,5 @@
 // A repository in an S3 bucket. The library signs the requests, and repeats those that fail for a passing reason.
+import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import * as s3 from "@aws-sdk/client-s3";
 import { READERS } from "../names.ts";
@@ -28,6 +29,8 @@ const REMOVED_PER_REQUEST_MAX = 1000;
 const SETTLE_MS = 1_000;
 /** How services refuse an address of the form HOST/BUCKET. */
 const WANTS_VIRTUAL_HOST = /PathStyle|SecondLevelDomain|InvalidPathAccess|virtual.?host/i;
+
+const MARK = "etcd-ts-upload";
 
 const NOT_STORED = "the service has accepted the upload, but does not have the object";
 
@@ -107,13 +110,29 @@ export class S3Store implements ObjectStore {
   }
 
   async probe(name: string): Promise<void> {
+    await this.#readFirstByte(name);
+  }
+
+  /** Needs no right to list. */
+  exists(name: string): Promise<boolean> {
+    return this.#readFirstByte(name).catch((error: Error) => {
+      // An empty object has no first byte.
+      if (statusOf(error.cause ?? {}) === 416) return true;
+      throw error;
+    });
+  }
+
+  /** Returns false if the object does not exist. */
+  async #readFirstByte(name: string): Promise<boolean> {
     try {
       const request = { ...this.#place(name), Range: "bytes=0-0" };
       const { Body } = await this.#send((client) => client.send(new s3.GetObjectCommand(request)));
       // A service may ignore the range.
-      for await (const _ of Body as AsyncIterable<Uint8Array>) return;
+      for await (const _ of Body as AsyncIterable<Uint8Array>) break;
+      return true;
     } catch (error) {
       if ((error as Error).name !== "NoSuchKey") throw this.#failure("read", name, error);
+      return false;
     }
   }
 
@@ -148,6 +167,11 @@ export class S3Store implements ObjectStore {
   async write(name: string, content: Content): Promise<void> {
     if (!(content instanceof Uint8Array)) return this.#writeInParts(name, content);
     await this.#put(name, content).catch((error: unknown) => Promise.reject(this.#failure("write", name, error)));
+  }
+
+  /** Like `write`, for a name that may have an earlier object of the same size. Needs no right to list. */
+  replace(name: string, content: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.#writeInParts(name, content, randomUUID());
   }
 
   async #put(name: string, Body: Uint8Array, condition: { IfNoneMatch?: string } = {}): Promise<void> {
@@ -192,11 +216,14 @@ export class S3Store implements ObjectStore {
     return found;
   }
 
-  async #writeInParts(name: string, content: AsyncIterable<Uint8Array>): Promise<void> {
+  /** @param mark goes into the metadata, and tells the new object from an earlier one */
+  async #writeInParts(name: string, content: AsyncIterable<Uint8Array>, mark?: string): Promise<void> {
     const attempt = <T>(work: (client: s3.S3Client) => Promise<T>): Promise<T> => this.#attempt("write", name, work);
     const place = this.#place(name);
     const { UploadId } = await this.#encrypted((client, headers) =>
-      client.send(new s3.CreateMultipartUploadCommand({ ...place, ...headers })),
+      client.send(
+        new s3.CreateMultipartUploadCommand({ ...place, ...headers, ...(mark && { Metadata: { [MARK]: mark } }) }),
+      ),
     ).catch((error: unknown) => Promise.reject(this.#failure("write", name, error)));
     const upload = { ...place, UploadId };
     try {
@@ -208,7 +235,9 @@ export class S3Store implements ObjectStore {
         Parts.push({ PartNumber: part.PartNumber, ETag });
         bytes += Body.length;
       }
-      await this.#complete({ name, bytes }, { ...upload, MultipartUpload: { Parts } });
+      await this.#complete(name, { ...upload, MultipartUpload: { Parts } }, async (isConfirmed) =>
+        mark === undefined ? this.#isListed({ name, bytes }) : isConfirmed || this.#hasMark({ name, mark }),
+      );
     } catch (error) {
       // If this fails too, the next writer removes the parts.
       await attempt((client) => client.send(new s3.AbortMultipartUploadCommand(upload))).catch(() => {});
@@ -235,21 +264,38 @@ export class S3Store implements ObjectStore {
   }
 
   /**
-   * Only a listing tells whether an upload is complete. The service may send 200 before it fails, and after a lost answer,
-   * the repeated request finds no upload.
+   * The status does not tell whether an upload is complete. The service may send 200 before it fails, and after a lost
+   * answer, the repeated request finds no upload.
+   * @param isStored is told whether the answer has the ETag of the new object
    */
-  async #complete({ name, bytes }: StoredObject, request: s3.CompleteMultipartUploadCommandInput): Promise<void> {
+  async #complete(
+    name: string,
+    request: s3.CompleteMultipartUploadCommandInput,
+    isStored: (isConfirmed: boolean) => Promise<boolean>,
+  ): Promise<void> {
     for (let attempts = 1; ; attempts++) {
       const command = new s3.CompleteMultipartUploadCommand(request);
       if (this.#partsNeedEncryption) withEncryptionHeaders(command, this.#encryption ?? {});
-      const failure = await this.#send((client) => client.send(command)).then(
-        () => new Error(NOT_STORED),
-        (error: unknown) => error,
+      const { isConfirmed, failure } = await this.#send((client) => client.send(command)).then(
+        ({ ETag }) => ({ isConfirmed: ETag !== undefined, failure: new Error(NOT_STORED) }),
+        (error: unknown) => ({ isConfirmed: false, failure: error }),
       );
-      if ((await this.list(name)).some((object) => object.name === name && object.bytes === bytes)) return;
+      if (await isStored(isConfirmed)) return;
       if (attempts === COMPLETIONS_MAX) throw this.#failure("write", name, failure);
       await delay(SETTLE_MS);
     }
+  }
+
+  async #isListed({ name, bytes }: StoredObject): Promise<boolean> {
+    return (await this.list(name)).some((object) => object.name === name && object.bytes === bytes);
+  }
+
+  /** Returns false if it cannot be read. */
+  #hasMark({ name, mark }: Readonly<Record<"name" | "mark", string>>): Promise<boolean> {
+    return this.#send((client) => client.send(new s3.HeadObjectCommand(this.#place(name)))).then(
+      ({ Metadata }) => Metadata?.[MARK] === mark,
+      () => false,
+    );
   }
 
   async create(name: string, content: Uint8Array): Promise<boolean> {

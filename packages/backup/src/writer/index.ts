@@ -4,3 +4,4 @@ export type { Verdict } from "./housekeeper.ts";
 export { type Figures, newFigures } from "./figures.ts";
 export type { Cluster } from "./source.ts";
 export { type Outcome, type WriterOptions, writeBackup } from "./writer.ts";
+export { readAhead } from "./read-ahead.ts";

@@ -109,7 +109,7 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   if (error instanceof FlagError) {
     io.err.write(`${label} ${error.message}\n`);
     io.out.write(helpText(error.command));
-    io.err.write(`\n${label} ${error.message}\n`);
+    io.err.write(`\n${label} ${error.message}\n${other}`);
     return exitCode;
   }
   // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.

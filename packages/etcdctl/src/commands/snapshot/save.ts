@@ -7,9 +7,11 @@ import {
   ExitError,
   flag,
   humanBytes,
+  isBucketAddress,
   isTty,
   onlyArgument,
   startProgress,
+  storeFlag,
   writeLog,
 } from "@etcd-ts/cli";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
@@ -35,17 +37,21 @@ export const snapshotSave = () =>
     .summary("Save a snapshot of a member's database to a file")
     .description(
       "With `-` the snapshot goes to standard output. etcdutl reads compressed snapshots as they are.\n" +
+        "With s3://BUCKET/KEY it goes to a bucket, where it appears only after its sha256 has been checked.\n" +
         "The command warns if the member has no leader, because its data may then be outdated.",
     )
     .examples("etcdctl snapshot save backup.db", "etcdctl snapshot save --compress - | ssh host 'cat >backup.db.gz'")
     .flags(
       flag.bool("compress", "compress the snapshot with gzip", { isExtra: true }),
       flag.bool("require-leader", "fail if the member has no leader, instead of warning", { isExtra: true }),
+      storeFlag(),
     )
     .completes("file")
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot save expects one argument");
       const { io } = context;
+      if (context.flags.isTyped("s3-endpoint") && !isBucketAddress(file))
+        throw badArgs(`--s3-endpoint requires an address such as s3://BUCKET/KEY, but ${file} is not one`);
       const listed = await context.endpoints();
       if (listed.length !== 1 && !context.savedContext()?.hasOwnEndpoints) {
         await context.printer();
@@ -69,26 +75,47 @@ export const snapshotSave = () =>
         await save(context, source, (piece) => io.out.write(piece));
         return;
       }
-      const start = io.now();
-      await using part = await PartFile.create(file, { name: "snapshot save", exitCode: INTERRUPTED });
-      writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part.path });
-      const size = await save(context, source, (piece) => part.write(piece));
-      await part.sync();
-      const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
-      writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
-      await part.publish();
+      if (isBucketAddress(file)) {
+        const { upload } = await import("./upload.ts");
+        const place = { location: file, s3Endpoint: context.flags.string("s3-endpoint") };
+        await upload(context, place, (signal) => contentOf(context, { ...source, signal }));
+      } else await saveToFile(context, source, { file, endpoint: endpoints[0] });
       writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       io.out.write(`Snapshot saved at ${file}\n`);
       if (io.err.isTerminal && /\.(?:t?gz|gzip|zip|zst|xz|bz2)$/i.test(file) && !context.flags.changed("compress"))
         io.err.write("Note: despite its name, the file is not compressed. For gzip, add --compress.\n");
     });
 
-type Source = Connected<CtlClient> & { readonly patience: Patience; readonly check: EndingHash };
+type Source = Connected<CtlClient> & {
+  readonly patience: Patience;
+  readonly check: EndingHash;
+  readonly signal?: AbortSignal;
+};
+
+async function saveToFile(
+  context: CommandContext,
+  source: Source,
+  { file, endpoint }: { readonly file: string; readonly endpoint: string | undefined },
+): Promise<void> {
+  const { io } = context;
+  const start = io.now();
+  await using part = await PartFile.create(file, { name: "snapshot save", exitCode: INTERRUPTED });
+  writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part.path });
+  const size = await save(context, source, (piece) => part.write(piece));
+  await part.sync();
+  const fields = { endpoint, size: humanBytes(size), took: ago(io.now() - start) };
+  writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
+  await part.publish();
+}
+
+function contentOf(context: CommandContext, source: Source): AsyncIterable<Uint8Array> {
+  const pieces = download(context, source);
+  return context.flags.bool("compress") ? compressed(pieces) : pieces;
+}
 
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */
 async function save(context: CommandContext, source: Source, write: (piece: Uint8Array) => void): Promise<number> {
-  const pieces = download(context, source);
-  for await (const piece of context.flags.bool("compress") ? compressed(pieces) : pieces) write(piece);
+  for await (const piece of contentOf(context, source)) write(piece);
   return source.check.size;
 }
 
@@ -102,7 +129,7 @@ const connect = (context: CommandContext, options: ConnectOptions): Promise<Conn
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
   context: CommandContext,
-  { client, timeoutMs, tls, patience, check }: Source,
+  { client, timeoutMs, tls, patience, check, signal }: Source,
 ): AsyncGenerator<Uint8Array> {
   const { flags, io } = context;
   const isRequired = flags.bool("require-leader");
@@ -133,7 +160,8 @@ async function* download(
   const giveUp = (reason: unknown): void => void (check.size === 0 && unreachable.abort(reason));
   const timer = setTimeout(() => hasLimit || void probe().catch(giveUp), PROBE_AFTER_MS);
   try {
-    const options = hasLimit ? { timeoutMs } : { signal: unreachable.signal };
+    const stop = signal ? AbortSignal.any([signal, unreachable.signal]) : unreachable.signal;
+    const options = { ...(hasLimit && { timeoutMs }), signal: stop };
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       const isFirst = check.size === 0;
       if (isFirst) reportOpened();
