@@ -1,6 +1,6 @@
 // Reads all stored key revisions from a snapshot or from a stopped member's database (LMDB or bbolt).
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ERROR, ExitError, isRepository } from "@etcd-ts/cli";
+import { ERROR, ExitError } from "@etcd-ts/cli";
 import {
   compactRevisionOf,
   currentRevision,
@@ -96,18 +96,23 @@ export const withRows = (
   selection: Selection,
   visit: (row: DatabaseRow) => void,
 ): Promise<DatabaseFacts> =>
-  withDatabase(context, selection, { takesDataDir: true, wrongHash: "warn" }, async (file) => {
-    using database = openDatabase(file);
-    const last = isRepository(selection.location) ? undefined : selection.revision;
-    if (last !== undefined) requireRevision(sourceName(selection.location), database.facts, last);
-    await runJob(context, (job) =>
-      readRows(database, job, (row) => {
-        // A restore with --bump-revision writes a row without a key.
-        if (row.key.length > 0 && row.revision <= (last ?? row.revision)) visit(row);
-      }),
-    );
-    return { ...database.facts, revision: last ?? database.facts.revision };
-  });
+  withDatabase(
+    context,
+    selection,
+    { takesDataDir: true, takesRevision: true, wrongHash: "warn" },
+    async (file, point) => {
+      using database = openDatabase(file);
+      const last = point ? undefined : selection.revision;
+      if (last !== undefined) requireRevision(sourceName(selection.location), database.facts, last);
+      await runJob(context, (job) =>
+        readRows(database, job, (row) => {
+          // A restore with --bump-revision writes a row without a key.
+          if (row.key.length > 0 && row.revision <= (last ?? row.revision)) visit(row);
+        }),
+      );
+      return { ...database.facts, revision: last ?? database.facts.revision };
+    },
+  );
 
 /** Visits all rows, in the order in which they were written. */
 export function readRows(database: Database, job: JobOptions, visit: (row: DatabaseRow) => void): Promise<void> {

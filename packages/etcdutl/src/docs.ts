@@ -36,7 +36,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 A \`<source>\` is a snapshot, the data directory of a stopped member, or a backup repository: see [sources](../operating/sources.md).
 
 \`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` recognise a file by its content,
-whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
+whatever its name. \`-\` is standard input. They also take an object at \`s3://BUCKET/KEY\`, and the data directory of a stopped member.
 
 | content | notes |
 | --- | --- |
@@ -46,13 +46,15 @@ whatever its name. \`-\` is standard input. All but the first two also take the 
 | zstd, xz, bzip2, lz4 | refused, with the command that decompresses it |
 | an empty or incomplete file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
 
-Packed and piped input is unpacked to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
+Input that is packed, piped or in S3 is written to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
 The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions.
 
 A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the WAL in \`member/wal\`,
 in a directory or an archive: start and stop the member, or get a snapshot with those writes from \`salvage\`.
+Only \`snapshot restore\` and \`snapshot status\` apply those writes themselves, for [a directory](restore.md#a-copied-directory-as-the-source).
+A database without a sha256 is checked for the signs of a [torn copy](restore.md#torn-copies).
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

@@ -79,7 +79,10 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
       /^Error: standard input is damaged or incomplete: unexpected end of file\n$/,
     ],
     [flipped, /^Error: standard input is damaged or incomplete: incorrect data check\n$/],
-    [Buffer.from("28b52ffd0000", "hex"), /^Error: .* compressed with zstd: use `zstd -dc \| etcdutl ... -`\n$/],
+    [
+      Buffer.from("28b52ffd0000", "hex"),
+      /^Error: .* compressed with zstd: unpack it to a file first, with `zstd -dc > unpacked.db`\n$/,
+    ],
   ];
   expect((await run([...restore, "--skip-hash-check", "--dry-run"], {}, [damaged])).code).toBe(0);
   for (const [stdin, error] of cases) {

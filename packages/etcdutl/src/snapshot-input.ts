@@ -2,7 +2,7 @@
 // Commands need random access, so a packed or piped database is written to a temporary file.
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
-import { badArgs, ExitError, isRepository, momentFlags, temporaryFileError } from "@etcd-ts/cli";
+import { badArgs, ExitError, isBucketAddress, isRepository, momentFlags, temporaryFileError } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   hasRightHash,
@@ -17,12 +17,17 @@ import {
 import { type Selection, selectedRevision, selectionOf, sourceName } from "@etcd-ts/sources";
 import type { CommandContext, Tool } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
-import { type Content, damageText, isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
+import { type Content, damageText, isPackedFile, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";
-import { besideResult, inTmpdir, type PlaceChooser } from "./temporary-place.ts";
+import { placeFor } from "./temporary-place.ts";
+import { asRepositoryOrFile, needsRepository, openObject } from "./input/bucket.ts";
+import { warnIfSnapshotIsMeant } from "./input/snapshots-beside.ts";
+import { checkForTear, type TearOptions } from "./input/torn.ts";
 
-export interface InputOptions {
+export interface InputOptions extends Pick<TearOptions, "torn" | "s3Endpoint"> {
+  /** The command applies the selected revision to a file itself. */
+  readonly takesRevision?: boolean;
   /** Directory that the command creates. The temporary file goes on its disk, if that has room. */
   readonly dataDir?: string;
   /** Accept a data directory, whose member must be stopped. */
@@ -40,8 +45,9 @@ export { sourceName };
 
 /**
  * Calls `use` with the path of a bbolt or LMDB file that has the content of `source`.
- * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; a data directory; or a
- * backup repository, for which `use` also gets the restore point that was chosen. A file is always taken whole.
+ * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; an object in S3; a data
+ * directory; or a backup repository, for which `use` also gets the restore point that was chosen.
+ * A file is always taken whole.
  */
 export async function withDatabase<T>(
   context: CommandContext,
@@ -50,11 +56,17 @@ export async function withDatabase<T>(
   use: (file: string, chosen?: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const selection = typeof source === "string" ? restorePointOf(context, source) : source;
-  if (!isRepository(selection.location)) {
-    return withFile(context, selection.location, { ...options, walDir: selection.walDir }, use);
-  }
-  const { withMoment } = await import("./repository/moment.ts");
-  return withMoment(context, selection, placeFor(options.dataDir)(0), use);
+  const { location, walDir, s3Endpoint, revision } = selection;
+  return asRepositoryOrFile(selection, {
+    async repository() {
+      const { withMoment } = await import("./repository/moment.ts");
+      return withMoment(context, selection, placeFor(options.dataDir)(0), use);
+    },
+    file() {
+      if (revision !== undefined && !options.takesRevision) throw needsRepository("selecting a revision", location);
+      return withFile(context, location, { ...options, walDir, s3Endpoint }, use);
+    },
+  });
 }
 
 /** Like {@link withDatabase}, for any source but a repository. */
@@ -65,11 +77,12 @@ export async function withFile<T>(
   use: (file: string) => T | Promise<T>,
 ): Promise<T> {
   const { logger } = context;
-  const { walDir } = options;
+  const { walDir, s3Endpoint, torn } = options;
+  const check = (file: string): Promise<void> => checkForTear(context, file, { source, walDir, s3Endpoint, torn });
   const log = options.takesDataDir ? { walDir } : undefined;
   if (!isPlainSource(source)) {
     if (walDir !== undefined) throw badArgs(`--wal-dir requires a data directory: unpack ${sourceName(source)} first`);
-    return withUnpacked(context, source, options, ({ file, isVerified, lacksLog }) => {
+    return withUnpacked(context, source, options, async ({ file, isVerified, lacksLog }) => {
       if (options.wrongHash !== "ignore" && !isVerified) requireRightHash(file);
       if (lacksLog && options.takesDataDir) {
         logger.warn(
@@ -78,6 +91,7 @@ export async function withFile<T>(
           { path: sourceName(source) },
         );
       }
+      await check(file);
       return use(file);
     });
   }
@@ -85,6 +99,8 @@ export async function withFile<T>(
   if (stat?.isDirectory() && options.takesDataDir) {
     await using member = await lockMemberDatabase(source, walDir);
     await refuseIfBehindLog(member.file, logger, log);
+    warnIfSnapshotIsMeant(context, { dir: source, database: member.file });
+    await check(member.file);
     return await use(member.file);
   }
   if (stat?.isFile()) await refuseIfDatabaseInUse(source);
@@ -93,22 +109,19 @@ export async function withFile<T>(
     logger.warn("the snapshot is damaged: its sha256 does not match its content", { path: source });
   }
   await refuseIfBehindLog(source, logger, log);
+  await check(source);
   return use(source);
 }
 
-/** Returns whether a restore can leave out the sha256: {@link withDatabase} has checked that of a file that it has unpacked. */
-export const skipsHashCheck = ({ flags }: CommandContext, source: string, file: string): boolean =>
-  flags.bool("skip-hash-check") || (file !== source && !isRepository(source) && identifyDatabase(file).hasHash);
-
 /** Returns what the flags select, for a command that reads only a repository at an earlier revision. @throws ExitError */
-export function restorePointOf(context: CommandContext, location: string): Selection {
+export function restorePointOf(context: CommandContext, location: string, except?: "s3-endpoint"): Selection {
   if (!isRepository(location)) {
-    refuseMomentFlags(context, location);
+    refuseMomentFlags(context, location, except);
     return { location };
   }
   return context.command.findFlag("--to-time")
     ? selectionOf(context.flags, location, () => revisionOf(context))
-    : { location };
+    : { location, s3Endpoint: context.flags.string("s3-endpoint") };
 }
 
 /** `diff` has no --rev, and that of `hashkv` is etcd's own flag, with another meaning. */
@@ -117,14 +130,17 @@ function revisionOf({ command, flags }: CommandContext): number | undefined {
   return command.findFlag("--to-revision") && flags.changed("to-revision") ? flags.number("to-revision") : undefined;
 }
 
-/** Throws if a restore point is selected, although the command can take only the whole file. */
-export function refuseMomentFlags(context: CommandContext, source: string): void {
+/**
+ * Throws if a restore point is selected, although the command can take only the whole file.
+ * @param except a flag that the command needs for its target
+ */
+export function refuseMomentFlags(context: CommandContext, source: string, except?: "s3-endpoint"): void {
   const name = momentFlags()
     .map((each) => each.name())
+    .filter((each) => each !== except)
     .find((each) => context.command.findFlag(`--${each}`) && context.flags.changed(each));
   const refused = name ?? (revisionOf(context) === undefined ? undefined : "rev");
-  if (refused !== undefined)
-    throw badArgs(`--${refused} requires a backup repository, but ${sourceName(source)} is not one`);
+  if (refused !== undefined) throw needsRepository(`--${refused}`, source);
 }
 
 async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {
@@ -137,22 +153,9 @@ async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {
 
 /** Returns whether a source is a directory or a file that can be read as it is, or does not exist. */
 export function isPlainSource(source: string): boolean {
-  if (source === "-") return false;
+  if (source === "-" || isBucketAddress(source)) return false;
   const stat = fs.statSync(source, { throwIfNoEntry: false });
   return !stat || stat.isDirectory() || (stat.isFile() && !isPackedFile(source));
-}
-
-function isPackedFile(file: string): boolean {
-  const head = Buffer.alloc(MAGIC_BYTES);
-  try {
-    const descriptor = fs.openSync(file, "r");
-    const length = fs.readSync(descriptor, head);
-    fs.closeSync(descriptor);
-    return isPacked(head.subarray(0, length));
-  } catch {
-    // The command reports the error with etcd's text.
-    return false;
-  }
 }
 
 const hasWrongHash = (file: string, { acceptsDamagedHash = false } = {}): boolean =>
@@ -168,11 +171,17 @@ function requireRightHash(file: string): void {
 /** Unpacks as much as can be read of a source that is not plain, with the log of its member. */
 export const withRemainsOfPacked = <T>(
   context: Tool,
-  source: string,
+  { source, s3Endpoint }: Pick<TearOptions, "source" | "s3Endpoint">,
   use: (content: Content) => Promise<T>,
-): Promise<T> => withUnpacked(context, source, { takesRemains: true }, use);
+): Promise<T> => withUnpacked(context, source, { takesRemains: true, s3Endpoint }, use);
 
-async function openPacked({ io }: Tool, source: string): Promise<Packed & AsyncDisposable> {
+async function openPacked(
+  tool: Tool,
+  source: string,
+  s3Endpoint: string | undefined,
+): Promise<Packed & AsyncDisposable> {
+  if (isBucketAddress(source)) return openObject(tool, { location: source, s3Endpoint });
+  const { io } = tool;
   const name = sourceName(source);
   if (source === "-") {
     if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
@@ -194,10 +203,14 @@ async function openPacked({ io }: Tool, source: string): Promise<Packed & AsyncD
 async function withUnpacked<T>(
   context: Tool,
   source: string,
-  { dataDir, takesRemains = false }: Pick<InputOptions, "dataDir"> & Pick<Packed, "takesRemains">,
+  {
+    dataDir,
+    s3Endpoint,
+    takesRemains = false,
+  }: Pick<InputOptions, "dataDir" | "s3Endpoint"> & Pick<Packed, "takesRemains">,
   use: (content: Content) => T | Promise<T>,
 ): Promise<T> {
-  await using input = await openPacked(context, source);
+  await using input = await openPacked(context, source, s3Endpoint);
   const place = placeFor(dataDir);
   using unpacker = new Unpacker({ ...input, takesRemains }, place, context.logger);
   const content = await runJob(context, (job) =>
@@ -214,9 +227,6 @@ async function withUnpacked<T>(
     throw error;
   }
 }
-
-const placeFor = (dataDir: string | undefined): PlaceChooser =>
-  dataDir === undefined ? inTmpdir : besideResult(dataDir);
 
 function unpackingError(error: unknown, name: string, folder: string): unknown {
   const known = temporaryFileError(error, folder);

@@ -1,6 +1,8 @@
 // Chooses the disk for the temporary copy of a command's input.
 import fs from "node:fs";
 import os from "node:os";
+import path from "node:path";
+import { cannotWriteTemporary } from "@etcd-ts/cli";
 import { sharedBytesOf, spareBytesReader } from "@etcd-ts/formats/disk-space";
 import { nearestExisting } from "@etcd-ts/server/storage";
 
@@ -37,4 +39,18 @@ export function besideResult(dataDir: string): PlaceChooser {
     const helps = fs.statSync(other).dev !== fs.statSync(folder).dev && sharedBytesOf(other) > sizeBytes;
     return helps && sizeBytes > 0 ? inTmpdir(sizeBytes) : own;
   };
+}
+
+/** @param dataDir the directory that the command creates, if any */
+export const placeFor = (dataDir: string | undefined): PlaceChooser =>
+  dataDir === undefined ? inTmpdir : besideResult(dataDir);
+
+/** Creates a private folder, for a job that needs files with names. Disposing of it removes it. */
+export function temporaryFolderIn(parent: string): Disposable & { readonly path: string } {
+  try {
+    const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
+    return { path: folder, [Symbol.dispose]: () => fs.rmSync(folder, { recursive: true, force: true }) };
+  } catch (error) {
+    throw cannotWriteTemporary(error, parent);
+  }
 }

@@ -11,6 +11,7 @@ export interface Checked {
   /** As the user has named it. */
   readonly name: string;
   readonly walDir?: string | undefined;
+  readonly s3Endpoint?: string | undefined;
 }
 
 type Finding = Verified["findings"][number];
@@ -68,7 +69,7 @@ export const withoutSuspicion = async (
 /** Adds which keys are affected. If the files of the only voter still have everything, nothing is lost. */
 export async function withLosses(
   first: Verified,
-  { source, name, walDir }: Checked,
+  { source, name, walDir, s3Endpoint }: Checked,
   job: JobOptions,
 ): Promise<Verified> {
   if (first.judgement?.state === "empty") return first;
@@ -76,7 +77,7 @@ export async function withLosses(
   const found = await dryRun({ source, walDir }, job);
   const verified = settled(first, found);
   if (!found || verified.verdict !== "lost") return verified;
-  const command = salvageCommand({ source: name, walDir, output: SALVAGED_FILE });
+  const command = salvageCommand({ source: name, walDir, s3Endpoint, output: SALVAGED_FILE });
   const isOnlyVoter = found.files !== undefined && !found.hasOtherVoters;
   const hasOtherCopies = found.files !== undefined && found.hasOtherVoters;
   const summary: Finding = {

@@ -18,7 +18,7 @@ export async function withDirectories<T>(
   if (!first) return use([]);
   const next = (own: Dirs): Promise<T> => withDirectories(context, rest, (others) => use([own, ...others]));
   if (isPlainSource(first.dataDir)) return next(first);
-  return withRemainsOfPacked(context, first.dataDir, ({ file, memberDir, problem }) => {
+  return withRemainsOfPacked(context, { source: first.dataDir }, ({ file, memberDir, problem }) => {
     const name = sourceName(first.dataDir);
     if (problem !== undefined) throw new ExitError(ERROR, `${name} ${problem}; \`etcdutl salvage\` reads what is left`);
     if (memberDir === undefined) {

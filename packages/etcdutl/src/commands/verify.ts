@@ -4,7 +4,6 @@ import {
   ExitError,
   exitSilently,
   flag,
-  isRepository,
   openColors,
   readerFlags,
   sentence,
@@ -23,6 +22,8 @@ import { salvageCommand } from "../salvage-command.ts";
 import { sourceName, withDatabase } from "../snapshot-input.ts";
 import { withLosses } from "../verify-losses.ts";
 import { dirFlags } from "./inspect-advice.ts";
+import { asRepositoryOrFile } from "../input/bucket.ts";
+import { warnIfSnapshotIsMeant } from "../input/snapshots-beside.ts";
 
 async function verifySource(context: CommandContext, args: readonly string[]): Promise<Verified> {
   const { flags, io } = context;
@@ -32,12 +33,15 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
   if (source !== "-" && (stat ? stat.isDirectory() : flags.changed("data-dir"))) {
     const dirs = { dataDir: source, walDir: flags.string("wal-dir") };
     const verified = withDirFlags(await withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress })), dirs);
+    warnIfSnapshotIsMeant(context, { dir: source, database: verified.database });
     return runJob(context, (job) => withLosses(verified, { source, name: source, walDir: dirs.walDir }, job));
   }
   try {
-    const found = await withDatabase(context, source, { wrongHash: "ignore" }, async (file) => {
+    const found = await withDatabase(context, source, { wrongHash: "ignore", torn: "caller" }, async (file) => {
       const verified = await withProgress(io, (onProgress) => verifyDatabaseFile(file, { onProgress }));
-      return runJob(context, (job) => withLosses(verified, { source: file, name: source }, job));
+      return runJob(context, (job) =>
+        withLosses(verified, { source: file, name: source, s3Endpoint: flags.string("s3-endpoint") }, job),
+      );
     });
     const path = sourceName(source);
     return {
@@ -101,10 +105,13 @@ export const verify = () =>
       requireFormat(context);
       const { io } = context;
       const [source = ""] = args;
-      if (args.length === 1 && !context.flags.changed("data-dir") && isRepository(source)) {
-        return await (await import("../repository/verify.ts")).verifyRepository(context, source);
-      }
-      const found = await verifySource(context, args);
+      const file = (): Promise<Verified | undefined> => verifySource(context, args);
+      const repository = async (): Promise<undefined> => {
+        await (await import("../repository/verify.ts")).verifyRepository(context, source);
+      };
+      const mayBeRepository = args.length === 1 && !context.flags.changed("data-dir");
+      const found = await (mayBeRepository ? asRepositoryOrFile({ location: source }, { repository, file }) : file());
+      if (!found) return;
       const { verdict, findings, omitted, untold: _, judgement, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";

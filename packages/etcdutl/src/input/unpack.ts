@@ -41,7 +41,7 @@ import { isTar, tarEntries } from "./tar.ts";
 import { cutZipEntries, isZip, zipEntries } from "./zip.ts";
 
 /** Number of first bytes that {@link isPacked} needs. */
-export const MAGIC_BYTES = 512;
+const MAGIC_BYTES = 512;
 
 /** Formats that cannot be read here, each with the program that can. */
 const UNSUPPORTED_FORMATS: readonly (readonly [magic: string, program: string])[] = [
@@ -59,6 +59,19 @@ const programFor = (head: Buffer): string | undefined =>
 /** Returns whether a file that starts with these bytes is compressed or an archive. */
 export const isPacked = (head: Buffer): boolean =>
   !databaseHead(head) && (isGzip(head) || isZip(head) || isTar(head) || programFor(head) !== undefined);
+
+export function isPackedFile(file: string): boolean {
+  const head = Buffer.alloc(MAGIC_BYTES);
+  try {
+    const descriptor = fs.openSync(file, "r");
+    const length = fs.readSync(descriptor, head);
+    fs.closeSync(descriptor);
+    return isPacked(head.subarray(0, length));
+  } catch {
+    // The command reports the error with etcd's text.
+    return false;
+  }
+}
 
 /** Files beside a member's database that are databases too, but never the current one. */
 const SIDE_DATABASE = /(?:^|\/)snap\/(?:db\.imported.*|db(?:\.lmdb)?\.tmp.*|tmp[^/]*|[0-9a-f]{16}\.snap\.db)$/;
@@ -202,7 +215,9 @@ export class Unpacker implements Disposable {
       if (program === undefined || layers > 0) throw beyondLimit("has a second archive inside: unpack it first");
       const { path: file } = this.#input;
       const words = [program, "-dc", ...(file === undefined ? [] : [asOperand(file)])];
-      throw beyondLimit(`is compressed with ${program}: use \`${shellCommand(words)} | etcdutl ... -\``);
+      throw beyondLimit(
+        `is compressed with ${program}: unpack it to a file first, with \`${shellCommand(words)} > unpacked.db\``,
+      );
     }
     if (layers === LAYERS_MAX) throw beyondLimit(`is packed more than ${LAYERS_MAX} times, which is the limit`);
     if (isGzip(head))

@@ -3,6 +3,7 @@ import { ERROR, ExitError, report, warning } from "@etcd-ts/cli";
 import { announceReader, type Catalog, problemLines, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
 import type { Selection } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
+import { placeOf } from "../input/bucket.ts";
 
 export interface Opened {
   readonly repository: Repository;
@@ -20,9 +21,7 @@ export async function withRepository<T>(
   use: (opened: Opened) => Promise<T>,
 ): Promise<T> {
   try {
-    // The settings of a backup serve its restore too.
-    const s3Endpoint = place.s3Endpoint || io.env["ETCDCTL_S3_ENDPOINT"] || "";
-    const repository = await Repository.open({ location: place.location, s3Endpoint });
+    const repository = await Repository.open(placeOf({ io }, place));
     await repository.unlock(place.identityFile || io.env["ETCDCTL_IDENTITY"] || "");
     await using reader = await announceReader(repository);
     const catalog = await readCatalog(repository);

@@ -18,16 +18,17 @@ import { runJob } from "../run-job.ts";
 import { withFile } from "../snapshot-input.ts";
 import { RowIndex } from "./row-index.ts";
 import { requireInScope, View } from "./view.ts";
+import { needsRepository } from "../input/bucket.ts";
 
 /** Calls `use` with the source. Refuses a member that is running. Changes nothing. */
 export function withFileSource<T>(
   tool: Tool,
-  { location, walDir, revision: selected }: Selection,
+  { location, walDir, s3Endpoint, revision: selected }: Selection,
   { scope, use: purpose, omitsValues }: Needs,
   use: (source: Source) => Promise<T>,
 ): Promise<T> {
   const name = sourceName(location);
-  return withFile(tool, location, { takesDataDir: true, walDir, wrongHash: "warn" }, async (file) => {
+  return withFile(tool, location, { takesDataDir: true, walDir, s3Endpoint, wrongHash: "warn" }, async (file) => {
     using database = openDatabase(file);
     const { store, kind, facts } = database;
     if (selected !== undefined) requireRevision(name, facts, selected);
@@ -61,7 +62,8 @@ export function withFileSource<T>(
         }
       },
       async *changes(request): AsyncGenerator<readonly Change[]> {
-        const { from = first, to, keysOnly } = request;
+        const { from = first, to, keysOnly, sinceMs, untilMs } = request;
+        if ((sinceMs ?? untilMs) !== undefined) throw needsRepository("selecting changes by time", location);
         requireInScope(request, scope);
         if (from > to) return;
         for (const revision of [from, to]) check(revision);

@@ -1,17 +1,27 @@
-// Opens a file or a repository as a source.
-import { isRepository } from "@etcd-ts/cli";
 import type { Needs, Selection, Source } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
 import { withFileOrItsRemains } from "./damaged.ts";
+import { asRepositoryOrFile } from "../input/bucket.ts";
 
 /** Calls `use` with the source. For a state of a repository, says on standard error which one that is. */
-export async function withSource<T>(
+export function withSource<T>(
   tool: Tool,
   selection: Selection,
   needs: Needs,
   use: (source: Source) => Promise<T>,
 ): Promise<T> {
-  if (!isRepository(selection.location)) return await withFileOrItsRemains(tool, selection, needs, use);
+  return asRepositoryOrFile(selection, {
+    repository: () => withRepositorySource(tool, selection, needs, use),
+    file: () => withFileOrItsRemains(tool, selection, needs, use),
+  });
+}
+
+async function withRepositorySource<T>(
+  tool: Tool,
+  selection: Selection,
+  needs: Needs,
+  use: (source: Source) => Promise<T>,
+): Promise<T> {
   const [{ wantedOf }, { withRepository }, { Bases, RepositorySource }] = [
     await import("../repository/moment.ts"),
     await import("../repository/open.ts"),

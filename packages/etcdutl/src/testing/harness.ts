@@ -63,7 +63,7 @@ export function writeSnapshot(file: string, count: number, compactRevision?: num
   writeRows(file, rows, compactRevision);
 }
 
-type Row = readonly [key: Uint8Array, value: Uint8Array];
+export type Row = readonly [key: Uint8Array, value: Uint8Array];
 
 interface StoredMember {
   readonly name: string;
@@ -87,7 +87,7 @@ export function writeChanges(
   writeRows(file, rows, undefined, members);
 }
 
-function writeRows(
+export function writeRows(
   file: string,
   rows: readonly Row[],
   compactRevision?: number,

@@ -8,6 +8,7 @@ import {
   openColors,
   report,
   sentence,
+  storeFlag,
   warning,
 } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
@@ -17,6 +18,7 @@ import { LOST } from "../../exit.ts";
 import { isJson, printJson, requireFormat } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { isPlainSource, sourceName, withRemainsOfPacked } from "../../snapshot-input.ts";
+import { isObject } from "../../input/bucket.ts";
 
 const FORMATS = new Set(["simple", "json"]);
 
@@ -25,6 +27,7 @@ interface Request {
   readonly walDir: string | undefined;
   readonly database: string | undefined;
   readonly output: string | undefined;
+  readonly s3Endpoint: string;
 }
 
 async function salvageSource(context: CommandContext, request: Request): Promise<Salvaged> {
@@ -35,7 +38,7 @@ async function salvageSource(context: CommandContext, request: Request): Promise
     });
   const { source } = request;
   if (isPlainSource(source)) return run({});
-  return withRemainsOfPacked(context, source, async ({ file, memberDir, problem }) => {
+  return withRemainsOfPacked(context, request, async ({ file, memberDir, problem }) => {
     const found = await run({ source: file, walDir: request.walDir ?? (memberDir && path.join(memberDir, "wal")) });
     const name = sourceName(source);
     const renamed = (line: string): string => line.replace(file, () => name).replace(memberDir ?? file, () => name);
@@ -82,6 +85,7 @@ export const salvage = () =>
         isPath: true,
       }),
       flag.string("wal-dir", "separate WAL directory", { isPath: true }),
+      storeFlag(),
     )
     .completes("file")
     .extra()
@@ -89,7 +93,9 @@ export const salvage = () =>
       const { flags, io } = context;
       const [source, ...surplus] = flags.changed("data-dir") ? [flags.string("data-dir"), ...args] : args;
       if (!source || surplus.length > 0) throw badArgs("salvage requires one data directory or snapshot");
-      if (isRepository(source)) throw badArgs(`${source} is a backup repository: use \`etcdctl backup restore\``);
+      const s3Endpoint = flags.string("s3-endpoint");
+      if (isRepository(source) && !(await isObject(context, { location: source, s3Endpoint })))
+        throw badArgs(`${source} is a backup repository: use \`etcdctl backup restore\``);
       const [named, isDryRun] = [flags.string("output") || undefined, flags.bool("dry-run")];
       if (named === undefined && !isDryRun) throw badArgs("salvage requires --output FILE or --dry-run");
       if (named === "-") throw badArgs("--output names a file: salvage cannot write to standard output");
@@ -99,6 +105,7 @@ export const salvage = () =>
         walDir: flags.string("wal-dir") || undefined,
         database: flags.string("database") || undefined,
         output: isDryRun ? undefined : named,
+        s3Endpoint,
       };
       const found = await salvageSource(context, request);
       const { keys } = await findV2Keys({ dataDir: source, walDir: request.walDir ?? "" });

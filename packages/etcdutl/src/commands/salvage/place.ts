@@ -68,6 +68,20 @@ function isCopy({ database, segments }: FileTimes): boolean {
   return stats.length > 0 && stats.every(({ birthtimeMs, mtimeMs }) => birthtimeMs > mtimeMs);
 }
 
+/** `cp -r` keeps no times, but it finishes one of the two directories before it creates the other. */
+function isCopiedInTurn(
+  { snapDir, walDir }: NonNullable<Salvaged["files"]>,
+  { database, segments }: FileTimes,
+): boolean {
+  if (database.length === 0 || segments.length === 0 || path.relative(snapDir, walDir) !== path.join("..", "wal"))
+    return false;
+  const snap = fs.statSync(snapDir);
+  const wal = fs.statSync(walDir);
+  const endsBefore = (written: readonly fs.Stats[], { birthtimeMs }: fs.Stats): boolean =>
+    written.every(({ mtimeMs }) => mtimeMs <= birthtimeMs);
+  return endsBefore([snap, ...database], wal) || endsBefore([wal, ...segments], snap);
+}
+
 /** etcd writes the database and the WAL in turns, whereas a copy finishes one before it creates the other. */
 function isOriginal({ database, segments }: FileTimes): boolean {
   const isWrittenAfter = (written: readonly fs.Stats[], created: readonly fs.Stats[]): boolean =>
@@ -83,7 +97,8 @@ export async function placeOf({ files, member, members, hasOtherVoters }: Salvag
   const times = fileTimesOf(files);
   const urls = (member ? [member] : members).flatMap(({ peerUrls }) => peerUrls);
   const answers = await Promise.all(urls.map(isOfThisMachine));
-  if (urls.length === 0 || answers.includes(true)) return isCopy(times) ? "copy" : "here";
+  if (urls.length === 0 || answers.includes(true))
+    return isCopy(times) || isCopiedInTurn(files, times) ? "copy" : "here";
 
   // A container's volume has an address that neither its host nor a tools pod has.
   const mayBeOtherDisk = hasOtherVoters && answers.includes(false);

@@ -12,7 +12,7 @@ import {
   sentence,
 } from "@etcd-ts/cli";
 import { DataDirLockedError, offlineErrorText, parseInitialCluster } from "@etcd-ts/server/storage";
-import { RestoreRefusal } from "@etcd-ts/server/tools";
+import { RestoreRefusal, WrongLevelError } from "@etcd-ts/server/tools";
 import { PLACEHOLDERS, type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import { requireSnapshotFile } from "./restore-commands.ts";
 import { clusterText } from "./restore-members.ts";
@@ -70,6 +70,10 @@ export function withAdvice(options: Options, error: unknown): unknown {
   if (error instanceof DataDirLockedError && options.mode === "replace") {
     const text = `${error.message}; nothing was changed. Stop etcd first, or add --dry-run`;
     return new ExitError(ERROR, text, { cause: error });
+  }
+  if (error instanceof WrongLevelError) {
+    const commands = error.meant.map((dir) => `\`${restoreCommand(options, { "data-dir": dir })}\``);
+    return new ExitError(ERROR, `${error.message}. Otherwise, run ${commands.join(" or ")}`, { cause: error });
   }
   if (!(error instanceof RestoreRefusal)) return error;
   const adviser = { unknownName: nameAdvice, otherPeerUrls: peerUrlAdvice, notEmpty: directoryAdvice }[error.kind];

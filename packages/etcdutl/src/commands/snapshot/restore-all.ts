@@ -15,6 +15,7 @@ import { revisionLines } from "./restore-revision.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { planFor, type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, reportKeys, warnOfMembers } from "./restore-warning.ts";
+import { isCopiedDirectory } from "./copied-directory.ts";
 
 export async function restoreAll(context: Restore): Promise<void> {
   const { io, plan, options } = context;
@@ -89,7 +90,7 @@ function reportMembers({ io, plan }: Restore): void {
 
 /** A snapshot file need not be on the machine that prints the commands. */
 export const isElsewhere = (name: string): boolean =>
-  !isRepository(name) && !fs.statSync(name, { throwIfNoEntry: false })?.isFile();
+  !isRepository(name) && !isCopiedDirectory(name) && !fs.statSync(name, { throwIfNoEntry: false })?.isFile();
 
 export function printUnchecked(context: RestoreContext): void {
   const { io, options } = context;

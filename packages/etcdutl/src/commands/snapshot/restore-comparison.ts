@@ -3,7 +3,7 @@ import { alignColumns, type Report, table } from "@etcd-ts/cli";
 import { type PendingCount, type SnapshotFacts, startKeyCount } from "@etcd-ts/server/tools";
 import { currentKeysOf } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
-import { type Restore } from "./restore-source.ts";
+import type { Restore } from "./restore-source.ts";
 import type { Replacement } from "./restore-replace.ts";
 
 export interface Comparison {

@@ -1,7 +1,7 @@
 // The data that `snapshot restore --replace` sets aside, and the commands that must not replace it.
 import { ERROR, ExitError, report, warning } from "@etcd-ts/cli";
 import { computeMemberId, type Member } from "@etcd-ts/server/storage";
-import { findOldMember } from "@etcd-ts/server/tools";
+import { type Access, accessOf, findOldMember } from "@etcd-ts/server/tools";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
 import type { Options } from "./restore-options.ts";
@@ -18,6 +18,13 @@ export interface OldData {
   readonly lastIndex: number;
   /** Whether it has never had data. */
   readonly isEmpty?: boolean;
+  readonly served: ServedData;
+}
+
+/** The data that clients have last seen. After a restore that etcd has never used, it is what that restore has kept. */
+export interface ServedData extends Pick<OldData, "members" | "own"> {
+  readonly access: Access | undefined;
+  readonly v2Keys: readonly string[];
 }
 
 export const generateToken = (): string =>
@@ -26,13 +33,23 @@ export const generateToken = (): string =>
 /** Matches a token that no cluster had before its commands were printed. */
 const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
 
-export async function readOldData({ dataDir, walDir = "" }: Options): Promise<OldData | undefined> {
-  const found = await findOldMember({ dataDir, walDir }, Date.now());
+export async function readOldData({ dataDir, walDir = "", snapshotName }: Options): Promise<OldData | undefined> {
+  const found = await findOldMember({ dataDir, walDir }, Date.now(), snapshotName);
   if (!found) return undefined;
-  const { memberDir, database, members, memberId, lastIndex, state } = found;
+  const { memberDir, database, members, lastIndex, state, served } = found;
   const revision = database === undefined ? undefined : revisionOf(database);
-  const own = members.find(({ id }) => id === memberId);
-  return { memberDir, database, revision, members, lastIndex, isEmpty: state === "empty", own };
+  const ownOf = (data: typeof served): Member | undefined => data.members.find(({ id }) => id === data.memberId);
+  const access = served.database === undefined ? undefined : accessOf(served.database);
+  return {
+    memberDir,
+    database,
+    revision,
+    members,
+    lastIndex,
+    isEmpty: state === "empty",
+    own: ownOf(found),
+    served: { members: served.members, own: ownOf(served), access, v2Keys: served.v2Keys },
+  };
 }
 
 /** Returns whether the old data is the result of this very restore, and etcd has added to it. */

@@ -35,8 +35,11 @@ export function readOptions(context: CommandContext, snapshotName: string) {
   const mode: Mode = flags.bool("replace") ? "replace" : flags.bool("all") ? "all" : "single";
   const passedOn = [...PASSED_ON, ...(mode === "replace" ? (["timeout"] as const) : [])];
   const typed = context.command.options
-    .filter((each) => context.flags.isTyped(each.name()) && context.flags.text(each.name()) !== each.defaultText)
-    .map((each) => [each.name(), each.type === "bool" || context.flags.text(each.name())]);
+    .filter((each) => context.flags.isTyped(each.name()))
+    .map((each) => ({ each, text: context.flags.text(each.name()) }))
+    // In the other modes, a typed default overrules the plan, as --bump-revision=0 does.
+    .filter(({ each, text }) => mode !== "single" || text !== each.defaultText)
+    .map(({ each, text }) => [each.name(), (each.type === "bool" && text === "true") || text]);
   return {
     mode,
     snapshotName,

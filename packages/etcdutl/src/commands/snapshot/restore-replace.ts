@@ -13,7 +13,7 @@ import { isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { RESTART_CLIENTS } from "./restore-advice.ts";
 import { printCommands, requireSnapshotFile } from "./restore-commands.ts";
-import { type LocalMember } from "./restore-members.ts";
+import type { LocalMember } from "./restore-members.ts";
 import { checkAgainstOldData } from "./restore-old-data.ts";
 import { type Restore, type Storage, storageOptions } from "./restore-source.ts";
 import { type Comparison, compare, startCountingOld } from "./restore-comparison.ts";

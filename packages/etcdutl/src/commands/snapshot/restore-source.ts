@@ -1,11 +1,10 @@
 // Reads the facts that the plan needs, and turns the plan into the options of the storage.
 import fs from "node:fs";
-import { badArgs } from "@etcd-ts/cli";
-import { identifyDatabase, type RestoreOptions } from "@etcd-ts/server/storage";
-import { membersOfSnapshot, SnapshotFacts } from "@etcd-ts/server/tools";
+import { badArgs, isBucketAddress } from "@etcd-ts/cli";
+import { damageAsError, identifyDatabase, openStore, type RestoreOptions } from "@etcd-ts/server/storage";
+import { isAboutDamage, membersOfSnapshot, SnapshotFacts } from "@etcd-ts/server/tools";
 import { revisionOf } from "../../database.ts";
 import type { Chosen } from "../../repository/moment.ts";
-import { skipsHashCheck } from "../../snapshot-input.ts";
 import { generateToken, type OldData } from "./restore-old-data.ts";
 import type { Options, RestoreContext } from "./restore-options.ts";
 import { type Facts, type Plan, planRestore } from "./restore-plan.ts";
@@ -22,7 +21,8 @@ export type Restore = RestoreContext & Required<Source> & { readonly plan: Plan 
 
 export function readFacts({ snapshotName: name }: Options, { file, point, old }: Source): Facts {
   const nowMs = Date.now();
-  const takenMs = point?.timeMs ?? (name === "-" ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
+  const isStream = name === "-" || isBucketAddress(name);
+  const takenMs = point?.timeMs ?? (isStream ? nowMs : fs.statSync(name, { throwIfNoEntry: false })?.mtimeMs);
   return {
     // If the read fails, so does the restore, which reports a wrong hash first.
     revision: file === undefined ? 0 : (revisionOf(file) ?? 0),
@@ -35,12 +35,22 @@ export function readFacts({ snapshotName: name }: Options, { file, point, old }:
   };
 }
 
+function requireReadable(file: string, { skipHashCheck }: Options): void {
+  const { kind } = identifyDatabase(file, { acceptsDamagedHash: skipHashCheck });
+  try {
+    using store = openStore(file, kind);
+    for (const rows = store.cursor("members"); rows.next(); );
+  } catch (error) {
+    throw isAboutDamage(error) ? damageAsError(file, (error as Error).cause ?? error) : error;
+  }
+}
+
 export function planFor(options: Options, source: Source): Plan {
   // The plan of a single restore needs nothing from the snapshot, whose hash is not checked yet.
   const plan = planRestore(options, readFacts(options, options.mode === "single" ? {} : source));
   if (plan) return plan;
   // A file that is no whole snapshot has a more exact error.
-  if (source.file !== undefined) identifyDatabase(source.file, { acceptsDamagedHash: options.skipHashCheck });
+  if (source.file !== undefined) requireReadable(source.file, options);
   const flag = options.isForAll ? "--all" : "--replace";
   throw badArgs(`${flag} requires --initial-cluster NAME=URL,..., because no members can be read from the snapshot`);
 }
@@ -49,7 +59,12 @@ export type Storage = RestoreOptions & { readonly facts: SnapshotFacts };
 
 /** Without a member of this machine, the options are those of the first member. */
 export function storageOptions(restore: Restore): Storage {
-  const { options, plan, file, logger } = restore;
+  const { options, plan, file, point, logger } = restore;
+  // The hash of a temporary copy was checked while that was written.
+  const isChecked =
+    file !== options.snapshotName &&
+    !point &&
+    identifyDatabase(file, { acceptsDamagedHash: options.skipHashCheck }).hasHash;
   const [[firstName, firstUrls] = ["", []]] = plan.local ? [] : plan.members.urlsByName;
   return {
     snapshotPath: file,
@@ -67,7 +82,7 @@ export function storageOptions(restore: Restore): Storage {
     bumpRevision: plan.bump.value,
     markCompacted: plan.bump.value > 0n,
     dropsAlarms: plan.dropsAlarms.value,
-    skipHashCheck: skipsHashCheck(restore, options.snapshotName, file),
+    skipHashCheck: options.skipHashCheck || isChecked,
     // --all and --replace print their own result, which the log lines would bury.
     logger: plan.mode === "single" ? logger : { ...logger, info: () => {} },
     facts: new SnapshotFacts(),

@@ -1,12 +1,13 @@
 // What a restore in place says about its plan and its result.
 import { labelled, type Report, report, sentence, warning } from "@etcd-ts/cli";
-import { type CheckedSnapshot, type Replaced } from "@etcd-ts/server/tools";
+import { accessOf, type CheckedSnapshot, type Replaced } from "@etcd-ts/server/tools";
 import { chownAdvice } from "../../chown-advice.ts";
 import { hex } from "../../print.ts";
-import { type LocalMember } from "./restore-members.ts";
+import type { LocalMember } from "./restore-members.ts";
 import { revisionLines } from "./restore-revision.ts";
-import { type Restore } from "./restore-source.ts";
+import type { Restore } from "./restore-source.ts";
 import { reportContent, warnOfMembers } from "./restore-warning.ts";
+import { doubtsAbout } from "./restore-doubts.ts";
 
 const NAMED_FILES_MAX = 10;
 
@@ -16,11 +17,14 @@ export async function reportFindings(
   found: CheckedSnapshot & Partial<Replaced>,
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<void> {
-  const { io, plan } = context;
+  const { io, plan, old, file } = context;
   warnOfMembers(io, plan.lists);
   report(io.err, otherMachineWarning(context));
   await reportContent(context, found, isPlan);
   report(io.err, found.shortage !== undefined && warning(`${found.shortage}.`), otherFilesRemark(found));
+  if (!old) return;
+  const members = plan.lists.find(({ origin }) => origin === "the snapshot")?.stored ?? [];
+  report(io.err, doubtsAbout({ members, access: accessOf(file) }, old.served));
 }
 
 function otherFilesRemark({ otherFiles = [] }: Partial<Replaced>): Report {
@@ -32,7 +36,7 @@ function otherFilesRemark({ otherFiles = [] }: Partial<Replaced>): Report {
 
 /** Only a warning, because a new machine may have a copy of another one's disk. */
 function otherMachineWarning({ old, plan: { local, members, printsCommands } }: Restore): Report {
-  const own = old?.own;
+  const own = old?.served.own;
   if (!own || !local || printsCommands) return undefined;
   const isListed = members.urlsByName.get(own.name)?.join() === own.peerUrls.join();
   if (!isListed || own.name === local.name.value) return undefined;

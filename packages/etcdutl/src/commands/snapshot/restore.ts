@@ -7,7 +7,7 @@ import { strayDataDir } from "../../operand-advice.ts";
 import { hex, isJson, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
-import { nextStep, RESTART_CLIENTS, refuseConflicts, withAdvice } from "./restore-advice.ts";
+import { nextStep, RESTART_CLIENTS, refuseConflicts, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
 import { restoredJson } from "./restore-json.ts";
 import { readOldData } from "./restore-old-data.ts";
@@ -16,6 +16,9 @@ import { restoreInPlace } from "./restore-replace.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { planFor, type Restore, storageOptions } from "./restore-source.ts";
 import { reportContent, warnOfLostMembers } from "./restore-warning.ts";
+import type { Chosen } from "../../repository/moment.ts";
+import { SALVAGED_FILE } from "../../salvage-command.ts";
+import { isCopiedDirectory, withCopiedDirectory } from "./copied-directory.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
@@ -27,7 +30,8 @@ export const snapshotRestore = () =>
         "Both require --data-dir.\n" +
         "With neither, creates one data directory, as etcd's tool does. That directory must be missing or empty.\n" +
         "\n" +
-        "The source is a snapshot, plain or packed, standard input (-), or a repository of `etcdctl backup run`.",
+        "The source is a snapshot, plain or packed, in a file, at s3://BUCKET/KEY or on standard input (-). It may also be a copy\n" +
+        "of a data directory, or a repository of `etcdctl backup run`.",
     )
     .examples(
       "etcdutl snapshot restore backup.db --data-dir /var/lib/etcd --replace --dry-run",
@@ -58,12 +62,19 @@ async function restore(context: RestoreContext): Promise<void> {
   if (onlyPrints && isElsewhere(options.snapshotName)) return printUnchecked(context);
 
   const old = options.mode === "replace" ? await readOldData(options) : undefined;
-  const wrongHash = options.skipHashCheck ? "ignore" : "caller";
-  const place = onlyPrints ? {} : { dataDir: options.dataDir };
-  await withDatabase(context, options.snapshotName, { ...place, wrongHash }, (file, point) => {
+  const execute = (file: string, point?: Chosen): Promise<void> => {
     const source = { file, point, old };
     return EXECUTE[options.mode]({ ...context, ...source, plan: planFor(options, source) });
-  });
+  };
+
+  const { snapshotName: source, dataDir, walDir } = options;
+  if (isCopiedDirectory(source)) {
+    const target = onlyPrints ? undefined : { dataDir, walDir };
+    const ofSalvaged = restoreCommand({ ...options, snapshotName: SALVAGED_FILE }, {});
+    return withCopiedDirectory(context, { source, target, restoreCommand: ofSalvaged }, execute);
+  }
+  const wrongHash = options.skipHashCheck ? "ignore" : "caller";
+  return withDatabase(context, source, { ...(!onlyPrints && { dataDir }), wrongHash }, execute);
 }
 
 async function restoreOne(context: Restore): Promise<void> {

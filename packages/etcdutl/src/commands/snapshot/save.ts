@@ -3,6 +3,7 @@ import {
   badArgs,
   compactFlag,
   flag,
+  isBucketAddress,
   momentFlags,
   onlyArgument,
   quotaFlag,
@@ -11,11 +12,14 @@ import {
 } from "@etcd-ts/cli";
 import { identifyDatabase, saveSnapshot } from "@etcd-ts/server/storage";
 import { walDirOf } from "@etcd-ts/sources";
-import { command } from "../../context.ts";
+import { type CommandContext, command } from "../../context.ts";
 import { printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, restorePointOf, withDatabase } from "../../snapshot-input.ts";
 import { reportSize } from "./restore-size.ts";
+import { placeOf } from "../../input/bucket.ts";
+import { warnIfSnapshotIsMeant } from "../../input/snapshots-beside.ts";
+import { checkForTear } from "../../input/torn.ts";
 
 export const snapshotSave = () =>
   command("save", "<filename>")
@@ -33,7 +37,7 @@ export const snapshotSave = () =>
     .description(
       "For a running server use `etcdctl snapshot save`; with --data-dir, reads the database of a stopped member.\n" +
         "With --from, writes one restore point of a backup repository as a plain snapshot file, which etcd, k3s and RKE2\n" +
-        "can restore. --to-time or --rev selects the restore point.",
+        "can restore. --to-time or --rev selects the restore point. The new file may be s3://BUCKET/KEY.",
     )
     .examples("etcdutl snapshot save restore.db --from /backup/etcd --to-time '2026-01-05 14:03'")
     .completes("file")
@@ -51,17 +55,21 @@ export const snapshotSave = () =>
         throw badArgs(`${from} is both the source and the new file: choose another name`);
       }
       const walDir = walDirOf(flags, from || dataDir);
-      const options = { dataDir, walDir, snapshotPath, logger, compacts: flags.bool("compact") };
-      const save = (databasePath?: string) =>
-        runJob(context, (job) => saveSnapshot({ ...job, ...options, databasePath }));
-      if (from === "") refuseMomentFlags(context, dataDir);
+      const checkDatabase = (database: string): Promise<void> => {
+        warnIfSnapshotIsMeant(context, { dir: dataDir, database });
+        return checkForTear(context, database, { source: dataDir, walDir, torn: "refuse" });
+      };
+      const options = { dataDir, walDir, snapshotPath, logger, checkDatabase, compacts: flags.bool("compact") };
+      const save = (databasePath?: string) => write(context, { ...options, databasePath }, flags.string("s3-endpoint"));
+      const ofTarget = isBucketAddress(snapshotPath) ? "s3-endpoint" : undefined;
+      if (from === "") refuseMomentFlags(context, dataDir, ofTarget);
       const { saved, chosen } =
         from === ""
           ? { saved: await save(), chosen: undefined }
           : await withDatabase(
               context,
-              { ...restorePointOf(context, from), walDir },
-              { wrongHash: "refuse", takesDataDir: true },
+              { ...restorePointOf(context, from, ofTarget), walDir },
+              { wrongHash: "refuse", torn: "refuse", takesDataDir: true },
               async (file, chosen) => {
                 if (!identifyDatabase(file).hasHash && file === from) {
                   context.io.err.write(`Warning: ${from} has no sha256, so damage to its values cannot be detected.\n`);
@@ -72,3 +80,20 @@ export const snapshotSave = () =>
       reportSize(context, saved.sizeBytes, chosen);
       printDone(context, saved);
     });
+
+function write(
+  context: CommandContext,
+  options: Parameters<typeof saveSnapshot>[0],
+  s3Endpoint: string,
+): ReturnType<typeof saveSnapshot> {
+  const { snapshotPath: location, logger } = options;
+  return runJob(context, async (job) => {
+    if (!isBucketAddress(location)) return saveSnapshot({ ...job, ...options });
+    const { saveToBucket } = await import("./save-to-bucket.ts");
+    const saved = await saveToBucket(placeOf(context, { location, s3Endpoint }), job, (snapshotPath) =>
+      saveSnapshot({ ...job, ...options, snapshotPath, logger: { ...logger, info: () => {} } }),
+    );
+    logger.info("saved snapshot", { path: location, hash: saved.hash });
+    return { ...saved, path: location };
+  });
+}

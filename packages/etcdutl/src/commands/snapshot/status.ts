@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
-import { isPerson, onlyArgument } from "@etcd-ts/cli";
+import { isPerson, onlyArgument, report, storeFlag, warning } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   damageAsError,
@@ -18,6 +18,10 @@ import { printAnswer, requireFormat } from "../../print.ts";
 import { withProgress } from "../../progress.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { reportKeys } from "./restore-warning.ts";
+import { hasNeverHadKeys } from "../../input/snapshots-beside.ts";
+import { PLACEHOLDERS, restoreCommandLine } from "../../restore-command.ts";
+import { SALVAGED_FILE } from "../../salvage-command.ts";
+import { isCopiedDirectory, withCopiedDirectory } from "./copied-directory.ts";
 
 export const snapshotStatus = () =>
   command("status", "<filename>")
@@ -27,8 +31,10 @@ export const snapshotStatus = () =>
       "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +
         "ends before its sha256 is refused. A member's database, which has none, gets a warning: `restore` takes it only\n" +
         "with --skip-hash-check. For a file of etcd 3.6 or later, it counts the keys that exist, and prints the storage version\n" +
-        "last. For a file of 3.5, it counts all rows, including history and metadata.",
+        "last. For a file of 3.5, it counts all rows, including history and metadata.\n" +
+        "The file may be s3://BUCKET/KEY. For a copy of a data directory, it describes the snapshot that `restore` would make of it.",
     )
+    .flags(storeFlag())
     .completes("file")
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot status requires exactly one argument");
@@ -63,10 +69,16 @@ function statusByVersion(file: string, options: JobOptions): ReturnType<typeof r
   }
 }
 
+function withSnapshot<T>(context: CommandContext, source: string, use: (file: string) => Promise<T>): Promise<T> {
+  if (!isCopiedDirectory(source)) return withDatabase(context, source, { wrongHash: "caller" }, use);
+  const restoreCommand = restoreCommandLine(SALVAGED_FILE, { "data-dir": [PLACEHOLDERS.dataDir], replace: true });
+  return withCopiedDirectory(context, { source, restoreCommand }, use);
+}
+
 async function statusOf(context: CommandContext, source: string) {
   const { io } = context;
   try {
-    return await withDatabase(context, source, { wrongHash: "caller" }, async (file) => {
+    return await withSnapshot(context, source, async (file) => {
       const { kind, hasHash } = identifyDatabase(file, { call: "stat" });
       // Damage to the first pages has a more exact error than the hash, with bbolt's text.
       if (hasHash) openStore(file, kind)[Symbol.dispose]();
@@ -87,6 +99,8 @@ async function statusOf(context: CommandContext, source: string) {
           "Warning: the file has no sha256. It is a member's database; `snapshot restore` needs --skip-hash-check.\n",
         );
       }
+      if (status.revision < 2 && hasNeverHadKeys(file))
+        report(io.err, warning("the snapshot has no keys, and never had any. Keys of the v2 API are in no snapshot."));
       // The total of 3.5 counts rows, so a snapshot without any key has one too.
       if (isPerson(io) && status.version === undefined) await reportKeys(context, file);
       return status;

@@ -1,0 +1,45 @@
+// The signs that a snapshot may be the wrong one for the data that it replaces. Each can be intended, so they only warn.
+import { type Report, warning } from "@etcd-ts/cli";
+import type { Member } from "@etcd-ts/server/storage";
+import { v2KeysText } from "@etcd-ts/server/tools";
+import { nameIn } from "./restore-members.ts";
+import type { ServedData } from "./restore-old-data.ts";
+
+type SnapshotData = Pick<ServedData, "members" | "access">;
+
+/** A restore changes the IDs, and a move changes the URLs. Names are no proof, because many clusters have the same. */
+const isSame = (a: Member, b: Member): boolean => a.id === b.id || a.peerUrls.some((url) => b.peerUrls.includes(url));
+
+function otherCluster({ members }: SnapshotData, old: ServedData): Report {
+  if (members.length === 0 || old.members.length === 0) return undefined;
+  if (members.some((member) => old.members.some((other) => isSame(member, other)))) return undefined;
+  const names = members.map((member) => nameIn(members, member)).sort();
+  return warning(
+    `the snapshot shares no member with the old data, so it may be the wrong file, from another cluster. Its members are: ${names.join(", ")}.`,
+  );
+}
+
+function otherAccess({ access }: SnapshotData, { access: old }: ServedData): Report {
+  if (!access || !old?.isAuthEnabled) return undefined;
+  if (!access.isAuthEnabled) {
+    return warning(
+      "authentication is on in the old data, but off in the snapshot. After the restore, every client that can connect " +
+        "can read and write all keys, until you enable it again.",
+    );
+  }
+  if (Buffer.compare(access.rootPasswordHash, old.rootPasswordHash) === 0) return undefined;
+  return warning(
+    "the stored password of root differs between the snapshot and the old data. " +
+      "After the restore, root needs the password that it had when the snapshot was saved.",
+  );
+}
+
+const droppedV2Keys = ({ v2Keys }: ServedData): Report =>
+  v2Keys.length > 0 &&
+  warning(`the old data has ${v2KeysText(v2Keys)}. No snapshot holds such keys, so the restored cluster lacks them.`);
+
+export const doubtsAbout = (snapshot: SnapshotData, old: ServedData): Report => [
+  otherCluster(snapshot, old),
+  otherAccess(snapshot, old),
+  droppedV2Keys(old),
+];

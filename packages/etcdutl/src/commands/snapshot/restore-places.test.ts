@@ -1,0 +1,99 @@
+import fs from "node:fs";
+import { expect, it } from "vitest";
+import { type Result, run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
+
+const MEMBERS = [{ name: "default", peerURLs: ["http://localhost:2380"] }];
+const restore = (...words: string[]): Promise<Result> => run(["snapshot", "restore", ...words]);
+const valueIn = async (dir: string): Promise<string> => (await run(["get", dir, "k", "--print-value-only"])).out.trim();
+const stateOf = (dir: string): unknown =>
+  ["", ...fs.readdirSync(dir, { recursive: true })].map((name) => [name, fs.statSync(`${dir}/${name}`).mtimeMs]);
+
+/** Returns a member whose key is `old`, and a snapshot in which it is `saved`. */
+async function staged(name: string): Promise<Record<"folder" | "dir" | "file", string>> {
+  const folder = temporaryFolder();
+  const dir = `${folder}/${name}`;
+  const file = `${folder}/s.db`;
+  writeChanges(file, [["k", "old"]], MEMBERS);
+  await restore(file, `--data-dir=${dir}`);
+  writeChanges(file, [["k", "saved"]], MEMBERS);
+  return { folder, dir, file };
+}
+
+/** Keeps a member from looking like a restore that etcd has never used. */
+const markAsServed = (dir: string): void => writeChanges(`${dir}/member/snap/db`, [["k", "old"]], MEMBERS);
+
+it.each([
+  ["volume", "volume/data"],
+  ["volume", "volume/a/b"],
+  ["disk/data/token", "disk"],
+])("--replace refuses to miss the member in %s for %s, and prints a command that finds it", async (used, given) => {
+  const { folder, dir, file } = await staged(used);
+  markAsServed(dir);
+  const before = stateOf(folder);
+  const { code, err } = await restore(file, `--data-dir=${folder}/${given}`, "--replace", "--bump-revision=0");
+  expect(code).toBe(1);
+  expect(stateOf(folder)).toEqual(before);
+
+  const words = /`etcdutl (.*)`/.exec(err)?.[1]?.split(" ") ?? [];
+  expect(words).toContain("--bump-revision=0");
+  await run(words);
+  expect(await valueIn(dir)).toBe("saved");
+});
+
+it("--replace takes a new directory beside that of another member", async () => {
+  const { folder, dir, file } = await staged("a");
+  markAsServed(dir);
+  await restore(file, `--data-dir=${folder}/b`, "--replace");
+  expect(await valueIn(`${folder}/b`)).toBe("saved");
+});
+
+it("--replace compares the snapshot with the data that has served, and not with an unused restore", async () => {
+  const { dir, file } = await staged("a");
+  markAsServed(dir);
+  const replace = (...more: string[]) => restore(file, `--data-dir=${dir}`, "--replace", ...more);
+  await replace("--initial-cluster=b=http://127.0.0.1:9");
+  expect((await replace("--dry-run")).err).not.toContain("shares no member");
+
+  writeChanges(file, [], [{ name: "b", peerURLs: ["http://127.0.0.1:9"] }]);
+  expect((await replace("--dry-run")).err).toContain("shares no member");
+});
+
+it("a restore and status read a copied directory, name a snapshot in it, and leave it as it is", async () => {
+  const { folder, dir, file } = await staged("copy");
+  fs.renameSync(file, `${dir}/snapshot.db`);
+  const before = stateOf(dir);
+
+  expect((await restore(dir, `--data-dir=${folder}/new`)).err).toContain(`name the file: ${dir}/snapshot.db`);
+  expect(await valueIn(`${folder}/new`)).toBe("old");
+  expect(JSON.parse((await run(["snapshot", "status", `${dir}/member`, "-w", "json"])).out).revision).toBe(2);
+  for (const source of [dir, `${dir}/member`])
+    expect((await restore(source, `--data-dir=${dir}`, "--replace")).err).toContain("would write to its source");
+  expect((await restore(folder, `--data-dir=${folder}/other`)).err).toContain(`name that: ${dir}`);
+
+  expect(stateOf(dir)).toEqual(before);
+  expect(fs.readdirSync(folder)).toEqual(["copy", "new"]);
+});
+
+it("a restore refuses a copied directory that may lack writes, and prints the commands that accept the loss", async () => {
+  const { folder, dir } = await staged("copy");
+  fs.rmSync(`${dir}/member/wal`, { recursive: true });
+  const { code, err } = await restore(dir, `--data-dir=${folder}/new`);
+  expect(code).toBe(1);
+  expect(fs.readdirSync(folder)).toEqual(["copy", "s.db"]);
+
+  for (const line of err.match(/(?<=^ {2}etcdutl ).*/gm) ?? [])
+    await run(line.replace("salvaged.db", `${folder}/salvaged.db`).split(" "));
+  expect(await valueIn(`${folder}/new`)).toBe("old");
+});
+
+it("a member without keys is not taken for the snapshot beside it", async () => {
+  const folder = temporaryFolder();
+  writeChanges(`${folder}/empty.db`, []);
+  await restore(`${folder}/empty.db`, `--data-dir=${folder}/backup`);
+  writeChanges(`${folder}/backup/snapshot.db`, [["k", "saved"]]);
+  const err = expect.stringMatching(/has no keys.*snapshot\.db/);
+
+  expect(await restore(`${folder}/backup`, `--data-dir=${folder}/new`)).toMatchObject({ code: 1, err });
+  for (const command of ["verify", "export"]) expect(await run([command, `${folder}/backup`])).toMatchObject({ err });
+  expect((await run(["snapshot", "status", `${folder}/empty.db`])).err).toContain("has no keys");
+});

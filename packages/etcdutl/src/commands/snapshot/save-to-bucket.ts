@@ -1,0 +1,30 @@
+// `snapshot save s3://BUCKET/KEY`: a snapshot is not written from start to end, so it is built in TMPDIR first.
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { type Place, SnapshotObject } from "@etcd-ts/backup";
+import { EndingHash } from "@etcd-ts/cli";
+import { DamagedFileError, type JobOptions } from "@etcd-ts/server/storage";
+import { CHUNK_BYTES } from "../../input/archive.ts";
+import { temporaryFolderIn } from "../../temporary-place.ts";
+
+async function* checkedContent(file: string, { signal, onProgress }: JobOptions): AsyncGenerator<Uint8Array> {
+  const check = new EndingHash();
+  const totalBytes = fs.statSync(file).size;
+  for await (const piece of fs.createReadStream(file, { signal, highWaterMark: CHUNK_BYTES })) {
+    check.update(piece);
+    onProgress?.({ what: "uploading", doneBytes: check.size, totalBytes });
+    yield piece;
+  }
+  if (check.result() !== "matches")
+    throw new DamagedFileError(`${file} is damaged: its sha256 does not match its content`);
+}
+
+export async function saveToBucket<T>(place: Place, job: JobOptions, save: (file: string) => Promise<T>): Promise<T> {
+  const object = await SnapshotObject.at(place);
+  using folder = temporaryFolderIn(os.tmpdir());
+  const file = path.join(folder.path, "snapshot");
+  const saved = await save(file);
+  await object.write(checkedContent(file, job));
+  return saved;
+}

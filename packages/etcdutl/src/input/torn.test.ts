@@ -1,0 +1,104 @@
+import fs from "node:fs";
+import { gzipSync } from "node:zlib";
+import { encodeKeyValue, revisionKey } from "@etcd-ts/server/storage";
+import { findTear } from "@etcd-ts/server/tools";
+import { expect, it } from "vitest";
+import { type Row, run, temporaryFolder, writeRows } from "../testing/harness.ts";
+
+const PAGE_BYTES = 4096;
+
+function put(
+  main: number,
+  { sub = 0, key = `key${main}.${sub}`, version = 1 }: { sub?: number; key?: string; version?: number } = {},
+): Row {
+  const fields = { createRevision: version > 1 ? 2 : main, modRevision: main, version, lease: 0n };
+  return [revisionKey(main, sub), encodeKeyValue({ ...fields, key: Buffer.from(key), value: Buffer.alloc(1100, "v") })];
+}
+
+interface Copy {
+  readonly rows: readonly Row[];
+  readonly compacted?: number;
+  /** Leaves that the root does not reach. */
+  readonly loose?: readonly (readonly Row[])[];
+  /** Whether the commit before the last one can no longer be read. */
+  readonly lacksPredecessor?: boolean;
+}
+
+/** Writes a database without a sha256. */
+function writeCopy({ rows, compacted, loose = [], lacksPredecessor }: Copy): string {
+  const file = `${temporaryFolder()}/db`;
+  const imageOf = (some: readonly Row[]): Buffer => {
+    writeRows(file, some, compacted);
+    return fs.readFileSync(file).subarray(0, -32);
+  };
+  const image = imageOf(rows);
+  const leaves = loose.map((some, i) => {
+    const leaf = imageOf(some).subarray(2 * PAGE_BYTES, 3 * PAGE_BYTES);
+    leaf.writeUInt32LE(image.length / PAGE_BYTES + i);
+    return leaf;
+  });
+  if (lacksPredecessor) image.fill(0, PAGE_BYTES, 2 * PAGE_BYTES);
+  fs.writeFileSync(file, Buffer.concat([image, ...leaves]));
+  return file;
+}
+
+const TAIL: Copy = { rows: [put(8), put(9)], compacted: 8 };
+const TWO_COMMITS = [[put(10)], [put(10), put(11)]];
+const WITH_GAP: Copy = { rows: [put(8), put(9)] };
+
+it.each<[string, Copy]>([
+  ["gaps below the compaction", { rows: [put(3), put(9, { key: "key3.0", version: 2 })], compacted: 8 }],
+  ["a revision bump", { rows: [put(2), [revisionKey(900, 0), new Uint8Array(0)], put(901)] }],
+  ["deleted keys in free pages", { ...TAIL, loose: [[put(2)]] }],
+  ["the newer free pages of a snapshot", { ...TAIL, loose: TWO_COMMITS }],
+])("findTear() accepts %s", (_, copy) => {
+  expect(findTear(writeCopy(copy))).toBeUndefined();
+});
+
+it.each<[string, string, Copy]>([
+  ["incomplete", "the revisions 2 to 7 are missing", WITH_GAP],
+  ["incomplete", "a part of revision 2", { rows: [put(2), put(2, { sub: 2 })] }],
+  ["incomplete", "earlier rows are missing", { rows: [put(9, { version: 2 })], compacted: 8 }],
+  ["mixed", "go on to revision 11", { ...TAIL, loose: TWO_COMMITS, lacksPredecessor: true }],
+  ["mixed", "does not reach", { ...TAIL, loose: [[put(2)]], lacksPredecessor: true }],
+  ["unknown", "does not reach", { ...TAIL, loose: [[put(2)], [put(10)]] }],
+  ["unknown", "after its last commit", { ...TAIL, loose: [[put(10)]], lacksPredecessor: true }],
+])("findTear() calls a copy %s, and says: %s", (kind, problem, copy) => {
+  expect(findTear(writeCopy(copy))).toEqual({ kind, problem: expect.stringContaining(problem) });
+});
+
+it.each(["plain", "packed"])(
+  "a %s torn copy is not clean, gets no hash, and is restored with a warning",
+  async (form) => {
+    const file = writeCopy(WITH_GAP);
+    if (form === "packed") fs.writeFileSync(file, gzipSync(fs.readFileSync(file)));
+    const told = expect.stringMatching(
+      new RegExp(`revisions 2 to 7 are missing.*etcdutl salvage ${file} --output`, "s"),
+    );
+
+    expect(await run(["verify", file])).toMatchObject({ code: 20, out: told });
+    expect(await run(["snapshot", "save", `${file}.db`, `--from=${file}`])).toMatchObject({ code: 1, err: told });
+    expect(fs.existsSync(`${file}.db`)).toBe(false);
+    expect(await run(["get", file, "key9.0"])).toMatchObject({ code: 0, err: told });
+
+    const dataDir = `--data-dir=${file}.etcd`;
+    expect(await run(["snapshot", "restore", file, dataDir, "--skip-hash-check"])).toMatchObject({
+      code: 0,
+      err: told,
+    });
+    expect((await run(["verify", dataDir])).code).toBe(20);
+    expect((await run(["snapshot", "save", `${file}.db`, dataDir])).code).toBe(1);
+  },
+);
+
+it("verify says so if a copy cannot be judged", async () => {
+  const file = writeCopy({ ...TAIL, loose: [[put(2)], [put(10)]] });
+  expect((await run(["verify", file])).out).toMatch(/cannot be judged.*salvage/);
+});
+
+it("a restore reports a damaged root before it asks for the members", async () => {
+  const file = writeCopy(TAIL);
+  fs.writeFileSync(file, fs.readFileSync(file).fill(0, 2 * PAGE_BYTES));
+  const { err } = await run(["snapshot", "restore", file, `--data-dir=${file}.etcd`, "--replace", "--skip-hash-check"]);
+  expect(err).toMatch(/^Error: .* is damaged/m);
+});

@@ -1,0 +1,47 @@
+// Says what is wrong with a database that has no sha256, before a command relies on it.
+import { report, warning } from "@etcd-ts/cli";
+import { DamagedFileError, identifyDatabase, OfflineError } from "@etcd-ts/server/storage";
+import { findTear, type Tear } from "@etcd-ts/server/tools";
+import { sourceName } from "@etcd-ts/sources";
+import type { Tool } from "../context.ts";
+import { withProgress } from "../progress.ts";
+import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
+
+export interface TearOptions {
+  /** As the user has named it. */
+  readonly source: string;
+  readonly walDir?: string | undefined;
+  readonly s3Endpoint?: string | undefined;
+  /** What it leads to if rows are certainly missing. A doubt is always a warning. `caller`: the command checks itself. */
+  readonly torn?: "warn" | "refuse" | "caller" | undefined;
+}
+
+function lacksChecksums(file: string): boolean {
+  try {
+    const { kind, hasHash } = identifyDatabase(file, { acceptsDamagedHash: true });
+    return kind === "bbolt" && !hasHash;
+  } catch (error) {
+    // The command reports a file that is no database, with etcd's text.
+    if (error instanceof OfflineError) return false;
+    throw error;
+  }
+}
+
+const textOf = (name: string, { kind, problem }: Tear): string =>
+  ({
+    incomplete: `${name} is damaged: ${problem}. A copy of a running member is torn like this, and can lack any key.`,
+    mixed: `${name} is a torn copy of a running member, and can lack any key: ${problem}.`,
+    unknown: `it cannot be judged whether ${name} has all keys: ${problem}.`,
+  })[kind];
+
+export async function checkForTear({ io }: Tool, file: string, options: TearOptions): Promise<void> {
+  const { source, walDir, s3Endpoint, torn } = options;
+  if (torn === "caller" || !lacksChecksums(file)) return;
+  const tear = await withProgress(io, (onProgress) => findTear(file, onProgress));
+  if (!tear) return;
+
+  const text = `${textOf(sourceName(source), tear)} To get a snapshot from all of its pages, run:`;
+  const command = salvageCommand({ source, walDir, s3Endpoint, output: SALVAGED_FILE });
+  if (torn === "refuse" && tear.kind === "incomplete") throw new DamagedFileError(`${text} \`${command}\``);
+  report(io.err, warning(text, { command }));
+}
