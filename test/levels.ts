@@ -27,7 +27,7 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls,run-cluster}.test.ts",
   "test/e2e/containers/*.test.ts",
   "test/e2e/interop/{apply-rules,certificates,churn,mixed,mixed-versions,releases,surface-real,upgrade}.test.ts",
-  "test/e2e/interop/{doctor-advice-looks,main-job-other-tools}.test.ts",
+  "test/e2e/interop/{doctor-advice-looks,main-job-other-tools,restore-sources}.test.ts",
   "test/e2e/kubernetes/{deletions,manifest,rescue,salvage}.test.ts",
   "test/e2e/power/power.test.ts",
   "test/e2e/salvage/properties.test.ts",

@@ -61,7 +61,7 @@ async function generate({ name, root, endpoint, peer }: Node, nodes: Node[]) {
   }
   // As after an earlier restore, the path on the host is not that in the container.
   const manifest = fs.readFileSync(`${etc}/manifests/etcd.yaml`, "utf8");
-  fs.writeFileSync(`${etc}/manifests/etcd.yaml`, manifest.replace(" path: /var/lib/etcd", " path: on-host"));
+  fs.writeFileSync(`${etc}/manifests/etcd.yaml`, manifest.replace(" path: /var/lib/etcd", ' path: "on-host"'));
   for (const pod of ["apiserver", "controller-manager", "scheduler"])
     fs.writeFileSync(`${etc}/manifests/kube-${pod}.yaml`, "");
 }

@@ -20,7 +20,7 @@ const NEEDED: Record<string, string[]> = {
   ],
   // The file has the ID of the member that the same line has replaced.
   "containers.md": [
-    'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f /volume/data/member_id"; }',
+    'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
   // Both files were written by earlier steps of the page.
