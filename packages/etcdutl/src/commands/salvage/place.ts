@@ -6,6 +6,7 @@ import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Salvaged } from "@etcd-ts/server/salvage";
+import { isKeptFolder } from "@etcd-ts/server/tools";
 
 /**
  * - `usual`: a path at which etcd's installers put the data directory
@@ -70,11 +71,13 @@ function isCopy({ database, segments }: FileTimes): boolean {
 
 /** `cp -r` keeps no times, but it finishes one of the two directories before it creates the other. */
 function isCopiedInTurn(
-  { snapDir, walDir }: NonNullable<Salvaged["files"]>,
+  { memberDir, snapDir, walDir }: NonNullable<Salvaged["files"]>,
   { database, segments }: FileTimes,
 ): boolean {
   if (database.length === 0 || segments.length === 0 || path.relative(snapDir, walDir) !== path.join("..", "wal"))
     return false;
+  // A restore in place adds a separate WAL to the folder that it keeps.
+  if (isKeptFolder(memberDir)) return false;
   const snap = fs.statSync(snapDir);
   const wal = fs.statSync(walDir);
   const endsBefore = (written: readonly fs.Stats[], { birthtimeMs }: fs.Stats): boolean =>
