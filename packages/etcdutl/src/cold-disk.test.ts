@@ -88,8 +88,10 @@ onLinux.each(["bbolt", "lmdb"] as const)("on a scattered %s file", { timeout: TI
     ["has to find out", () => 0],
   ])("status reads ahead in parts if it %s that the page cache is smaller than the file", async (_, limit) => {
     using _limit = vi.spyOn(process, "constrainedMemory").mockImplementation(limit);
-    const { disk, result } = await measure("snapshot status FILE", { cacheBytes: 0.7 * intact.length });
-    expect(result).toEqual((await measure("snapshot status FILE", { isWarm: true })).result);
+    // Without a sha256, the check for a torn copy would read a bbolt file once more.
+    const file = kind === "bbolt" ? Buffer.concat([intact, createHash("sha256").update(intact).digest()]) : intact;
+    const { disk, result } = await measure("snapshot status FILE", { cacheBytes: 0.7 * intact.length }, file);
+    expect(result).toEqual((await measure("snapshot status FILE", { isWarm: true }, file)).result);
     expect(disk.requests).toBeLessThan(0.7 * places);
   });
 
