@@ -121,6 +121,23 @@ describe.skipIf(!realBin || !hasExt4Disks)("a stopped etcd member", () => {
     expect(await disk.served("root/data")).toBe("saved");
   });
 
+  it("keeps a default ACL in effect without getfacl, and gives no mask to the group", async () => {
+    using disk = await staged("tmpfs");
+    await disk.sh("cp -a ../original data && setfacl -R -m u:41000:rwX,d:u:41000:rwX data");
+    await disk.sh("cp /usr/bin/getfacl . && mount --bind /dev/null /usr/bin/getfacl");
+    const aclAfter = async (line: string) => {
+      expect(await disk.utl(`${line} --data-dir data`)).toMatchObject({ code: 0 });
+      return disk.sh("./getfacl -cnE data/member data/member/snap/db");
+    };
+
+    const acls = await aclAfter("snapshot restore ../s.db --replace");
+    expect(acls.match(/^user:41000:rw.\ngroup::---\nmask::rw/gm)).toHaveLength(2);
+    expect(await aclAfter("defrag")).toBe(acls);
+
+    await disk.sh("setfacl -R -k data");
+    expect(await aclAfter("defrag")).toContain("user::rw-\ngroup::---\nother::---");
+  });
+
   it("keeps the ACLs of its database and its directory, whose group gets no rights", async () => {
     const dataDir = at("with-acl");
     execFileSync("cp", ["-a", at("original"), dataDir]);

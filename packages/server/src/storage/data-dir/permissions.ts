@@ -14,10 +14,16 @@ export interface Permissions {
   readonly mode: number;
   /** In the form of getfacl(1); undefined if there is none, or if it cannot be read. */
   readonly acl?: string;
+  /** The group bits of a file whose ACL cannot be read. */
+  readonly mask?: number;
 }
 
 const run = (program: string, args: readonly string[]): SpawnSyncReturns<string> =>
   spawnSync(program, args, { encoding: "utf8", env: { PATH: `/usr/bin:/bin:${process.env["PATH"]}`, LC_ALL: "C" } });
+
+/** The mark after the mode shows an ACL, but not which rights it gives to the group. NFS 4 has ACLs without a mask. */
+const hasMask = (file: string): boolean =>
+  run("ls", ["-ld", path.resolve(file)]).stdout?.[10] === "+" && mountOf(path.dirname(file))?.type !== "nfs4";
 
 export function permissionsOf(file: string): Permissions {
   const mode = fs.statSync(file).mode & 0o7777;
@@ -25,11 +31,7 @@ export function permissionsOf(file: string): Permissions {
 
   const real = fs.realpathSync(file);
   const { status, stdout: acl } = run("getfacl", ["--omit-header", "--numeric", "--no-effective", "--skip-base", real]);
-  if (status !== 0) {
-    // The mark after the mode shows an ACL, but not which rights it gives to the group. NFS 4 has ACLs without a mask.
-    const hasMask = run("ls", ["-ld", real]).stdout?.[10] === "+" && mountOf(path.dirname(real))?.type !== "nfs4";
-    return { mode: hasMask ? mode & ~GROUP_BITS : mode };
-  }
+  if (status !== 0) return hasMask(real) ? { mode: mode & ~GROUP_BITS, mask: mode & GROUP_BITS } : { mode };
 
   const group = /^group::(...)$/m.exec(acl)?.[1];
   if (group === undefined) return { mode };
@@ -38,8 +40,10 @@ export function permissionsOf(file: string): Permissions {
 }
 
 /** If the ACL cannot be set, the file has the mode alone, which gives nobody more rights. */
-export function setPermissions(file: string, { mode, acl }: Permissions): void {
-  if ((fs.statSync(file).mode & 0o7777) !== mode) fs.chmodSync(file, mode);
+export function setPermissions(file: string, { mode, acl, mask }: Permissions): void {
+  // A new file inherits the default ACL of its directory. Without a mask, the users in it would be locked out.
+  const wanted = mask !== undefined && hasMask(file) ? mode | mask : mode;
+  if ((fs.statSync(file).mode & 0o7777) !== wanted) fs.chmodSync(file, wanted);
   if (acl === undefined) return;
 
   // The mode decides for the owner and for the others.
