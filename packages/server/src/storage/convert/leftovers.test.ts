@@ -21,7 +21,7 @@ import {
   writeMember,
   writeSnapshotFile,
 } from "../testing/small-members.ts";
-import { finishReplacement } from "./leftovers.ts";
+import { finishReplacement, keptCopiesIn } from "./leftovers.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();
@@ -48,6 +48,14 @@ it.each(["db.replacement", "db.tmp.defrag"])("only defrag accepts %s beside an e
 
   await defrag();
   expect([namesIn(paths.snapDir), snapshotStatus(file).hash]).toEqual([["db"], hash]);
+});
+
+it("finds a kept file once, although `db` is a link to its database", async () => {
+  const { paths, file } = await member("lmdb");
+  fs.rmSync(paths.boltFile, { force: true });
+  fs.symlinkSync("db.lmdb", paths.boltFile);
+  fs.copyFileSync(file, `${file}.replacement`);
+  expect(keptCopiesIn(path.relative(".", paths.snapDir))).toHaveLength(1);
 });
 
 it("defrag puts the kept file in place behind a link to another disk", async () => {

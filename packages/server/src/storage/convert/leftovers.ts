@@ -11,16 +11,19 @@ import { publish } from "@etcd-ts/formats/publish";
 import type { Logger } from "../../lib/log.ts";
 import type { DataDirPaths } from "../data-dir/data-dir.ts";
 import { nextReplacementOf, replacementsOf } from "../data-dir/replacement.ts";
-import { type FileSystem, linkTarget, namesIfReadable } from "../file-system.ts";
+import { type FileSystem, linkTarget, namesIfReadable, realPath } from "../file-system.ts";
 import { hasAllRowsOf, hasData, type Progress, progressOf } from "./compare-copies.ts";
 import { OfflineError } from "./errors.ts";
 
 /** A defragmentation writes the meta pages of its temporary file last, so that file is complete if it can be read. */
 const temporaryCopyOf = (database: string): string => `${database}.tmp.defrag`;
 
-const databasesIn = (snapDir: string): string[] => [
-  ...new Set(["db.lmdb", "db"].map((name) => linkTarget(path.join(snapDir, name)))),
-];
+/** In a member of etcd-ts, `db` is a link to `db.lmdb`. */
+function databasesIn(snapDir: string): string[] {
+  const lmdb = linkTarget(path.join(snapDir, "db.lmdb"));
+  const bolt = linkTarget(path.join(snapDir, "db"));
+  return realPath(lmdb) === realPath(bolt) ? [lmdb] : [lmdb, bolt];
+}
 
 /** Returns the index that a database must have reached, because the WAL need not have the entries before it. */
 function indexNeededIn(snapDir: string): number {
