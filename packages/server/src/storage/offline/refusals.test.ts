@@ -10,6 +10,7 @@ import * as fileLocks from "../data-dir/file-locks.ts";
 import { lockDataDir } from "../data-dir/lock.ts";
 import { metaKeys } from "../schema/meta.ts";
 import type { FaultyFiles } from "../testing/faulty-files.ts";
+import { listUsedPageAsFree } from "../testing/free-list.ts";
 import { digestOf } from "../testing/kept-member.ts";
 import {
   logger,
@@ -183,6 +184,14 @@ it.each([
 ])("migrate refuses a database that %s", async (_, key, value, reason) => {
   await setMeta(key, value);
   await expectRefusal(() => toVersion("3.6"), reason);
+});
+
+it("migrate refuses a database that lists a used page as free, until it is defragmented", async () => {
+  await setMeta(metaKeys.term, 1);
+  listUsedPageAsFree(paths.backendFile);
+  for (const isDryRun of [true, false]) await expectRefusal(() => toVersion("3.6", { isDryRun }), /etcdutl defrag/);
+  await defragDataDir(options);
+  expect(await toVersion("3.6")).toMatchObject({ isChanged: true });
 });
 
 it("migrate refuses the WAL of another cluster", async () => {

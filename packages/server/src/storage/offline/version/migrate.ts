@@ -20,7 +20,7 @@ import { type Decision, decideMigration, type MigrationFacts } from "./decide.ts
 import type { FirstRound, Goal, Obstacle } from "./obstacles.ts";
 import { type MemberState, memberStateOf, readDatabaseState } from "./state.ts";
 import { isAbove, storedText, V3_5, versionText } from "../../members/version.ts";
-import { type Files, writeStartingPoint, writeVersions } from "./write.ts";
+import { type Files, requireSoundPages, writeStartingPoint, writeVersions } from "./write.ts";
 
 /** A running member may reuse a page, purge a segment or take a raft snapshot while its files are read. */
 const READS_MAX = 5;
@@ -67,6 +67,8 @@ export async function prepareForVersion(options: MigrateVersionOptions): Promise
   const to = versionText(options.target);
   logDecision(logger, decision, to);
   const isChanged = decision.action === "prepare" || decision.action === "setVersion";
+  // A running member reuses pages while they are checked.
+  if (isChanged && kind === "lmdb" && !(isDryRun && (await isInUse(files)))) requireSoundPages(files.file);
   if (isChanged && !isDryRun) await carryOut(files, decision, options);
   return {
     path: files.file,

@@ -8,6 +8,7 @@ import { prepareEnvironmentFiles } from "../../backend/prepare.ts";
 import { withSum } from "../../backend/sums.ts";
 import { TABLES, type Table } from "../../backend/types.ts";
 import { patchBuckets, type RowChange } from "../../bolt/patch.ts";
+import { OfflineError } from "../../convert/errors.ts";
 import type { Job } from "../../convert/job.ts";
 import type { BackendKind } from "../../convert/member-dir.ts";
 import { damageAsError } from "../../convert/store.ts";
@@ -37,6 +38,16 @@ export interface Files {
 
 const writeOptions = ({ file, job, logger }: Files) =>
   quietOptions(logger, { ...job, files: creatingLike(file, job.files) });
+
+/** Must precede a change of an LMDB file: the commit would overwrite a page that is listed as free by mistake. */
+export function requireSoundPages(file: string): void {
+  const damage = findLmdbDamage(file);
+  if (damage?.extent !== "structure") return;
+  if (!damage.isOnlyFreeList) throw damageAsError(file, new LmdbFileError(damage.problem));
+  throw new OfflineError(
+    `${file} has a wrong list of free pages: ${damage.problem}. Its rows are intact: run \`etcdutl defrag\`, and then this command again`,
+  );
+}
 
 /** Keeps etcd from reading discarded entries after the raft snapshot, if it would. */
 export async function hideDiscardedEntries(files: Files, { snapshot, showsDiscarded }: ClusterLog): Promise<void> {
@@ -122,9 +133,6 @@ async function commit({ file, kind, job }: Files, changes: readonly RowChange<Ta
   if (changes.length === 0) return;
   if (kind === "bbolt") return patchBuckets(file, changes, job.files);
   if (!fs.existsSync(`${file}-lock`)) requireCreatable(file, `${file}-lock`);
-  // The commit would overwrite a page that an earlier release has listed as free by mistake.
-  const damage = findLmdbDamage(file);
-  if (damage?.extent === "structure") throw damageAsError(file, new LmdbFileError(damage.problem));
   prepareEnvironmentFiles(file);
   shareLike(file, `${file}-lock`);
   const environment = new Environment({ path: file });
