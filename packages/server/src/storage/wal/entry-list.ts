@@ -36,6 +36,11 @@ export class EntryList implements SkimmedEntries {
     this.entries.push(entry);
   }
 
+  /** A log can have 100,000 health probes or logins. Node's pool keeps each in a fraction of the memory of an own buffer. */
+  addCopy(entry: Entry): void {
+    this.add({ ...entry, data: Buffer.from(entry.data ?? []) });
+  }
+
   addUnwanted(entry: Entry): void {
     this.#endAt(entry.index);
     const last = this.entries.at(-1);

@@ -1,7 +1,7 @@
 /** Creates, opens, repairs and reads a WAL directory. */
 import path from "node:path";
 import { renameSafely } from "@etcd-ts/formats/publish";
-import { copyBytes, EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
+import { copyBytes, equalBytes } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
@@ -178,7 +178,7 @@ async function scan(
           );
         }
         if (!isWanted) list.add(entry);
-        else if (isWanted(entry)) list.add({ ...entry, data: copyBytes(entry.data ?? EMPTY_BYTES) });
+        else if (isWanted(entry)) list.addCopy(entry);
         else list.addUnwanted(entry);
         break;
       }
