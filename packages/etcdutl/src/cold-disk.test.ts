@@ -95,10 +95,11 @@ onLinux.each(["bbolt", "lmdb"] as const)("on a scattered %s file", { timeout: TI
     expect(disk.requests).toBeLessThan(0.7 * places);
   });
 
-  it("migrate --target-version reads only a few pages", async () => {
+  it("migrate --target-version reads only a few pages, unless it must check LMDB's free pages", async () => {
     const { disk, result } = await measure("migrate --data-dir DIR --target-version 3.6");
     expect(result.code, result.error).toBe(0);
-    expect(disk.requestBytes).toBeLessThan(intact.length / 20);
+    expect(disk.requests).toBeLessThan(places / 4);
+    expect(disk.requestBytes).toBeLessThan(intact.length * (kind === "bbolt" ? 0.05 : 1.5));
   });
 
   it("a damaged branch or an unreadable page gives the same result with and without reading ahead", async () => {
