@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { defectIn } from "@etcd-ts/cli";
 import { armor, Encrypter, generateHybridIdentity, generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, expect, it } from "vitest";
 import { decryptingWith } from "./encryption.ts";
@@ -45,6 +46,14 @@ it.each([TOKEN, "age1yubikey1qwt50d05nh5vutpdzmlg5wn80xq5negm4uj9ghv0snvdd3yysf5
     expect(fs.existsSync(path.join(folder, "refused"))).toBe(false);
   },
 );
+
+it.each([
+  ["is mistyped or cut off", () => openFor("short", ["age1..."])],
+  ["is not a private age key", () => open(`${identity} # the key of the production cluster`)],
+])("a key that %s is not reported as a bug", async (message, attempt) => {
+  const error = (await attempt().catch((each: unknown) => each)) as Error;
+  expect([error.message, defectIn(error)]).toEqual([expect.stringContaining(message), undefined]);
+});
 
 it("keys of age-keygen need no warning, and a token's key beside them gets one", async () => {
   const [plain, hybrid] = await Promise.all([identity, await generateHybridIdentity()].map(identityToRecipient));

@@ -22,15 +22,14 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
   for (const recipient of recipients) {
     try {
       encrypter.addRecipient(recipient);
-    } catch (error) {
+    } catch {
+      // No cause: the decoder throws a TypeError for a key of the wrong length, which would be reported as a bug.
       const problem = recipientProblem([recipient]);
-      if (problem) throw new RepositoryError(problem, { cause: error });
+      if (problem) throw new RepositoryError(problem);
       if (recipient.startsWith("age1"))
-        throw new RepositoryError("--recipient is mistyped or cut off: copy the age public key again", {
-          cause: error,
-        });
+        throw new RepositoryError("--recipient is mistyped or cut off: copy the age public key again");
       // The text is not shown: it may be the secret key.
-      throw new RepositoryError("--recipient takes an age public key, which starts with age1", { cause: error });
+      throw new RepositoryError("--recipient takes an age public key, which starts with age1");
     }
   }
   return { bytes: (input) => encrypter.encrypt(input), stream: (input) => encrypter.encrypt(webStream(input)) };
@@ -48,8 +47,8 @@ export async function decryptingWith(file: string, recipients: readonly string[]
       own.push(await identityToRecipient(line));
       decrypter.addIdentity(line);
       natives.push(...[nativeKey(line)].filter((key) => key !== undefined));
-    } catch (error) {
-      throw new RepositoryError(`${file}: line ${number + 1} is not a private age key`, { cause: error });
+    } catch {
+      throw new RepositoryError(`${file}: line ${number + 1} is not a private age key`);
     }
   }
   if (own.length === 0) {

@@ -36,7 +36,12 @@ async function parse(bytes: Buffer): Promise<KubernetesJson> {
   const [document] = parseAllDocuments(text, { schema: "failsafe" });
   const [error] = document?.errors ?? [];
   if (error) throw new Error(`line ${error.linePos?.[0].line ?? 1} is not valid YAML`);
-  return (document?.toJS() ?? null) as KubernetesJson;
+  try {
+    return (document?.toJS() ?? null) as KubernetesJson;
+  } catch (problem) {
+    // A wildcard without quotes is an unknown alias. The parser's ReferenceError would be reported as a bug.
+    throw new Error((problem as Error).message);
+  }
 }
 
 function ruleOf(rule: KubernetesJson): EncryptionRule {

@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { defectIn } from "@etcd-ts/cli";
 import { afterAll, expect, test } from "vitest";
 import { encrypt } from "./encryption.ts";
 import { readEncryptionConfig } from "./index.ts";
@@ -73,6 +74,7 @@ test.for([
   ["kind: Config", "not an EncryptionConfiguration"],
   ["kind: EncryptionConfiguration", "lists no resources"],
   [`secret: ${secret(1)}: [`, "line 1 is not valid YAML"],
+  ["resources: [*.apps]", "Unresolved alias"],
   [config(["secrets", ""]), "providers with keys"],
   [config(["secrets", provider("rot13", "a", secret(1))]), "none of aescbc"],
   [config(["secrets", provider("secretbox", "a", secret(1, 16))]), "secretbox:v1:a must be 32 bytes"],
@@ -80,4 +82,5 @@ test.for([
   const error = (await read(text).catch((each: unknown) => each)) as Error;
   expect(error.message).toContain(message);
   expect(error.message).not.toContain("AQEB");
+  expect(defectIn(error)).toBeUndefined();
 });
