@@ -14,7 +14,7 @@ const REMOVED: readonly RegExp[] = [
 ];
 
 /** Variables that configure the tests, and not the programs. */
-const OF_TESTS = /^ETCD_(?:TS_(?!S3_|STACK$)|REAL_|TEST_BIN$|RAFT_TESTDATA$|MIXED_KILLS$)/;
+const OF_TESTS = /^ETCD_(?:TS_(?!S3_|STACK$)|REAL_|TEST_BIN$|RAFT_TESTDATA$|MIXED_KILLS$|VERIFY$)/;
 
 /** Holds the caller's variables of {@link FOR_REGISTRY}, as JSON. */
 const SAVED = "REGISTRY_ENVIRONMENT";

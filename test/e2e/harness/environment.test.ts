@@ -8,7 +8,7 @@ function isolated(callers: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 }
 
 it("tests get their own settings from the caller, but none of the programs'", () => {
-  const kept = ["ETCD_REAL_BIN", "ETCD_TS_SEED", "UPDATE_GOLDEN"];
+  const kept = ["ETCD_REAL_BIN", "ETCD_TS_SEED", "ETCD_VERIFY", "UPDATE_GOLDEN"];
   const ofPrograms = ["ETCD_NAME", "ETCDCTL_USER", "ETCD_TS_STACK", "AWS_PROFILE", "https_proxy", "HTTP_PROXY"];
   const ofShell = ["NO_COLOR", "FORCE_COLOR", "TERM", "LANG", "LC_ALL", "TZ", "HOME", "XDG_CONFIG_HOME", "TMPDIR"];
   const env = isolated(Object.fromEntries([...kept, ...ofPrograms, ...ofShell].map((name) => [name, "given"])));
