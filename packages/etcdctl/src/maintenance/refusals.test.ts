@@ -36,3 +36,32 @@ test.each(['grpc_server_started_total{grpc_method="Snapshot"} 1', "etcd_network_
     await expectRefusal(fakeCluster(), "is still sending a snapshot");
   },
 );
+
+test("defrag --when notices a voter that has failed while the next one was compacting", async () => {
+  let nowMs = 0;
+  let isFirstDone = false;
+  let hasFailed = false;
+  vi.spyOn(performance, "now").mockImplementation(() => nowMs);
+  const healthy = fakeCluster();
+  const answers = fakeCluster({
+    Defragment: () => {
+      isFirstDone = true;
+      return {};
+    },
+    Compact: () => {
+      nowMs += 60_000;
+      hasFailed = isFirstDone;
+      return {};
+    },
+    Status: (request, options) => {
+      const status = healthy["Status"]?.(request, options) as object;
+      if (!hasFailed || options.endpoint !== urls[1]) return status;
+      // Ends the wait for its return.
+      nowMs += 3_600_000;
+      return { ...status, leader: 0n };
+    },
+  });
+
+  const { exit, err, calls } = await etcdctl(["defrag", "--cluster", "--when=size > 0"], { answers });
+  expect([exit, err, changes(calls)]).toEqual([1, expect.stringContaining("has no leader"), ["Defragment 1"]]);
+});

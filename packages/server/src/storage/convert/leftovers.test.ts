@@ -143,6 +143,25 @@ it("a copy that is behind the newest raft snapshot does not take the place of a 
   expect(namesIn(paths.snapDir)).toEqual(["db.replacement"]);
 });
 
+it("a copy does not take the place of a database that cannot be read", async () => {
+  const { paths, file } = await member("bbolt");
+  fs.renameSync(file, `${file}.replacement`);
+  fs.writeFileSync(file, "unreadable");
+  await finishReplacement(paths, plain(), logger);
+  expect(namesIn(paths.snapDir)).toEqual(["db", "db.replacement"]);
+});
+
+it("migrate does not overwrite its earlier result with a database that has no data", async () => {
+  const { dataDir, paths, file, hash } = await member("bbolt");
+  const earlier = `${file}.tmp.migrate`;
+  fs.renameSync(file, earlier);
+  await (await openInline(paths.backendFile)).close();
+
+  const migration = migrateEngine({ dataDir, walDir: "", logger, files: plain(), to: "bbolt" });
+  await expect(migration).rejects.toThrow(`${earlier} is left from an earlier run`);
+  expect(snapshotStatus(earlier).hash).toBe(hash);
+});
+
 it("a start removes the partial file of an online defragmentation only beside a database with data", async () => {
   const { paths, file } = await member("lmdb");
   fs.copyFileSync(file, `${file}.tmp.1`);

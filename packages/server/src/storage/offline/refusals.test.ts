@@ -108,9 +108,9 @@ describe.each<[string, (more?: object) => Promise<unknown>]>([
   });
 });
 
-it.each([replaceMember, checkReplacement])(
-  "$name() refuses a disk without room for the database or etcd's WAL",
-  async (job) => {
+it.each(Object.entries({ replaceMember, checkReplacement }))(
+  "%s() refuses a disk without room for the database or etcd's WAL",
+  async (_, job) => {
     await expectRefusal(() => job({ ...options, freeBytes: () => 1_000 }, 0), /^not enough space(?!: etcd reserves)/);
     await expectRefusal(() => job({ ...options, freeBytes: () => 100e6 }, 0), /etcd reserves/);
   },
