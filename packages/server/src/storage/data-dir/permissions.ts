@@ -30,7 +30,8 @@ export function permissionsOf(file: string): Permissions {
   if ((mode & GROUP_BITS) === 0 || process.platform !== "linux") return { mode };
 
   const real = fs.realpathSync(file);
-  const { status, stdout: acl } = run("getfacl", ["--omit-header", "--numeric", "--no-effective", "--skip-base", real]);
+  // Prints only the entries, with numeric IDs, and nothing for a file without an ACL.
+  const { status, stdout: acl } = run("getfacl", ["-cnEs", real]);
   if (status !== 0) return hasMask(real) ? { mode: mode & ~GROUP_BITS, mask: mode & GROUP_BITS } : { mode };
 
   const group = /^group::(...)$/m.exec(acl)?.[1];
@@ -48,5 +49,5 @@ export function setPermissions(file: string, { mode, acl, mask }: Permissions): 
 
   // The mode decides for the owner and for the others.
   const entries = acl.split("\n").filter((line) => line !== "" && !/^(?:user|other)::/.test(line));
-  run("setfacl", ["--modify", entries.join(","), path.resolve(file)]);
+  run("setfacl", ["-m", entries.join(","), path.resolve(file)]);
 }
