@@ -79,9 +79,9 @@ describe.skipIf(!wineFolder || !real)("under Wine, which needs ETCD_TS_WINE and 
     expect(await etcdutl("get", "data.tar", "key")).toMatchObject({ code: 0, stdout: "key\nsaved\n" });
     expect(await etcdutl("inspect", "data.tar", "old data")).toMatchObject({ code: 0 });
 
-    const { stdout } = await etcdutl("salvage", ".\\old data", "--output=.\\salvaged.db");
+    const { stdout, stderr } = await etcdutl("salvage", ".\\old data", "--output=.\\salvaged.db");
     const restore = commandsIn(stdout).find((line) => line.includes("snapshot restore"));
-    expect(await wine.cmd(`${restore}`, cwd), stdout).toMatchObject({ code: 0 });
+    expect(await wine.cmd(`${restore}`, cwd), stdout + stderr).toMatchObject({ code: 0 });
     expect(fs.readdirSync(dataDir)).toContainEqual(expect.stringMatching(/^member\.replaced-/));
     await using restored = await Member.start({ bin: real, dataDir, peerPort: Number(new URL(member.peerUrl).port) });
     expect(await onLinux(restored, "get", "key")).toBe("key\nsaved\n");

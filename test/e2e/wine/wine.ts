@@ -40,9 +40,11 @@ function copyCheckout(checkout: string): void {
   const [rules, adapter] = ["windows-rules.cjs", "lmdb-module.cjs"].map((name) =>
     JSON.stringify(pathOf(path.join(import.meta.dirname, name))),
   );
+  const loader = path.join(checkout, "node_modules/node-gyp-build-optional-packages");
+  fs.renameSync(path.join(loader, "index.js"), path.join(loader, "original.js"));
   fs.writeFileSync(
-    path.join(checkout, "node_modules/node-gyp-build-optional-packages/index.js"),
-    `require(${rules});\nmodule.exports = (folder) => require(${adapter})(require("./node-gyp-build.js")(folder));\n`,
+    path.join(loader, "index.js"),
+    `require(${rules});\nmodule.exports = (folder) => require(${adapter})(require("./original.js")(folder));\n`,
   );
 }
 
