@@ -120,3 +120,11 @@ test("migrate ends with the directory, both versions and the next step", async (
   const { err } = await etcdutl(["migrate", `--data-dir=${folder}/a`, "--target-version=3.7"]);
   expect(err.replaceAll("\n", " ")).toBe(`Migrated ${folder}/a from 3.6 to 3.7. Start this member with etcd 3.7. `);
 });
+
+test("migrate does not send an lmdb directory to the original etcd", async () => {
+  const folder = temporaryFolder();
+  writeSnapshot(`${folder}/s.db`, 1);
+  await etcdutl(["snapshot", "restore", `${folder}/s.db`, `--data-dir=${folder}/d`, "--backend=lmdb"]);
+  const { err } = await etcdutl(["migrate", `--data-dir=${folder}/d`, "--target-version=3.6"]);
+  expect(err).toContain("Start this member with etcd-ts.");
+});

@@ -134,13 +134,15 @@ async function migrateToVersion(context: CommandContext, options: Options, versi
 }
 
 function migratedReport(
-  { from, to, isChanged, firstRound }: Preparation,
+  { path, from, to, isChanged, firstRound }: Preparation,
   { dataDir, isClusterStopped }: Options,
 ): Report {
   const change = from === to ? `Prepared ${dataDir} for etcd ${to}.` : `Migrated ${dataDir} from ${from} to ${to}.`;
+  // The original etcd cannot open an lmdb database.
+  const server = path.endsWith(".lmdb") ? "etcd-ts" : `etcd ${to}`;
   const next = isClusterStopped
-    ? `Migrate every other member too, and then start them all with etcd ${to}.`
-    : `Start this member with etcd ${to}.`;
+    ? `Migrate every other member too, and then start them all with ${server}.`
+    : `Start this member with ${server}.`;
   return [
     sentence(isChanged ? change : `Nothing was changed: ${dataDir} is already at version ${to}.`),
     // A first round has its own steps.
