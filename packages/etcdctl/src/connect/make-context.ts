@@ -1,6 +1,6 @@
 // Creates a command's context: clients and printers, configured by the global flags when the command requests them.
 
-import { type Command, type Flags, type Io, type Output, openColors } from "@etcd-ts/cli";
+import { type Command, type Flags, type Io, isTty, type Output, openColors } from "@etcd-ts/cli";
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { etcdErrorFromStatus } from "@etcd-ts/client/wire";
 import { logAttempt } from "./attempt-log.ts";
@@ -111,12 +111,11 @@ export function makeContext(
   /** Gets the credentials. Called once, regardless of the number of clients. */
   const askLogin = (): Promise<Credentials | undefined> => {
     const isAdded = !isEtcdCommandLine(command, flags);
-    // etcdctl prompts on standard output, where it would end up in the file of a command such as export. A script that
-    // pipes its password may count on that line, unless it reads JSON.
-    const isInTheWay = isAdded && (io.input.isTerminal || flags.string("write-out") === "json");
-    const prompting = isInTheWay || hasOwnOutput(command, flags) ? { ...io, out: io.err } : io;
+    // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
+    const prompting = hasOwnOutput(command, flags) ? { ...io, out: io.err } : io;
+    const isPromptHidden = isAdded && io.input.isTerminal && prompting === io && !isTty(io.out);
     const sharesInput = isAdded && !io.input.isTerminal && io.argv.some(namesStandardInput);
-    return credentialsFromFlags(flags, prompting, { cluster: savedContext()?.title, sharesInput });
+    return credentialsFromFlags(flags, prompting, { cluster: savedContext()?.title, sharesInput, isPromptHidden });
   };
 
   const waits = new Waits(io, flags, trace);
@@ -134,11 +133,11 @@ export function makeContext(
     onConnecting: (awaited) => waits.begin({ endpoints: isProbe ? options.endpoints : awaited, tls: options.tls }),
     onAttemptFailed: (failed) => {
       trace.endpoint = failed.target;
-      trace.hasUnloggedAttempt = isProbe === true;
+      trace.hasUnloggedAttempt = isProbe === true || flags.string("errors") === "json";
       // A member without a leader takes connections, and gives up on each attempt only after some seconds.
       if (io.err.isTerminal && etcdErrorFromStatus(failed.code, failed.details)?.kind === "Timeout")
         waits.explain({ endpoints: options.endpoints, tls: options.tls });
-      if (isProbe || flags.string("errors") === "json") return;
+      if (trace.hasUnloggedAttempt) return;
       // On a terminal the command's own error explains the failure.
       if (io.err.isTerminal && !flags.bool("debug")) return;
       // If the call times out before the full client has a connection error, log the quick client's error.

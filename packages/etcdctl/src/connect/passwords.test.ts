@@ -83,11 +83,15 @@ test.each([
   expect(Buffer.concat(err).toString()).toMatch(/begins with data.*--password-file/);
 });
 
-test("the prompt stays out of the JSON of a command line that etcd lacks", async () => {
+test.each([
+  ["piped", "Password: \n"],
+  ["typed", "\n"],
+])("a script can skip the first line of the output if the password is %s", async (how, firstLine) => {
   const out: Uint8Array[] = [];
   const err: Uint8Array[] = [];
   const words = "defrag --cluster --dry-run -w json --user=root --endpoints=127.0.0.1:1 --dial-timeout=1ms".split(" ");
-  await runCli(fakeIo(words, { stdin: "secret\n" }, out, err, []));
-  expect(out).toEqual([]);
-  expect(Buffer.concat(err).toString()).toContain("Password: ");
+  const io = fakeIo(words, { stdin: "secret\n" }, out, err, []);
+  await runCli({ ...io, input: { ...io.input, isTerminal: how === "typed" } });
+  expect(Buffer.concat(out).toString()).toBe(firstLine);
+  expect(Buffer.concat(err).includes("Password: ")).toBe(how === "typed");
 });

@@ -27,6 +27,8 @@ interface LoginOptions {
   readonly cluster?: string | undefined;
   /** The command reads its data from standard input too. */
   readonly sharesInput?: boolean;
+  /** A person types the password, and would not see a prompt in the output. */
+  readonly isPromptHidden?: boolean;
 }
 
 /** Returns whether a word of a command line, such as `-` or `--from=/dev/stdin`, names standard input. */
@@ -58,7 +60,7 @@ async function passwordBeforeData(line: Promise<string>): Promise<string> {
 export async function credentialsFromFlags(
   flags: Flags,
   io: Io,
-  { cluster, sharesInput }: LoginOptions = {},
+  { cluster, sharesInput, isPromptHidden }: LoginOptions = {},
 ): Promise<Credentials | undefined> {
   const fromInput = (line: Promise<string>): Promise<string> => (sharesInput ? passwordBeforeData(line) : line);
   const file = flags.string("password-file");
@@ -74,7 +76,11 @@ export async function credentialsFromFlags(
     // An empty value is most often an unset variable, and the script would wait at the prompt without a reason.
     if (flags.changed("password-file"))
       io.err.write("Warning: --password-file is empty, so etcdctl asks for the password\n");
-    if (cluster === undefined) return fromInput(askPassword(io, "Password: "));
+    if (cluster === undefined) {
+      // Scripts skip the line of the prompt, so an empty one takes its place. Parsers of JSON ignore it.
+      if (isPromptHidden) io.out.write("\n");
+      return fromInput(askPassword(isPromptHidden ? { ...io, out: io.err } : io, "Password: "));
+    }
     // Without a flag on the command line, nobody expects a prompt in the output.
     return fromInput(
       askPassword({ ...io, out: io.err }, `Password of ${terminalText(flags.string("user"))} on ${cluster}: `),

@@ -175,6 +175,19 @@ test("defrag advises no longer timeout if it could not connect", async () => {
   expect(printed).not.toContain("--command-timeout");
 });
 
+test.each(["127.0.0.1:1", "127.0.0.1:2,127.0.0.1:1"])(
+  "defrag of %s adds only the problem to its JSON",
+  async (endpoints) => {
+    const printed = await explanationOf(`defrag --errors=json --endpoints=${endpoints}`, false, /connection refused/);
+    expect(JSON.parse(printed.slice(printed.indexOf("{")))).toMatchObject({
+      code: "Error",
+      step: "call",
+      endpoint: "127.0.0.1:1",
+      problem: "connection refused",
+    });
+  },
+);
+
 test("a certificate for another host has its addresses listed", async () => {
   const printed = await explanationOf("get k --endpoints=https://localhost:PORT --cacert=DIR/ca", true, /is for/);
   expect(printed).toContain("the certificate is for 127.0.0.1:");

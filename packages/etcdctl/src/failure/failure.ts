@@ -74,6 +74,10 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
     isTransient(error) ? (findingsIn(error) ?? (await findingsOf(trace.target))) : [];
   if (errorsFormat(io, flags) === "json") {
     const finding = (await diagnosis()).find((found) => found !== undefined);
+    // A command that goes on after a failed endpoint ends with an error that has no cause.
+    const isSummary = isReported && trace.hasUnloggedAttempt && !isTransient(error);
+    const [lastFailed] =
+      isSummary && trace.endpoint ? await findingsOf({ endpoints: [trace.endpoint], tls: trace.target?.tls }) : [];
     const rpcCode = rpcCodeOf(error);
     const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
     const endpoint = finding?.endpoint ?? trace.endpoint;
@@ -84,7 +88,7 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
       step: finding?.step ?? trace.step,
       endpoint,
       exitCode,
-      problem: finding?.problem,
+      problem: (finding ?? lastFailed)?.problem,
       stack,
     };
     io.err.write(`${terminalJson(JSON.stringify(object))}\n`);

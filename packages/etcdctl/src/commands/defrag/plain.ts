@@ -40,6 +40,8 @@ export async function defragmentEndpoints(context: CommandContext): Promise<void
       });
     }
   }
+  // In JSON, a cause would replace the `code` and the `step` that scripts know.
+  if (flags.string("errors") === "json") cause = undefined;
   if (hasFailed) throw new ExitError(ERROR, "an endpoint could not be defragmented", { cause, isReported: true });
 }
 
