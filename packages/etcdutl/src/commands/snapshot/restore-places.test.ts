@@ -47,6 +47,14 @@ it("--replace takes a new directory beside that of another member", async () => 
   expect(await valueIn(`${folder}/b`)).toBe("saved");
 });
 
+it("--replace takes a new directory beside the copied `member` that it restores", async () => {
+  const { dir } = await staged("home");
+  markAsServed(dir);
+  const { code, err } = await restore(`${dir}/member`, `--data-dir=${dir}/new`, "--replace");
+  expect(code, err).toBe(0);
+  expect(await valueIn(`${dir}/new`)).toBe("old");
+});
+
 it("--replace compares the snapshot with the data that has served, and not with an unused restore", async () => {
   const { dir, file } = await staged("a");
   markAsServed(dir);

@@ -64,8 +64,8 @@ export function refuseWrongLevel({
     .filter(hasMember)
     .filter((dir) => pathWithin(memberIn(dir), dataDir) !== undefined || hasServed(memberIn(dir)));
   const isSource = (dir: string): boolean => source !== undefined && pathWithin(source, memberIn(dir)) !== undefined;
-  const below = dataDirsBelow(dataDir).filter((dir) => !hasUnusedRestore(memberIn(dir)) && !isSource(dir));
+  const below = dataDirsBelow(dataDir).filter((dir) => !hasUnusedRestore(memberIn(dir)));
 
-  const meant = [...new Set([...above, ...below])];
+  const meant = [...new Set([...above, ...below])].filter((dir) => !isSource(dir));
   if (meant.length > 0) throw new WrongLevelError(dataDir, meant);
 }
