@@ -42,6 +42,11 @@ function writeCopy({ rows, compacted, loose = [], lacksPredecessor }: Copy): str
   return file;
 }
 
+function setWriteTimes(dir: string, ms: number): void {
+  for (const name of fs.readdirSync(dir, { recursive: true }))
+    fs.utimesSync(`${dir}/${name}`, new Date(ms), new Date(ms));
+}
+
 const TAIL: Copy = { rows: [put(8), put(9)], compacted: 8 };
 const TWO_COMMITS = [[put(10)], [put(10), put(11)]];
 const WITH_GAP: Copy = { rows: [put(8), put(9)] };
@@ -90,6 +95,30 @@ it.each(["plain", "packed"])(
     expect((await run(["snapshot", "save", `${file}.db`, dataDir])).code).toBe(1);
   },
 );
+
+it("only the commands that read skip the pass, and only for a file that etcd itself has written", async () => {
+  const dir = `${temporaryFolder()}/data`;
+  const database = `${dir}/member/snap/db`;
+  await run(["snapshot", "restore", writeCopy(TAIL), `--data-dir=${dir}`, "--skip-hash-check"]);
+  const warns = async (...words: string[]): Promise<boolean> => (await run(words)).err.includes("does not reach");
+  const stage = (copy: Copy, writtenMs: number): void => {
+    fs.copyFileSync(writeCopy(copy), database);
+    setWriteTimes(dir, writtenMs);
+  };
+  const afterCreationMs = Date.now() + 1000;
+  const onlyPassFinds = { ...TAIL, loose: [[put(2)], [put(10)]] };
+
+  stage(onlyPassFinds, 0);
+  expect(await warns("ls", dir)).toBe(true);
+  stage({ ...onlyPassFinds, lacksPredecessor: true }, afterCreationMs);
+  expect(await warns("ls", dir)).toBe(true);
+
+  stage(onlyPassFinds, afterCreationMs);
+  const lacksCreationTimes = fs.statSync(database).birthtimeMs === 0;
+  expect(await warns("ls", dir)).toBe(lacksCreationTimes);
+  expect(await warns("snapshot", "save", `${dir}.db`, `--data-dir=${dir}`)).toBe(true);
+  expect(await warns("snapshot", "restore", database, `--data-dir=${dir}.new`, "--skip-hash-check")).toBe(true);
+});
 
 it("verify says so if a copy cannot be judged", async () => {
   const file = writeCopy({ ...TAIL, loose: [[put(2)], [put(10)]] });

@@ -1,19 +1,24 @@
 // Says what is wrong with a database that has no sha256, before a command relies on it.
+import path from "node:path";
 import { report, warning } from "@etcd-ts/cli";
 import { DamagedFileError, identifyDatabase, OfflineError } from "@etcd-ts/server/storage";
-import { findTear, type Tear } from "@etcd-ts/server/tools";
+import { findTear, hasTwoCommits, type Tear } from "@etcd-ts/server/tools";
 import { sourceName } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
 import { withProgress } from "../progress.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
+import { fileTimesOf, isOriginal } from "./file-times.ts";
 
 export interface TearOptions {
   /** As the user has named it. */
   readonly source: string;
   readonly walDir?: string | undefined;
   readonly s3Endpoint?: string | undefined;
-  /** What it leads to if rows are certainly missing. A doubt is always a warning. `caller`: the command checks itself. */
-  readonly torn?: "warn" | "refuse" | "caller" | undefined;
+  /**
+   * What it leads to if rows are certainly missing. A doubt is always a warning. `caller`: the command checks itself.
+   * `warnIfCopied`, the default, saves the pass over a file that etcd itself has written.
+   */
+  readonly torn?: "warnIfCopied" | "warn" | "refuse" | "caller" | undefined;
 }
 
 function lacksChecksums(file: string): boolean {
@@ -27,6 +32,11 @@ function lacksChecksums(file: string): boolean {
   }
 }
 
+/** The times alone would also pass a parallel copy, or one that has overwritten an earlier copy. */
+const isWrittenByEtcd = (database: string, walDir: string | undefined): boolean =>
+  isOriginal(fileTimesOf({ database, walDir: walDir || path.join(database, "..", "..", "wal") })) &&
+  hasTwoCommits(database);
+
 const textOf = (name: string, { kind, problem }: Tear): string =>
   ({
     incomplete: `${name} is damaged: ${problem}. A copy of a running member is torn like this, and can lack any key.`,
@@ -35,8 +45,9 @@ const textOf = (name: string, { kind, problem }: Tear): string =>
   })[kind];
 
 export async function checkForTear({ io }: Tool, file: string, options: TearOptions): Promise<void> {
-  const { source, walDir, s3Endpoint, torn } = options;
+  const { source, walDir, s3Endpoint, torn = "warnIfCopied" } = options;
   if (torn === "caller" || !lacksChecksums(file)) return;
+  if (torn === "warnIfCopied" && isWrittenByEtcd(file, walDir)) return;
   const tear = await withProgress(io, (onProgress) => findTear(file, onProgress));
   if (!tear) return;
 

@@ -30,5 +30,13 @@ export { membersOfDataDir, membersOfSnapshot } from "../storage/internal.ts";
 export { findV2Keys, type Preparation, prepareForVersion, v2KeysText } from "../storage/internal.ts";
 export { bytesOnDisk, dispensableFiles, kindOfFile, NoSpaceError, verifyBareDir } from "../storage/internal.ts";
 export { isTombstoneRow, mainOfRow, PlacedRows, type PlaceList, positionOfRow, subOfRow } from "../storage/internal.ts";
-export { type Access, accessOf, dataDirsBelow, findTear, type Tear, WrongLevelError } from "../storage/internal.ts";
+export {
+  type Access,
+  accessOf,
+  dataDirsBelow,
+  findTear,
+  hasTwoCommits,
+  type Tear,
+  WrongLevelError,
+} from "../storage/internal.ts";
 export { isAboutDamage, locateMember, type MemberFiles, pathWithin } from "../storage/internal.ts";

@@ -1,12 +1,11 @@
 // Finds out whether a salvaged directory is the one on which etcd runs. People salvage copies, and the disks of other
 // machines. A restore into such a path succeeds, and etcd then starts without it.
 import { lookup } from "node:dns/promises";
-import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Salvaged } from "@etcd-ts/server/salvage";
-import { isKeptFolder } from "@etcd-ts/server/tools";
+import { fileTimesOf, isCopiedInTurn, isCopy, isOriginal } from "../../input/file-times.ts";
 
 /**
  * - `usual`: a path at which etcd's installers put the data directory
@@ -46,50 +45,6 @@ async function isOfThisMachine(peerUrl: string): Promise<boolean | undefined> {
   if (addresses.length === 0) return undefined;
   const own = ownAddresses();
   return addresses.some((address) => LOCAL_HOST.test(address) || own.includes(address));
-}
-
-interface FileTimes {
-  readonly database: readonly fs.Stats[];
-  readonly segments: readonly fs.Stats[];
-}
-
-function fileTimesOf({ database, walDir }: NonNullable<Salvaged["files"]>): FileTimes {
-  const statOf = (file: string): fs.Stats[] => (fs.existsSync(file) ? [fs.statSync(file)] : []);
-  try {
-    const names = fs.existsSync(walDir) ? fs.readdirSync(walDir).filter((name) => name.endsWith(".wal")) : [];
-    return { database: statOf(database), segments: names.flatMap((name) => statOf(path.join(walDir, name))) };
-  } catch {
-    return { database: [], segments: [] };
-  }
-}
-
-/** `cp -a`, rsync and tar keep the time of the last write, so each file of their copy was created after that time. */
-function isCopy({ database, segments }: FileTimes): boolean {
-  const stats = [...database, ...segments];
-  return stats.length > 0 && stats.every(({ birthtimeMs, mtimeMs }) => birthtimeMs > mtimeMs);
-}
-
-/** `cp -r` keeps no times, but it finishes one of the two directories before it creates the other. */
-function isCopiedInTurn(
-  { memberDir, snapDir, walDir }: NonNullable<Salvaged["files"]>,
-  { database, segments }: FileTimes,
-): boolean {
-  if (database.length === 0 || segments.length === 0 || path.relative(snapDir, walDir) !== path.join("..", "wal"))
-    return false;
-  // A restore in place adds a separate WAL to the folder that it keeps.
-  if (isKeptFolder(memberDir)) return false;
-  const snap = fs.statSync(snapDir);
-  const wal = fs.statSync(walDir);
-  const endsBefore = (written: readonly fs.Stats[], { birthtimeMs }: fs.Stats): boolean =>
-    written.every(({ mtimeMs }) => mtimeMs <= birthtimeMs);
-  return endsBefore([snap, ...database], wal) || endsBefore([wal, ...segments], snap);
-}
-
-/** etcd writes the database and the WAL in turns, whereas a copy finishes one before it creates the other. */
-function isOriginal({ database, segments }: FileTimes): boolean {
-  const isWrittenAfter = (written: readonly fs.Stats[], created: readonly fs.Stats[]): boolean =>
-    written.some(({ mtimeMs }) => created.some(({ birthtimeMs }) => birthtimeMs > 0 && mtimeMs > birthtimeMs));
-  return isWrittenAfter(database, segments) && isWrittenAfter(segments, database);
 }
 
 export async function placeOf({ files, member, members, hasOtherVoters }: Salvaged): Promise<Place> {

@@ -74,7 +74,7 @@ async function restore(context: RestoreContext): Promise<void> {
     return withCopiedDirectory(context, { source, target, restoreCommand: ofSalvaged }, execute);
   }
   const wrongHash = options.skipHashCheck ? "ignore" : "caller";
-  return withDatabase(context, source, { ...(!onlyPrints && { dataDir }), wrongHash }, execute);
+  return withDatabase(context, source, { ...(!onlyPrints && { dataDir }), wrongHash, torn: "warn" }, execute);
 }
 
 async function restoreOne(context: Restore): Promise<void> {

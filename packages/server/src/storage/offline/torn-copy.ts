@@ -217,6 +217,14 @@ function rootProblemOf(file: string): string | undefined {
   }
 }
 
+/** Reads only the first leaves. The commits that tear a copy soon reuse the pages of its older tree. */
+export function hasTwoCommits(file: string): boolean {
+  if (rootProblemOf(file) !== undefined) return false;
+  using database = openBoltRemains(file);
+  const [later, earlier] = database?.trees ?? [];
+  return later !== undefined && earlier !== undefined && leadsTo({ earlier, later });
+}
+
 /** Returns undefined if nothing speaks against a bbolt file. Reads each page once, and keeps a few bits for each key. */
 export function findTear(file: string, onProgress?: JobOptions["onProgress"]): Tear | undefined {
   const rootProblem = rootProblemOf(file);
