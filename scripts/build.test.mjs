@@ -44,7 +44,8 @@ it("an everyday command of etcdctl loads neither the other commands nor modules 
 it("etcdutl loads lmdb only for a command that needs it", () => {
   const lmdb = path.join("node_modules", "lmdb", "dist");
   expect(loadedBy("etcdutl", "version").includes(lmdb)).toBe(false);
-  expect(loadedBy("etcdutl", "defrag").includes(lmdb)).toBe(true);
+  expect(loadedBy("etcdutl", "defrag").includes(lmdb)).toBe(false);
+  expect(loadedBy("etcdutl", "salvage").includes(lmdb)).toBe(true);
 });
 
 /** Runs a tool with source maps, after `fault` has been planted where it uses the file or key "planted". */

@@ -116,5 +116,6 @@ test("mistakes in the command line are explained with one line of advice", () =>
   expect(flagText("--thre=1")).toBe("unknown flag: --thre\nDid you mean --three?\n");
   expect(flagText("--xyz")).toBe("unknown flag: --xyz\nSee: tool help read\n");
   expect(unknownCommandText(tool(), "raed")).toBe('tool has no command "raed"\nDid you mean read?\n');
-  expect(unknownCommandText(tool(), "ls")).toBe('tool has no command "ls"\nSee: tool help\n');
+  expect(unknownCommandText(tool(), "ls")).toBe('tool has no command "ls"\nDid you mean list?\n');
+  expect(unknownCommandText(tool(), "zz")).toBe('tool has no command "zz"\nSee: tool help\n');
 });

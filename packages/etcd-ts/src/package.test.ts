@@ -44,13 +44,13 @@ const node = (...args: string[]) => run(process.execPath, args);
 function unpack(tarballs: readonly string[]): void {
   for (const tarball of tarballs) {
     run("tar", ["-xzf", tarball], folder);
-    const { name, dependencies = {} } = JSON.parse(
+    const { name, dependencies, optionalDependencies } = JSON.parse(
       fs.readFileSync(path.join(folder, "package", "package.json"), "utf8"),
     );
     const target = path.join(project, "node_modules", name);
     fs.mkdirSync(path.dirname(target), { recursive: true });
     fs.renameSync(path.join(folder, "package"), target);
-    for (const dependency of Object.keys(dependencies)) link(dependency);
+    for (const dependency of Object.keys({ ...dependencies, ...optionalDependencies })) link(dependency);
   }
 }
 
