@@ -641,7 +641,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
     // The second member is a raft node with in-memory storage, connected through the transport under test.
     const mine = await Endpoint.open();
     const added = await etcdctl("member", "add", "ours", "--learner", `--peer-urls=${mine.url}`);
-    const id = BigInt(`0x${/Member ([0-9a-f]+) added/.exec(added)?.[1]}`);
+    const id = BigInt(`0x${/Member +([0-9a-f]+) added/.exec(added)?.[1]}`);
     let isRemoved = false;
     const storage = new MemoryStorage();
     const node = new RawNode({
