@@ -133,13 +133,25 @@ async function visitRows(
     signal?.throwIfAborted();
     for (let count = 0; hasRow && count < SLICE_ROWS; count++, hasRow = rows.next()) {
       const stored = rows.value;
-      const { key, value, lease } = readKeyValue(stored);
+      const decoded = readKeyValue(stored);
+      const { key, value, lease } = decoded;
       const rowBytes = rows.keyEnd - rows.keyAt + stored.length;
       doneBytes += rowBytes;
       const revision = mainOfRow(rows);
       const sub = subOfRow(rows);
       const position = positionOfRow(rows);
-      visit({ key, value, lease, stored, isDeletion: isTombstoneRow(rows), revision, sub, rowBytes, position });
+      visit({
+        key,
+        value,
+        lease,
+        stored,
+        decoded,
+        isDeletion: isTombstoneRow(rows),
+        revision,
+        sub,
+        rowBytes,
+        position,
+      });
     }
     onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
     await nextTurn();

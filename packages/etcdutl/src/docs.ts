@@ -48,7 +48,7 @@ whatever its name. \`-\` is standard input. They also take an object at \`s3://B
 
 Input that is packed, piped or in S3 is written to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
-The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions.
+The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions. Those that need no values keep 64 bytes, so that they read each row only once.
 
 A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the WAL in \`member/wal\`,

@@ -28,7 +28,8 @@ function sourceOf(names: string[], padding = 0) {
   const cost = { requests: 0, counted: 0, returned: 0 };
   const read = async (request: KeyRequest) => {
     expect(request.revision).toBe(cost.requests++ === 0 ? request.revision : 7);
-    const response = readSorted({ length: keys.length, keyAt, storedAt }, request, 7);
+    // etcd returns as many keys as the limit allows, whatever their size.
+    const response = readSorted({ length: keys.length, keyAt, storedAt }, request, 7, { responseBytes: Infinity });
     cost.counted += response.count;
     cost.returned += response.kvs.length;
     return { ...response, count: response.count + (response.count > request.limit ? padding : 0) };

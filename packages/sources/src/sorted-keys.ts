@@ -4,7 +4,7 @@ import type { KeyResponse, StoredKey } from "./source.ts";
 
 /** A response ends with the key that reaches this size. */
 const RESPONSE_BYTES = 1 << 20;
-/** Counted for the objects of each key with a value. Many more of them would outlive the cheap garbage collections. */
+/** Counted for the objects of each key. Many more of them would outlive the cheap garbage collections. */
 const OBJECT_BYTES = 512;
 
 /** Keys in byte order, by position. */
@@ -14,7 +14,12 @@ export interface SortedKeys {
   storedAt(position: number): StoredKey;
 }
 
-export function readSorted(keys: SortedKeys, request: KeyRequest, revision: number): KeyResponse {
+export function readSorted(
+  keys: SortedKeys,
+  request: KeyRequest,
+  revision: number,
+  { responseBytes = RESPONSE_BYTES } = {},
+): KeyResponse {
   const countWhile = (holds: (key: Uint8Array) => boolean): number => {
     let low = 0;
     for (let high = keys.length; low < high; ) {
@@ -27,11 +32,11 @@ export function readSorted(keys: SortedKeys, request: KeyRequest, revision: numb
   const start = countWhile((each) => Buffer.compare(each, request.key) < 0);
   const count = Math.max(countWhile((each) => isBeforeEnd(each, request.rangeEnd)) - start, 0);
   const kvs: StoredKey[] = [];
-  for (let bytes = 0; kvs.length < Math.min(count, request.limit) && bytes < RESPONSE_BYTES; ) {
+  for (let bytes = 0; kvs.length < Math.min(count, request.limit) && bytes < responseBytes; ) {
     const found = keys.storedAt(start + kvs.length);
     const stored = request.keysOnly ? withoutValue(found) : found;
     kvs.push(stored);
-    bytes += stored.key.length + (request.keysOnly ? 0 : OBJECT_BYTES + stored.value.length);
+    bytes += stored.key.length + OBJECT_BYTES + stored.value.length;
   }
   return { revision, kvs, count };
 }

@@ -35,7 +35,7 @@ it("an index reads many short rows with one call, whatever their order in the fi
   });
 });
 
-it("an index without values does not read long ones, and knows their sizes and leases", async () => {
+it("an index without values reads no row again, and knows their sizes and leases", async () => {
   const file = path.join(temporaryFolder(), "s.db");
   const rows = [0n, 7n, -1n, 0n].map((lease, i) => ({
     key: Buffer.from(`${i}`.padEnd(i === 3 ? 2_000 : 5, "k")),
@@ -57,7 +57,7 @@ it("an index without values does not read long ones, and knows their sizes and l
     using disk = new ModelDisk(file);
     const found = readAll().map(({ value, ...fields }) => ({ ...fields, length: value.length }));
     expect(found).toEqual(rows.map(({ value, ...fields }) => ({ ...fields, length: 0, valueBytes: value.length })));
-    expect(disk.callBytes).toBeLessThan(20_000);
+    expect(disk.callBytes).toBe(0);
   });
 });
 
@@ -81,7 +81,7 @@ it("an index returns no other row if the file changes while it is open", async (
   }
 });
 
-it("get reports a row whose damaged revision is out of order", async () => {
+it.each([false, true])("get --keys-only=%s reports a row whose damaged revision is out of order", async (keysOnly) => {
   const file = path.join(temporaryFolder(), "s.db");
   writeChanges(
     file,
@@ -90,6 +90,6 @@ it("get reports a row whose damaged revision is out of order", async () => {
   const bytes = fs.readFileSync(file);
   revisionKey(250, 1).copy(bytes, bytes.indexOf(revisionKey(5, 0)));
   fs.writeFileSync(file, bytes);
-  const { code, err } = await run(["get", file, "", "--prefix"]);
+  const { code, err } = await run(["get", file, "", "--prefix", `--keys-only=${keysOnly}`]);
   expect([code, err]).toEqual([1, expect.stringMatching(/the row of revision \d+ is out of order/)]);
 });

@@ -59,3 +59,25 @@ it("the temporary file of an index follows what is kept, not what was written", 
   expect(size).toBeLessThan(6e6);
   expect(Buffer.from(index.latest(Buffer.from("key 0")).stored!.value).equals(Buffer.alloc(100_005, 950))).toBe(true);
 });
+
+it("an index without values has all other fields of its keys after it has grown and dropped rows", () => {
+  using index = new RowIndex({ omitsValues: true });
+  const expected = [];
+  for (let revision = 2; revision < 5_000; revision++) {
+    const at = revision % 1_500;
+    const key = Buffer.from(`${at}`.padStart(4, "0"));
+    const fields = {
+      key,
+      createRevision: 2 ** 40 + at,
+      modRevision: revision,
+      version: 3 * revision,
+      lease: BigInt(-at),
+    };
+    const stored = encodeKeyValue({ ...fields, value: Buffer.alloc(revision % 7) });
+    index.add({ revision, sub: 0, isDeletion: false, key, stored });
+    index.compact(revision);
+    expected[at] = { ...fields, value: new Uint8Array(0), valueBytes: revision % 7 };
+  }
+  const keys = index.keysAt(5_000);
+  expect(Array.from({ length: keys.length }, (_, i) => keys.storedAt(i))).toEqual(expected);
+});

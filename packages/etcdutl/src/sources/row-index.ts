@@ -1,14 +1,8 @@
 // The revisions of some keys. Memory holds each key once, and 32 bytes for each row. A row itself stays in its bbolt
-// file, where the index remembers its place, or else goes to a spool.
+// file, where the index remembers its place, or else goes to a spool. If no values are needed, another 32 bytes hold
+// the rest of the row.
 import { Spool } from "@etcd-ts/cli";
-import {
-  BoltError,
-  encodeKeyValue,
-  readKeyValue,
-  revisionKey,
-  type Store,
-  tombstoneKey,
-} from "@etcd-ts/server/storage";
+import { BoltError, readKeyValue, revisionKey, type Store, tombstoneKey } from "@etcd-ts/server/storage";
 import { mainOfRow, PlacedRows, type PlaceList, subOfRow } from "@etcd-ts/server/tools";
 import {
   type Change,
@@ -19,6 +13,7 @@ import {
   type StoredKey,
 } from "@etcd-ts/sources";
 import { KeyTable } from "@etcd-ts/formats/key-table";
+import { RowFields } from "./row-fields.ts";
 
 export interface Row {
   readonly revision: number;
@@ -28,22 +23,25 @@ export interface Row {
   readonly key: Uint8Array;
   /** The encoded KeyValue. */
   readonly stored: Uint8Array;
+  /** The same, if the caller has decoded it anyway. */
+  readonly decoded?: StoredKey;
   /** Where `stored` is in its bbolt file, if that is known. */
   readonly position?: number | undefined;
 }
 
 /** A position from 0 is in the spool. For a row in the store, it is IN_STORE less the row's offset, if that is known. */
 const DROPPED = -1;
-const IN_STORE = -2;
+const IN_MEMORY = -2;
+const IN_STORE = -3;
 const NONE = -1;
 const ROWS_FIRST = 1024;
-const NO_VALUE = new Uint8Array(0);
 
 const columnsFor = (rows: number) => ({
   /** Negative for a deletion. */
   revision: new Float64Array(rows),
   position: new Float64Array(rows),
   sub: new Uint32Array(rows),
+  /** Of the encoded row; in an index without values, of its value. */
   length: new Uint32Array(rows),
   /** In the table of keys. */
   key: new Uint32Array(rows),
@@ -67,7 +65,8 @@ export class RowIndex implements Disposable {
   #compactedCount = 0;
   readonly #store: Store | undefined;
   readonly #placed: PlacedRows | undefined;
-  readonly #omitsValues: boolean;
+  /** Set in an index without values. */
+  readonly #fields: RowFields | undefined;
   #spool: Spool | undefined;
   /** Positions of dropped rows in the spool, by their room. */
   readonly #free = new Map<number, number[]>();
@@ -77,14 +76,14 @@ export class RowIndex implements Disposable {
   constructor(options: { readonly store?: Store | undefined; readonly omitsValues?: boolean | undefined } = {}) {
     this.#store = options.store;
     this.#placed = options.store?.pageFile && new PlacedRows(options.store.pageFile);
-    this.#omitsValues = options.omitsValues ?? false;
+    this.#fields = options.omitsValues ? new RowFields() : undefined;
   }
 
   /**
    * Call it in the order of the revisions. Returns whether the key existed before this row.
    * @throws ExitError if the temporary file cannot be written
    */
-  add({ revision, sub, isDeletion, key, stored, position = 0 }: Row, { isInStore = false } = {}): boolean {
+  add({ revision, sub, isDeletion, key, stored, decoded, position = 0 }: Row, { isInStore = false } = {}): boolean {
     if (this.#count === this.#rows.sub.length) this.#makeRoom();
     const rows = this.#rows;
     const row = this.#count++;
@@ -95,9 +94,14 @@ export class RowIndex implements Disposable {
     rows.previous[row] = this.#keys.numbers[at]! - 1;
     this.#keys.numbers[at] = row + 1;
     this.#order = undefined;
-    const kept = isInStore && this.#store ? undefined : this.#omitsValues ? withSizeAsValue(stored) : stored;
-    rows.length[row] = (kept ?? stored).length;
-    rows.position[row] = kept ? this.#write(kept) : IN_STORE - position;
+    rows.length[row] = stored.length;
+    if (isInStore && this.#store) rows.position[row] = IN_STORE - position;
+    else rows.position[row] = this.#fields ? IN_MEMORY : this.#write(stored);
+    if (this.#fields) {
+      const fields = decoded ?? readKeyValue(stored);
+      this.#fields.set(row, fields);
+      rows.length[row] = fields.value.length;
+    }
     return this.#isPut(rows.previous[row]!);
   }
 
@@ -148,6 +152,7 @@ export class RowIndex implements Disposable {
       rows.length[count] = old.length[row]!;
       rows.key[count] = old.key[row]!;
       rows.previous[count] = moved[old.previous[row]!] ?? NONE;
+      this.#fields?.move({ from: row, to: count });
       moved[row] = count++;
       if (row < compacted) this.#compactedCount = count;
     }
@@ -166,14 +171,16 @@ export class RowIndex implements Disposable {
   /** @param list has the row at `index`, and after it those that are likely to be next */
   #stored(row: number, list = this.#listOf([row], 1), index = 0): StoredKey {
     const position = this.#rows.position[row]!;
-    const placed = this.#omitsValues ? this.#placed?.readWithoutValue(list, index) : this.#placed?.read(list, index);
+    if (this.#fields) {
+      // A row without a known place may be out of order, which the search reports.
+      if (position === IN_STORE) this.#fromTree(row);
+      return this.#fields.get(row, this.#keys.keyAt(this.#rows.key[row]!), this.#rows.length[row]!);
+    }
+    const placed = this.#placed?.read(list, index);
     if (placed && this.#keys.isKeyAt(this.#rows.key[row]!, placed.key)) return placed;
     // The row's place is unknown, or the file has something else there by now.
     if (position <= IN_STORE) return this.#fromTree(row);
-    const stored = readKeyValue(this.#spool!.read(position, this.#rows.length[row]!));
-    return this.#omitsValues
-      ? { ...stored, value: NO_VALUE, valueBytes: Buffer.from(stored.value).readUInt32BE() }
-      : stored;
+    return readKeyValue(this.#spool!.read(position, this.#rows.length[row]!));
   }
 
   #listOf(rows: ArrayLike<number>, length: number): PlaceList {
@@ -189,9 +196,7 @@ export class RowIndex implements Disposable {
   #fromTree(row: number): StoredKey {
     const bytes = this.#store?.get("key", this.#rowKey(row));
     if (!bytes) throw new BoltError(`the row of revision ${this.#rows.revision[row]} is out of order`);
-    const stored = readKeyValue(bytes);
-    if (!this.#omitsValues) return stored;
-    return { ...stored, key: Buffer.from(stored.key), value: NO_VALUE, valueBytes: stored.value.length };
+    return readKeyValue(bytes);
   }
 
   /** Returns the keys that exist at a revision. The result is valid until a row is added. */
@@ -256,11 +261,4 @@ export class RowIndex implements Disposable {
   [Symbol.dispose](): void {
     this.#spool?.[Symbol.dispose]();
   }
-}
-
-function withSizeAsValue(bytes: Uint8Array): Uint8Array {
-  const stored = readKeyValue(bytes);
-  const value = Buffer.alloc(4);
-  value.writeUInt32BE(stored.value.length);
-  return encodeKeyValue({ ...stored, value });
 }

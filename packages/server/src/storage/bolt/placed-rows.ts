@@ -3,13 +3,10 @@
  * for each. A row is returned only if its revision is still in front of it, so a file that has changed gives no other row.
  */
 import type { KeyValue } from "@etcd-ts/client/wire";
-import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import { isMalformed } from "../../pb/malformed.ts";
-import { VarintCursor } from "../../pb/varint.ts";
 import { GatheredRanges } from "../pages/gathered-ranges.ts";
 import type { PageFile } from "../pages/page-file.ts";
 import type { RowCursor } from "../pages/rows.ts";
-import { readKeyValue, readKeyValueAt, TAG_KEY, TAG_LEASE, TAG_VALUE } from "../schema/key-value.ts";
+import { readKeyValueAt } from "../schema/key-value.ts";
 import { REVISION_BYTES, writeRevisionKey } from "../schema/revision.ts";
 import { BoltCursor } from "./walk.ts";
 
@@ -17,11 +14,6 @@ import { BoltCursor } from "./walk.ts";
 const RUN_ROWS_MIN = 64;
 /** A longer row is worth a read of its own. */
 const GATHERED_ROW_BYTES_MAX = 2048;
-/** Up to this size, reading a whole row costs less than reading its two ends. */
-const SHORT_ROW_BYTES = 8 * 1024;
-/** Holds the fields before the value, unless the key is unusually long. */
-const HEAD_BYTES = 1024;
-const LEASE_BYTES_MAX = 11;
 
 /** A put in the `key` bucket. */
 export interface RowPlace {
@@ -30,10 +22,6 @@ export interface RowPlace {
   /** Where the encoded KeyValue is in the file. */
   readonly position: number;
   readonly length: number;
-}
-
-export interface SizedKeyValue extends KeyValue {
-  readonly valueBytes: number;
 }
 
 /** Returns the `position` of a cursor's current row, if it can be read from there later. */
@@ -67,21 +55,10 @@ export class PlacedRows {
     const place = list.placeAt(index);
     const gathered = this.#gather(list, index);
     if (!place) return undefined;
-    const bytes = gathered ? copyOf(gathered) : this.#start(place, place.length);
-    return this.#isRow(place, bytes, place.length) ? readKeyValueAt(bytes, REVISION_BYTES) : undefined;
-  }
-
-  /** Like {@link read}, but leaves out the value, and does not read a long one. */
-  readWithoutValue(list: PlaceList, index: number): SizedKeyValue | undefined {
-    const place = list.placeAt(index);
-    const gathered = this.#gather(list, index);
-    if (!place) return undefined;
-    const ends = place.length > SHORT_ROW_BYTES ? this.#readEnds(place) : undefined;
-    if (ends) return withoutValue(ends.stored, ends.valueBytes);
-    const bytes = gathered ?? this.#start(place, place.length);
-    if (!this.#isRow(place, bytes, place.length)) return undefined;
-    const stored = readKeyValueAt(bytes, REVISION_BYTES);
-    return withoutValue(stored, stored.value.length);
+    const bytes = gathered
+      ? copyOf(gathered)
+      : this.#file.copy(place.position - REVISION_BYTES, REVISION_BYTES + place.length);
+    return this.#isRow(place, bytes) ? readKeyValueAt(bytes, REVISION_BYTES) : undefined;
   }
 
   /** Returns the row after its revision, if it was read with others. The bytes are valid until the next call. */
@@ -116,41 +93,8 @@ export class PlacedRows {
     if (gathered.count === 0) this.#runRows = 0;
   }
 
-  /** Returns undefined unless the fields are in the order in which etcd writes them. */
-  #readEnds(place: RowPlace): { readonly stored: KeyValue; readonly valueBytes: number } | undefined {
-    const start = this.#start(place, HEAD_BYTES);
-    const head = start.subarray(REVISION_BYTES);
-    if (!this.#isRow(place, start, HEAD_BYTES) || head[0] !== TAG_KEY) return undefined;
-    try {
-      const cursor = new VarintCursor(head, 1);
-      cursor.skip(cursor.next());
-      let fieldsEnd = cursor.at;
-      for (let tag = cursor.next(); tag !== TAG_VALUE; tag = cursor.next()) {
-        if ((tag & 7) !== 0) return undefined;
-        cursor.next();
-        fieldsEnd = cursor.at;
-      }
-
-      const valueBytes = cursor.next();
-      const tailAt = cursor.at + valueBytes;
-      const tailBytes = place.length - tailAt;
-      if (tailBytes < 0 || tailBytes > LEASE_BYTES_MAX) return undefined;
-      const tail = tailBytes === 0 ? EMPTY_BYTES : this.#file.copy(place.position + tailAt, tailBytes);
-      if (tail.length < tailBytes || (tailBytes > 0 && tail[0] !== TAG_LEASE)) return undefined;
-      return { stored: readKeyValue(Buffer.concat([head.subarray(0, fieldsEnd), tail])), valueBytes };
-    } catch (error) {
-      if (isMalformed(error)) return undefined;
-      throw error;
-    }
-  }
-
-  /** Reads the revision of a row, and the first `length` bytes after it. */
-  #start({ position }: RowPlace, length: number): Buffer {
-    return this.#file.copy(position - REVISION_BYTES, REVISION_BYTES + length);
-  }
-
-  /** Returns whether the bytes are the revision of a row, and `length` more. */
-  #isRow({ revision, sub }: RowPlace, bytes: Uint8Array, length: number): boolean {
+  /** Returns whether the bytes are the revision of a row, and as many more as the row has. */
+  #isRow({ revision, sub, length }: RowPlace, bytes: Uint8Array): boolean {
     const rowKey = this.#rowKey;
     writeRevisionKey(rowKey, revision, sub);
     for (let i = 0; i < REVISION_BYTES; i++) if (bytes[i] !== rowKey[i]) return false;
@@ -162,10 +106,4 @@ function copyOf(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafe(bytes.length);
   copy.set(bytes);
   return copy;
-}
-
-/** Copies the key, which as a view would keep the value in memory. */
-function withoutValue(stored: KeyValue, valueBytes: number): SizedKeyValue {
-  const { key, createRevision, modRevision, version, lease } = stored;
-  return { key: copyOf(key), createRevision, modRevision, version, value: EMPTY_BYTES, lease, valueBytes };
 }
