@@ -321,6 +321,18 @@ describe("etcdutl", () => {
     expect(lines).toHaveLength(2);
   });
 
+  it("a progress line follows a job that reports only every few megabytes", () => {
+    const lines: string[] = [];
+    let now = 1_000;
+    const onProgress = throttled(
+      (line) => lines.push(line),
+      () => now,
+    );
+    for (let doneBytes = 4e6; doneBytes <= 20e6; doneBytes += 4e6, now += 200)
+      onProgress({ what: "restoring", doneBytes, totalBytes: 40e6 });
+    expect(lines.at(-1)).toContain("50%");
+  });
+
   it("help lists additions to etcdutl 3.5 in separate sections", async () => {
     const { out } = await run(["--help"]);
     expect(out).toContain(

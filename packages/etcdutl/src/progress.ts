@@ -8,6 +8,8 @@ import type { ToolIo } from "./context.ts";
 const UPDATE_INTERVAL_MS = 100;
 /** Number of calls between two checks of the clock; a scan reports every row. */
 const CALLS_PER_CHECK = 64;
+/** A job that writes reports only every few megabytes, so this much progress also leads to a check. */
+const BYTES_PER_CHECK = 2 ** 20;
 
 type OnProgress = (progress: Progress) => void;
 
@@ -31,13 +33,15 @@ export function throttled(show: (line: string) => void, nowMs: () => number = ()
   let phaseStartMs = 0;
   let shownMs = 0;
   let calls = 0;
+  let checkedBytes = 0;
   return (progress) => {
     if (progress.what !== phase) {
       phase = progress.what;
       phaseStartMs = nowMs();
       calls = 0;
     }
-    if (calls++ % CALLS_PER_CHECK !== 0) return;
+    if (calls++ % CALLS_PER_CHECK !== 0 && progress.doneBytes - checkedBytes < BYTES_PER_CHECK) return;
+    checkedBytes = progress.doneBytes;
     const now = nowMs();
     if (now - shownMs < UPDATE_INTERVAL_MS) return;
     shownMs = now;
