@@ -27,14 +27,18 @@ export async function run(
   env: Record<string, string> = {},
   stdin: readonly Uint8Array[] = [],
   isTerminal = false,
-  answer?: string,
+  answer?: string | (() => string),
 ): Promise<Result> {
   let out = "";
   let err = "";
   const code = await runCli({
     argv: words,
     env,
-    input: { pieces: () => Readable.from(stdin), isTerminal: answer !== undefined, readLine: async () => answer ?? "" },
+    input: {
+      pieces: () => Readable.from(stdin),
+      isTerminal: answer !== undefined,
+      readLine: async () => (typeof answer === "function" ? answer() : (answer ?? "")),
+    },
     out: {
       write: (text) => {
         out += typeof text === "string" ? text : Buffer.from(text).toString();

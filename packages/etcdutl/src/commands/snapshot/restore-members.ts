@@ -44,6 +44,10 @@ export const votersText = (members: readonly Member[]): string =>
 
 export const memberJson = ({ id, name, peerUrls }: Member) => ({ id: hex(id), name, peerURLs: peerUrls });
 
+/** etcd's legacy `backup` replaces all members with one of this name, which tells nothing about their cluster. */
+const isPlaceholder = ({ stored }: MemberList): boolean =>
+  stored.length === 1 && stored[0]?.name === "etcdctl-v2-backup";
+
 /** Returns the lists that name any member, the one with the highest priority first. */
 export function memberLists(typed: string | undefined, old: readonly Member[], saved: readonly Member[]): MemberList[] {
   const lists: MemberList[] = [
@@ -51,7 +55,8 @@ export function memberLists(typed: string | undefined, old: readonly Member[], s
     { origin: "the snapshot", value: votersText(saved), stored: saved },
   ];
   const usable = lists.filter(({ value }) => value !== "");
-  return typed === undefined ? usable : [{ origin: "the flags", value: typed, stored: [] }, ...usable];
+  if (typed !== undefined) usable.unshift({ origin: "the flags", value: typed, stored: [] });
+  return usable.filter((list, i) => i === 0 || !isPlaceholder(list));
 }
 
 /**

@@ -47,6 +47,13 @@ it("--replace takes a new directory beside that of another member", async () => 
   expect(await valueIn(`${folder}/b`)).toBe("saved");
 });
 
+it("--replace takes an emptied volume whose storage system shows an earlier state of it", async () => {
+  const { folder, dir, file } = await staged("volume/.snapshot/hourly.0");
+  markAsServed(dir);
+  await restore(file, `--data-dir=${folder}/volume`, "--replace");
+  expect(await valueIn(`${folder}/volume`)).toBe("saved");
+});
+
 it("--replace takes a new directory beside the copied `member` that it restores", async () => {
   const { dir } = await staged("home");
   markAsServed(dir);
@@ -104,4 +111,42 @@ it("a member without keys is not taken for the snapshot beside it", async () => 
   expect(await restore(`${folder}/backup`, `--data-dir=${folder}/new`)).toMatchObject({ code: 1, err });
   for (const command of ["verify", "export"]) expect(await run([command, `${folder}/backup`])).toMatchObject({ err });
   expect((await run(["snapshot", "status", `${folder}/empty.db`])).err).toContain("has no keys");
+});
+
+it("--replace does not take the placeholder in a legacy backup for the member of another cluster", async () => {
+  const { folder, dir } = await staged("a");
+  await run(["backup", `--data-dir=${dir}`, `--backup-dir=${folder}/copy`]);
+  const { code, err } = await restore(
+    `${folder}/copy/member/snap/db`,
+    `--data-dir=${dir}`,
+    "--replace",
+    "--skip-hash-check",
+  );
+  expect(code).toBe(0);
+  expect(err).not.toContain("Warning");
+});
+
+it.each<[string, string, (file: string) => void]>([
+  ["replaced", "old", (file) => writeChanges(file, [["k", "later"]], MEMBERS)],
+  [
+    "damaged",
+    "old",
+    (file) => {
+      fs.writeFileSync(`${file}.new`, fs.readFileSync(file, "latin1").replace("saved", "wrong"), "latin1");
+      fs.renameSync(`${file}.new`, file);
+    },
+  ],
+  ["only touched", "saved", (file) => fs.utimesSync(file, 1, 1)],
+])("--replace of a snapshot that is %s during the question ends with the %s data", async (_, value, change) => {
+  const { dir, file } = await staged("a");
+  const before = stateOf(dir);
+  let atQuestion: unknown;
+  const { code } = await run(["snapshot", "restore", file, `--data-dir=${dir}`, "--replace"], {}, [], true, () => {
+    atQuestion = stateOf(dir);
+    change(file);
+    return "y";
+  });
+  expect(atQuestion).toEqual(before);
+  expect(code).toBe(value === "old" ? 1 : 0);
+  expect(await valueIn(dir)).toBe(value);
 });

@@ -19,6 +19,7 @@ import { type Restore, type Storage, storageOptions } from "./restore-source.ts"
 import { type Comparison, compare, startCountingOld } from "./restore-comparison.ts";
 import { replacedJson } from "./restore-json.ts";
 import { outcome, reportFindings, summary } from "./restore-summary.ts";
+import { fingerprintOf, requireUnchanged } from "./restore-unchanged.ts";
 
 export type Replacement = Restore & { readonly snapshotRevision: number };
 
@@ -48,9 +49,11 @@ async function replaceHere(context: Replacement, local: LocalMember): Promise<vo
   // Without a question, the replacement is its own check, so that the snapshot is read only once.
   const asks = canAsk(io) && !options.isConfirmed;
   if (asks) {
+    const fingerprint = fingerprintOf(context.file);
     const { expected, compared } = await check(context, storage);
     report(io.err, compared.table, summary(context, local, expected));
     await requireYes(context);
+    requireUnchanged(context.file, fingerprint);
   }
 
   const replaced = await runJob(context, (job) => replaceMember({ ...job, ...storage }, Date.now()));

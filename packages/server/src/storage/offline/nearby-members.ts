@@ -45,7 +45,9 @@ function childrenOf(dir: string): string[] {
 /** Returns the data directories up to two levels below a directory, the nearest first. */
 export function dataDirsBelow(dir: string): string[] {
   const children = childrenOf(dir);
-  return [...children, ...children.flatMap(childrenOf)].filter(hasMember);
+  // Storage systems show their snapshots of a volume in a hidden folder, such as .snapshot/hourly.0.
+  const visible = children.filter((child) => !path.basename(child).startsWith("."));
+  return [...children, ...visible.flatMap(childrenOf)].filter(hasMember);
 }
 
 /**
