@@ -94,6 +94,12 @@ export const CATCH_UP_TURN_MS = 4;
 /** Bytes of history read per slice of catching up, rounded up to whole revisions. Ours. */
 export const CATCH_UP_SLICE_BYTES = 1024 * 1024;
 
+/** Memory in which catching up remembers the last put of each key, for all watchers together. Ours. */
+export const LAST_PUTS_BYTES_MAX = 4 * 1024 * 1024;
+
+/** What each of those puts takes apart from its key. */
+export const LAST_PUT_OVERHEAD_BYTES = 100;
+
 /** Bytes that a transaction's ranges may read during apply; the remaining ranges are read afterwards. Ours. */
 export const TXN_AT_ONCE_BYTES = 64 * 1024;
 

@@ -206,7 +206,7 @@ export class WriteTxn {
     const space = tx.reserve("key", REVISION_BYTES, bytes);
     writeRevisionKey(space.bytes, main, sub, space.keyAt);
     writeKeyValue(space.bytes, space.valueAt, fields);
-    if (this.#isWatched) this.#ensureLog().addPut(fields, bytes, this.operationsLeft);
+    if (this.#isWatched) this.#ensureLog().addPut(fields, bytes, this.operationsLeft, before);
     const row = { main, sub, createRevision, version, lease };
     this.#cacheLastKey(key, row);
     this.#lastPair = fields;
@@ -301,6 +301,6 @@ export class WriteTxn {
       if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, key));
       this.#state.counts.removed(key, main);
     }
-    if (this.#isWatched) this.#ensureLog().addDelete(key, stored);
+    if (this.#isWatched) this.#ensureLog().addDelete(key, stored, row);
   }
 }

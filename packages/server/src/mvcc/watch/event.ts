@@ -8,7 +8,7 @@
 import { type Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { VarintCursor, varintLength, writeVarint } from "../../pb/varint.ts";
-import { encodeKeyValue, keyOfKeyValue, readKeyValue, writeKeyValue } from "../../storage/index.ts";
+import { encodeKeyValue, keyOfKeyValue, type Revision, readKeyValue, writeKeyValue } from "../../storage/index.ts";
 import { EVENT_MEMORY_BYTES } from "../limits.ts";
 
 /** Field `events` of a WatchResponse. */
@@ -197,6 +197,8 @@ export class EventLog {
   readonly events: WatchEvent[] = [];
   /** User key of each event; owned by the caller and valid until the write has been delivered. */
   readonly keys: Uint8Array[] = [];
+  /** The put that each event replaced; undefined for a new key. */
+  readonly replaced: (Revision | undefined)[] = [];
   /** Memory for the next events; undefined before the first one. */
   #memory: Buffer | undefined;
   #used = 0;
@@ -206,21 +208,22 @@ export class EventLog {
   }
 
   /** Adds a put whose row has `length` bytes; `others`: maximum number of changes still to come. */
-  addPut(pair: KeyValue, length: number, others: number): void {
+  addPut(pair: KeyValue, length: number, others: number, replaced: Revision | undefined): void {
     const bytes = framedBytesOf(eventBytesOf(length));
     const memory = this.#reserve(bytes, others);
     const from = this.#used;
     writeKeyValue(memory, writePutPrefix(memory, from, length), pair);
     this.#used = from + bytes;
-    this.#add(pair.key, new WatchEvent(false, this.#revision, memory, from, this.#used));
+    this.#add(pair.key, new WatchEvent(false, this.#revision, memory, from, this.#used), replaced);
   }
 
   /** Adds a deletion; `stored` is its row, which contains only the key. */
-  addDelete(key: Uint8Array, stored: Uint8Array): void {
-    this.#add(key, encodeEvent({ isDelete: true, revision: this.#revision, stored }));
+  addDelete(key: Uint8Array, stored: Uint8Array, replaced: Revision): void {
+    this.#add(key, encodeEvent({ isDelete: true, revision: this.#revision, stored }), replaced);
   }
 
-  #add(key: Uint8Array, event: WatchEvent): void {
+  #add(key: Uint8Array, event: WatchEvent, replaced: Revision | undefined): void {
+    this.replaced.push(replaced);
     this.keys.push(key);
     this.events.push(event);
   }

@@ -19,7 +19,14 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Slices } from "../../lib/scheduling/slices.ts";
-import { isTombstoneKey, keyOfKeyValue, mainOfRevisionKey, readKeyValue, revisionKey } from "../../storage/index.ts";
+import {
+  isTombstoneKey,
+  keyOfKeyValue,
+  mainOfRevisionKey,
+  type Revision,
+  revisionKey,
+  subOfRevisionKey,
+} from "../../storage/index.ts";
 import {
   CATCH_UP_EVENTS,
   CATCH_UP_EVENTS_MIN,
@@ -31,9 +38,9 @@ import {
   COLLECTED_EVENTS_MAX,
   UNREAD_CHECK_MS,
 } from "../limits.ts";
-import { loadAt } from "../range/pairs.ts";
 import type { StoreState } from "../state.ts";
 import { encodeEvent, type EventLog, sizeOfEvents, type WatchEvent } from "./event.ts";
+import { encodeWithPrevious, LastPuts } from "./previous.ts";
 import { WatchStream } from "./stream.ts";
 import { type Watcher, WatcherGroup } from "./watcher.ts";
 
@@ -47,71 +54,70 @@ class PastChange {
   readonly key: KeyString;
   readonly isDelete: boolean;
   readonly revision: number;
+  readonly #rowKey: Uint8Array;
   readonly #stored: Uint8Array;
   readonly #source: WatchSource;
   #plain: WatchEvent | undefined;
   #withPrev: WatchEvent | undefined;
 
-  constructor(source: WatchSource, at: { readonly isDelete: boolean; readonly revision: number }, stored: Uint8Array) {
+  constructor(source: WatchSource, revision: number, rowKey: Uint8Array, stored: Uint8Array) {
     this.#source = source;
     this.key = keyString(keyOfKeyValue(stored));
+    this.#rowKey = rowKey;
     this.#stored = stored;
-    this.isDelete = at.isDelete;
-    this.revision = at.revision;
+    this.isDelete = isTombstoneKey(rowKey);
+    this.revision = revision;
+  }
+
+  /** The revision of a put whose watchers will ask for it as the previous pair of the key's next change. */
+  get neededPut(): Revision | undefined {
+    return this.#withPrev && !this.isDelete ? { main: this.revision, sub: subOfRevisionKey(this.#rowKey) } : undefined;
   }
 
   get encodedBytes(): number {
     return (this.#plain?.sizeBytes ?? 0) + (this.#withPrev?.sizeBytes ?? 0);
   }
 
-  eventFor(watcher: Watcher): WatchEvent {
+  eventFor(watcher: Watcher, lastPuts: LastPuts): WatchEvent {
     const { isDelete, revision } = this;
     const stored = this.#stored;
     if (!watcher.prevKv) {
       this.#plain ??= encodeEvent({ isDelete, revision, stored });
       return this.#plain;
     }
-    this.#withPrev ??= encodeEvent({ isDelete, revision, stored, prevStored: previousOf(this.#source, this, stored) });
+    this.#withPrev ??= encodeWithPrevious(this.#source, {
+      isDelete,
+      revision,
+      stored,
+      replaced: lastPuts.get(this.key),
+    });
     return this.#withPrev;
   }
-}
-
-/** Returns the pair before a change; undefined for a new key, and if the previous revision is compacted. */
-function previousOf(
-  source: WatchSource,
-  { isDelete, revision }: { readonly isDelete: boolean; readonly revision: number },
-  stored: Uint8Array,
-): Uint8Array | undefined {
-  const before = revision - 1;
-  if (before < source.compactRevision) return undefined;
-  if (!isDelete && readKeyValue(stored).createRevision === revision) return undefined;
-  const found = loadAt(source.reader, keyOfKeyValue(stored), { revision: before, subEnd: Number.POSITIVE_INFINITY });
-  return found && copyBytes(found);
 }
 
 /** Less common forms of a transaction's events, created on demand and shared. */
 class EventVariants {
   readonly #source: WatchSource;
-  readonly #events: readonly WatchEvent[];
+  readonly #log: EventLog;
   readonly #withPrev: WatchEvent[] = [];
   readonly #detached: WatchEvent[] = [];
 
-  constructor(source: WatchSource, events: readonly WatchEvent[]) {
+  constructor(source: WatchSource, log: EventLog) {
     this.#source = source;
-    this.#events = events;
+    this.#log = log;
   }
 
   withPrev(index: number): WatchEvent {
     const cached = this.#withPrev[index];
     if (cached) return cached;
-    const { isDelete, modRevision: revision, row: stored } = this.#events[index] as WatchEvent;
-    const prevStored = previousOf(this.#source, { isDelete, revision }, stored);
-    this.#withPrev[index] = encodeEvent({ isDelete, revision, stored, prevStored });
+    const { isDelete, modRevision: revision, row: stored } = this.#log.events[index] as WatchEvent;
+    const replaced = this.#log.replaced[index];
+    this.#withPrev[index] = encodeWithPrevious(this.#source, { isDelete, revision, stored, replaced });
     return this.#withPrev[index];
   }
 
   detached(index: number): WatchEvent {
-    const shared = this.#events[index] as WatchEvent;
+    const shared = this.#log.events[index] as WatchEvent;
     // Deletions share only small blocks of memory.
     if (shared.isDelete) return shared;
     this.#detached[index] ??= shared.detached();
@@ -160,6 +166,8 @@ export class WatchHub {
   #longWrite: { readonly added: Set<Watcher>; delivery?: Delivery } | undefined;
   /** Revision at which the sweep over history continues. */
   #cursor = 0;
+  /** Covers the history just before the cursor. Undefined while a slice is being read, because it may be abandoned. */
+  #lastPuts: LastPuts | undefined;
   /** Last revision of this sweep. Fixed at its start, so that continuous writes cannot delay the next sweep. */
   #sweepEnd = 0;
   #turn: Timer | undefined;
@@ -267,7 +275,7 @@ export class WatchHub {
   }
 
   #newDelivery(revision: number, log: EventLog): Delivery {
-    const variants = new EventVariants(this.#source, log.events);
+    const variants = new EventVariants(this.#source, log);
     return { revision, log, variants, recipients: new Map(), index: 0, matches: 0 };
   }
 
@@ -312,13 +320,14 @@ export class WatchHub {
   }
 
   /** Notifies watchers of a revision with a single change, the common case: all get the same list. */
-  #notifyOne(revision: number, { events, keys }: EventLog): void {
+  #notifyOne(revision: number, log: EventLog): void {
+    const { events, keys } = log;
     const [event] = events as [WatchEvent];
     let withPrev: WatchEvent[] | undefined;
     let blocked: Watcher[] | undefined;
     this.#synced.match(keyString(keys[0] as Uint8Array), (watcher) => {
       if (revision < watcher.position || !watcher.wants(event.isDelete)) return;
-      if (watcher.prevKv) withPrev ??= [new EventVariants(this.#source, events).withPrev(0)];
+      if (watcher.prevKv) withPrev ??= [new EventVariants(this.#source, log).withPrev(0)];
       if (this.#send(watcher, revision, watcher.prevKv && withPrev ? withPrev : events)) {
         watcher.position = revision + 1;
       } else {
@@ -438,6 +447,8 @@ export class WatchHub {
     let served = this.#unsynced;
     let matches = 0;
     let encodedBytes = 0;
+    const lastPuts = (from === this.#cursor && this.#lastPuts) || new LastPuts();
+    this.#lastPuts = undefined;
     const upTo = yield* this.#readHistory(from, (change) => {
       if (matches > COLLECTED_EVENTS_MAX) {
         served = keepSmallest(collected, change.revision);
@@ -446,8 +457,9 @@ export class WatchHub {
       served.match(change.key, (watcher) => {
         matches++;
         if (watcher.position > change.revision || !watcher.wants(change.isDelete)) return;
-        collected.get(watcher)?.push(change.eventFor(watcher));
+        collected.get(watcher)?.push(change.eventFor(watcher, lastPuts));
       });
+      lastPuts.changed(change.key, change.neededPut);
       encodedBytes += change.encodedBytes;
     });
     if (upTo === undefined) return;
@@ -465,6 +477,7 @@ export class WatchHub {
       if (watcher.position > currentRevision) this.#move(watcher, "synced");
     }
     this.#cursor = upTo + 1;
+    if (upTo < currentRevision) this.#lastPuts = lastPuts;
   }
 
   /** Ends the watchers whose next revision has been compacted. */
@@ -525,7 +538,7 @@ export class WatchHub {
         }
         changes++;
         bytes += stored.length;
-        visit(new PastChange(this.#source, { isDelete: isTombstoneKey(rowKey), revision }, stored));
+        visit(new PastChange(this.#source, revision, rowKey, stored));
         return true;
       });
       start = next;
