@@ -255,6 +255,15 @@ async function fill(job) {
   return { count: keys, perSecond: (keys / spent.tookMs) * 1000, ...spent };
 }
 
+/** Returns where the new pair of an event ends. The previous pair may follow it. */
+function endOfPair(bytes, start, end) {
+  let found = end;
+  fields(bytes, start, end, (number, _type, _from, to) => {
+    if (number === 2) found = to;
+  });
+  return found;
+}
+
 async function keepAlive(job) {
   const links = await connections(job);
   const latencies = new Latencies();
@@ -315,19 +324,19 @@ async function watch(job) {
   const onMessage = (bytes, start, end) => {
     let firstValue = -1;
     let eventCount = 0;
-    fields(bytes, start, end, (number, type, _from, to) => {
+    fields(bytes, start, end, (number, type, from, to) => {
       if (number === 3 && type === 0) {
         created++;
         if (created === watchers) allCreated();
       } else if (number === 11) {
         eventCount++;
-        if (firstValue < 0) firstValue = to;
+        if (firstValue < 0) firstValue = endOfPair(bytes, from, to);
       }
     });
     if (eventCount === 0) return;
     responses++;
     events += eventCount;
-    // The value is the last field of KeyValue, which is the last field of Event: the time is in its last bytes.
+    // The value is the last field of KeyValue: the time is in its last bytes.
     if (isCounting && backlog === 0) {
       let sent = 0;
       for (let at = firstValue - TIME_BYTES; at < firstValue; at++) sent = sent * 10 + bytes[at] - 48;
@@ -348,7 +357,7 @@ async function watch(job) {
         const one = watchAll
           ? { key: prefix, rangeEnd: prefixEnd(prefix) }
           : { key: keyName(prefix, keys > 1 ? number % keys : 0) };
-        link.send(stream, framed(watchCreate({ ...one, startRevision })));
+        link.send(stream, framed(watchCreate({ ...one, startRevision, prevKv: job.prevKv })));
       }
     }
     return withTimeout(areReady, () => `only ${created} of ${watchers} watchers were created; ${failure ?? ""}`);
@@ -467,7 +476,7 @@ async function firstRead(job) {
       }
     } catch (error) {
       if (performance.now() > deadline) throw error;
-      await sleep(1);
+      await sleep(job.pauseMs ?? 1);
     }
   }
 }

@@ -4,6 +4,7 @@
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
 import { compactionRows } from "./compaction.mjs";
 import { everydayRows } from "./everyday.mjs";
+import { joinRows } from "./join.mjs";
 import { networkRows } from "./network.mjs";
 import { threeRows } from "./three.mjs";
 
@@ -24,6 +25,7 @@ const put = { name: "put", keys: KEYS_WRITTEN, valueBytes: VALUE_BYTES };
 
 const get = { name: "range", keys: 10_000 };
 const apiServerPut = { name: "guardedPut", prefix: "o/", keys: 10_000, valueBytes: OBJECT_BYTES };
+const apiServerWatch = { connections: 1, watchers: 1, watchAll: true, prevKv: true };
 /** The fixtures of the paging rows have one revision per key, starting at 2. */
 const pages = { name: "pages", keys: OBJECTS, limit: PAGE, revision: OBJECTS + 1 };
 
@@ -148,7 +150,11 @@ export const rows = {
   "lease-grant": closedLoop(MANY, [{ name: "leaseGrant" }], { title: "lease grant, 100 x 10", goal: 1.5 }),
   "watch-1": watching(
     { connections: 1, watchers: 1, watchAll: true, keys: 100_000, writerConnections: 4, writerStreams: 4, perTxn: 100 },
-    { title: "watch: 1 watcher of all keys, transactions of 100 puts", goal: 1.5 },
+    { title: "puts in transactions of 100, with 1 watcher of all keys", goal: 1.5 },
+  ),
+  "watch-apiserver": watching(
+    { ...apiServerWatch, keys: 1000, valueBytes: OBJECT_BYTES, writerConnections: 10, writerStreams: 10 },
+    { title: "watch: 1 watcher with previous values, updates of 2 kB, 10 x 10 writers", goal: 1 },
   ),
   "watch-history": watching(
     { connections: 1, watchers: 1, watchAll: true, backlog: 100_000 },
@@ -330,6 +336,7 @@ export const rows = {
   }),
   ...compactionRows,
   ...threeRows,
+  ...joinRows,
   ...networkRows,
   ...everydayRows,
 };

@@ -68,36 +68,50 @@ export class Cluster {
   async launch() {
     const ports = await freePorts(2 * this.size);
     const peerUrls = ports.slice(this.size).map((port) => `${this.peerTls ? "https" : "http"}://127.0.0.1:${port}`);
-    const initial = peerUrls.map((url, i) => `m${i}=${url}`).join(",");
     const startedAt = process.hrtime.bigint();
-    this.members = peerUrls.map((peerUrl, i) => {
-      const port = ports[i];
-      const url = `${this.tls ? "https" : "http"}://127.0.0.1:${port}`;
-      const log = fs.openSync(path.join(this.dir, `member-${i}.log`), "a");
-      const program = path.join(this.kind.bin, "etcd");
-      const child = start(
-        this.kind,
-        this.nodeFlags ? process.execPath : program,
-        [
-          ...(this.nodeFlags ? [...this.nodeFlags, program] : []),
-          ...["--name", `m${i}`, "--data-dir", path.join(this.dir, `member-${i}`), "--log-level", "error"],
-          ...["--listen-client-urls", url, "--advertise-client-urls", url],
-          ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
-          ...["--initial-cluster", initial, "--initial-cluster-state", "new"],
-          ...["--quota-backend-bytes", String(8 * 2 ** 30)],
-          ...(this.tls ? ["--cert-file", this.tls.certFile, "--key-file", this.tls.keyFile] : []),
-          ...(this.tls ? ["--client-cert-auth", "--trusted-ca-file", this.tls.certFile] : []),
-          ...(this.peerTls ? ["--peer-cert-file", this.peerTls.certFile, "--peer-key-file", this.peerTls.keyFile] : []),
-          ...(this.peerTls ? ["--peer-trusted-ca-file", this.peerTls.certFile] : []),
-          ...this.flags,
-          ...(this.kind.flags ?? []),
-        ],
-        log,
-      );
-      fs.closeSync(log);
-      return { child, port, ended: once(child, "close") };
-    });
+    this.members = peerUrls.map((_, i) => this.#launchMember(i, ports[i], peerUrls, "new"));
     return startedAt;
+  }
+
+  /** Adds a member to a cluster without TLS, and starts it. Returns the start time, like `launch`. */
+  async addMember() {
+    const [port, peerPort] = await freePorts(2);
+    const i = this.members.length;
+    const peerUrls = [...this.members.map((member) => member.peerUrl), `http://127.0.0.1:${peerPort}`];
+    const flags = [`--endpoints=127.0.0.1:${this.members[0].port}`, `--peer-urls=${peerUrls[i]}`];
+    await outputOf(this.kind, path.join(this.kind.bin, "etcdctl"), ["member", "add", `m${i}`, ...flags]);
+    const startedAt = process.hrtime.bigint();
+    this.members.push(this.#launchMember(i, port, peerUrls, "existing"));
+    return startedAt;
+  }
+
+  #launchMember(i, port, peerUrls, state) {
+    const peerUrl = peerUrls[i];
+    const initial = peerUrls.map((url, at) => `m${at}=${url}`).join(",");
+    const url = `${this.tls ? "https" : "http"}://127.0.0.1:${port}`;
+    const log = fs.openSync(path.join(this.dir, `member-${i}.log`), "a");
+    const program = path.join(this.kind.bin, "etcd");
+    const child = start(
+      this.kind,
+      this.nodeFlags ? process.execPath : program,
+      [
+        ...(this.nodeFlags ? [...this.nodeFlags, program] : []),
+        ...["--name", `m${i}`, "--data-dir", path.join(this.dir, `member-${i}`), "--log-level", "error"],
+        ...["--listen-client-urls", url, "--advertise-client-urls", url],
+        ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
+        ...["--initial-cluster", initial, "--initial-cluster-state", state],
+        ...["--quota-backend-bytes", String(8 * 2 ** 30)],
+        ...(this.tls ? ["--cert-file", this.tls.certFile, "--key-file", this.tls.keyFile] : []),
+        ...(this.tls ? ["--client-cert-auth", "--trusted-ca-file", this.tls.certFile] : []),
+        ...(this.peerTls ? ["--peer-cert-file", this.peerTls.certFile, "--peer-key-file", this.peerTls.keyFile] : []),
+        ...(this.peerTls ? ["--peer-trusted-ca-file", this.peerTls.certFile] : []),
+        ...this.flags,
+        ...(this.kind.flags ?? []),
+      ],
+      log,
+    );
+    fs.closeSync(log);
+    return { child, port, peerUrl, ended: once(child, "close") };
   }
 
   /** Starts the members and waits until each of them serves a read. */
