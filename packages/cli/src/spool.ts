@@ -5,6 +5,10 @@ import { openTemporaryFile, type TemporaryFile } from "./temporary-file.ts";
 /** A spool that is smaller than this needs no file. */
 const BLOCK_BYTES = 4 * 2 ** 20;
 const LENGTH_BYTES = 4;
+const READ_AHEAD_BYTES_MAX = 256 * 1024;
+/** A read that skips no more than this still counts as sequential. */
+const GAP_BYTES_MAX = 4096;
+const NOTHING_READ = { position: 0, bytes: Buffer.alloc(0) };
 
 export class Spool implements Disposable {
   #file: TemporaryFile | undefined;
@@ -18,6 +22,11 @@ export class Spool implements Disposable {
   readonly #mayUseMemory: boolean;
   /** The blocks after those in the file, once that could not be written. */
   readonly #blocksInMemory: Buffer[] = [];
+  /** The part of the file that was read ahead. */
+  #ahead: { readonly position: number; readonly bytes: Buffer } = NOTHING_READ;
+  /** The part of the file that the latest sequential reads have covered. */
+  #runStart = 0;
+  #runEnd = 0;
 
   /** @param mayUseMemory keep the records in memory if there is no room for the file */
   constructor({ mayUseMemory = false }: { readonly mayUseMemory?: boolean } = {}) {
@@ -43,12 +52,30 @@ export class Spool implements Disposable {
 
   /** Returns a copy of the first bytes of the record at a position. */
   read(position: number, length: number): Buffer {
-    if (position < this.#fileBytes) return (this.#file as TemporaryFile).read(position, length);
+    if (position < this.#fileBytes) return this.#readFile(position, length);
     return Buffer.from(this.#inMemory(position).subarray(0, length));
+  }
+
+  /** Reads ahead by as much as has been read sequentially, so that scattered reads waste nothing. */
+  #readFile(position: number, length: number): Buffer {
+    const file = this.#file as TemporaryFile;
+    const gap = position - this.#runEnd;
+    if (gap < 0 || gap > GAP_BYTES_MAX) this.#runStart = position;
+    this.#runEnd = position + length;
+
+    if (position < this.#ahead.position || position + length > this.#ahead.position + this.#ahead.bytes.length) {
+      const size = Math.min(position - this.#runStart, READ_AHEAD_BYTES_MAX, this.#fileBytes - position);
+      if (size < 2 * length) return file.read(position, length);
+      this.#ahead = { position, bytes: file.read(position, size) };
+    }
+    const start = position - this.#ahead.position;
+    return Buffer.from(this.#ahead.bytes.subarray(start, start + length));
   }
 
   /** Overwrites the first bytes of the record at a position. */
   overwrite(position: number, bytes: Uint8Array): void {
+    this.#ahead = NOTHING_READ;
+    this.#runStart = this.#runEnd;
     if (position < this.#fileBytes) (this.#file as TemporaryFile).write(position, bytes);
     else this.#inMemory(position).set(bytes);
   }
