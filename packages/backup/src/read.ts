@@ -212,7 +212,9 @@ async function unpack({ cipher }: Repository, { content }: Frame): Promise<Piece
   const packed =
     content instanceof Uint8Array ? await cipher.bytes(content) : await cipher.stream(Readable.from(content));
   try {
-    if (packed instanceof Uint8Array) return [gunzipSync(packed, { maxOutputLength: UNPACKED_AT_ONCE_BYTES })];
+    // Most content unpacks to at least twice its size, and a failed attempt has to be repeated.
+    if (packed instanceof Uint8Array && packed.length < UNPACKED_AT_ONCE_BYTES / 2)
+      return [gunzipSync(packed, { maxOutputLength: UNPACKED_AT_ONCE_BYTES })];
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "ERR_BUFFER_TOO_LARGE") throw error;
   }

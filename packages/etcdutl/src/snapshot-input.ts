@@ -30,6 +30,8 @@ export interface InputOptions extends Pick<TearOptions, "torn" | "s3Endpoint"> {
   readonly takesRevision?: boolean;
   /** Directory that the command creates. The temporary file goes on its disk, if that has room. */
   readonly dataDir?: string;
+  /** The command compacts the database at its revision, so that of a repository need not have the history. */
+  readonly dropsHistory?: boolean;
   /** Accept a data directory, whose member must be stopped. */
   readonly takesDataDir?: boolean;
   /** The `--wal-dir` of that member. */
@@ -60,7 +62,8 @@ export async function withDatabase<T>(
   return asRepositoryOrFile(selection, {
     async repository() {
       const { withMoment } = await import("./repository/moment.ts");
-      return withMoment(context, selection, placeFor(options.dataDir)(0), use);
+      const { dataDir, dropsHistory } = options;
+      return withMoment(context, selection, { ...placeFor(dataDir)(0), dropsHistory }, use);
     },
     file() {
       if (revision !== undefined && !options.takesRevision) throw needsRepository("selecting a revision", location);

@@ -67,6 +67,29 @@ it("a namespace that was deleted and compacted away is found with history, and b
   });
 });
 
+it("a restore from a repository writes the same database as one from its whole snapshot", async () => {
+  const repository = inFolder("same");
+  for (const key of ["kept", "changed", "changed", "deleted", "again", "last/a"]) await put(`/same/${key}`, "base");
+  await runOnce(repository);
+  for (const key of ["deleted", "again"]) await client.deleteAll(`/same/${key}`);
+  for (const key of ["changed", "changed", "again", "last/b"]) await put(`/same/${key}`, "later");
+  await client.deleteAll("/same/last/");
+  await runOnce(repository);
+  await client.deleteAll("/same/");
+  const snapshot = inFolder("same.db");
+  await must("etcdutl", ["snapshot", "save", snapshot, "--from", repository], { bin: tools });
+
+  for (const bump of [0, 9]) {
+    const restored = async (source: string): Promise<Buffer> => {
+      const dataDir = `${source}-${bump}`;
+      const flags = ["--replace", "--data-dir", dataDir, `--bump-revision=${bump}`, "--initial-cluster-token=t"];
+      await must("etcdutl", ["snapshot", "restore", source, ...flags], { bin: tools });
+      return fs.readFileSync(path.join(dataDir, "member/snap/db"));
+    };
+    expect((await restored(repository)).equals(await restored(snapshot))).toBe(true);
+  }
+});
+
 it("history prints one line for each change with --oneline, and needs no temporary folder", async () => {
   const repository = inFolder("lines");
   await put("/lines", '{"host": "db1"}');

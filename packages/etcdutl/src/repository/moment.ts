@@ -19,7 +19,7 @@ import type { TemporaryPlace } from "../temporary-place.ts";
 import { runJob } from "../run-job.ts";
 import { type Opened, withRepository } from "./open.ts";
 import { remarksOn } from "./remarks.ts";
-import { type Reached, replay, UnusableBaseError } from "./replay.ts";
+import { type Reached, type ReplayOptions, replay, UnusableBaseError } from "./replay.ts";
 
 export interface Chosen {
   readonly chain: number;
@@ -41,12 +41,12 @@ export function wantedOf({ time, revision, chain }: Selection): Wanted {
 
 /**
  * Calls `use` with a snapshot of the selected restore point, and says on standard error which one that is.
- * @param place takes the snapshot
+ * @param options where the snapshot goes, and what it may lack
  */
 export function withMoment<T>(
   context: Tool,
   selection: Selection,
-  place: TemporaryPlace,
+  options: TemporaryPlace & Pick<ReplayOptions, "dropsHistory">,
   use: (file: string, chosen: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const wanted = wantedOf(selection);
@@ -54,7 +54,7 @@ export function withMoment<T>(
     const { repository, catalog } = opened;
     const moment = chooseMoment(repository, catalog, wanted);
     const reached = await fromNewestBase(context, opened, moment, (base, job) =>
-      replay({ ...moment, ...place, repository, base, job }),
+      replay({ ...moment, ...options, repository, base, job }),
     );
     using file = reached.file;
     announceMoment(context, opened, { wanted, moment, reached });

@@ -31,6 +31,8 @@ export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revisio
   readonly job: JobOptions;
   /** Replaces the compaction that the frames up to the restore point have recorded. */
   readonly compactRevision?: number;
+  /** The caller compacts the result at its revision, so the rows which that drops may be left out. */
+  readonly dropsHistory?: boolean | undefined;
 }
 
 export interface RebuildOptions extends ReplayOptions {
@@ -118,7 +120,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
     for (const each of opened.splice(0)) each[Symbol.dispose]();
   };
   try {
-    const { scope, keeps, omitsValues, job } = options;
+    const { scope, keeps, dropsHistory, omitsValues, job } = options;
     const baseFile = own(openTemporaryFile({ folder: options.folder, freeBytes: options.freeBytes, needsPath: true }));
     await unpackBase(options, baseFile);
     const database = own(openDatabase(baseFile.path));
@@ -154,6 +156,7 @@ export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
       onRow(revision, sub, isDeletion, stored) {
         const { key, lease, version } = readKeyValue(stored);
         keys.add(revision, isDeletion ? -1 : Number(version === 1));
+        if (dropsHistory && sub === 0) index.compact(revision);
         add({ revision, sub, isDeletion, key, stored }, lease, false);
       },
       onFrame: ({ revision, compactRevision }) => index.compact(Math.min(compaction(compactRevision), revision)),

@@ -51,7 +51,7 @@ const columnsFor = (rows: number) => ({
 
 /** Rounds a length up by at most an eighth, so that the place of a dropped row fits others. */
 function roomFor(length: number): number {
-  const step = 2 ** Math.max(28 - Math.clz32(length), 4);
+  const step = 1 << Math.max(28 - Math.clz32(length), 4);
   return Math.ceil(length / step) * step;
 }
 

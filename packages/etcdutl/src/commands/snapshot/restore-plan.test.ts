@@ -2,7 +2,7 @@ import type { Member } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
 import type { ToolIo } from "../../context.ts";
 import type { Mode, Options } from "./restore-options.ts";
-import { type Facts, type Plan, planRestore } from "./restore-plan.ts";
+import { type Facts, leavesOutHistory, type Plan, planRestore } from "./restore-plan.ts";
 import { newRevision } from "./restore-revision.ts";
 import { warnOfMembers } from "./restore-warning.ts";
 
@@ -100,4 +100,12 @@ it("a learner becomes the only member of a restored cluster only if the flags sa
   const members = membersOf("a", "b?");
   expect(inPlace(members, members[1]).local).toBeUndefined();
   expect(inPlace(members, members[1], { initialCluster: "a=http://m0:1" }).local?.name.value).toBe("a");
+});
+
+it.each<Mode>(["single", "all", "replace"])("leavesOutHistory() predicts the plan of the mode %s", (mode) => {
+  for (const bumpRevision of [undefined, 0n, 5n]) {
+    const { bump } = plan(mode, { bumpRevision }, { snapshotMembers: ONE })!;
+    expect(leavesOutHistory({ mode, bumpRevision, compacts: false } as Options)).toBe(bump.value > 0n);
+    expect(leavesOutHistory({ mode, bumpRevision, compacts: true } as Options)).toBe(true);
+  }
 });

@@ -40,6 +40,10 @@ const given = <T>(value: T | undefined): Decided<T> | undefined =>
   value === undefined ? undefined : { value, origin: "the flags" };
 const byDefault = <T>(value: T): Decided<T> => ({ value, origin: "the default" });
 
+/** Returns whether the plan will leave out the history. That is known before the snapshot is read. */
+export const leavesOutHistory = ({ compacts, bumpRevision, mode }: Options): boolean =>
+  compacts || (bumpRevision === undefined ? mode !== "single" : bumpRevision > 0n);
+
 /** Returns undefined if neither the flags nor any data name the members. A flag always wins. */
 export function planRestore(options: Options, facts: Facts): Plan | undefined {
   const { mode } = options;

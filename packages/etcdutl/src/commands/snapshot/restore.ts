@@ -12,6 +12,7 @@ import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
 import { restoredJson } from "./restore-json.ts";
 import { readOldData } from "./restore-old-data.ts";
 import { type RestoreContext, readOptions } from "./restore-options.ts";
+import { leavesOutHistory } from "./restore-plan.ts";
 import { restoreInPlace } from "./restore-replace.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
 import { planFor, type Restore, storageOptions } from "./restore-source.ts";
@@ -74,7 +75,10 @@ async function restore(context: RestoreContext): Promise<void> {
     return withCopiedDirectory(context, { source, target, restoreCommand: ofSalvaged }, execute);
   }
   const wrongHash = options.skipHashCheck ? "ignore" : "caller";
-  return withDatabase(context, source, { ...(!onlyPrints && { dataDir }), wrongHash, torn: "warn" }, execute);
+  // A dry run prints the size of the whole snapshot.
+  const dropsHistory = leavesOutHistory(options) && !options.isDryRun;
+  const place = onlyPrints ? {} : { dataDir };
+  return withDatabase(context, source, { ...place, wrongHash, dropsHistory, torn: "warn" }, execute);
 }
 
 async function restoreOne(context: Restore): Promise<void> {
