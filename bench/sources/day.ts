@@ -8,7 +8,6 @@ import {
   hkdfSync,
   randomBytes,
 } from "node:crypto";
-import { gzipSync } from "node:zlib";
 import {
   ContentWriter,
   decodeFrames,
@@ -71,7 +70,8 @@ export async function appendDay(location: string, identity: string): Promise<voi
   const start = header.lastRevision + 1;
   for (let written = 0; written < FRAMES; written += JOINED_FRAMES) {
     const before = header;
-    const frames = Array.from({ length: JOINED_FRAMES }, () => {
+    const frames: Buffer[] = [];
+    while (frames.length < JOINED_FRAMES) {
       const [content, untilMs, afterRevision] = [new ContentWriter(), header.untilMs + 1000, header.lastRevision];
       for (let revision = afterRevision + 1; revision <= afterRevision + PUTS_PER_FRAME; revision++) {
         const [number, version] = [(revision - start) % KEYS, Math.floor((revision - start) / KEYS) + 1];
@@ -93,10 +93,10 @@ export async function appendDay(location: string, identity: string): Promise<voi
         checkpoint: undefined,
         compactRevision: before.lastRevision,
       };
-      const frame = encodeFrame(header, encrypt(gzipSync(Buffer.concat(content.pieces), { level: 1 })));
+      const frame = encodeFrame(header, encrypt(await content.pack()));
       checksum = frame.checksum;
-      return frame.bytes;
-    });
+      frames.push(frame.bytes);
+    }
     const range = { firstFrame: before.frame + 1, lastFrame: header.frame, afterRevision: before.lastRevision };
     await repository.store.write(segmentName({ ...header, ...range }), Buffer.concat(frames));
   }

@@ -1,9 +1,12 @@
 import { createHash } from "node:crypto";
+import { gunzipSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, it } from "vitest";
 import { ContentWriter, decodeContent } from "./content.ts";
 import { decodeFrames, encodeFrame, type FrameHeader } from "./frame.ts";
 import { BUFFERED_BYTES_MAX } from "./limits.ts";
+import { readRecorded } from "./read.ts";
+import type { Repository } from "./repository.ts";
 
 function* cut(bytes: Buffer, size: number) {
   for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
@@ -24,7 +27,7 @@ it("records are read back however the stream is cut, with each change's place in
         for (const stored of changes) content.addChange({ isDeletion: false, stored });
       }
       const read: Uint8Array[][] = written.map(() => []);
-      for await (const records of decodeContent(cut(Buffer.concat(content.pieces), size))) {
+      for await (const records of decodeContent(cut(gunzipSync(await content.pack()), size))) {
         for (const part of records.filter((each) => each.kind === "change")) {
           for (const [at, { stored }] of part.events.entries())
             read[part.revision]![part.skipped + at] = Uint8Array.from(stored);
@@ -34,6 +37,28 @@ it("records are read back however the stream is cut, with each change's place in
     }),
     { seed: 1, numRuns: 50 },
   );
+});
+
+it("a large revision is compressed in parts, and is read back whole even if the stream is cut between them", async () => {
+  const names = Array.from({ length: 8_000 }, (_, i) => `${i}`.padEnd(2_000, "k"));
+  const content = new ContentWriter();
+  content.addRevision(2, 7);
+  for (const name of names) content.addChange({ isDeletion: true, stored: Buffer.from(name) });
+  const packed = await content.pack();
+  const secondMember = packed.indexOf(packed.subarray(0, 10), 1);
+  expect(secondMember).toBeGreaterThan(0);
+
+  const unchanged = async (input: unknown) => input;
+  const repository = { cipher: { bytes: unchanged, stream: unchanged } } as Repository;
+  for (const pieces of [packed, cut(packed, secondMember), cut(packed, secondMember + 1)]) {
+    const frame = { content: pieces, contentBytes: packed.length, header: {} as FrameHeader, checksum: "", path: "" };
+    const read: string[] = [];
+    for await (const records of readRecorded(repository, frame)) {
+      for (const { events } of records.filter((each) => each.kind === "change"))
+        read.push(...events.map(({ stored }) => Buffer.from(stored).toString()));
+    }
+    expect(read).toEqual(names);
+  }
 });
 
 it.each([

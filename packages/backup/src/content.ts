@@ -1,4 +1,6 @@
-// The content of a frame before compression: a sequence of records, each a byte for its kind, a length, and its bytes.
+// The content of a frame: a compressed sequence of records, each a byte for its kind, a length, and its bytes.
+import { promisify } from "node:util";
+import { constants, gzip, gzipSync } from "node:zlib";
 import { ByteStream, type Pieces } from "@etcd-ts/cli";
 import { RECORD_BYTES_MAX } from "./limits.ts";
 
@@ -9,6 +11,9 @@ const LEASES = 4;
 const RECORD_START_BYTES = 5;
 const REVISION_BYTES = 16;
 const CHUNK_BYTES = 256 * 1024;
+/** Only a very large revision takes a frame beyond this. Its records are then compressed as they are added. */
+const UNPACKED_BYTES_MAX = 12 * 2 ** 20;
+const GZIP_OPTIONS = { level: constants.Z_BEST_SPEED };
 
 /** Changes of one revision. A large revision is read in several parts. */
 export interface Change {
@@ -37,6 +42,8 @@ export type Recorded = Change | LeaseRecord;
 
 /** Collects records. They are copied, so that a million small ones take no more memory than their bytes. */
 export class ContentWriter {
+  /** Gzip members with the records before those of `#full`. */
+  readonly #packed: Buffer[] = [];
   readonly #full: Buffer[] = [];
   #chunk = Buffer.alloc(0);
   #used = 0;
@@ -46,6 +53,7 @@ export class ContentWriter {
     const size = RECORD_START_BYTES + bytes.length;
     if (this.#used + size > this.#chunk.length) {
       if (this.#used > 0) this.#full.push(this.#chunk.subarray(0, this.#used));
+      if (this.bytes > UNPACKED_BYTES_MAX) this.#packFull();
       this.#chunk = Buffer.allocUnsafe(Math.max(size, CHUNK_BYTES));
       this.#used = 0;
     }
@@ -54,6 +62,11 @@ export class ContentWriter {
     this.#chunk.set(bytes, this.#used + RECORD_START_BYTES);
     this.#used += size;
     this.bytes += size;
+  }
+
+  #packFull(): void {
+    // The copy releases the unused rest of zlib's buffer.
+    for (const chunk of this.#full.splice(0)) this.#packed.push(Buffer.from(gzipSync(chunk, GZIP_OPTIONS)));
   }
 
   /** Begins a revision; its changes follow. */
@@ -72,12 +85,14 @@ export class ContentWriter {
     this.#add(LEASES, Buffer.from(JSON.stringify(leases)));
   }
 
-  get pieces(): Buffer[] {
-    return [...this.#full, this.#chunk.subarray(0, this.#used)];
+  /** Returns the records in gzip. */
+  async pack(): Promise<Buffer> {
+    const rest = Buffer.concat([...this.#full, this.#chunk.subarray(0, this.#used)]);
+    return Buffer.concat([...this.#packed, await promisify(gzip)(rest, GZIP_OPTIONS)]);
   }
 }
 
-/** Yields the records, as many at a time as the stream delivers. @throws RangeError */
+/** Yields the records of unpacked content, as many at a time as the stream delivers. @throws RangeError */
 export async function* decodeContent(pieces: Pieces): AsyncGenerator<Recorded[]> {
   await using reader = new ByteStream(pieces);
   let change: Change | undefined;

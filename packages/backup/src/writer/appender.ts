@@ -1,7 +1,5 @@
 // Appends frames to a chain. Each is first a segment of its own, so that it is durable at once. Later they are joined,
 // so that a day of changes is a few hundred objects.
-import { promisify } from "node:util";
-import { constants, gzip } from "node:zlib";
 import {
   type ContentWriter,
   type Coverage,
@@ -90,8 +88,7 @@ export class Appender {
       this.#coverage = { sinceMs, untilMs };
       return;
     }
-    const packed = await promisify(gzip)(Buffer.concat(content.pieces), { level: constants.Z_BEST_SPEED });
-    this.#continueChain(fields, await this.#repository.cipher.bytes(packed));
+    this.#continueChain(fields, await this.#repository.cipher.bytes(await content.pack()));
   }
 
   /** Queues a frame that has nothing but the current coverage. */

@@ -1,3 +1,4 @@
+import { gunzipSync } from "node:zlib";
 import { Code, EtcdError, type Init, KeyValue, WatchResponse } from "@etcd-ts/client/wire";
 import type { Change, ChangeRequest } from "@etcd-ts/sources";
 import { expect, it, vi } from "vitest";
@@ -46,7 +47,7 @@ function follow(
 
 async function revisionsIn(follower: Follower) {
   const found: [number, number][] = [];
-  for await (const records of decodeContent(follower.take().content.pieces)) {
+  for await (const records of decodeContent([gunzipSync(await follower.take().content.pack())])) {
     for (const each of records) if (each.kind === "change") found.push([each.revision, each.events.length]);
   }
   return found;
