@@ -142,7 +142,7 @@ it("a cluster that does not answer is named with the cause, in one line", async 
   for (const login of [[], ["--user=root:secret"]]) {
     const { code, stderr } = await backup("run", inFolder("unreachable"), ...flags, ...login);
     expect(code).not.toBe(0);
-    expect(stderr).toMatch(new RegExp(`^Error: .*no answer from ${endpoint}: .*ECONNREFUSED.*\n$`));
+    expect(stderr).toMatch(new RegExp(`^Error: .*no answer from ${endpoint}: connect ECONNREFUSED ${endpoint}\n$`));
   }
 });
 

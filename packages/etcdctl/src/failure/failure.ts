@@ -22,7 +22,7 @@ import {
   UnknownCommandError,
 } from "@etcd-ts/cli";
 import { codeName } from "@etcd-ts/client/wire";
-import { errorText, isTransient, rpcCodeOf } from "../errors.ts";
+import { connectionErrorIn, errorText, isTransient, rpcCodeOf } from "../errors.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";
 import { writeFindings } from "./connection.ts";
@@ -120,7 +120,7 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
   // A terminal gets the cause below. A log has it in the lines about failed attempts, unless the command omits those.
   const lacksCause = !isReported && !io.err.isTerminal && trace.hasUnloggedAttempt && !findingsIn(error);
-  const cause = lacksCause ? causeOf(await diagnosis()) : undefined;
+  const cause = lacksCause ? furtherCause(error, await diagnosis()) : undefined;
   const ending = cause === undefined ? "" : `; ${terminalText(cause)}`;
   if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}${ending}\n`);
   const lastCopy = lastCopyAdvice(error);
@@ -144,6 +144,14 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
     io.err.write(`  ${colors.faint(hint)}\n`);
   }
   return exitCode;
+}
+
+/** Returns undefined if the error already quotes its failure to connect, and the diagnosis has got no further. */
+function furtherCause(error: unknown, findings: Findings): string | undefined {
+  const failure = connectionErrorIn(error);
+  const isQuoted = failure !== undefined && errorText(error).includes(failure.message);
+  const reachesNoPort = findings.every((each) => each?.step === "dns" || each?.step === "tcp");
+  return isQuoted && reachesNoPort ? undefined : causeOf(findings);
 }
 
 /** Returns --errors or ETCDCTL_ERRORS; searches the raw arguments if the command line could not be parsed. */

@@ -2,7 +2,7 @@
 import { ERROR, ExitError, writeLine } from "@etcd-ts/cli";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
-import { errorText, isTransient, rpcCodeOf, withConsequence } from "../../errors.ts";
+import { connectionErrorIn, errorText, isTransient, rpcCodeOf, withConsequence } from "../../errors.ts";
 import { diagnoseAll, type Finding } from "../../failure/diagnose.ts";
 import { stillBusyNote } from "../../maintenance/defragment.ts";
 import { untilDefragmented } from "../../maintenance/idle.ts";
@@ -28,7 +28,7 @@ export async function defragmentEndpoints(context: CommandContext): Promise<void
       if (!isTransient(error) || (left.length === 0 && !io.err.isTerminal)) continue;
       const [finding] = await diagnoseAll([endpoint], tls);
       // A short timeout can end the call before the client knows why it has no connection.
-      const wasSent = !isUnsent(error) && !finding?.isMisconfigured;
+      const wasSent = !connectionErrorIn(error) && !finding?.isMisconfigured;
       if (!wasSent) cause = error;
       else if (io.err.isTerminal) writeLine(io.err, `  ${hint(error, finding)}`);
       // A listed endpoint may be anything, so only one that is seen to be busy is worth a wait.
@@ -44,10 +44,6 @@ export async function defragmentEndpoints(context: CommandContext): Promise<void
   if (flags.string("errors") === "json") cause = undefined;
   if (hasFailed) throw new ExitError(ERROR, "an endpoint could not be defragmented", { cause, isReported: true });
 }
-
-/** Returns whether the call has ended without a connection, so that the member cannot be at work on it. */
-const isUnsent = (error: unknown): boolean =>
-  error instanceof Error && (error.name === "ConnectionError" || isUnsent(error.cause));
 
 function hint(error: unknown, finding: Finding | undefined): string {
   if (finding?.step === "dns" || finding?.step === "tcp") {
