@@ -220,9 +220,12 @@ it("the root folder, which an install from a git URL packs, has the programs and
   fs.mkdirSync(installed, { recursive: true });
   const tarball = fs.readdirSync(clone).find((name) => name.endsWith(".tgz")) as string;
   run("tar", ["-xzf", path.join(clone, tarball), "--strip-components=1"], installed);
-  const { bin, dependencies } = JSON.parse(fs.readFileSync(path.join(installed, "package.json"), "utf8"));
+  const { bin, dependencies, optionalDependencies } = JSON.parse(
+    fs.readFileSync(path.join(installed, "package.json"), "utf8"),
+  );
   const published = JSON.parse(fs.readFileSync(path.join(root, "packages/etcd-ts/package.json"), "utf8"));
   expect({ bin, dependencies }).toEqual({ bin: published.bin, dependencies: published.dependencies });
+  expect(optionalDependencies).toEqual(published.optionalDependencies);
   expect(node(path.join(installed, bin.etcdutl), "version")).toMatch(/^etcdutl version/);
   const code = usingBoth(importing, "etcd-ts/client");
   expect(run(process.execPath, ["--input-type=module", "--eval", code], app)).toBe("b\n");
