@@ -49,6 +49,7 @@ function setWriteTimes(dir: string, ms: number): void {
 
 const TAIL: Copy = { rows: [put(8), put(9)], compacted: 8 };
 const TWO_COMMITS = [[put(10)], [put(10), put(11)]];
+const UNCREATED: Copy = { rows: [put(9, { version: 2 })], compacted: 8 };
 const WITH_GAP: Copy = { rows: [put(8), put(9)] };
 
 it.each<[string, Copy]>([
@@ -63,7 +64,8 @@ it.each<[string, Copy]>([
 it.each<[string, string, Copy]>([
   ["incomplete", "the revisions 2 to 7 are missing", WITH_GAP],
   ["incomplete", "a part of revision 2", { rows: [put(2), put(2, { sub: 2 })] }],
-  ["incomplete", "earlier rows are missing", { rows: [put(9, { version: 2 })], compacted: 8 }],
+  ["incomplete", "earlier rows are missing", { ...UNCREATED, loose: [[put(2)]] }],
+  ["incomplete", "earlier rows are missing", { ...UNCREATED, loose: [[put(10)]] }],
   ["mixed", "go on to revision 11", { ...TAIL, loose: TWO_COMMITS, lacksPredecessor: true }],
   ["mixed", "does not reach", { ...TAIL, loose: [[put(2)]], lacksPredecessor: true }],
   ["unknown", "does not reach", { ...TAIL, loose: [[put(2)], [put(10)]] }],
@@ -118,6 +120,16 @@ it("only the commands that read skip the pass, and only for a file that etcd its
   expect(await warns("ls", dir)).toBe(lacksCreationTimes);
   expect(await warns("snapshot", "save", `${dir}.db`, `--data-dir=${dir}`)).toBe(true);
   expect(await warns("snapshot", "restore", database, `--data-dir=${dir}.new`, "--skip-hash-check")).toBe(true);
+});
+
+it("a member is sound after the restore of a salvage that has lost the creation of a key", async () => {
+  const file = writeCopy({ rows: [put(3), put(4), put(5), put(6, { version: 2 })] });
+  const dataDir = `--data-dir=${file}.etcd`;
+  expect((await run(["salvage", file, `--output=${file}.salvaged`])).code).toBe(20);
+  expect((await run(["snapshot", "restore", `${file}.salvaged`, dataDir])).code).toBe(0);
+
+  expect(await run(["verify", dataDir])).toMatchObject({ code: 0 });
+  expect(await run(["snapshot", "save", `${file}.db`, dataDir])).toMatchObject({ code: 0 });
 });
 
 it("verify says so if a copy cannot be judged", async () => {

@@ -53,6 +53,8 @@ const compare = (a: Revision, b: Revision): number => a.main - b.main || a.sub -
 class TreeRows implements RowSink {
   /** The first sign that rows are missing. */
   problem: string | undefined;
+  /** The first change of a key that was never created. A salvage with a loss leaves such rows too. */
+  uncreatedKey: string | undefined;
   first: Revision | undefined;
   last: Revision = { main: 1, sub: 0 };
   hasSuspectValue = false;
@@ -81,7 +83,7 @@ class TreeRows implements RowSink {
       this.problem ??= this.#gapBefore(at);
       // A compaction keeps the last row of each key that exists.
       if (isFirstOfKey && !createsKey(row))
-        this.damage(`revision ${at.main} changes a key whose earlier rows are missing`);
+        this.uncreatedKey ??= `revision ${at.main} changes a key whose earlier rows are missing`;
     }
     this.hasSuspectValue ||= isSuspect;
     this.first ??= at;
@@ -171,7 +173,7 @@ function leadsTo({ earlier, later }: Readonly<Record<"earlier" | "later", Tree>>
   };
   const before = startOf(earlier);
   const after = startOf(later);
-  if (before.problem !== undefined || after.problem !== undefined) return false;
+  if ([before, after].some(({ problem, uncreatedKey }) => problem ?? uncreatedKey)) return false;
   // Only a compaction removes the first row.
   if (!before.first || finishedCompactionOf(earlier.tables) < after.compactRevision) return true;
   return after.first !== undefined && compare(before.first, after.first) === 0;
@@ -249,5 +251,7 @@ export function findTear(file: string, onProgress?: JobOptions["onProgress"]): T
 
   const loose = new LooseRows(rows);
   finish(database.scan(loose, reached));
+  const hasUnreachedRows = loose.hasKeysOutside || loose.newer.length > 0;
+  if (rows.uncreatedKey !== undefined && hasUnreachedRows) return { kind: "incomplete", problem: rows.uncreatedKey };
   return judge(database, tree, rows, loose);
 }
