@@ -461,12 +461,15 @@ async function compaction(job) {
 /** Returns the time of the first successful read, in ns on the machine's monotonic clock, which all processes share. */
 async function firstRead(job) {
   const deadline = performance.now() + (job.limitMs ?? 120_000);
-  const { key = "k/0000000000" } = job;
+  const { key = "k/0000000000", serializable } = job;
   for (;;) {
     try {
       const link = await Connection.open(job.endpoints[0]);
       try {
-        const response = await withTimeout(link.call(paths.range, range({ key })), () => "the read timed out");
+        const response = await withTimeout(
+          link.call(paths.range, range({ key, serializable })),
+          () => "the read timed out",
+        );
         const at = process.hrtime.bigint();
         if (varintField(response, 0, response.length, 4) !== 1 && job.mustFind !== false)
           throw new Error("the key is gone");

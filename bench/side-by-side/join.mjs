@@ -1,4 +1,5 @@
-// Rows for a new member that joins a cluster of one, and gets the leader's snapshot.
+// Rows for a new member that joins a cluster of one, and gets the leader's snapshot. It joins as a learner, because a
+// second voter would cost the quorum, and the row would measure an election.
 // @ts-check
 import { generate as generateFor } from "./servers.mjs";
 
@@ -9,7 +10,7 @@ const KEPT_ENTRIES = 5000;
 
 /** @type {(size: string, bytes: number) => object} */
 const row = (size, bytes) => ({
-  title: `a new member joins with ${size}, until its first linearizable read`,
+  title: `a new member joins with ${size}, until its first read`,
   unit: " ms",
   better: "less",
   flags: [`--snapshot-count=${SNAPSHOT_COUNT}`],
@@ -17,8 +18,8 @@ const row = (size, bytes) => ({
     const fill = { kind: "fill", connections: 4, streams: 4 };
     await generate({ ...fill, keys: bytes / VALUE_BYTES / (quick ? 10 : 1), valueBytes: VALUE_BYTES, perTxn: 10 });
     await generate({ ...fill, streams: 50, prefix: "s/", keys: KEPT_ENTRIES + 2 * SNAPSHOT_COUNT, valueBytes: 1 });
-    const startedAt = await cluster.addMember();
-    const job = { kind: "firstRead", endpoints: cluster.endpoints.slice(-1), pauseMs: 20 };
+    const startedAt = await cluster.addLearner();
+    const job = { kind: "firstRead", endpoints: cluster.endpoints.slice(-1), serializable: true, pauseMs: 20 };
     const { atNs } = await generateFor(cluster.kind, job);
     return { ms: Number(BigInt(atNs) - startedAt) / 1e6 };
   },

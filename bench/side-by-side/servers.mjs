@@ -73,12 +73,12 @@ export class Cluster {
     return startedAt;
   }
 
-  /** Adds a member to a cluster without TLS, and starts it. Returns the start time, like `launch`. */
-  async addMember() {
+  /** Adds a learner to a cluster without TLS, and starts it. Returns the start time, like `launch`. */
+  async addLearner() {
     const [port, peerPort] = await freePorts(2);
     const i = this.members.length;
     const peerUrls = [...this.members.map((member) => member.peerUrl), `http://127.0.0.1:${peerPort}`];
-    const flags = [`--endpoints=127.0.0.1:${this.members[0].port}`, `--peer-urls=${peerUrls[i]}`];
+    const flags = ["--learner", `--endpoints=127.0.0.1:${this.members[0].port}`, `--peer-urls=${peerUrls[i]}`];
     await outputOf(this.kind, path.join(this.kind.bin, "etcdctl"), ["member", "add", `m${i}`, ...flags]);
     const startedAt = process.hrtime.bigint();
     this.members.push(this.#launchMember(i, port, peerUrls, "existing"));
