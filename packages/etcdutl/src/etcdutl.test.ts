@@ -102,6 +102,14 @@ describe("etcdutl", () => {
     expect((await run(["space", file])).out).toContain("20000 keys with 20000 revisions");
   });
 
+  it("history takes an empty key only as a prefix", async () => {
+    const file = path.join(temporaryFolder(), "s.db");
+    writeSnapshot(file, 2);
+    const err = "Error: etcdserver: key is not provided; for all keys, add --prefix\n";
+    expect(await run(["history", file, ""])).toEqual({ code: 1, out: "", err });
+    expect((await run(["history", file, "", "--prefix"])).out).toMatch(/key2.*\n.*key3/);
+  });
+
   it("get prints the current values of a snapshot", async () => {
     const file = path.join(temporaryFolder(), "s.db");
     const tab = '{"apiVersion":"example.com/v1","kind":"Tab","metadata":{"name":"a"}}';

@@ -1,5 +1,15 @@
 // The flags of `history` in both tools, and the changes that they select.
-import { badArgs, encryptionFlag, type Flags, flag, quote, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  encryptionFlag,
+  type Flags,
+  flag,
+  quote,
+  terminalText,
+  toBytes,
+} from "@etcd-ts/cli";
 import type { KeySpan } from "@etcd-ts/client/internal";
 import { keyHistory, type RangeHistoryRequest, rangeHistory, withPreviousStates } from "./history.ts";
 import { type Change, onlyKey, prefixSpan, type Source } from "./source.ts";
@@ -44,6 +54,8 @@ export function historyFilter(
   timeOf: ((text: string, flag: string) => number) | undefined,
 ): HistoryFilter {
   const [key, isPrefix, isDeletionsOnly] = [toBytes(name), flags.bool("prefix"), flags.bool("deletions")];
+  if (name === "" && !isPrefix)
+    throw new ExitError(ERROR, "etcdserver: key is not provided; for all keys, add --prefix");
   const [sinceMs, untilMs] = (["since", "until"] as const).map((each) => {
     if (!flags.changed(each)) return undefined;
     if (!timeOf) throw badArgs(`--${each} requires a backup repository, because etcd does not record times`);
