@@ -7,12 +7,6 @@ export const LINK_HEARTBEATS = 3;
 /** Minimum interval between attempts to open a stream. */
 export const DIAL_INTERVAL_MS = 100;
 
-/**
- * Time for which a remote's request for a stream waits for the remote to become a peer. Not from etcd, which refuses at
- * once. It must stay well below the sender's read timeout, which is at least 5 s.
- */
-export const REMOTE_STREAM_WAIT_MS = 1000;
-
 export const PROBE_INTERVAL_MS = 4000;
 
 /** Connections per peer that stay open after a request for its version or a lease, and for how long. Not from etcd. */

@@ -260,7 +260,7 @@ export class PeerHandler {
     response.writeHead(204).end();
   }
 
-  async #stream(request: IncomingMessage, response: ServerResponse, path: string): Promise<void> {
+  #stream(request: IncomingMessage, response: ServerResponse, path: string): void {
     const { identity, logger, sink } = this.#deps;
     if (!requireMethod(request, response, "GET")) return;
     response.setHeader("X-Server-Version", identity.serverVersion);
@@ -283,8 +283,6 @@ export class PeerHandler {
       "remote-peer-id-stream-handler": hexId(identity.memberId),
       "remote-peer-id-from": hexId(from),
     };
-    await this.#transport.whileRemote(from);
-    if (request.socket.destroyed) return;
     if (sink.isRemoved(from)) {
       logger.warn("rejected stream from remote peer because it was removed", fields);
       sendText(response, 410, "removed member");

@@ -115,11 +115,6 @@ export class Peer {
     };
   }
 
-  /** Resolves when this peer is stopped, or after `ms`. */
-  untilStopped(ms: number): Promise<void> {
-    return this.#deps.clock.sleep(ms, this.#stopping.signal).catch(() => {});
-  }
-
   activate(): void {
     if (this.activeSinceMs !== undefined) return;
     this.activeSinceMs = this.#deps.clock.monotonicMs();

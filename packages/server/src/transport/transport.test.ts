@@ -9,7 +9,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { afterEach, describe, expect, it } from "vitest";
 import { PeerMessageError, type TransportSink } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import { systemClock, VirtualClock } from "../lib/clock.ts";
+import { systemClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
 import { attributesToJson, emptyV2Content, encodeV2Store, type Member, membersFromJson } from "../membership/index.ts";
@@ -402,22 +402,6 @@ describe("snapshots", () => {
 });
 
 describe("the peer port", () => {
-  it.each([
-    ["gets its stream when it becomes a peer", 200],
-    ["is refused if it stays a remote", 404],
-  ])("a remote that asks for a stream %s", async (_, status) => {
-    const clock = new VirtualClock();
-    const [joining, other] = [await side(0xaan, { clock }), await side(0xbbn)];
-    joining.transport.addRemote(other.id, [other.endpoint.url]);
-    const headers = peerHeaders(other.id, { "X-Raft-To": "aa" });
-    const answer = ask(`${joining.endpoint.url}/raft/stream/message/bb`, { headers });
-    await once(joining.endpoint.server, "request");
-    await ask(`${joining.endpoint.url}/raft/probing`);
-    if (status === 200) joining.transport.addPeer(other.id, [other.endpoint.url]);
-    else await clock.advance(1000);
-    expect((await answer).status).toBe(status);
-  });
-
   it("refused requests get etcd's responses", async () => {
     const a = await side(0xaan);
     const b = await side(0xbbn);

@@ -10,13 +10,7 @@ import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
 import { PeerPool } from "./http-client.ts";
-import {
-  IDLE_CONNECTION_MS,
-  IDLE_CONNECTIONS_MAX,
-  LINK_HEARTBEATS,
-  REMOTE_STREAM_WAIT_MS,
-  REMOTES_MAX,
-} from "./limits.ts";
+import { IDLE_CONNECTION_MS, IDLE_CONNECTIONS_MAX, LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
 import { Peer } from "./peer.ts";
 import { PeerClient } from "./peer-client.ts";
 import { PeerHandler, type PeerServices } from "./peer-handler.ts";
@@ -156,14 +150,6 @@ export class HttpTransport implements Transport {
 
   #localId(): { readonly "local-member-id": string } {
     return { "local-member-id": hexId(this.#deps.identity.memberId) };
-  }
-
-  /**
-   * Waits briefly for a remote to become a peer. A joining member has only remotes until it has installed the leader's
-   * snapshot. Each of them would repeat a refused request 20 times a second, which takes most of a small CPU limit.
-   */
-  async whileRemote(id: bigint): Promise<void> {
-    await this.#remotes.get(id)?.untilStopped(REMOTE_STREAM_WAIT_MS);
   }
 
   hasPeer(id: bigint): boolean {
