@@ -208,7 +208,8 @@ function killAll(options: ScenarioOptions, steps: readonly Step[]): Promise<Outc
   };
   const flags = [
     ...["--snapshot-count", `${SNAPSHOT_COUNT}`, "--experimental-snapshot-catchup-entries", `${CATCH_UP_ENTRIES}`],
-    ...["--experimental-compaction-batch-limit", "50"],
+    // Only a compaction of several batches reaches the failpoints between them.
+    ...["--experimental-compaction-batch-limit", `${REVISIONS_PER_COMPACTION / 2}`],
   ];
   const cluster: ScenarioOptions["cluster"] = { ...options.cluster, env, flags };
   const load = { workers: 4, pauseMs: 10, ...options.load };
