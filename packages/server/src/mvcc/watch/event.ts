@@ -197,8 +197,9 @@ export class EventLog {
   readonly events: WatchEvent[] = [];
   /** User key of each event; owned by the caller and valid until the write has been delivered. */
   readonly keys: Uint8Array[] = [];
-  /** The put that each event replaced; undefined for a new key. */
-  readonly replaced: (Revision | undefined)[] = [];
+  /** Revision of the put that each event replaced, or 0. An object for each would enlarge a deletion of many keys. */
+  readonly #replacedMains: number[] = [];
+  readonly #replacedSubs: number[] = [];
   /** Memory for the next events; undefined before the first one. */
   #memory: Buffer | undefined;
   #used = 0;
@@ -222,8 +223,15 @@ export class EventLog {
     this.#add(key, encodeEvent({ isDelete: true, revision: this.#revision, stored }), replaced);
   }
 
+  /** Returns the put that an event replaced; undefined for a new key. */
+  replacedBy(index: number): Revision | undefined {
+    const main = this.#replacedMains[index];
+    return main ? { main, sub: this.#replacedSubs[index] as number } : undefined;
+  }
+
   #add(key: Uint8Array, event: WatchEvent, replaced: Revision | undefined): void {
-    this.replaced.push(replaced);
+    this.#replacedMains.push(replaced?.main ?? 0);
+    this.#replacedSubs.push(replaced?.sub ?? 0);
     this.keys.push(key);
     this.events.push(event);
   }

@@ -111,7 +111,7 @@ class EventVariants {
     const cached = this.#withPrev[index];
     if (cached) return cached;
     const { isDelete, modRevision: revision, row: stored } = this.#log.events[index] as WatchEvent;
-    const replaced = this.#log.replaced[index];
+    const replaced = this.#log.replacedBy(index);
     this.#withPrev[index] = encodeWithPrevious(this.#source, { isDelete, revision, stored, replaced });
     return this.#withPrev[index];
   }
