@@ -133,6 +133,7 @@ export async function openPrinter(
     note(text: string): void {
       if (format.isForPeople) sink.write(text);
     },
+    canPrint: (kind: AnswerKind): boolean => format[kind] !== undefined,
     /** Checks the format before a long command. @throws ExitError if it does not support this kind of response */
     require: (kind: AnswerKind): void => void printerOf(kind),
     /** @throws ExitError if the format does not support this kind of response */

@@ -237,3 +237,35 @@ test("pageText() escapes the names of members", () => {
   const text = pageText(examined({ [name]: {} }), [finding], noColors);
   expect(text.split("a\\x1b[2J\\nb")).toHaveLength(5);
 });
+
+test.each(["UserEmpty", "UserNotFound"] as const)(
+  "the doctor that is advised after %s keeps the user's flags",
+  async (kind) => {
+    const question = "--hashes --target-version 3.6 --restored ab:7";
+    const refusing = { ...answers, Status: () => Promise.reject(new EtcdError(kind)) };
+    const page = JSON.parse((await doctor([...question.split(" "), "-w", "json"], refusing)).out);
+    expect(page).toMatchObject({ isRestored: false, restoreVerdict: "not known yet" });
+    expect(page.findings).toContainEqual(
+      expect.objectContaining({
+        next: `etcdctl doctor --user root ${question}`,
+        command: `etcdctl --endpoints=${urls[0]} doctor --user root --interval 10ms ${question}`,
+      }),
+    );
+  },
+);
+
+test.each([
+  [true, /^not restored: /],
+  [false, /^\d problems: restore/],
+])("doctor --restored begins with its verdict only on a terminal: %s", async (isTerminal, start) => {
+  const words = [`--endpoints=${urls[0]}`, "doctor", "--interval=10ms", "--restored=ab:8", "--color=never"];
+  expect(await etcdctl(words, { answers, isTerminal })).toMatchObject({ exit: 1, out: expect.stringMatching(start) });
+});
+
+test.each([
+  ["json", /^{"isHealthy"/],
+  ["fields", /^\d problems/],
+])("doctor follows ETCDCTL_WRITE_OUT=%s if it has that format", async (format, start) => {
+  const env = { ETCDCTL_WRITE_OUT: format };
+  expect((await etcdctl([`--endpoints=${urls[0]}`, "doctor", "--interval=10ms"], { answers, env })).out).toMatch(start);
+});

@@ -6,7 +6,7 @@ import { endpointKey } from "@etcd-ts/client/net";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
-import { errorText, isRefused, isTransient } from "../../errors.ts";
+import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchOwnPage, METRICS_ADVICE, MemberMetrics } from "../../cluster/member-metrics.ts";
 import { type Metrics, readMetrics } from "../../cluster/metrics.ts";
@@ -206,7 +206,8 @@ async function takeSample(connected: Connected, { endpoint, member }: Target, pa
       (error: unknown) => ({
         status: undefined,
         error: errorText(error),
-        isRefused: isRefused(error),
+        // Without --user, etcd takes the name in the client certificate for the user.
+        isRefused: isRefused(error) || kindOf(error) === "UserNotFound",
         isSilent: isTransient(error),
       }),
     ),

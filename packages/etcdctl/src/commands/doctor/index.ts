@@ -1,25 +1,15 @@
-import {
-  badArgs,
-  ERROR,
-  exitSilently,
-  flag,
-  openColors,
-  shellCommand,
-  startProgress,
-  longDuration,
-  withVariables,
-} from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, openColors, startProgress, longDuration } from "@etcd-ts/cli";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { openObserver } from "../../cluster/observer.ts";
 import { type CommandContext, command } from "../../context.ts";
-import { programWords } from "../../contexts/apply.ts";
 import { distributionHint } from "../../contexts/kubernetes-nodes.ts";
-import { checks } from "./checks/index.ts";
+import type { Printer } from "../../print/printer.ts";
+import { advise, findingsOf } from "./advice.ts";
 import { parseRestored } from "./checks/restored-data.ts";
 import { examine } from "./examine.ts";
-import { bySeverity, type Finding } from "./finding.ts";
-import { answers, type Examination } from "./measurements.ts";
+import { answers } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
+import { restoredPage, restoredRemark } from "./restored-page.ts";
 import { withCommandLinesForCures, withTargetVersion } from "./target-version/command-lines.ts";
 import { TARGET_VERSIONS } from "./target-version/flags.ts";
 
@@ -64,7 +54,7 @@ export const doctor = () =>
       if (flags.changed("target-version") && !TARGET_VERSIONS.includes(target))
         throw badArgs(`--target-version must be one of ${TARGET_VERSIONS.join(", ")}`);
       const restored = flags.changed("restored") ? parseRestored(flags.string("restored")) : undefined;
-      const printer = await context.printer();
+      const printer = await reportPrinter(context);
       printer.require("report");
       // The login comes first: a spinner would erase its prompt for the password.
       const observer = await openObserver(context, context.connect);
@@ -81,8 +71,11 @@ export const doctor = () =>
         .finally(() => progress.stop());
       const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
-      const text = pageText(examination, findings, colors);
+      const check = restored && { examination, findings, colors, again: advise(context, "etcdctl doctor").command };
+      const text = check && io.out.isTerminal ? restoredPage(check) : pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });
+      const isPipedText = !io.out.isTerminal && printer.isForPeople && flags.string("errors") !== "json";
+      if (check && isPipedText) io.err.write(restoredRemark(check));
       if (io.err.isTerminal && !examination.members.some(answers) && !observer.connected.tls?.cert) {
         io.err.write(distributionHint());
       }
@@ -90,35 +83,9 @@ export const doctor = () =>
         throw exitSilently(ERROR, "the cluster has problems");
     });
 
-export function findingsOf(context: CommandContext, examination: Examination): readonly Finding[] {
-  const words = programWords(context);
-  const name = context.savedContext()?.name ?? (context.flags.changed("context") ? "" : undefined);
-  const withWords = (next: string, first: readonly string[]): string =>
-    next.replace(/^etcdctl\b/, () => shellCommand(first));
-  /** A finding may advise other endpoints, or another user. */
-  const isReplaced = (word: string, next: string): boolean =>
-    next.includes(` ${word.replace("--password-file", "--user").split("=")[0]} `);
-  // The commands that maintain a cluster need the same metrics.
-  const pages = context.flags.list("metrics-urls");
-  const metrics = pages.length > 0 ? [`--metrics-urls=${pages.join(",")}`] : [];
-  const withMetrics = (next: string): string =>
-    metrics.length > 0 && /^etcdctl (?:doctor|defrag|space recover|member replace)\b/.test(next)
-      ? `${next} ${shellCommand(metrics)}`
-      : next;
-  // A flag must repeat its variable.
-  const variableFor = (next: string): Record<string, string> => {
-    const endpoints = context.io.env["ETCDCTL_ENDPOINTS"] && / --endpoints (\S+)/.exec(next)?.[1];
-    return endpoints ? { ETCDCTL_ENDPOINTS: endpoints.replace(/^['"]|['"]$/g, "") } : {};
-  };
-  return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
-    ...finding,
-    next: withWords(finding.next, name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`]),
-    command: withVariables(
-      variableFor(finding.next),
-      withWords(
-        withMetrics(finding.next),
-        words.filter((word) => !isReplaced(word, finding.next)),
-      ),
-    ),
-  }));
+/** ETCDCTL_WRITE_OUT is set for all commands, so a format in it that has no reports is no mistake. */
+async function reportPrinter({ flags, prepare, printer }: CommandContext): Promise<Printer> {
+  prepare();
+  if (!flags.isTyped("write-out") && !(await printer()).canPrint("report")) flags.reset("write-out");
+  return printer();
 }

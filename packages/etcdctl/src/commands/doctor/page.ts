@@ -4,6 +4,7 @@ import { type Json, mapLeaves } from "../../go/json.ts";
 import { groupConsecutive } from "../../bulk/group.ts";
 import { measuredSteps, medianReadMs } from "./checks/latency.ts";
 import { ROUND_TRIP } from "./checks/network.ts";
+import { restoreVerdict } from "./checks/restored-data.ts";
 import {
   answers,
   type Examination,
@@ -22,20 +23,19 @@ const COLUMNS = 80;
 export function pageText(examination: Examination, findings: readonly Finding[], colors: Colors): string {
   const problems = findings.filter(({ severity }) => severity === "problem");
   const verdict = wrapped(verdictOf(examination, problems)).trimEnd();
-  const unchecked = examination.unchecked.map((line) => wrapped(line, "  "));
-  const details = [
-    `\n${measurementsTable(examination)}`,
-    ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
-  ];
+  const details = [`\n${measurementsTable(examination)}`, uncheckedText(examination)];
   return withoutSecrets(
     [
       `${problems.length > 0 ? colors.bad(verdict) : isComplete(examination.members) ? colors.good(verdict) : verdict}\n`,
       restoredText(examination, problems),
-      ...groupConsecutive(findings, isSimilar).map((similar) => paragraph(similar, colors)),
+      paragraphs(findings, colors),
       ...(isMajorityDown(examination, problems) ? [] : details),
     ].join(""),
   );
 }
+
+export const uncheckedText = ({ unchecked }: Examination): string =>
+  unchecked.length > 0 ? `\nNot checked:\n${unchecked.map((line) => wrapped(line, "  ")).join("")}` : "";
 
 /** Returns undefined without --restored. */
 const isRestored = ({ restored }: Examination, problems: readonly Finding[]): boolean | undefined =>
@@ -67,16 +67,26 @@ const isSimilar = (a: Finding, b: Finding): boolean =>
   a.severity === b.severity &&
   ((a.source === b.source && a.next === b.next) || isRepeated(a, b) || isOneChoice(a, b));
 
+export const paragraphs = (findings: readonly Finding[], colors: Colors): string =>
+  groupConsecutive(findings, isSimilar)
+    .map((similar) => paragraph(similar, colors))
+    .join("");
+
+/** @param same steps with one command; not empty */
+export function commandText(same: readonly Pick<Finding, "next" | "command" | "nextOn">[], colors: Colors): string {
+  const [{ next, command = next }] = same as [Finding];
+  const machines = [...new Set(same.flatMap(({ nextOn }) => nextOn ?? []))];
+  const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
+  return `  ${colors.name(`$ ${command}`)}${where}\n`;
+}
+
 function paragraph(similar: readonly Finding[], colors: Colors): string {
   const [{ step, severity }] = similar as [Finding];
   const title = severity === "problem" ? colors.bad(`Problem: ${step}`) : `Notice: ${step}`;
   const parts = groupConsecutive(similar, (a, b) => a.next === b.next).map((same) => {
-    const [{ next, command = next }] = same as [Finding];
     const texts = groupConsecutive(same, isRepeated).map(findingText);
     const sources = [...new Set(same.map(({ source }) => source))].join("; ");
-    const machines = [...new Set(same.flatMap(({ nextOn }) => nextOn ?? []))];
-    const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
-    return `${texts.join("")}${wrapped(`(${sources})`, "  ")}  ${colors.name(`$ ${command}`)}${where}\n`;
+    return `${texts.join("")}${wrapped(`(${sources})`, "  ")}${commandText(same, colors)}`;
   });
   return `\n${title}\n${parts.join("")}`;
 }
@@ -90,16 +100,18 @@ function findingText(same: readonly Finding[]): string {
   return (hasLines ? whole.split("\n") : [whole]).map((line) => wrapped(line, "  ")).join("");
 }
 
+export function problemsText(problems: readonly Finding[]): string {
+  const causes = byCause(problems);
+  const places = causes.map((same) => {
+    const [{ step }] = same as [Finding];
+    const names = [...new Set(same.flatMap(({ member }) => member ?? []))];
+    return names.length === 0 ? step : `${step} (${names.join(", ")})`;
+  });
+  return `${causes.length} ${causes.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
+}
+
 function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {
-  if (problems.length > 0) {
-    const causes = byCause(problems);
-    const places = causes.map((same) => {
-      const [{ step }] = same as [Finding];
-      const names = [...new Set(same.flatMap(({ member }) => member ?? []))];
-      return names.length === 0 ? step : `${step} (${names.join(", ")})`;
-    });
-    return `${causes.length} ${causes.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
-  }
+  if (problems.length > 0) return problemsText(problems);
   if (isUnlisted(members)) return "incomplete: the list of members is not available";
   const unseen = members.flatMap(({ name, status }) => (status ? [] : name));
   if (unseen.length > 0) return `incomplete: ${unseen.join(", ")} could not be examined`;
@@ -131,7 +143,7 @@ function measurementsTable({ members, intervalMs }: Examination): string {
   return `${alignColumns([header, ...rows])}${wrapped(legend)}`;
 }
 
-const wrapped = (text: string, indent = ""): string =>
+export const wrapped = (text: string, indent = ""): string =>
   renderReport({ columns: COLUMNS }, sentence(withoutSecrets(text), { lead: indent }));
 
 export function pageJson(examination: Examination, findings: readonly Finding[]): Json {
@@ -141,6 +153,7 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
     isHealthy: problems.length === 0,
     isComplete: isComplete(members),
     isRestored: isRestored(examination, problems),
+    restoreVerdict: restoreVerdict(examination),
     verdict: verdictOf(examination, problems),
     time: new Date(nowMs).toISOString(),
     intervalMs,

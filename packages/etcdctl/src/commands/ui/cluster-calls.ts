@@ -2,7 +2,7 @@
 import { openObserver } from "../../cluster/observer.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { examine } from "../doctor/examine.ts";
-import { findingsOf } from "../doctor/index.ts";
+import { findingsOf } from "../doctor/advice.ts";
 import { pageJson } from "../doctor/page.ts";
 import type { Finding } from "../doctor/finding.ts";
 import { findMembers } from "../top/index.ts";

@@ -3,6 +3,7 @@ import { badArgs, hexId } from "@etcd-ts/cli";
 import { answeredByText } from "../../../cluster/own-answer.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, type RestoredCluster } from "../measurements.ts";
+import { restoredSides } from "./sides.ts";
 
 /** @throws ExitError */
 export function parseRestored(text: string): RestoredCluster {
@@ -33,6 +34,40 @@ function whyUnknown({ id, endpoint, answeredBy, outage, peerUrls }: MemberMeasur
   return outage?.problem ?? "it does not answer";
 }
 
+/** Which data a member serves. */
+export interface Judged {
+  readonly member: MemberMeasurements;
+  readonly state: "restored" | "other" | "unknown";
+  /** Empty for a restored member. */
+  readonly reason: string;
+}
+
+/** Returns nothing without --restored. */
+export function judgeMembers(examination: Examination): readonly Judged[] {
+  const { restored, members } = examination;
+  if (!restored) return [];
+  return members.map((member): Judged => {
+    const { clusterId, revision } = servedBy(member, examination);
+    if (clusterId !== undefined && clusterId !== restored.clusterId) {
+      const reason = `it belongs to cluster ${hexId(clusterId)}, and not to the restored cluster ${hexId(restored.clusterId)}`;
+      return { member, state: "other", reason };
+    }
+    if (revision === undefined) return { member, state: "unknown", reason: whyUnknown(member) };
+    if (revision >= restored.revision) return { member, state: "restored", reason: "" };
+    const reason = `it is at revision ${revision}, below the restored revision ${restored.revision}`;
+    return { member, state: "other", reason };
+  });
+}
+
+/** Returns undefined without --restored. */
+export function restoreVerdict(examination: Examination): "restored" | "not restored" | "not known yet" | undefined {
+  if (!examination.restored) return undefined;
+  const states = judgeMembers(examination).map(({ state }) => state);
+  if (states.includes("other")) return "not restored";
+  const isOneCluster = !isUnlisted(examination.members) && restoredSides(examination).length < 2;
+  return isOneCluster && !states.includes("unknown") ? "restored" : "not known yet";
+}
+
 /** Status does not tell them apart. The last remedy discards what clients have written since the restore. */
 const CAUSES = [
   "On each of these machines, act on the first cause that applies:",
@@ -50,29 +85,21 @@ export function checkRestoredData(examination: Examination): readonly Finding[] 
 
   const other: Pick<Finding, "member" | "text">[] = [];
   const unknown: Pick<Finding, "member" | "text">[] = [];
-  for (const measured of members) {
-    const { clusterId, revision } = servedBy(measured, examination);
-    const member = measured.name;
-    if (clusterId !== undefined && clusterId !== restored.clusterId) {
-      const text = `it serves other data: it belongs to cluster ${hexId(clusterId)}, and not to the restored cluster ${hexId(restored.clusterId)}`;
-      other.push({ member, text });
-    } else if (revision === undefined) {
-      const list = measured.endpoint === undefined ? other : unknown;
-      list.push({ member, text: `it is unknown which data it serves: ${whyUnknown(measured)}` });
-    } else if (revision < restored.revision) {
-      const text = `it serves other data: it is at revision ${revision}, below the restored revision ${restored.revision}`;
-      other.push({ member, text });
-    }
+  for (const { member, state, reason } of judgeMembers(examination)) {
+    if (state === "other") other.push({ member: member.name, text: `it serves other data: ${reason}` });
+    if (state !== "unknown") continue;
+    // A restore leaves the learners out, so none of its remedies starts one.
+    const list = member.endpoint === undefined && !member.isLearner ? other : unknown;
+    list.push({ member: member.name, text: `it is unknown which data it serves: ${reason}` });
   }
   if (other.length + unknown.length === 0 && isUnlisted(members))
     unknown.push({ text: "it is unknown which data the other members serve, because no endpoint lists them" });
 
   const common = { step: "restore", severity: "problem", cause: "restore", source: "Status" } as const;
   const dryRun = "etcdutl snapshot restore SNAPSHOT --data-dir DATA_DIR --replace --dry-run";
-  const again = `etcdctl doctor --restored ${hexId(restored.clusterId)}:${restored.revision}`;
   const advised = other.length > 0 ? [...other, { text: CAUSES }] : [];
   return [
     ...advised.map((each) => ({ ...common, ...each, next: dryRun, nextOn: "each of these machines" })),
-    ...unknown.map((each) => ({ ...common, ...each, next: again })),
+    ...unknown.map((each) => ({ ...common, ...each, next: "etcdctl doctor" })),
   ];
 }

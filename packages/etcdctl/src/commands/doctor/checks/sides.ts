@@ -9,6 +9,12 @@ const mayHaveData = ({ revision }: Side): boolean => revision === undefined || r
 /** Returns whether advice for the examined cluster could discard the data of another one. */
 export const isContested = ({ sides = [] }: Examination): boolean => sides.slice(1).some(mayHaveData);
 
+export const restoredSides = ({ sides = [], restored }: Examination): readonly Side[] =>
+  sides.filter(({ clusterId }) => clusterId === restored?.clusterId);
+
+/** With --restored, the user has chosen one of the clusters, unless several have that ID. */
+export const isChosen = (examination: Examination): boolean => restoredSides(examination).length === 1;
+
 export const keysText = (keys: number | undefined): string =>
   `${keys ?? "an unknown number of"} ${keys === 1 ? "key" : "keys"}`;
 
@@ -22,15 +28,13 @@ export const sideText = ({ clusterId, names, members, revision, keys }: Side): s
 export function checkSides(examination: Examination): readonly Finding[] {
   if (!isContested(examination)) return [];
   const { sides = [], restored } = examination;
-  // With --restored, the user has chosen, unless several clusters have that ID.
   const others = sides.filter(({ clusterId }) => clusterId !== restored?.clusterId);
-  const isChosen = others.length === sides.length - 1;
-  const rivals = (isChosen ? others : sides).filter(mayHaveData);
+  const rivals = (isChosen(examination) ? others : sides).filter(mayHaveData);
   const choice =
     rivals.length > 1
       ? "Each may have writes that another lacks, as when old machines come back after a restore, so you must choose one. Stop the clients, and save each first"
       : "Only one has data. Save it first";
-  const advice = isChosen
+  const advice = isChosen(examination)
     ? "Clients may have written to the machines outside the restored cluster, so save their data before you restore them."
     : `${choice}. Then stop etcd on the machines that you give up, move their directory \`member\` and any separate WAL away, and run doctor on the rest.`;
   const overview = [
