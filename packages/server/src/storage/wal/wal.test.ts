@@ -407,6 +407,28 @@ describe("save()", () => {
     expect((await readWal("/d/wal", START, { fileSystem: files })).entries.length).toBe(100);
   });
 
+  it("writes nothing on the calling thread, neither records nor zeros, unless the caller allows blocking", async () => {
+    const files = new MemoryFiles();
+    const open = files.open.bind(files);
+    let blockingWrites = 0;
+    files.open = async (...args) => {
+      const file = await open(...args);
+      return new Proxy(file, {
+        get(target, name) {
+          if (name === "writeNow") blockingWrites++;
+          const value = Reflect.get(target, name);
+          return typeof value === "function" ? value.bind(target) : value;
+        },
+      });
+    };
+    const wal = await createWal("/d/wal", METADATA, memoryOptions(files));
+    for (let i = 1; i <= 3; i++) await wal.save(undefined, [entry(i)]);
+    expect(blockingWrites).toBe(0);
+    await wal.save(undefined, [entry(4)], true);
+    expect(blockingWrites).toBe(1);
+    await wal.close();
+  });
+
   it("rejects permanently after a failed write or fsync, and never retries", async () => {
     for (const failing of ["write", "datasync", "datasyncNow"]) {
       const files = new MemoryFiles();

@@ -2,7 +2,7 @@
  * Writer of a WAL.
  *
  * ```
- *   save() -> [ open batch ] -> sealed batches -> one write, one fdatasync a batch -> promises resolve
+ *   save() -> [ open batch ] -> sealed batches -> one write and one sync a batch -> promises resolve
  * ```
  *
  * `save` encodes immediately into the open batch. A single loop takes the batch, writes it, syncs once
@@ -10,9 +10,9 @@
  * during encoding, because the CRC chain continues in the next segment's header. A batch that fills the segment is
  * sealed and is the last one of its file. The new open batch starts with CRC, metadata and state.
  *
- * Small batches are written on the calling thread (a copy into the page cache), and only the fdatasync runs in another
- * thread, which costs two thread switches. If the calling thread has no other work and the disk is fast, it may block
- * on the sync instead. Large batches are written and synced in another thread, with one call.
+ * A batch is written and synced in another thread, with one call, so that the member keeps answering while its disk
+ * hangs. That costs two thread switches. If the calling thread has no other work and the disk is fast, it may write and
+ * sync a small batch itself.
  *
  * Segments get their full size with ftruncate: a hole is read as zeros, which mark the end for a reader. Measured with
  * 400-byte records (write and fdatasync, 2 vCPU, ext4): growing file 180 us, hole 130 us, file of written zeros 125 us;
@@ -120,6 +120,7 @@ export class WalWriter implements Wal {
   #syncedTo: number;
   /** End of the part written with records or zeros; a hole may follow. */
   #zeroedTo = 0;
+  #hasUnsyncedZeros = false;
   /** Batch that the loop is writing. */
   #current: Batch | undefined;
   /** Time before which the calling thread must not block on the disk. */
@@ -255,11 +256,10 @@ export class WalWriter implements Wal {
         else await this.#write(batch);
         // A save during a write shows that the thread has other work, so later batches do not block it.
         mayBlock = false;
+        if (this.#needsZeros(batch.buffer.length)) await this.#writeZerosAhead();
         this.#current = undefined;
-        const { length } = batch.buffer;
         this.#recycleBuffer(batch.buffer);
         batch.resolve();
-        this.#writeZerosAhead(batch.isLast, length);
       }
     } catch (error) {
       this.#fail(error);
@@ -305,13 +305,13 @@ export class WalWriter implements Wal {
     }
     const file = this.#file;
     assert(file, "no WAL segment is open");
-    if (buffer.length > WRITE_NOW_BYTES_MAX) await this.#writeLarge(file, buffer);
-    else this.#writeNow(file, buffer);
+    if (buffer.length > 0) await this.#writeInBackground(file, buffer);
     // A closed segment ends with its last record.
     const endsEarly = batch.isLast && this.#offset < this.#segmentBytes;
     if (endsEarly) await file.truncate(this.#offset);
     if (endsEarly || ((batch.isLast || batch.mustSync) && this.#syncedTo < this.#offset)) {
       await this.#timedSync(() => file.datasync());
+      this.#hasUnsyncedZeros = false;
       this.#syncedTo = this.#offset;
     }
     if (newSegment) await this.#install(file, newSegment);
@@ -321,20 +321,15 @@ export class WalWriter implements Wal {
     }
   }
 
-  /** Writes in another thread. Syncs in the same call, unless earlier records need a sync of the whole file anyway. */
-  async #writeLarge(file: OpenFile, buffer: RecordBuffer): Promise<void> {
+  /** Writes in another thread. Syncs in the same call, unless earlier writes need a sync of the whole file anyway. */
+  async #writeInBackground(file: OpenFile, buffer: RecordBuffer): Promise<void> {
     const offset = this.#offset;
-    if (this.#syncedTo === offset && !this.#options.unsafeNoFsync) {
+    if (this.#syncedTo === offset && !this.#hasUnsyncedZeros && !this.#options.unsafeNoFsync) {
       await this.#timedSync(() => buffer.writeWith((pieces, at) => file.writeDurably(pieces, at), offset));
       this.#syncedTo += buffer.length;
     } else {
       await buffer.writeWith((pieces, at) => file.writePieces(pieces, at), offset);
     }
-    this.#written(buffer.length);
-  }
-
-  #writeNow(file: OpenFile, buffer: RecordBuffer): void {
-    buffer.writeNowWith((pieces, at) => file.writeNow(pieces, at), this.#offset);
     this.#written(buffer.length);
   }
 
@@ -347,7 +342,8 @@ export class WalWriter implements Wal {
   #writeBlocking({ buffer }: Batch): void {
     const file = this.#file;
     assert(file, "no WAL segment is open");
-    this.#writeNow(file, buffer);
+    buffer.writeNowWith((pieces, at) => file.writeNow(pieces, at), this.#offset);
+    this.#written(buffer.length);
     const { clock, unsafeNoFsync } = this.#options;
     if (!unsafeNoFsync) {
       const start = clock.monotonicMs();
@@ -361,24 +357,28 @@ export class WalWriter implements Wal {
       }
       failpoint("walAfterSync");
     }
+    this.#hasUnsyncedZeros = false;
     this.#syncedTo = this.#offset;
   }
 
+  #needsZeros(batchBytes: number): boolean {
+    const isUseful = !this.#options.unsafeNoFsync && batchBytes <= ZEROS_BATCH_BYTES_MAX;
+    return isUseful && this.#zeroedTo - this.#offset < ZEROS_LEFT_BYTES;
+  }
+
   /**
-   * Writes zeros after all records, where they do no harm. They need no sync of their own, because the next batch's
-   * sync covers them; besides, of two concurrent syncs on one descriptor, only one would report an error. A failure
-   * here is ignored: writing the records will report it.
+   * Writes zeros after all records, where they do no harm. They need no sync of their own, because the next batch then
+   * syncs the whole file. A failure here is ignored: writing the records will report it.
    */
-  #writeZerosAhead(isLast: boolean, length: number): void {
+  async #writeZerosAhead(): Promise<void> {
     const file = this.#file;
-    const isUseful = !isLast && !this.#options.unsafeNoFsync && length <= ZEROS_BATCH_BYTES_MAX;
-    if (!file || !isUseful || this.#zeroedTo - this.#offset >= ZEROS_LEFT_BYTES) return;
     const from = Math.max(this.#zeroedTo, this.#offset);
     const count = Math.min(ZEROS_AHEAD_BYTES, this.#segmentBytes - from);
-    if (count <= 0) return;
+    if (!file || count <= 0) return;
     zeros ??= new Uint8Array(ZEROS_AHEAD_BYTES);
+    this.#hasUnsyncedZeros = true;
     try {
-      this.#zeroedTo = from + file.writeNow([zeros.subarray(0, count)], from);
+      this.#zeroedTo = from + (await file.writePieces([zeros.subarray(0, count)], from));
     } catch {
       // Do not retry before the next segment.
       this.#zeroedTo = Number.POSITIVE_INFINITY;
