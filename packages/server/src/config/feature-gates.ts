@@ -27,7 +27,7 @@ export const featureGates: readonly FeatureGate[] = [
   {
     name: "FastLeaseKeepAlive",
     stage: "Beta",
-    help: "Renew a known lease without waiting for earlier entries to be applied, unless one of them revokes it.",
+    help: "Has no effect: a known lease is always renewed without waiting for earlier entries, unless one of them revokes it.",
   },
   {
     name: "PriorityRequest",
@@ -39,7 +39,7 @@ export const featureGates: readonly FeatureGate[] = [
 /** Returns whether a gate is on, and belongs to the release that the member acts as. */
 export function isGateOn(
   features: readonly { readonly name: string; readonly isEnabled: boolean }[],
-  name: "FastLeaseKeepAlive" | "PriorityRequest",
+  name: "PriorityRequest",
   release: Release,
 ): boolean {
   return release.featureGates.includes(name) && features.some((gate) => gate.name === name && gate.isEnabled);

@@ -10,9 +10,6 @@ export const OVERLOAD_LOG_MS = 10_000;
 /** The same limit for lease revocations, with the feature gate `PriorityRequest`. */
 export const PRIORITY_APPLY_LAG_MAX = 2 * APPLY_LAG_MAX;
 
-/** How long the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
-export const RENEWAL_WAIT_MS = 200;
-
 /** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. Not from etcd. */
 export const APPLY_CHUNK_ENTRIES = 512;
 
@@ -159,8 +156,12 @@ export const TRACES_PER_SECOND_MAX = 100;
 /** Linearizable reads that wait for the next round, including those whose callers have disconnected. Not from etcd. */
 export const READS_PER_ROUND_MAX = 50_000;
 
-/** Requests of one kind that a follower forwards to the leader at a time, each on its own connection. Not from etcd. */
+/**
+ * Requests of one kind that a follower forwards to the leader at a time, each on its own connection. The first attempts
+ * of renewals have a higher limit, because leases expire while they wait. Not from etcd.
+ */
 export const FORWARDED_REQUESTS_MAX = 128;
+export const FORWARDED_RENEWALS_MAX = 4096;
 
 /** Delays before a request to the leader is retried. A forwarded one is retried earlier if the leader changes. */
 export const LEADER_RETRY_MS = 50;

@@ -7,12 +7,12 @@ import { CONCURRENT_DIALS_MAX, KEPT_CONNECTIONS_MAX } from "./limits.ts";
 
 const PATIENT = { timeout: 60_000 };
 
-async function setUp(server: net.Server, { scheme = "http", timeoutMs = 60_000 } = {}) {
+async function setUp(server: net.Server, { scheme = "http", timeoutMs = 60_000, connectionsMax = 0 } = {}) {
   const sockets: net.Socket[] = [];
   server.on("connection", (socket) => sockets.push(socket.on("error", () => {})));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const url = `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const pool = new KeptConnections({ timeoutMs });
+  const pool = new KeptConnections({ timeoutMs, connectionsMax });
   onTestFinished(() => {
     pool[Symbol.dispose]();
     for (const socket of sockets) socket.destroy();
@@ -50,6 +50,16 @@ it("slow requests get a bounded number of connections, and do not hold up anothe
   expect(sockets).toHaveLength(KEPT_CONNECTIONS_MAX + 1);
   held[0]?.end();
   expect(await abandoned).toBe("context canceled");
+});
+
+it("requests that have waited long for a slow peer get further connections, as far as the open files allow", async () => {
+  const held: http.ServerResponse[] = [];
+  const connectionsMax = KEPT_CONNECTIONS_MAX + 20;
+  const { ask, askMany, sockets } = await setUp(peer(held), { connectionsMax });
+  void askMany(connectionsMax + 20, "/slow");
+  await expect.poll(() => held.length, PATIENT).toBe(connectionsMax);
+  expect(await ask("/")).toBe("");
+  expect(sockets).toHaveLength(connectionsMax + 1);
 });
 
 it("a burst starts only a few TLS handshakes at a time, and closing the pool fails its requests", async () => {

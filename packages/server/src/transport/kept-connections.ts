@@ -8,13 +8,22 @@ import type { Socket } from "node:net";
 import { systemClock, type Timer, TIMER_MS_MAX } from "../lib/clock.ts";
 import { parseEtcdUrl } from "../lib/net/listen-url.ts";
 import { connectToPeer, type PeerResponse } from "./http-client.ts";
-import { CONCURRENT_DIALS_MAX, IDLE_CONNECTION_MS, KEPT_CONNECTIONS_MAX } from "./limits.ts";
+import {
+  CONCURRENT_DIALS_MAX,
+  IDLE_CONNECTION_MS,
+  KEPT_CONNECTIONS_MAX,
+  OVERDUE_DIALS_MAX,
+  OVERDUE_WAIT_MS,
+  overdueConnectionsMax,
+} from "./limits.ts";
 import { ResponseParser } from "./response-parser.ts";
 import type { TransportDeps } from "./types.ts";
 
 export interface ConnectionOptions extends Pick<TransportDeps, "tls" | "localAddress"> {
   /** Time limit for getting a connection, and then for each wait for data. */
   readonly timeoutMs: number;
+  /** Connections for one path while requests are overdue. Default: a share of the limit of open files. */
+  readonly connectionsMax?: number;
 }
 
 export interface FrequentRequest {
@@ -53,6 +62,8 @@ class Lane {
   #idle: Connection[] = [];
   /** In the order of arrival. The callers bound their number. */
   readonly #waiting = new Set<Exchange>();
+  readonly #overdue = new Set<Exchange>();
+  #connectionsMax: number | undefined;
   readonly #dials = new Set<AbortController>();
 
   constructor(url: string, options: ConnectionOptions, onEmpty: () => void) {
@@ -99,7 +110,14 @@ class Lane {
 
   #wait(exchange: Exchange): void {
     exchange.connection = undefined;
-    exchange.waitTimer = systemClock.after(this.#options.timeoutMs, () => exchange.settle(new Error("i/o timeout")));
+    const { timeoutMs } = this.#options;
+    const patienceMs = Math.min(OVERDUE_WAIT_MS, timeoutMs);
+    exchange.waitTimer = systemClock.after(patienceMs, () => {
+      exchange.waitTimer = systemClock.after(timeoutMs - patienceMs, () => exchange.settle(new Error("i/o timeout")));
+      this.#connectionsMax ??= this.#options.connectionsMax ?? overdueConnectionsMax();
+      this.#overdue.add(exchange);
+      this.#resize();
+    });
     this.#waiting.add(exchange);
     this.#resize();
   }
@@ -107,10 +125,14 @@ class Lane {
   #endWait(exchange: Exchange): void {
     exchange.waitTimer?.cancel();
     this.#waiting.delete(exchange);
+    this.#overdue.delete(exchange);
   }
 
   #resize(): void {
-    const wanted = Math.min(this.#waiting.size, CONCURRENT_DIALS_MAX, KEPT_CONNECTIONS_MAX - this.#open.size);
+    const wanted = Math.max(
+      Math.min(this.#waiting.size, CONCURRENT_DIALS_MAX, KEPT_CONNECTIONS_MAX - this.#open.size),
+      Math.min(this.#overdue.size, OVERDUE_DIALS_MAX, (this.#connectionsMax ?? 0) - this.#open.size),
+    );
     while (this.#dials.size < wanted) void this.#dial();
     if (this.#dials.size + this.#open.size === 0) this.#onEmpty();
   }

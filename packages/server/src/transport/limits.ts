@@ -1,4 +1,5 @@
 /** Limits and intervals of the transport. From etcd 3.5 `server/etcdserver/api/rafthttp`, unless noted otherwise. */
+import { softLimit } from "../lib/process-limits.ts";
 import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
 /** Heartbeats per read timeout of a link. */
@@ -18,6 +19,15 @@ export const IDLE_CONNECTION_MS = 30_000;
 
 /** How many of those are being opened at a time, because a TLS handshake costs as much as dozens of requests. */
 export const CONCURRENT_DIALS_MAX = 16;
+
+/**
+ * A wait this long for a connection shows that the peer answers slowly, and not that requests came in a burst. Such
+ * requests have higher limits in place of the two above.
+ */
+export const OVERDUE_WAIT_MS = 500;
+export const OVERDUE_DIALS_MAX = 64;
+/** A fifth of the open files is about the share of the peer ports, which a follower hardly uses. */
+export const overdueConnectionsMax = (): number => Math.floor(softLimit("Max open files") / 5);
 
 /** Maximum size of the status line and headers of a response, as in node:http. */
 export const RESPONSE_HEAD_BYTES_MAX = 16 * 1024;

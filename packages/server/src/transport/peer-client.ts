@@ -237,7 +237,7 @@ export class PeerClient {
     return response?.id === id ? response.ttl : undefined;
   }
 
-  /** Rejects with LeaseNotFound for an unknown lease. Returns undefined if the leader did not respond or failed. */
+  /** The TTL of an unknown lease is -1. Returns undefined if the leader did not respond or failed. */
   async leaseTimeToLive(
     urls: readonly string[],
     leaseTimeToLiveRequest: LeaseTimeToLiveRequest,
@@ -251,7 +251,8 @@ export class PeerClient {
       isFrequent: true,
       signal,
     });
-    if (answer?.status === 404) throw new EtcdError("LeaseNotFound");
+    if (answer?.status === 404)
+      return { header: undefined, id: leaseTimeToLiveRequest.id, ttl: -1, grantedTtl: 0, keys: [] };
     return decodeIfOk(answer, (body) => LeaseInternalResponse.decode(body).leaseTimeToLiveResponse);
   }
 

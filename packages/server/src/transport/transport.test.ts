@@ -578,9 +578,7 @@ describe("the peer port", () => {
     expect((await ask(`${url}/leases`, endless)).text).toBe("error reading body\n");
     expect(await client.renewLease(urls, 2n)).toBeUndefined();
     expect((await client.leaseTimeToLive(urls, { id: 5n, keys: true }))?.ttl).toBe(7);
-    await expect(client.leaseTimeToLive(urls, { id: 1n, keys: false })).rejects.toMatchObject({
-      kind: "LeaseNotFound",
-    });
+    expect(await client.leaseTimeToLive(urls, { id: 1n, keys: false })).toMatchObject({ id: 1n, ttl: -1 });
     expect(await client.promoteMember(urls, 2n ** 63n)).toEqual(members);
     for (const [id, kind] of [
       [1n, "MemberNotFound"],

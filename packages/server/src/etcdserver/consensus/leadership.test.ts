@@ -97,16 +97,26 @@ it("asks again until the leader answers, and gives up after the request time-out
   await refused;
 });
 
-it("asks a dead leader at a bounded rate, however many requests wait", async () => {
+it("asks a dead leader again at a bounded rate, however many requests wait", async () => {
   const { lead, leadership, run } = setUp();
   lead(2n);
   let attempts = 0;
   const request = renewal(async () => void attempts++);
   const answers = Array.from({ length: 2000 }, () => leadership.ask(request, {}));
   await run(2 * FORWARD_RETRY_MS);
-  expect(attempts).toBeLessThanOrEqual(3 * FORWARDED_REQUESTS_MAX);
+  expect(attempts).toBeLessThanOrEqual(answers.length + 2 * FORWARDED_REQUESTS_MAX);
   lead(1n);
   expect(new Set(await Promise.all(answers))).toEqual(new Set(["here"]));
+});
+
+it("forwards thousands of renewals to a slow leader at once", async () => {
+  const { lead, leadership, run } = setUp();
+  lead(2n);
+  let attempts = 0;
+  const request = renewal(() => new Promise(() => void attempts++));
+  for (let n = 0; n < 3000; n++) void leadership.ask(request, {});
+  await run(FORWARD_RETRY_MS);
+  expect(attempts).toBe(3000);
 });
 
 it("stops waiting for a silent leader when another one is elected", async () => {
@@ -148,7 +158,6 @@ it("handOver() gives up after one election timeout if the only connected voter i
 it("waits until everything committed has been applied", async () => {
   const { applied, clock, leadership, raft } = setUp();
   raft.committedIndex = 7;
-  expect(leadership.hasAppliedAll()).toBe(false);
   const waiting = leadership.waitApplied();
   applied.reach(7);
   await waiting;

@@ -10,7 +10,13 @@ import { orAborted, Slots, withEitherSignal } from "../../lib/wait.ts";
 import type { Cluster } from "../../membership/index.ts";
 import type { Status } from "../../raft/index.ts";
 import type { RequestContext } from "../api-types.ts";
-import { APPLIED_INDEX_WAIT_MS, LEADER_RETRY_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "../limits.ts";
+import {
+  APPLIED_INDEX_WAIT_MS,
+  LEADER_RETRY_MS,
+  FORWARD_RETRY_MS,
+  FORWARDED_RENEWALS_MAX,
+  FORWARDED_REQUESTS_MAX,
+} from "../limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
 import { electionTimeoutMs, requestTimeoutMs } from "../../config/index.ts";
@@ -57,6 +63,7 @@ export class Leadership {
   /** Aborted and replaced when the leader changes. */
   #leaderChange = unlimitedAbortController();
   readonly #forwarding = new Map<LeaderRequest<unknown>["kind"], Slots>();
+  readonly #firstRenewals = new Slots(FORWARDED_RENEWALS_MAX);
 
   constructor(deps: LeadershipDeps, raft: () => RaftLoop) {
     this.#deps = deps;
@@ -162,17 +169,13 @@ export class Leadership {
     return false;
   }
 
-  hasAppliedAll(): boolean {
-    return this.#raft().committedIndex <= this.#deps.applied.reached;
-  }
-
   /** Waits until everything committed before the call has been applied. */
-  async waitApplied(limitMs = APPLIED_INDEX_WAIT_MS): Promise<void> {
+  async waitApplied(): Promise<void> {
     const { applied } = this.#deps;
     const { clock } = this.#deps.env;
     const index = this.#raft().committedIndex;
     if (index <= applied.reached) return;
-    await applied.waitAtMost(index, limitMs, clock);
+    await applied.waitAtMost(index, APPLIED_INDEX_WAIT_MS, clock);
   }
 
   /**
@@ -183,10 +186,13 @@ export class Leadership {
   async ask<T>(request: LeaderRequest<T>, ctx: RequestContext): Promise<T> {
     const { clock, config } = this.#deps.env;
     const deadlineMs = clock.monotonicMs() + requestTimeoutMs(config);
+    let askedId: bigint | undefined;
     for (;;) {
       if (this.leaderId === 0n) await this.#waitLeader(deadlineMs, ctx);
-      const { isLocal } = this;
-      const answer = await (isLocal ? request.serve() : this.#forward(request, deadlineMs, ctx));
+      const { isLocal, leaderId } = this;
+      const slots = this.#slotsFor(request.kind, leaderId === askedId);
+      askedId = leaderId;
+      const answer = await (isLocal ? request.serve() : this.#forward(request, slots, deadlineMs, ctx));
       if (answer !== undefined) return answer;
       if (clock.monotonicMs() >= deadlineMs) throw new EtcdError("Timeout");
       if (isLocal) await clock.sleep(LEADER_RETRY_MS, ctx.signal);
@@ -194,11 +200,21 @@ export class Leadership {
     }
   }
 
+  #slotsFor(kind: LeaderRequest<unknown>["kind"], isRetry: boolean): Slots {
+    if (kind === "renewal" && !isRetry) return this.#firstRenewals;
+    const slots = this.#forwarding.get(kind) ?? new Slots(FORWARDED_REQUESTS_MAX);
+    this.#forwarding.set(kind, slots);
+    return slots;
+  }
+
   /** A failed request keeps its slot during the retry delay, so that a dead leader is not asked thousands of times. */
-  #forward<T>(request: LeaderRequest<T>, deadlineMs: number, ctx: RequestContext): Promise<T | undefined> {
+  #forward<T>(
+    request: LeaderRequest<T>,
+    slots: Slots,
+    deadlineMs: number,
+    ctx: RequestContext,
+  ): Promise<T | undefined> {
     const { clock } = this.#deps.env;
-    const slots = this.#forwarding.get(request.kind) ?? new Slots(FORWARDED_REQUESTS_MAX);
-    this.#forwarding.set(request.kind, slots);
     const attempt = async (signal: AbortSignal): Promise<T | undefined> => {
       if (this.leaderId === 0n || this.isLocal || clock.monotonicMs() >= deadlineMs) return undefined;
       const answer = await request.forward(this.leaderId, signal);

@@ -1,6 +1,5 @@
 import { expect, it } from "vitest";
 import { EtcdError } from "@etcd-ts/client/wire";
-import { releaseNamed } from "../../lib/releases.ts";
 import { Headers } from "../headers.ts";
 import type { LeaderRequest } from "../consensus/leadership.ts";
 import { Leases, type LeasesDeps } from "./leases.ts";
@@ -12,24 +11,22 @@ function setUp(
   isLeader: boolean,
   outcomes: readonly { readonly kind: string; readonly ttlSeconds?: number }[],
   longWrite?: Promise<void>,
-  { isLagging = false, release = "3.5", isFast = true } = {},
+  { isLagging = false } = {},
 ) {
   const proposed: unknown[] = [];
   const renewals = [...outcomes];
   const deps = {
-    access: { isEnabled: false },
+    access: { isEnabled: false, auth: {} },
     headers,
     leadership: {
       isLocal: isLeader,
       hasTicked: () => true,
-      hasAppliedAll: () => !longWrite && !isLagging,
       isConfirmed: async () => true,
       waitApplied: async () => (isLagging ? new Promise(() => {}) : longWrite),
       ask: (request: LeaderRequest<unknown>) =>
         isLeader ? request.serve() : request.forward(7n, new AbortController().signal),
     },
     state: {
-      cluster: { release: releaseNamed(release) },
       store: { longWrite },
       lessor: { isPrimary: true, has: (id: bigint) => id >= 4n, renew: () => renewals.shift() },
       quota: { allows: () => false },
@@ -37,8 +34,11 @@ function setUp(
     revocations: { has: (id: bigint) => id === 5n },
     proposals: { proposeLocally: async (body: unknown) => void proposed.push(body), refuseForSpace },
     reads: { noteActivity: () => {} },
-    transport: { renewLease: async (leaderId: bigint, id: bigint) => Number(leaderId * 100n + id) },
-    env: { config: { features: [{ name: "FastLeaseKeepAlive", isEnabled: isFast }] } },
+    transport: {
+      renewLease: async (leaderId: bigint, id: bigint) => Number(leaderId * 100n + id),
+      leaseTimeToLive: async () => ({ header: {}, ttl: 3 }),
+    },
+    env: {},
   };
   const primary = new PrimaryLessor(deps as unknown as PrimaryLessorDeps);
   const leases = new Leases({ ...deps, primary } as unknown as LeasesDeps);
@@ -65,17 +65,18 @@ it("keepAlive() renews a known lease during a long write, and waits for pending 
   expect(await Promise.race([3n, 5n, 4n].map((id) => leases.keepAlive(id, {})))).toMatchObject({ id: 4n, ttl: 5 });
 });
 
-it("keepAlive() of 3.7 renews a known lease while apply lags, unless FastLeaseKeepAlive is off", async () => {
-  const renew = (id: bigint, ttlSeconds: number, options: object) =>
-    setUp(true, [{ kind: "renewed", ttlSeconds }], undefined, { isLagging: true, ...options }).leases.keepAlive(id, {});
-  const waiting = [
-    renew(4n, 1, { release: "3.6" }),
-    renew(4n, 2, { release: "3.7", isFast: false }),
-    // The first lease is unknown so far, the second is about to be revoked.
-    renew(3n, 3, { release: "3.7" }),
-    renew(5n, 4, { release: "3.7" }),
-  ];
-  expect(await Promise.race([...waiting, renew(4n, 5, { release: "3.7" })])).toMatchObject({ ttl: 5 });
+it("keepAlive() renews a known lease at once while the leader's disk is behind", async () => {
+  const renew = (id: bigint) =>
+    setUp(true, [{ kind: "renewed", ttlSeconds: 5 }], undefined, { isLagging: true }).leases.keepAlive(id, {});
+  // The first lease is unknown so far, the second is about to be revoked.
+  const waiting = [renew(3n), renew(5n)];
+  await new Promise(setImmediate);
+  expect(await Promise.race([...waiting, renew(4n)])).toMatchObject({ id: 4n, ttl: 5 });
+});
+
+it("timeToLive() through a follower has the follower's header", async () => {
+  const answer = await setUp(false, []).leases.timeToLive({ id: 4n, keys: false }, {});
+  expect(answer).toEqual({ header: headers.now(), ttl: 3 });
 });
 
 it("grant() refuses a lease over quota", async () => {

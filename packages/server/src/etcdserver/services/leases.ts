@@ -58,7 +58,7 @@ export class Leases {
     return this.#deps.proposals.askAsUser({ leaseRevoke: request }, ctx);
   }
 
-  /** Answers synchronously in the usual case: this member leads, has applied everything, and the lease is alive. */
+  /** Answers synchronously in the usual case: this member leads, and the lease is alive. */
   keepAlive(leaseId: bigint, ctx: RequestContext): LeaseKeepAliveResponse | Promise<LeaseKeepAliveResponse> {
     const { access, headers, primary, reads } = this.#deps;
     reads.noteActivity();

@@ -1,11 +1,10 @@
 // Renews leases and revokes expired ones. Only the leader knows when leases expire, so followers forward requests.
 import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
-import { isGateOn } from "../../config/index.ts";
 import { EXPIRED_LEASE_SCAN_MS } from "../../lease/index.ts";
 import { hex16, hexId } from "../../lib/bytes.ts";
 import { orAborted } from "../../lib/wait.ts";
 import type { RequestContext } from "../api-types.ts";
-import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS, RENEWAL_WAIT_MS } from "../limits.ts";
+import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS } from "../limits.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Headers } from "../headers.ts";
 import type { Leadership } from "../consensus/leadership.ts";
@@ -19,8 +18,8 @@ export interface PrimaryLessorDeps {
   readonly leadership: Leadership;
   readonly proposals: Proposals;
   readonly transport: Transport;
-  readonly env: Pick<Environment, "clock" | "config" | "logger" | "observer">;
-  readonly state: Pick<StateMachine, "auth" | "cluster" | "lessor" | "store">;
+  readonly env: Pick<Environment, "clock" | "logger" | "observer">;
+  readonly state: Pick<StateMachine, "auth" | "lessor" | "store">;
   readonly revocations: PendingRevocations;
 }
 
@@ -49,9 +48,9 @@ export class PrimaryLessor {
     );
   }
 
-  timeToLive(request: LeaseTimeToLiveRequest, ctx: RequestContext): Promise<LeaseTimeToLiveResponse> {
-    const { leadership, transport } = this.#deps;
-    return leadership.ask(
+  async timeToLive(request: LeaseTimeToLiveRequest, ctx: RequestContext): Promise<LeaseTimeToLiveResponse> {
+    const { headers, leadership, transport } = this.#deps;
+    const response = await leadership.ask(
       {
         kind: "timeToLive",
         isBrief: !request.keys,
@@ -60,32 +59,24 @@ export class PrimaryLessor {
       },
       ctx,
     );
+    return { ...response, header: headers.now() };
   }
 
-  /**
-   * Waits for a pending grant or revocation. Waits only briefly for other writes, so the lease does not expire, and not
-   * at all with the feature gate `FastLeaseKeepAlive`.
-   */
+  /** Returns whether the committed entries that are not applied yet cannot change whether the lease exists. */
+  #isSettled(leaseId: bigint): boolean {
+    const { lessor } = this.#deps.state;
+    return lessor.isPrimary && lessor.has(leaseId) && !this.#deps.revocations.has(leaseId);
+  }
+
+  /** Waits for a pending grant or revocation, but for no other write: on a slow disk, the lease would expire. */
   async waitBeforeRenewal(leaseId: bigint): Promise<void> {
-    const { env, leadership, revocations } = this.#deps;
-    const { cluster, lessor, store } = this.#deps.state;
-    if (lessor.isPrimary && lessor.has(leaseId)) {
-      const hasWaited =
-        !isGateOn(env.config.features, "FastLeaseKeepAlive", cluster.release) &&
-        !store.longWrite &&
-        (await leadership.waitApplied(RENEWAL_WAIT_MS).then(
-          () => true,
-          () => false,
-        ));
-      if (hasWaited || !revocations.has(leaseId)) return;
-    }
-    await leadership.waitApplied();
+    if (!this.#isSettled(leaseId)) await this.#deps.leadership.waitApplied();
   }
 
   /** Like {@link renewAsLeader}, if no waiting is needed; otherwise returns undefined and does nothing. */
   renewNow(leaseId: bigint): number | undefined {
     const { leadership } = this.#deps;
-    if (!leadership.isLocal || !leadership.hasTicked() || !leadership.hasAppliedAll()) return undefined;
+    if (!leadership.isLocal || !leadership.hasTicked() || !this.#isSettled(leaseId)) return undefined;
     const outcome = this.#deps.state.lessor.renew(leaseId);
     if (outcome.kind !== "renewed") return undefined;
     this.#deps.env.observer?.leaseRenewed?.();
