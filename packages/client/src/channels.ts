@@ -70,6 +70,19 @@ export class Channels {
     if (this.#endpoints.length > 1) this.#monitor.start();
   }
 
+  /**
+   * Asks each connection for a sign of life. If one has given none within `patienceMs` of an earlier request, new calls
+   * take another connection to its endpoint. That is not needed while another member is of use, as calls move there.
+   */
+  avoidSilent(patienceMs: number): void {
+    const connected = this.#endpoints.flatMap((endpoint) => this.#pools.get(endpoint)?.connected ?? []);
+    const silent = connected.filter((connection) => connection.checkSilent(patienceMs));
+    const useful = connected.filter((connection) => connection.health.rank === 0 && !silent.includes(connection));
+    for (const connection of silent) {
+      if (useful.every(({ endpoint }) => endpoint === connection.endpoint)) connection.avoidWhileSilent();
+    }
+  }
+
   /** Whether a member may still turn out to be well, because it is connecting. */
   get isConnecting(): boolean {
     return [...this.#pools.values()].some(({ health, isConnecting }) => health.rank === 0 && isConnecting);

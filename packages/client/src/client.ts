@@ -248,6 +248,11 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     return options.endpoint === undefined && this.endpoints.length > 1;
   }
 
+  /** Called while an answer is overdue; see {@link Channels.avoidSilent}. @internal */
+  avoidSilentConnections(patienceMs: number): void {
+    this.#channels.avoidSilent(patienceMs);
+  }
+
   /**
    * Waits for a connection and a usable token. Other calls may fill the connection meanwhile, so the caller checks its
    * room again, and then starts the call without an `await` in between.

@@ -1,6 +1,7 @@
 /**
  * The connections to one endpoint, which count as one member. There is usually one. Another is opened when the peer
- * has retired it, or before it reaches the peer's limit of streams, at which calls would wait without an error.
+ * has retired it, when it has gone silent, or before it reaches the peer's limit of streams, at which calls would wait
+ * without an error.
  */
 import type { Socket } from "node:net";
 import { type CallKind, Connection, type Grpc, type Owner } from "./connection.ts";
@@ -56,6 +57,10 @@ export class ConnectionPool {
       this.#connections.find((connection) => connection.hasRoom(kind)) ??
       this.#open()
     );
+  }
+
+  get connected(): readonly Connection[] {
+    return this.#connections.filter(({ state }) => state === this.#grpc.connectivityState.READY);
   }
 
   get isConnecting(): boolean {

@@ -59,6 +59,10 @@ export class Connection {
   #lastStreamsMax: number | undefined;
   #isRetired = false;
   #wasUsed = true;
+  /** The latest request for a sign of life. */
+  #asked: { readonly atMs: number; readonly bytesRead: number } | undefined;
+  /** New calls avoid the connection for as long as this is its count of bytes. */
+  #silentAtBytes: number | undefined;
   #diagnosis: Promise<ConnectionError | undefined> | undefined;
 
   /** Throws if the certificates or `HTTPS_PROXY` are unusable. */
@@ -87,6 +91,8 @@ export class Connection {
   #onSocket(socket: Socket): void {
     this.#socket = socket;
     this.#session = undefined;
+    this.#asked = undefined;
+    this.#silentAtBytes = undefined;
     destroyWhenDead(socket, this.#options, () => this.#hasCalls);
     this.#owner.onSocket(socket);
     // grpc-js opens the session once it has the socket.
@@ -129,6 +135,7 @@ export class Connection {
    */
   hasRoom(kind: CallKind): boolean {
     if (this.#isRetired) return false;
+    if (this.#silentAtBytes !== undefined && this.#silentAtBytes === this.bytesRead) return false;
     const { lasting } = this.#calls;
     if (lasting === 0) return true;
     const share = kind === "lasting" ? LASTING_STREAMS_SHARE : 1;
@@ -161,6 +168,25 @@ export class Connection {
     const isIdle = !this.#wasUsed && !this.#hasCalls;
     this.#wasUsed = false;
     return isIdle;
+  }
+
+  /**
+   * Returns whether a request for a sign of life has brought no byte for `patienceMs`, and sends one if none is open.
+   * A slow member answers it at once, because it needs no disk and no leader. A ping could count as one too many.
+   */
+  checkSilent(patienceMs: number): boolean {
+    const nowMs = performance.now();
+    if (this.#asked && nowMs - this.#asked.atMs < patienceMs) return false;
+    if (this.#asked?.bytesRead === this.bytesRead) return true;
+
+    this.#asked = { atMs: nowMs, bytesRead: this.bytesRead };
+    void this.#ask(DIAGNOSIS_PATH, new Uint8Array(0), PROBE_TIMEOUT_MS);
+    return false;
+  }
+
+  /** Leaves no room for new calls until the next byte arrives. The open calls go on. */
+  avoidWhileSilent(): void {
+    this.#silentAtBytes = this.bytesRead;
   }
 
   /** Sends the probe of the retry policy; never rejects. */

@@ -12,10 +12,11 @@
 import type { Client } from "./client.ts";
 import { hasKind, isBrokenConnection } from "./errors.ts";
 import { stoppable } from "./iterators.ts";
+import { KeptLease, type LeaseState } from "./kept-lease.ts";
 import { ATTEMPTS_MAX } from "./limits.ts";
 import { checked } from "./option-checks.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
-import { KeepAlive, Renewals } from "./renewals.ts";
+import { Renewals } from "./renewals.ts";
 import { sleep, waitWithin } from "./retry.ts";
 import {
   EtcdError,
@@ -95,8 +96,9 @@ export class LeaseClient {
   /**
    * Keeps a lease alive for as long as the caller iterates, and yields each response. Ends when the lease no longer
    * exists, when no renewal was confirmed within its TTL, or when the client closes; throws when the signal is aborted
-   * or the server refuses the user. `aliveMs` is how long the lease lives without a renewal, if known (default: 5,000).
-   * It applies only until the first response.
+   * or the server refuses the user. Once a renewal has succeeded, a refusal is thrown only if it lasts until the TTL is
+   * over. `aliveMs` is how long the lease lives without a renewal, if known (default: 5,000). It applies only until the
+   * first response.
    */
   keepAlive(
     id: bigint,
@@ -104,16 +106,20 @@ export class LeaseClient {
   ): AsyncGenerator<LeaseKeepAliveResponse, void, void> {
     // The shared stream would fail for all leases if it could not encode this one.
     checked({ lease: id });
-    return stoppable(checked(options), ({ signal, aliveMs }) => this.#keepAlive(id, aliveMs ?? FIRST_TTL_MS, signal));
+    const { leaseState: state } = options as { readonly leaseState?: LeaseState }; // only a session passes it
+    return stoppable(checked(options), ({ signal, aliveMs }) =>
+      this.#keepAlive(id, aliveMs ?? FIRST_TTL_MS, state, signal),
+    );
   }
 
   async *#keepAlive(
     id: bigint,
     aliveMs: number,
+    state: LeaseState | undefined,
     signal: AbortSignal,
   ): AsyncGenerator<LeaseKeepAliveResponse, void, void> {
     signal.throwIfAborted();
-    const keepAlive = new KeepAlive(id, aliveMs);
+    const keepAlive = new KeptLease(id, aliveMs, state);
     this.#renewals.add(keepAlive);
     const onAbort = () => keepAlive.finish({ error: signal.reason });
     signal.addEventListener("abort", onAbort, { once: true });
@@ -132,7 +138,7 @@ export class LeaseClient {
     }
   }
 
-  /** Stops the shared stream and ends all keepAlive() iterations. Called when the client closes. */
+  /** Stops the shared streams and ends all keepAlive() iterations. Called when the client closes. */
   stop(): void {
     this.#renewals.stop();
   }

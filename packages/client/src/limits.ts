@@ -48,3 +48,8 @@ export const RENEWAL_TICK_MS = 250;
 export const RENEWAL_PATIENCE_MS = 1_000;
 /** Streams that wait for the same renewals at a time. */
 export const RENEWAL_STREAMS_MAX = 4;
+/** Leases that share a stream, until a client has this many such lanes. More would take most of a proxy's streams. */
+export const LEASES_PER_LANE = 8;
+export const RENEWAL_LANES_MAX = 32;
+/** Leases that a session takes in a row, if each has ended before it could be confirmed. */
+export const SESSION_GRANTS_MAX = 10;

@@ -75,6 +75,8 @@ export class HeldLock implements AsyncDisposable {
 
   /** Runs `work`. Throws SessionExpired unless the lock was held until `work` ended or released it. @internal */
   async guard<T>(work: (lock: HeldLock) => Promise<T> | T): Promise<T> {
+    // Another job of this process may have blocked it since the lock was acquired.
+    if (this.#session.checkExpired()) this.signal.throwIfAborted();
     this.#isGuarding = true;
     try {
       const result = await work(this);

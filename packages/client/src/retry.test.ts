@@ -1,6 +1,6 @@
 import { getEventListeners } from "node:events";
 import { afterEach, expect, it, vi } from "vitest";
-import { KeepAlive } from "./renewals.ts";
+import { KeptLease } from "./kept-lease.ts";
 import { linkedAbort, sleep, untilTimeout } from "./retry.ts";
 
 const DAY_MS = 86_400_000;
@@ -19,7 +19,7 @@ it("sleep() waits for longer than one timer of Node can", async () => {
 
 it("a lease of a year is not given up before its TTL has passed", () => {
   vi.useFakeTimers();
-  const keepAlive = new KeepAlive(1n, 365 * DAY_MS);
+  const keepAlive = new KeptLease(1n, 365 * DAY_MS);
   vi.advanceTimersByTime(364 * DAY_MS);
   expect(keepAlive.end).toBeUndefined();
   vi.advanceTimersByTime(DAY_MS);

@@ -118,7 +118,7 @@ export class Election {
     try {
       if (present && Buffer.compare(present.value, bytes) !== 0) await this.proclaim(bytes, options);
       const own = { prefix: this.#prefix, key, createRevision };
-      await waitForTurn(this.#holder, own, new EtcdError("ElectionNotLeader"), options);
+      await waitForTurn(this.#holder, own, "ElectionNotLeader", options);
       this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "ElectionNotLeader");
     } catch (error) {
       this.#tenure?.end();

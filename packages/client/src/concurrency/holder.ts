@@ -8,13 +8,15 @@
  */
 import { prefixRangeEnd } from "../bytes.ts";
 import { codeOf, hasKind, isTransient } from "../errors.ts";
+import type { LeaseState } from "../kept-lease.ts";
 import type { Keyspace } from "../keyspace.ts";
 import { checked } from "../option-checks.ts";
 import { type CallOptions, withDeadline } from "../options.ts";
 import { persist, untilWithdrawn, withdraw } from "../queue-keys.ts";
 import { throwIfCanceled } from "../watch.ts";
 import {
-  type EtcdError,
+  type ErrorKind,
+  EtcdError,
   type Event,
   EventType,
   type Init,
@@ -50,6 +52,10 @@ export interface Holder {
   readonly leaseId: bigint;
   /** Aborted when the lease is no longer kept alive. @internal */
   readonly lostSignal?: AbortSignal;
+  /** @internal */
+  readonly leaseState?: Readonly<LeaseState>;
+  /** Returns whether the lease is lost, also by the clock. An orphaned one is not: it may be renewed elsewhere. @internal */
+  checkExpired?(): boolean;
   /** Reports the create revision of a key that depends on the lease. @internal */
   noteKey?(key: Uint8Array, createRevision: number): void;
 }
@@ -141,16 +147,18 @@ export async function waitDelete(
 
 /**
  * Waits until a contender's key is the oldest under the prefix, and returns the header that confirms it. Watches only
- * the key before it, because that is normally deleted last, and then checks again. Throws `lostError` if the own key
+ * the key before it, because that is normally deleted last, and then checks again. Throws `lostKind` if the own key
  * is gone or the session is lost.
  */
 export async function waitForTurn(
   holder: Holder,
   own: { readonly prefix: Uint8Array; readonly key: Uint8Array; readonly createRevision: number },
-  lostError: EtcdError,
+  lostKind: ErrorKind,
   options: WaitOptions,
 ): Promise<ResponseHeader | undefined> {
   const { client, lostSignal } = holder;
+  const lostError = (): EtcdError => new EtcdError(lostKind, { cause: holder.leaseState?.lastError });
+  if (holder.checkExpired?.()) throw lostError();
   const { prefix, key, createRevision } = own;
   const before = { ...oldestKeyRequest(prefix), sortOrder: SortOrder.Descend, maxCreateRevision: createRevision - 1 };
   // The lease of an orphaned session lives on, and may be renewed elsewhere.
@@ -161,14 +169,14 @@ export async function waitForTurn(
     for (;;) {
       const earlier = await read(before);
       const { header, kvs } = await read({ key, keysOnly: true });
-      if (kvs[0]?.createRevision !== createRevision) throw lostError;
+      if (kvs[0]?.createRevision !== createRevision || holder.checkExpired?.()) throw lostError();
       const [newest] = earlier.kvs;
       if (newest === undefined) return header;
       const startRevision = earlier.header?.revision ?? 0;
       await waitDelete(client, { key: Uint8Array.from(newest.key), startRevision }, signal);
     }
   } catch (error) {
-    throw signal.aborted && !options.signal?.aborted ? lostError : error;
+    throw signal.aborted && !options.signal?.aborted ? lostError() : error;
   } finally {
     unlink();
   }

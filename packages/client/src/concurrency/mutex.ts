@@ -82,7 +82,7 @@ export class Mutex {
     if (await this.#tryAcquire(options)) return;
     const own = { prefix: this.#prefix, key: this.#key as Uint8Array, createRevision: this.#createRevision };
     try {
-      this.#header = await waitForTurn(this.#holder, own, new EtcdError("SessionExpired"), options);
+      this.#header = await waitForTurn(this.#holder, own, "SessionExpired", options);
       this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
     } catch (error) {
       await this.#withdraw();
@@ -141,6 +141,10 @@ export class Mutex {
       ? (response.header?.revision ?? 0)
       : (rangeResultAt(response, 0)[0]?.createRevision ?? 0);
     this.#holder.noteKey?.(key, this.#createRevision);
+    if (this.#holder.checkExpired?.()) {
+      await this.#withdraw();
+      throw new EtcdError("SessionExpired", { cause: this.#holder.leaseState?.lastError });
+    }
     const owner = rangeResultAt(response, 1)[0];
     if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
     this.#header = response.header;

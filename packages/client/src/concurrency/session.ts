@@ -3,10 +3,12 @@
  * the owner crashes or is disconnected for longer than the TTL.
  */
 import { hasKind } from "../errors.ts";
+import { type LeaseState, RENEWALS_PER_TTL } from "../kept-lease.ts";
+import { SESSION_GRANTS_MAX } from "../limits.ts";
 import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
-import { removeListenerLimit } from "../retry.ts";
-import { KV, Lease, type LeaseKeepAliveResponse } from "../wire/index.ts";
+import { orAborted, removeListenerLimit } from "../retry.ts";
+import { EtcdError, KV, Lease, type LeaseKeepAliveResponse } from "../wire/index.ts";
 import type { Holder, RecipeClient } from "./holder.ts";
 
 /** The default of etcd's client. */
@@ -31,8 +33,10 @@ export interface SessionOptions {
   readonly ttlSeconds?: number | undefined;
   /** Use this lease instead of a new one. Closing the session revokes it too. */
   readonly leaseId?: bigint | undefined;
-  /** Cancels the grant request, not the session. */
+  /** Cancels the opening, not the session. */
   readonly signal?: AbortSignal | undefined;
+  /** For an owner that cannot use the whole TTL to wait out a failure. @internal */
+  readonly renewalsPerTtl?: number | undefined;
 }
 
 export class Session implements Holder, AsyncDisposable {
@@ -46,25 +50,70 @@ export class Session implements Holder, AsyncDisposable {
    */
   readonly lost: Promise<void>;
   readonly #stop = new AbortController();
+  readonly #leaseState: LeaseState;
   #isLost = false;
+  #isOrphaned = false;
+  #onRenewal: (() => void) | undefined;
   /** The latest key of a lock or an election. */
   #newestKey: { readonly key: Uint8Array; readonly createRevision: number } | undefined;
 
-  private constructor(client: SessionClient, leaseId: bigint, ttlSeconds: number, aliveMs: number | undefined) {
+  private constructor(client: SessionClient, leaseId: bigint, ttlSeconds: number, state: LeaseState, aliveMs?: number) {
     this.client = client;
     this.leaseId = leaseId;
     this.ttlSeconds = ttlSeconds;
+    this.#leaseState = state;
     removeListenerLimit(this.#stop.signal);
     this.lost = this.#keepAlive(aliveMs);
   }
 
-  /** Grants a lease, or adopts the given one, and starts to keep it alive. */
+  /**
+   * Grants a lease, or adopts the given one, and starts to keep it alive. After a slow grant, waits until a renewal has
+   * confirmed the lease, and takes a new one if it has ended.
+   */
   static async open(client: SessionClient, options: SessionOptions = {}): Promise<Session> {
-    const ttl = checked(options).ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
-    if (options.leaseId) return new Session(client, options.leaseId, ttl, undefined);
-    const sentMs = performance.now();
-    const granted = await client.call(Lease.methods.leaseGrant, { ttl }, { signal: options.signal });
-    return new Session(client, granted.id, ttl, sentMs + granted.ttl * 1000 - performance.now());
+    const { leaseId, renewalsPerTtl, signal } = checked(options);
+    const ttl = options.ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
+    const stateOf = (ttlMs?: number): LeaseState => ({ ttlMs, expiresAtMs: Number.POSITIVE_INFINITY, renewalsPerTtl });
+    if (leaseId) return new Session(client, leaseId, ttl, stateOf());
+
+    for (let grants = 1; ; grants++) {
+      const askedMs = performance.now();
+      const granted = await client.call(Lease.methods.leaseGrant, { ttl }, { signal });
+      const tookMs = performance.now() - askedMs;
+      const ttlMs = granted.ttl * 1000;
+      // The server may have begun to count at any time during the call, which includes the wait for a connection.
+      const isSlow = ttlMs > 0 && tookMs > ttlMs / RENEWALS_PER_TTL;
+      const session = new Session(client, granted.id, ttl, stateOf(ttlMs), isSlow ? ttlMs : ttlMs - tookMs);
+      if (!isSlow || (await session.#confirm(signal))) return session;
+      if (grants >= SESSION_GRANTS_MAX) throw new EtcdError("SessionExpired", { cause: session.leaseState.lastError });
+    }
+  }
+
+  /** Waits for the first renewal, and returns whether the lease is alive. If not, it has no keys and is left to expire. */
+  async #confirm(signal: AbortSignal | undefined): Promise<boolean> {
+    const renewed = new Promise<void>((resolve) => {
+      this.#onRenewal = resolve;
+    });
+    try {
+      signal?.throwIfAborted();
+      await orAborted(Promise.race([renewed, this.lost]), signal);
+    } catch (error) {
+      this.#stop.abort();
+      throw error;
+    }
+    return !this.checkExpired();
+  }
+
+  /** @internal */
+  get leaseState(): Readonly<LeaseState> {
+    return this.#leaseState;
+  }
+
+  /** @internal */
+  checkExpired(): boolean {
+    // After a pause of the process, an old answer may be handled before the timer that ends the lease.
+    if (performance.now() >= this.#leaseState.expiresAtMs) this.#stop.abort();
+    return this.#stop.signal.aborted && !this.#isOrphaned;
   }
 
   /** Whether {@link lost} has resolved. */
@@ -94,10 +143,11 @@ export class Session implements Holder, AsyncDisposable {
 
   async #keepAlive(aliveMs: number | undefined): Promise<void> {
     try {
-      const options = { signal: this.#stop.signal, aliveMs };
+      const options = { signal: this.#stop.signal, aliveMs, leaseState: this.#leaseState };
       for await (const response of this.client.lease.keepAlive(this.leaseId, options)) {
         if (this.#stop.signal.aborted) break;
         this.#checkRevision(response ?? {});
+        this.#onRenewal?.();
       }
     } catch {
       // Whatever the reason, the lease is no longer kept alive.
@@ -108,6 +158,7 @@ export class Session implements Holder, AsyncDisposable {
 
   /** Stops renewing the lease without revoking it; it expires after its TTL. */
   async orphan(): Promise<void> {
+    this.#isOrphaned = !this.checkExpired();
     this.#stop.abort();
     await this.lost;
   }

@@ -1,10 +1,10 @@
 /** The time for which one key holds a lock or leads an election. */
 import { persist } from "../queue-keys.ts";
 import { removeListenerLimit, sleep } from "../retry.ts";
-import { type ErrorKind, EtcdError, KV } from "../wire/index.ts";
+import { type ErrorKind, EtcdError, KV, type RangeResponse } from "../wire/index.ts";
 import { type Holder, waitDelete } from "./holder.ts";
 
-/** Interval at which the key is read while the server refuses to watch it. */
+/** Interval at which the key is read while the server refuses to watch or read it. */
 const POLL_MS = 1_000;
 /** A key that is not watched is read at growing intervals, so that a late first look at the signal sees a loss. */
 const CHECK_MS_MIN = 250;
@@ -29,7 +29,7 @@ export class Tenure {
   readonly #own: OwnKey;
   readonly #lostKind: ErrorKind;
   readonly #over = new AbortController();
-  readonly #onSessionLost = (): void => this.end();
+  readonly #onSessionLost = (): void => this.end(this.#holder.leaseState?.lastError);
   #timer: NodeJS.Timeout | undefined;
   #isWatched = false;
 
@@ -91,7 +91,7 @@ export class Tenure {
     if (this.#over.signal.aborted) return;
     this.#stopChecks();
     this.#holder.lostSignal?.removeEventListener("abort", this.#onSessionLost);
-    this.#over.abort(Object.assign(new EtcdError(this.#lostKind), cause === undefined ? {} : { cause }));
+    this.#over.abort(new EtcdError(this.#lostKind, { cause }));
   }
 
   #followSession(): void {
@@ -102,13 +102,11 @@ export class Tenure {
 
   /** Returns a revision at which the key still exists. Ends the tenure if it is gone or can no longer be read. */
   async #readKey(): Promise<number | undefined> {
-    const { key, createRevision } = this.#own;
+    const { createRevision } = this.#own;
     const { signal } = this.#over;
     try {
       signal.throwIfAborted();
-      const { header, kvs } = await persist({ signal }, (options) =>
-        this.#holder.client.call(KV.methods.range, { key, keysOnly: true }, options),
-      );
+      const { header, kvs } = await this.#readPatiently();
       signal.throwIfAborted();
       if (kvs[0]?.createRevision === createRevision) return header?.revision ?? createRevision;
       this.end();
@@ -116,6 +114,23 @@ export class Tenure {
       this.end(error);
     }
     return undefined;
+  }
+
+  /** Waits out an outage. Waits out a refusal for one TTL, as the renewals do: it does not mean that the key is gone. */
+  async #readPatiently(): Promise<RangeResponse> {
+    const { client, leaseState } = this.#holder;
+    const { signal } = this.#over;
+    const request = { key: this.#own.key, keysOnly: true };
+    let giveUpAtMs: number | undefined;
+    for (;;) {
+      try {
+        return await persist({ signal }, (options) => client.call(KV.methods.range, request, options));
+      } catch (error) {
+        giveUpAtMs ??= performance.now() + (leaseState?.ttlMs ?? 0);
+        if (performance.now() >= giveUpAtMs) throw error;
+      }
+      await sleep(POLL_MS, signal);
+    }
   }
 
   async #watch(): Promise<void> {

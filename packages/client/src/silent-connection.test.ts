@@ -1,0 +1,47 @@
+// Renewals through the only endpoint, when its connection dies without a word, and when its member is merely slow.
+import { once } from "node:events";
+import net, { type AddressInfo } from "node:net";
+import { expect, it, onTestFinished } from "vitest";
+import { connect } from "./index.ts";
+import { FakeServer } from "./testing/fake-server.ts";
+import { Lease } from "./wire/index.ts";
+
+/** The member answers renewals only from its `firstAnswering` stream on. */
+async function setUp(firstAnswering: number) {
+  const fake = await FakeServer.start();
+  let streams = 0;
+  fake.on(Lease.methods.leaseLeases, () => ({}));
+  fake.onStream(Lease.methods.leaseKeepAlive, (stream) => {
+    if (++streams >= firstAnswering) stream.onRequest(({ id }) => stream.send({ id, ttl: 60 }));
+  });
+  const pairs: net.Socket[][] = [];
+  const relay = net.createServer((near) => {
+    const far = net.connect(fake.port, "127.0.0.1");
+    near.pipe(far).pipe(near);
+    pairs.push([near, far].map((socket) => socket.on("error", () => {})));
+  });
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+
+  const client = await connect({ endpoints: `127.0.0.1:${(relay.address() as AddressInfo).port}`, keepAliveTimeMs: 0 });
+  onTestFinished(() => {
+    client.close();
+    for (const socket of pairs.flat()) socket.destroy();
+    relay.close();
+    return fake.stop();
+  });
+  await client.lease.list();
+  return { pairs, renew: () => client.lease.keepAlive(5n, { aliveMs: 30_000 }).next() };
+}
+
+it("a renewal takes a new connection if the present one is silent", async () => {
+  const { pairs, renew } = await setUp(1);
+  for (const socket of pairs.flat()) socket.unpipe();
+  expect((await renew()).value).toMatchObject({ ttl: 60 });
+  expect(pairs).toHaveLength(2);
+});
+
+it("a member that is merely slow gets no further connection", { tags: ["slow"] }, async () => {
+  const { pairs, renew } = await setUp(4);
+  expect((await renew()).value).toMatchObject({ ttl: 60 });
+  expect(pairs).toHaveLength(1);
+});
