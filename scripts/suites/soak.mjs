@@ -4,6 +4,7 @@
 //   npm run soak -- kills links [--rounds N]      only these scenarios, with N rounds each
 //   npm run soak -- kills --election-ms 500       with another election timeout (default 1000)
 //   npm run soak -- robustness [--seed N]         random faults; checks linearizability and that no watch misses events
+//   npm run soak -- slow                          slow disks and links; no lease may end, and no lock have two holders
 //   npm run soak -- snapshots [--seed N]          kills members while they send and receive snapshots
 //   npm run soak -- flips [--seed N]              changes bytes of a stopped member's database; none may be served
 //   npm run soak -- damage [--seed N]             damages a database during a second fault; writes must go on

@@ -196,7 +196,7 @@ export class Network {
   }
 
   /** Delays traffic from `from` to `to` by this time. */
-  delay(from: string, to: string, delayMs: number): void {
+  delay(from: string, to: string | undefined, delayMs: number): void {
     this.#link(from, to).delayMs = delayMs;
   }
 

@@ -17,6 +17,7 @@ import {
   type ScenarioOptions,
   snapshotKills,
 } from "./scenarios.ts";
+import { slowLocks } from "./slow-locks.ts";
 import type { Slot } from "./test-cluster.ts";
 
 export interface SoakOptions {
@@ -105,6 +106,7 @@ export const soaks: Readonly<Record<string, Soak>> = {
     rounds: 36,
     run: linkCuts,
   },
+  slow: { about: "slow disks and links under contending locks and hundreds of sessions", rounds: 12, run: slowLocks },
   restarts: { about: "kill -9 and restart of all members at once", rounds: 20, run: restartsOfAll },
   snapshots: { about: "kill -9 of members that receive and send a snapshot", rounds: 30, run: snapshotKills },
   "mixed-snapshots": {
