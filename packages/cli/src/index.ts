@@ -107,6 +107,7 @@ export {
 export { terminalJson, terminalText } from "./terminal-text.ts";
 export { flagLines, sortedByName, usageText } from "./usage.ts";
 export { printVersion, versionFlag } from "./version.ts";
+export { endingSignals } from "./interruption.ts";
 export { aborted } from "./aborted.ts";
 export { keyCountText } from "./key-count.ts";
 export { Rate } from "./rate.ts";

@@ -46,6 +46,8 @@ export interface Child {
   readonly env: Readonly<Record<string, string>>;
   /** Whether the child inherits standard input; otherwise it has none. */
   readonly hasInput?: boolean;
+  /** The PID is undefined if the start has failed. @internal */
+  readonly onStarted?: (pid: number | undefined) => void;
 }
 
 export interface ChannelChild {

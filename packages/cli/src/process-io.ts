@@ -24,7 +24,7 @@ export function processIo(argv: readonly string[]): Io {
     treatOutputAs,
     input,
     sibling,
-    run: (child) => runChild(child, descriptors),
+    run: (child) => runChild(child, descriptors, ({ pid }) => child.onStarted?.(pid)),
     open: (child) => openChild(child, descriptors),
     catchSignals,
     catchInterruption: () => catchInterruption(err),

@@ -1,7 +1,7 @@
 import { aborted, badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
 import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { warnOfLoss } from "../failure/loss.ts";
+import { warnOfLastError, warnOfLoss } from "../failure/loss.ts";
 import { command } from "../context.ts";
 import type { Printer } from "../print/printer.ts";
 
@@ -29,14 +29,17 @@ export const elect = () =>
       const election = new Election(session, toBytes(name));
       if (proposal === undefined) return await observe(election, printer, signal);
       await election.campaign(toBytes(proposal), { signal }).catch((error: unknown) => {
+        warnOfLastError(context.io, session);
         throw signal.aborted ? new ExitError(ERROR, "context canceled") : error;
       });
-      // Elected: print the key.
-      printer.print("get", await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal }));
+      const elected = await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal });
+      // A script takes the printed key as the sign to start its work.
+      if (!session.checkExpired()) printer.print("get", elected);
       const lostText = `the leadership of ${JSON.stringify(name)} was lost. Another candidate may lead now.`;
       const stopWarning = warnOfLoss(context.io, election.signal, lostText, session);
       await Promise.race([session.lost, aborted(signal)]);
       stopWarning();
+      warnOfLastError(context.io, session);
       if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
       await election.resign({ timeoutMs: session.ttlSeconds * 1000 });
     });

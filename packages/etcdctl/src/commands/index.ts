@@ -20,7 +20,7 @@ export { deletions } from "./deletions/index.ts";
 export { history } from "./history.ts";
 export { importKeys } from "./import/index.ts";
 export { lease } from "./lease.ts";
-export { lock } from "./lock.ts";
+export { lock } from "./lock/index.ts";
 export { ls } from "./ls.ts";
 export { makeMirror } from "./make-mirror.ts";
 export { member } from "./member/index.ts";

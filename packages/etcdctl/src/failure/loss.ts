@@ -11,6 +11,16 @@ async function hasEnded({ client, leaseId: id, ttlSeconds, lostSignal }: Session
   );
 }
 
+/** Returns a sentence to append to the report of a loss; an empty text if there was no error. */
+export const lastErrorText = (error: unknown): string =>
+  error instanceof Error ? ` The last error was: ${error.message}` : "";
+
+/** Names the last error of a session that has ended, for commands whose own error has etcd's fixed text. */
+export function warnOfLastError(io: Io, { leaseState, lostSignal }: Session): void {
+  const text = lastErrorText(leaseState.lastError);
+  if (lostSignal.aborted && text !== "") io.err.write(`Warning: the lease could not be renewed.${text}\n`);
+}
+
 /**
  * Prints a warning when a lock or a leadership is lost, and returns a function that stops listening. Pass the session
  * if the command reports its end as an error, as etcd's tool does.
@@ -18,7 +28,7 @@ async function hasEnded({ client, leaseId: id, ttlSeconds, lostSignal }: Session
 export function warnOfLoss(io: Io, lost: AbortSignal, text: string, session?: Session): () => void {
   const warn = async (): Promise<void> => {
     if (session && (session.lostSignal.aborted || (await hasEnded(session)))) return;
-    io.err.write(`Warning: ${text}\n`);
+    io.err.write(`Warning: ${text}${lastErrorText(lost.reason?.cause)}\n`);
   };
   if (lost.aborted) void warn();
   lost.addEventListener("abort", warn, { once: true });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { etcdctl, type FakeOptions, header, kv } from "../testing/harness.ts";
+import { etcdctl, type FakeOptions, header, kv } from "../../testing/harness.ts";
 
 /** Simulates a store in which this client is the only contender. */
 const alone = (name: string, value = "") => ({
@@ -80,7 +80,17 @@ test("lock without a command prints its key, and releases the lock on a signal",
 });
 
 test("lock without a command exits with 1 when its session is lost", async () => {
-  const { exit, err } = await etcdctl(["lock", "l"], { ...held(new AbortController().signal), keepAlive: () => [] });
+  let endLease = (): void => {};
+  const next = () =>
+    new Promise((resolve) => {
+      endLease = () => resolve({ done: true });
+    });
+  const Range = (request: { key: Uint8Array }) => {
+    setImmediate(endLease);
+    return alone("l").Range(request);
+  };
+  const keepAlive = () => ({ [Symbol.asyncIterator]: () => ({ next }) }) as never;
+  const { exit, err } = await etcdctl(["lock", "l"], { answers: { ...alone("l"), Range }, keepAlive });
   expect({ exit, err }).toEqual({ exit: 1, err: "Error: session expired\n" });
 });
 
@@ -102,10 +112,20 @@ test("elect prints the key when elected, and resigns on a signal", async () => {
 
 test.each([
   [["lock"], "lock takes a lock name argument and an optional command to execute"],
+  [["lock", "--stop-on-loss", "l"], "--stop-on-loss needs a command to run under the lock"],
   [["elect"], "elect takes one election name argument and an optional proposal argument"],
   [["elect", "a", "b", "c"], "elect takes one election name argument and an optional proposal argument"],
   [["elect", "e"], "no proposal argument but -l not set"],
   [["elect", "-l", "e", "p"], "proposal given but -l is set"],
 ])("%j is rejected", async (words, message) => {
   expect(await etcdctl(words)).toMatchObject({ exit: 128, err: `Error: ${message}\n` });
+});
+
+test("lock starts no command if its session is lost when the lock arrives", async () => {
+  const Txn = () => new Promise((resolve) => setImmediate(resolve, alone("l").Txn()));
+  const { exit, children } = await etcdctl(["lock", "l", "x"], {
+    answers: { ...alone("l"), Txn },
+    keepAlive: () => [],
+  });
+  expect({ exit, children }).toEqual({ exit: 1, children: [] });
 });

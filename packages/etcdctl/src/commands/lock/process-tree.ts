@@ -1,0 +1,101 @@
+/**
+ * Finds and signals a command's processes. A process group would be simpler, but Node can create one only together with
+ * a session, which would take the terminal and Ctrl-C away from the command.
+ */
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import { toBytes } from "@etcd-ts/cli";
+
+interface Process {
+  readonly pid: number;
+  readonly parentPid: number;
+  /** Tells the process from a later one with the same PID. */
+  readonly startedAt: number;
+}
+
+/** Returns nothing for a process that has ended, or that belongs to another user. */
+function procFile(pid: number | string, name: string): Buffer {
+  try {
+    return fs.readFileSync(`/proc/${pid}/${name}`);
+  } catch {
+    return Buffer.alloc(0);
+  }
+}
+
+function fromProc(): Process[] {
+  const pids = fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name));
+  return pids.flatMap((pid) => {
+    const stat = procFile(pid, "stat").toString();
+    // The fields of proc_pid_stat(5), from the third on. The name before them may contain anything.
+    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+    if (stat === "" || fields[0] === "Z") return [];
+    return { pid: Number(pid), parentPid: Number(fields[1]), startedAt: Number(fields[19]) };
+  });
+}
+
+export function fromPs(): Process[] {
+  const columns = ["pid=", "ppid=", "stat=", "lstart="].flatMap((column) => ["-o", column]);
+  const { stdout } = spawnSync("/bin/ps", ["-A", ...columns], { encoding: "utf8", env: { LC_ALL: "C" } });
+  return [...(stdout ?? "").matchAll(/^ *(\d+) +(\d+) +[^Z ]\S* +(.+)$/gm)].map(([, pid, parentPid, start = ""]) => ({
+    pid: Number(pid),
+    parentPid: Number(parentPid),
+    startedAt: Date.parse(start),
+  }));
+}
+
+/** A /proc that was mounted for another PID namespace has other numbers. */
+const hasOwnProc = (): boolean => Number.parseInt(procFile("self", "stat").toString(), 10) === process.pid;
+
+function listProcesses(): Process[] {
+  if (process.platform === "linux") return hasOwnProc() ? fromProc() : [];
+  return process.platform === "win32" ? [] : fromPs();
+}
+
+export class ProcessTree {
+  /** The command's own process, for as long as it runs. */
+  rootPid: number | undefined;
+  readonly #marks: readonly Buffer[];
+  readonly #list: () => Process[];
+  /** Start times by PID. A process stays known when its parent ends. */
+  #known = new Map<number, number>();
+
+  /** @param marks variables that only this command has; on Linux, they identify a process whose parent has ended */
+  constructor(marks: Readonly<Record<string, string>>, list = listProcesses) {
+    this.#marks = Object.entries(marks).map(([name, value]) => Buffer.from(toBytes(`${name}=${value}\0`)));
+    this.#list = list;
+  }
+
+  /** Returns the PIDs of the processes that are running now, beginning with the command's own. */
+  find(): number[] {
+    const all = this.#list();
+    const ownStart = all.find(({ pid }) => pid === process.pid)?.startedAt ?? 0;
+    const younger = all.filter(({ pid, startedAt }) => pid !== process.pid && startedAt >= ownStart);
+
+    const found = new Set(this.rootPid === undefined ? [] : [this.rootPid]);
+    for (const { pid, startedAt } of younger) {
+      if (this.#known.get(pid) === startedAt || this.#isMarked(pid)) found.add(pid);
+    }
+    // The iteration also visits what it adds.
+    for (const parent of found) for (const { pid, parentPid } of younger) if (parentPid === parent) found.add(pid);
+
+    this.#known = new Map(younger.filter(({ pid }) => found.has(pid)).map(({ pid, startedAt }) => [pid, startedAt]));
+    return [...found];
+  }
+
+  #isMarked(pid: number): boolean {
+    const environment = procFile(pid, "environ");
+    return this.#marks.length > 0 && this.#marks.every((mark) => environment.includes(mark));
+  }
+
+  /** Windows has no signals, so there each one ends the processes at once. */
+  signal(name: NodeJS.Signals): void {
+    for (const pid of this.find()) {
+      if (process.platform === "win32") spawnSync("taskkill", ["/T", "/F", "/PID", String(pid)], { stdio: "ignore" });
+      try {
+        process.kill(pid, name);
+      } catch {
+        // It has ended, or it belongs to another user, in which case `find` goes on reporting it.
+      }
+    }
+  }
+}

@@ -1,0 +1,80 @@
+/** `etcdctl lock --stop-on-loss` with real processes. The member is etcd's if there is one. */
+import fs from "node:fs";
+import { type Client, connect } from "@etcd-ts/client";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import { Member, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { hasScript, Terminal } from "../harness/terminal.ts";
+
+const folder = temporaryFolder("stop-on-loss");
+let member: Member;
+let client: Client;
+
+beforeAll(async () => {
+  member = await Member.start({ bin: realBin ?? ourBin, dataDir: `${folder.path}/data` });
+  client = await connect({ endpoints: member.endpoint });
+});
+
+afterAll(async () => {
+  client?.close();
+  await member?.kill();
+  folder[Symbol.dispose]();
+});
+
+const words = (name: string, script: string, ttl = 60) => [
+  `--endpoints=${member.endpoint}`,
+  "lock",
+  "--stop-on-loss",
+  `--ttl=${ttl}`,
+  name,
+  "--",
+  "sh",
+  "-c",
+  script,
+];
+/** Resolves only when no process has the output open any more. */
+const lock = (...args: Parameters<typeof words>) => run("etcdctl", words(...args), { cwd: folder.path });
+const untilFile = (name: string) => until(`${name} exists`, () => fs.existsSync(`${folder.path}/${name}`));
+const keys = async (name: string) => (await client.kv.get(`${name}/`, { prefix: true })).kvs;
+
+it("a command that ends by itself keeps its exit code, and the lock is released", async () => {
+  expect(await lock("plain", "echo done; exit 7")).toMatchObject({ code: 7, stdout: "done\n" });
+  expect(await keys("plain")).toEqual([]);
+});
+
+it("a revoked lease stops the command and its children, and is an error although the command exits with 0", async () => {
+  const ended = lock("revoked", "(sleep 999 &); sleep 999 & trap 'echo cleaned; exit 0' TERM; : > revoked; wait");
+  await untilFile("revoked");
+  await client.lease.revoke((await keys("revoked"))[0]?.lease ?? 1n);
+  expect(await ended).toMatchObject({
+    code: 1,
+    stdout: "cleaned\n",
+    stderr: expect.stringContaining("was lost, so the command was stopped with SIGTERM"),
+  });
+});
+
+it.each(["TERM", "HUP"])("SIG%s for the tool reaches a shell's child, which cleans up under the lock", async (name) => {
+  const get = `${ourBin}/etcdctl --endpoints=${member.endpoint} get --prefix --keys-only ${name}/`;
+  const { stdout } = await lock(name, `(sleep 999 & trap '${get}' ${name}; kill -${name} $PPID; wait); :`);
+  expect(stdout).toContain(`${name}/`);
+  expect(await keys(name)).toEqual([]);
+});
+
+it.runIf(hasScript)("typed input and Ctrl-C reach the command", async () => {
+  const script = "trap 'exit 9' INT; echo ready; read a; read b </dev/tty; echo got $a $b; while :; do sleep 1; done";
+  const terminal = new Terminal([`${ourBin}/etcdctl`, ...words("typed", script)], {});
+  await terminal.answer("ready", "one\ntwo\n");
+  await terminal.answer("got one two", "\x03");
+  expect(await terminal.end()).toBe(9);
+  expect(await keys("typed")).toEqual([]);
+});
+
+it("a command that ignores SIGTERM is killed while its member is frozen", async () => {
+  const ended = lock("frozen", "trap '' TERM; : > frozen; sleep 999; :", 5);
+  await untilFile("frozen");
+  member.process.kill("SIGSTOP");
+  onTestFinished(() => void member.process.kill("SIGCONT"));
+  expect(await ended).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("could not be renewed in time, so the command was stopped with SIGKILL"),
+  });
+});

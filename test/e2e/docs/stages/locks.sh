@@ -1,0 +1,4 @@
+cluster a
+
+#> "writing the report\n"
+#> "SUCCESS\n"
