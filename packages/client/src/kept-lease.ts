@@ -18,7 +18,7 @@ export interface LeaseState {
   expiresAtMs: number;
   /** The latest failure of a renewal since the last answer. */
   lastError?: unknown;
-  readonly renewalsPerTtl?: number | undefined;
+  renewalsPerTtl?: number | undefined;
 }
 
 /** One consumer of a lease's renewals. */

@@ -50,18 +50,17 @@ export class Session implements Holder, AsyncDisposable {
    */
   readonly lost: Promise<void>;
   readonly #stop = new AbortController();
-  readonly #leaseState: LeaseState;
+  readonly #leaseState: LeaseState = { expiresAtMs: Number.POSITIVE_INFINITY };
   #isLost = false;
   #isOrphaned = false;
   #onRenewal: (() => void) | undefined;
   /** The latest key of a lock or an election. */
   #newestKey: { readonly key: Uint8Array; readonly createRevision: number } | undefined;
 
-  private constructor(client: SessionClient, leaseId: bigint, ttlSeconds: number, state: LeaseState, aliveMs?: number) {
+  private constructor(client: SessionClient, leaseId: bigint, ttlSeconds: number, aliveMs: number | undefined) {
     this.client = client;
     this.leaseId = leaseId;
     this.ttlSeconds = ttlSeconds;
-    this.#leaseState = state;
     removeListenerLimit(this.#stop.signal);
     this.lost = this.#keepAlive(aliveMs);
   }
@@ -73,8 +72,13 @@ export class Session implements Holder, AsyncDisposable {
   static async open(client: SessionClient, options: SessionOptions = {}): Promise<Session> {
     const { leaseId, renewalsPerTtl, signal } = checked(options);
     const ttl = options.ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
-    const stateOf = (ttlMs?: number): LeaseState => ({ ttlMs, expiresAtMs: Number.POSITIVE_INFINITY, renewalsPerTtl });
-    if (leaseId) return new Session(client, leaseId, ttl, stateOf());
+    const start = (id: bigint, ttlMs?: number, aliveMs?: number): Session => {
+      const session = new Session(client, id, ttl, aliveMs);
+      session.#leaseState.ttlMs = ttlMs;
+      session.#leaseState.renewalsPerTtl = renewalsPerTtl;
+      return session;
+    };
+    if (leaseId) return start(leaseId);
 
     for (let grants = 1; ; grants++) {
       const askedMs = performance.now();
@@ -83,7 +87,7 @@ export class Session implements Holder, AsyncDisposable {
       const ttlMs = granted.ttl * 1000;
       // The server may have begun to count at any time during the call, which includes the wait for a connection.
       const isSlow = ttlMs > 0 && tookMs > ttlMs / RENEWALS_PER_TTL;
-      const session = new Session(client, granted.id, ttl, stateOf(ttlMs), isSlow ? ttlMs : ttlMs - tookMs);
+      const session = start(granted.id, ttlMs, isSlow ? ttlMs : ttlMs - tookMs);
       if (!isSlow || (await session.#confirm(signal))) return session;
       if (grants >= SESSION_GRANTS_MAX) throw new EtcdError("SessionExpired", { cause: session.leaseState.lastError });
     }
