@@ -42,7 +42,7 @@ export function sha256OfFile(path: string, bytes: number): Uint8Array {
   const fd = fs.openSync(path, "r");
   try {
     const hash = createHash("sha256");
-    const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+    const buffer = Buffer.allocUnsafeSlow(Math.min(READ_BYTES, bytes));
     for (let at = 0; at < bytes; ) {
       const count = fs.readSync(fd, buffer, 0, Math.min(READ_BYTES, bytes - at), at);
       if (count === 0) throw new OfflineError(`read ${path}: unexpected end`);

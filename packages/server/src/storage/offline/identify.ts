@@ -154,7 +154,7 @@ function isWholeLmdb(file: string): boolean {
 
 /** Returns whether the first line feeds, at least `countMin`, all follow a carriage return. Each stored key has one. */
 function hasOnlyCrLf(fd: number, countMin: number): boolean {
-  const buffer = Buffer.allocUnsafe(1024 * 1024);
+  const buffer = Buffer.allocUnsafe(Math.min(1024 * 1024, fs.fstatSync(fd).size));
   let count = 0;
   let previous = 0;
   for (let position = 0; count < 64 && position < 64 * buffer.length; position += buffer.length) {

@@ -13,7 +13,6 @@ const STREAM_START_BYTES = 64 * 1024;
 const NEAR_BYTES = 256 * 1024;
 const SLOT_BYTES = 16 * 1024;
 const SLOTS = 32;
-const PAGE_FROM = STREAM_BYTES + SLOTS * SLOT_BYTES;
 const PAGE_BYTES = 4096;
 
 export class PageFile {
@@ -21,7 +20,10 @@ export class PageFile {
   /** Bytes read so far, for progress. */
   bytesRead = 0;
   readonly #fd: number;
+  /** Holds the block of contiguous pages, and then the slots. The page of {@link takePage} follows it. */
   readonly #memory: Buffer;
+  readonly #slotsFrom: number;
+  readonly #pageFrom: number;
   readonly #crc: (offset: number, length: number, previous: number) => number;
   readonly #copy: (to: number, from: number, length: number) => void;
   #streamFrom = 0;
@@ -42,9 +44,11 @@ export class PageFile {
   constructor(fd: number) {
     this.#fd = fd;
     this.fileBytes = fs.fstatSync(fd).size;
-    const { bytes, crc, copy } = crcMemory(PAGE_FROM + PAGE_BYTES);
-    this.#memory = Buffer.from(bytes.buffer, bytes.byteOffset, PAGE_FROM);
-    this.#page = Buffer.from(bytes.buffer, bytes.byteOffset + PAGE_FROM, PAGE_BYTES);
+    this.#slotsFrom = Math.min(STREAM_BYTES, Math.ceil(this.fileBytes / PAGE_BYTES) * PAGE_BYTES);
+    this.#pageFrom = this.#slotsFrom + SLOTS * SLOT_BYTES;
+    const { bytes, crc, copy } = crcMemory(this.#pageFrom + PAGE_BYTES);
+    this.#memory = Buffer.from(bytes.buffer, bytes.byteOffset, this.#pageFrom);
+    this.#page = Buffer.from(bytes.buffer, bytes.byteOffset + this.#pageFrom, PAGE_BYTES);
     this.#crc = crc;
     this.#copy = copy;
     this.buffer = this.#memory;
@@ -63,7 +67,7 @@ export class PageFile {
       for (let slot = 0; slot < SLOTS; slot++) {
         if (this.#slotAt[slot] === position && (this.#slotLength[slot] as number) >= length) {
           this.buffer = this.#memory;
-          this.at = STREAM_BYTES + slot * SLOT_BYTES;
+          this.at = this.#slotsFrom + slot * SLOT_BYTES;
           return true;
         }
       }
@@ -88,7 +92,7 @@ export class PageFile {
     }
     const slot = this.#nextSlot;
     this.#nextSlot = (slot + 1) % SLOTS;
-    const from = STREAM_BYTES + slot * SLOT_BYTES;
+    const from = this.#slotsFrom + slot * SLOT_BYTES;
     const got = this.#read(from, Math.max(length, 4096), position);
     this.#slotAt[slot] = position;
     this.#slotLength[slot] = got;
@@ -172,7 +176,7 @@ export class PageFile {
    */
   copyToPage(buffer: Buffer, at: number, end: number, to: number): boolean {
     if (buffer !== this.#memory || to + end - at > PAGE_BYTES) return false;
-    this.#copy(PAGE_FROM + to, at, end - at);
+    this.#copy(this.#pageFrom + to, at, end - at);
     return true;
   }
 

@@ -5,6 +5,8 @@
 import { type OpenFile, writeFully } from "../file-system.ts";
 
 const BUFFER_BYTES = 4 * 1024 * 1024;
+/** Large buffers for small files would keep the garbage collector busy. */
+const FIRST_BUFFER_BYTES = 64 * 1024;
 const SYNC_INTERVAL_BYTES = 64 * 1024 * 1024;
 
 /** Runs `write`, then syncs the file. Closes the file in any case. */
@@ -23,7 +25,7 @@ export class PageOutput {
   /** File position of the next page. */
   position: number;
   // Location of the last requested page.
-  buffer: Buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
+  buffer: Buffer = Buffer.allocUnsafeSlow(FIRST_BUFFER_BYTES);
   at = 0;
   #used = 0;
   readonly #full: { readonly bytes: Buffer; readonly length: number; readonly position: number }[] = [];
@@ -88,7 +90,7 @@ export class PageOutput {
 
   /** Writes everything; does not sync. */
   async finish(): Promise<void> {
-    this.#nextBuffer(BUFFER_BYTES);
+    this.#nextBuffer(0);
     await this.drain();
     await this.settle();
     if (this.#failure) throw this.#failure;

@@ -54,7 +54,7 @@ export class RecordReader {
 
   /** With `reusesMemory`, a record is valid only until the next one is read. */
   constructor(segments: readonly SegmentFile[], { reusesMemory = false } = {}) {
-    this.#reused = reusesMemory ? Buffer.allocUnsafeSlow(CHUNK_BYTES) : undefined;
+    this.#reused = reusesMemory ? Buffer.alloc(0) : undefined;
     this.#segments = segments;
   }
 
