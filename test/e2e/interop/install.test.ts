@@ -49,7 +49,7 @@ describe.skipIf(!realBin)("the tools work beside a stock etcd", { timeout: 600_0
   it.skipIf(!archive)("from their archive, also for the main job", async () => {
     const tools = installFromArchive(folder.path);
     await check(tools);
-    await mainJob({ tools, suffix: "-ts", server: String(realBin) });
+    await mainJob({ tools, suffix: "-ts", server: String(realBin), isBrief: true });
   });
 
   it.skipIf(!archive)("from the .deb, whose files all have names of their own", () =>

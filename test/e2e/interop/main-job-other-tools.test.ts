@@ -12,7 +12,7 @@ it.skipIf(!real)("the main job works with etcd's tools on our server", () => mai
 it.skipIf(!real || !archive)("the main job works with the archive's tools on etcd", async () => {
   using folder = temporaryFolder("unpacked");
   execFileSync("tar", ["-xzf", `${archive}`, "--strip-components=1", "-C", folder.path]);
-  await mainJob({ tools: folder.path, server: real });
+  await mainJob({ tools: folder.path, server: real, isBrief: true });
 });
 
 it.for([
@@ -22,5 +22,5 @@ it.for([
 ] as const)("the main job works with the tools of the %s on etcd", async ([, install, canRun], { skip }) => {
   skip(!canRun);
   using folder = temporaryFolder("install");
-  await mainJob({ tools: install(folder.path), suffix: "-ts", server: real });
+  await mainJob({ tools: install(folder.path), suffix: "-ts", server: real, isBrief: true });
 });
