@@ -23,6 +23,9 @@ it.skipIf(!realBin || process.getuid?.() !== 0)(
       `#!/bin/sh\nexec unshare --mount sh -c '${mount.join("")}exec setpriv --reuid=${uid} --regid=${uid} --groups=${GROUP} ${program} "$@"' sh "$@"\n`;
     fs.writeFileSync(`${cwd}/etcd`, as(OWNER, "real/etcd"), { mode: 0o755 });
     fs.writeFileSync(`${cwd}/etcdutl`, as(OTHER, "node/node checkout/bin/etcdutl"), { mode: 0o755 });
+    fs.writeFileSync(`${cwd}/node-of-other`, as(OTHER, "node/node"), { mode: 0o755 });
+    const { stderr: ofNode } = await runFile(`${cwd}/node-of-other`, ["--version"], { cwd });
+    skip(ofNode.includes("shared libraries"), "this Node finds its shared libraries only from its own folder");
     const utl = (...words: string[]) => runFile(`${cwd}/etcdutl`, words, { cwd });
     const allowGroup = (rights: string) => execFileSync("chmod", ["-R", `g+${rights}`, dataDir]);
     const expectServed = async (): Promise<void> => {

@@ -13,6 +13,10 @@ const hasNamespaces = spawnSync("unshare", [...NAMESPACES, "true"]).status === 0
 const NO_PROC = "mount -t tmpfs none /proc";
 const NO_FLOCK = 'mount --bind /dev/null "$(command -v flock)"';
 
+/** A Node that looks for its shared libraries beside itself needs /proc to find that place. */
+const needsProc = spawnSync("unshare", [...NAMESPACES, "sh", "-c", `${NO_PROC} && exec node --version`]).status !== 0;
+const NEEDS_PROC = "this Node does not start without /proc";
+
 it.for([
   ["our server", ourBin, "db.lmdb"],
   ["etcd", realBin, "db"],
@@ -70,12 +74,13 @@ describe.skipIf(!realBin)("the files of an original etcd", () => {
     folder[Symbol.dispose]();
   });
 
-  it.skipIf(!hasNamespaces).each([
+  it.skipIf(!hasNamespaces).for<[string, string, RegExp]>([
     ["in a container", "true", /is locked by another process/],
     ["without /proc", NO_PROC, /is locked by another process/],
     ["in a container without flock", NO_FLOCK, /cannot tell .* install flock/],
     ["without /proc and flock", `${NO_FLOCK} && ${NO_PROC}`, /cannot tell .* mount \/proc/],
-  ])("stay untouched %s while it runs", (_, setUp, reason) => {
+  ])("stay untouched %s while it runs", ([, setUp, reason], { skip }) => {
+    skip(needsProc && setUp.includes(NO_PROC), NEEDS_PROC);
     const before = fs.statSync(database()).ino;
     for (const args of [["defrag"], ["migrate", "--to=lmdb"]]) {
       expect(inContainer(setUp, ...args)).toMatchObject({ status: 1, stderr: expect.stringMatching(reason) });
@@ -83,7 +88,8 @@ describe.skipIf(!realBin)("the files of an original etcd", () => {
     expect(fs.statSync(database()).ino).toBe(before);
   });
 
-  it.skipIf(!hasNamespaces)("are defragmented without /proc once it has stopped", async () => {
+  it.skipIf(!hasNamespaces)("are defragmented without /proc once it has stopped", async ({ skip }) => {
+    skip(needsProc, NEEDS_PROC);
     await member.stop();
     expect(inContainer(NO_PROC, "defrag").status).toBe(0);
   });

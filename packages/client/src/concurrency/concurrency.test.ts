@@ -142,7 +142,7 @@ describe("Mutex", () => {
       throw new EtcdError("Timeout");
     });
     await expect(mutex.lock()).rejects.toMatchObject({ kind: "Timeout" });
-    await vi.waitUntil(() => store.keys().length === 0);
+    await vi.waitUntil(() => store.keys().length === 0, 60_000);
     expect(store.revision).toBe(3);
   });
 

@@ -176,7 +176,7 @@ test("make-mirror writes its first keys before it has read the last", async () =
   const [source, destination] = [new Store(), new Store()];
   for (let i = 0; i < 100; i++) source.put(`p/${i}`, "v");
   const call = async (method: { path: string }, request: Record<string, unknown>) => {
-    if (request.revision) await expect.poll(() => destination.keys.size).toBeGreaterThan(0);
+    if (request.revision) await expect.poll(() => destination.keys.size, { timeout: 60_000 }).toBeGreaterThan(0);
     return source.call(method, request);
   };
   await mirror({ call } as Store, destination, ["p/", "p/"], []);

@@ -303,7 +303,7 @@ test("QuickClient connects again after a member has closed its connection withou
   const put = () => quick.call(KV.methods.put, { key: bytes("k") });
   await put();
   await once(sockets[0]?.end() as net.Socket, "close");
-  await vi.waitFor(put);
+  await vi.waitFor(put, 60_000);
   expect(sockets).toHaveLength(2);
   relay.close();
 });

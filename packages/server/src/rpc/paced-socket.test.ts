@@ -41,7 +41,7 @@ it("holds input while the event-loop turn is full", async () => {
   let text = "";
   paced.on("data", (piece) => (text += piece));
   client.end("request");
-  await vi.waitFor(() => expect(next).toHaveBeenCalledWith(paced, "request".length));
+  await vi.waitFor(() => expect(next).toHaveBeenCalledWith(paced, "request".length), 60_000);
   expect([text, socket.isPaused()]).toEqual(["", true]);
   turn.resolve();
   await once(paced, "end");

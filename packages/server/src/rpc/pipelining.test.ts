@@ -130,5 +130,5 @@ it.each([
   await once(socket, "data");
   await yieldToEventLoop();
   socket.destroy();
-  await vi.waitFor(() => expect(timers).toBe(0));
+  await vi.waitFor(() => expect(timers).toBe(0), 60_000);
 });

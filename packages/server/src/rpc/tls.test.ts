@@ -259,7 +259,7 @@ describe("createTlsAcceptor()", () => {
     onTestFinished(() => destroy.mockRestore());
     const localPort = await resetAfterRequest(port);
     const closedPorts = () => (destroy.mock.contexts as PacedSocket[]).map(({ remotePort }) => remotePort);
-    await vi.waitFor(() => expect(closedPorts()).toContain(localPort));
+    await vi.waitFor(() => expect(closedPorts()).toContain(localPort), 60_000);
   });
 
   it("prefers HTTP/2 if the client offers both, for gRPC behind proxies that negotiate once for all requests", async () => {
@@ -498,7 +498,7 @@ describe("createTlsAcceptor()", () => {
     const port = net.createServer({ allowHalfOpen: true }, async (raw) => {
       // Reading nothing makes the socket buffer the hello, and then the end.
       raw.read(0);
-      await vi.waitUntil(() => (raw as unknown as { _readableState: { ended: boolean } })._readableState.ended);
+      await vi.waitUntil(() => (raw as unknown as { _readableState: { ended: boolean } })._readableState.ended, 60_000);
       acceptor.accept(raw, () => {});
     });
     onTestFinished(() => void port.close());

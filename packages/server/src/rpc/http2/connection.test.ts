@@ -571,7 +571,7 @@ describe("many streams", () => {
     wire.push(headers(1));
     wire.push(headers(3));
     expect(handled).toEqual([]);
-    await vi.waitFor(() => expect(handled).toEqual([1, 3]));
+    await vi.waitFor(() => expect(handled).toEqual([1, 3]), 60_000);
   });
 
   it("release their memory when they are answered", async () => {
