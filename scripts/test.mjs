@@ -5,6 +5,7 @@
 //   npm test -- --long              only the long tests
 //   npm test -- --all --no-skips    a skip is a failure, unless check/skips.mjs has its cause
 //   npm test -- --slow-disk         each sync of our members takes 30 ms longer, which exposes races in tests
+//   npm test -- --all --shard=1/2   the first half of the test files, so that two machines can share a run
 //   npx vitest run FILE             only this file or folder
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
@@ -21,11 +22,16 @@ const { values: options, positionals } = parseCommandLine(import.meta.url, {
     all: { type: "boolean" },
     long: { type: "boolean" },
     "no-skips": { type: "boolean" },
+    shard: { type: "string" },
     "slow-disk": { type: "boolean" },
   },
 });
 if (positionals.length > 0) exitWithUsageError(`To test single files, run: npx vitest run ${positionals.join(" ")}`);
 if (options.all && options.long) exitWithUsageError("--all and --long select different tests: run one after the other");
+if (options.shard !== undefined) {
+  const [, part, parts] = /^([1-9]\d*)\/(\d+)$/.exec(options.shard) ?? [];
+  if (!(Number(part) <= Number(parts))) exitWithUsageError(`--shard takes a part such as 1/2, not ${options.shard}`);
+}
 try {
   ensure();
 } catch (error) {
@@ -56,13 +62,21 @@ function check(title, command, args) {
   else failed++;
 }
 
-function printSlowest(files) {
-  const rows = files.map(({ name, startTime, endTime }) => ({ name, seconds: (endTime - startTime) / 1000 }));
-  process.stdout.write("\n== slowest files\n");
-  for (const { name, seconds } of rows.sort((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_FILES)) {
-    process.stdout.write(`${seconds.toFixed(1).padStart(7)} s  ${path.relative(root, name)}\n`);
+/** Prints the largest sums of the files' times, in the groups that `groupOf` makes of their paths. */
+function printSlowest(title, files, groupOf, rowsMax) {
+  const totals = new Map();
+  for (const { name, startTime, endTime } of files) {
+    const group = groupOf(path.relative(root, name).replaceAll(path.sep, "/"));
+    totals.set(group, (totals.get(group) ?? 0) + (endTime - startTime) / 1000);
+  }
+  process.stdout.write(`\n== ${title}\n`);
+  for (const [group, seconds] of [...totals].sort((a, b) => b[1] - a[1]).slice(0, rowsMax)) {
+    process.stdout.write(`${seconds.toFixed(1).padStart(7)} s  ${group}\n`);
   }
 }
+
+/** Returns a file's package, its module of the server, or its folder of end-to-end tests. */
+const folderOf = (file) => /^(?:packages\/server\/src\/|packages\/|test\/e2e\/|test\/)?[^/]+(?=\/)/.exec(file)[0];
 
 /** Packs the npm packages for all tests that install them. */
 function pack() {
@@ -79,6 +93,7 @@ function tests(...projects) {
     "run",
     ...projects.map((project) => `--project=${project}`),
     ...(level === "quick" ? ["--tagsFilter=not slow"] : []),
+    ...(options.shard ? [`--shard=${options.shard}`] : []),
     "--reporter=default",
     "--reporter=json",
     `--outputFile.json=${report}`,
@@ -94,7 +109,8 @@ function tests(...projects) {
       skips.push(...left.map(({ fullName }) => `${path.relative(root, name)}: ${fullName}`));
     }
     counted = result.numFailedTests;
-    printSlowest(result.testResults);
+    printSlowest("time of each folder", result.testResults, folderOf);
+    printSlowest("slowest files", result.testResults, (file) => file, SLOWEST_FILES);
   } catch (error) {
     process.stdout.write(`no test report: ${error.message}\n`);
   }
