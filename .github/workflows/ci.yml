@@ -29,7 +29,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
-        node: [20, 24]
+        node: [20, 24, latest]
     runs-on: ${{ matrix.os }}
     defaults:
       run: { shell: bash }
@@ -39,6 +39,8 @@ jobs:
         with: { node-version: "${{ matrix.node }}" }
       - run: node scripts/ensure.mjs
       - run: npx vitest run --maxWorkers=1 test/e2e/docs/readme.test.ts test/e2e/docs/client-examples.test.ts
+      # The client reads a private property of Node's HTTP/2 and matches its error texts, which any release may change.
+      - run: npx vitest run packages/client/src/connection.test.ts
 
   # The README's first two commands, in each system's own shell. A release does not wait for this job until it has passed once.
   laptops:
