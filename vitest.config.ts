@@ -27,9 +27,9 @@ const filesWith = (pattern: RegExp): string[] =>
   SOURCES.filter(({ text }) => pattern.test(text)).map(({ file }) => file);
 
 /** Unit tests that replace a module or a global need a process of their own. */
-const MOCKING = filesWith(/\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/);
+export const MOCKING: readonly string[] = filesWith(/\bvi\.(?:mock|doMock|resetModules|stubGlobal)\(/);
 /** vitest would import these files only to skip all of their tests. */
-const WHOLLY_SLOW = filesWith(/@module-tag slow\b/);
+export const WHOLLY_SLOW: readonly string[] = filesWith(/@module-tag slow\b/);
 const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...WHOLLY_SLOW];
 /** These fork and collect garbage often. Both cost less in a process that has not loaded the other packages. */
 const STORAGE = ["packages/{etcdutl/src,server/src/storage}/**/*.test.ts"];
@@ -37,7 +37,7 @@ const STORAGE = ["packages/{etcdutl/src,server/src/storage}/**/*.test.ts"];
 const SETUP = ["./test/seed.ts", "./test/keep-logs.ts"];
 const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has --all." }];
 
-const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
+export const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
   ssr,
   test: {

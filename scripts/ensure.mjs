@@ -99,7 +99,7 @@ function withLock(run) {
   }
 }
 
-function runOrThrow(command, args, what) {
+export function runOrThrow(command, args, what) {
   const result = spawnSync(command, args, {
     cwd: root,
     stdio: ["ignore", 2, 2],
