@@ -1,7 +1,8 @@
 import { once } from "node:events";
 import http from "node:http";
 import net, { type AddressInfo } from "node:net";
-import { expect, it, onTestFinished } from "vitest";
+import { performance } from "node:perf_hooks";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { type FrequentRequest, KeptConnections } from "./kept-connections.ts";
 import { CONCURRENT_DIALS_MAX, KEPT_CONNECTIONS_MAX } from "./limits.ts";
 
@@ -52,11 +53,19 @@ it("slow requests get a bounded number of connections, and do not hold up anothe
   expect(await abandoned).toBe("context canceled");
 });
 
-it("requests that have waited long for a slow peer get further connections, as far as the open files allow", async () => {
+it("requests that have waited long for a slow peer get further connections, as far as CPU and open files allow", async () => {
   const held: http.ServerResponse[] = [];
   const connectionsMax = KEPT_CONNECTIONS_MAX + 20;
   const { ask, askMany, sockets } = await setUp(peer(held), { connectionsMax });
+  const load = vi.spyOn(performance, "eventLoopUtilization").mockReturnValue({ idle: 0, active: 1, utilization: 1 });
+  onTestFinished(() => load.mockRestore());
   void askMany(connectionsMax + 20, "/slow");
+  await expect.poll(() => held.length, PATIENT).toBe(KEPT_CONNECTIONS_MAX);
+  load.mockClear();
+  await expect.poll(() => load.mock.calls.length, PATIENT).toBeGreaterThan(100);
+  expect(sockets).toHaveLength(KEPT_CONNECTIONS_MAX);
+
+  load.mockReturnValue({ idle: 1, active: 0, utilization: 0 });
   await expect.poll(() => held.length, PATIENT).toBe(connectionsMax);
   expect(await ask("/")).toBe("");
   expect(sockets).toHaveLength(connectionsMax + 1);

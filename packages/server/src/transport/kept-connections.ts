@@ -5,6 +5,7 @@
  * all its TLS handshakes at once and waits for them. Its client also costs more than the rest of a renewal.
  */
 import type { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
 import { systemClock, type Timer, TIMER_MS_MAX } from "../lib/clock.ts";
 import { parseEtcdUrl } from "../lib/net/listen-url.ts";
 import { connectToPeer, type PeerResponse } from "./http-client.ts";
@@ -13,6 +14,7 @@ import {
   IDLE_CONNECTION_MS,
   KEPT_CONNECTIONS_MAX,
   OVERDUE_DIALS_MAX,
+  OVERDUE_UTILIZATION_MAX,
   OVERDUE_WAIT_MS,
   overdueConnectionsMax,
 } from "./limits.ts";
@@ -64,6 +66,8 @@ class Lane {
   readonly #waiting = new Set<Exchange>();
   readonly #overdue = new Set<Exchange>();
   #connectionsMax: number | undefined;
+  /** Doubles with each round of prompt handshakes, and falls back before they time out on an overloaded peer. */
+  #overdueDialsMax = CONCURRENT_DIALS_MAX;
   readonly #dials = new Set<AbortController>();
 
   constructor(url: string, options: ConnectionOptions, onEmpty: () => void) {
@@ -110,16 +114,26 @@ class Lane {
 
   #wait(exchange: Exchange): void {
     exchange.connection = undefined;
-    const { timeoutMs } = this.#options;
-    const patienceMs = Math.min(OVERDUE_WAIT_MS, timeoutMs);
-    exchange.waitTimer = systemClock.after(patienceMs, () => {
-      exchange.waitTimer = systemClock.after(timeoutMs - patienceMs, () => exchange.settle(new Error("i/o timeout")));
-      this.#connectionsMax ??= this.#options.connectionsMax ?? overdueConnectionsMax();
-      this.#overdue.add(exchange);
-      this.#resize();
-    });
+    this.#timeWait(exchange, systemClock.monotonicMs() + this.#options.timeoutMs);
     this.#waiting.add(exchange);
     this.#resize();
+  }
+
+  /** A request is not overdue while this process is what it waits for: further handshakes would only add to that. */
+  #timeWait(exchange: Exchange, deadlineMs: number): void {
+    const leftMs = Math.max(0, deadlineMs - systemClock.monotonicMs());
+    if (leftMs <= OVERDUE_WAIT_MS || this.#overdue.has(exchange)) {
+      exchange.waitTimer = systemClock.after(leftMs, () => exchange.settle(new Error("i/o timeout")));
+      return;
+    }
+
+    const before = performance.eventLoopUtilization();
+    exchange.waitTimer = systemClock.after(OVERDUE_WAIT_MS, () => {
+      if (performance.eventLoopUtilization(before).utilization < OVERDUE_UTILIZATION_MAX) this.#overdue.add(exchange);
+      this.#connectionsMax ??= this.#options.connectionsMax ?? overdueConnectionsMax();
+      this.#timeWait(exchange, deadlineMs);
+      this.#resize();
+    });
   }
 
   #endWait(exchange: Exchange): void {
@@ -131,7 +145,7 @@ class Lane {
   #resize(): void {
     const wanted = Math.max(
       Math.min(this.#waiting.size, CONCURRENT_DIALS_MAX, KEPT_CONNECTIONS_MAX - this.#open.size),
-      Math.min(this.#overdue.size, OVERDUE_DIALS_MAX, (this.#connectionsMax ?? 0) - this.#open.size),
+      Math.min(this.#overdue.size, this.#overdueDialsMax, (this.#connectionsMax ?? 0) - this.#open.size),
     );
     while (this.#dials.size < wanted) void this.#dial();
     if (this.#dials.size + this.#open.size === 0) this.#onEmpty();
@@ -141,6 +155,8 @@ class Lane {
     const { tls, localAddress, timeoutMs } = this.#options;
     const dial = new AbortController();
     this.#dials.add(dial);
+    const promptUntilMs = systemClock.monotonicMs() + timeoutMs / 4;
+    let isPrompt = false;
     try {
       const socket = await connectToPeer({
         url: this.#url,
@@ -149,12 +165,14 @@ class Lane {
         dialTimeoutMs: timeoutMs,
         signal: dial.signal,
       });
+      isPrompt = systemClock.monotonicMs() < promptUntilMs;
       if (dial.signal.aborted) socket.destroy();
       else this.#adopt(socket);
     } catch (error) {
       const [oldest] = this.#waiting;
       oldest?.settle(error instanceof Error ? error : new Error(String(error)));
     }
+    this.#overdueDialsMax = isPrompt ? Math.min(this.#overdueDialsMax + 1, OVERDUE_DIALS_MAX) : CONCURRENT_DIALS_MAX;
     this.#dials.delete(dial);
     this.#resize();
   }

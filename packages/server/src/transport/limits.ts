@@ -26,6 +26,8 @@ export const CONCURRENT_DIALS_MAX = 16;
  */
 export const OVERDUE_WAIT_MS = 500;
 export const OVERDUE_DIALS_MAX = 64;
+/** The share of that wait for which this member's own event loop may have been busy. */
+export const OVERDUE_UTILIZATION_MAX = 0.8;
 /** A fifth of the open files is about the share of the peer ports, which a follower hardly uses. */
 export const overdueConnectionsMax = (): number => Math.floor(softLimit("Max open files") / 5);
 
