@@ -23,7 +23,7 @@ const putAt = (index: number, history: string) => ({ key: Buffer.from(`${history
 /** Writes a chain of segments, each from one bound to the next. Every entry puts a new key. */
 function writeLog(
   dir: string,
-  { history = "new", nodeId = 1n, sequence = 1, bounds = [10, 15, 25], snapIndex = 0 },
+  { history = "new", nodeId = 1n, sequence = 1, bounds = [10, 15, 25], snapIndex = 0, snapTerm = 2 },
 ): string[] {
   let crc = sequence;
   return bounds.slice(1).map((end, i) => {
@@ -34,7 +34,8 @@ function writeLog(
       const data = InternalRaftRequest.encode({ header: { id: BigInt(index) }, put: putAt(index, history) });
       crc = buffer.entry(Entry.create({ index, term: 2, data }), crc);
       crc = buffer.hardState(HardState.create({ term: 2, commit: index }), crc);
-      if (index === snapIndex) crc = buffer.data(RecordType.snapshot, SnapshotRecord.encode({ index, term: 2 }), crc);
+      if (index === snapIndex)
+        crc = buffer.data(RecordType.snapshot, SnapshotRecord.encode({ index, term: snapTerm }), crc);
     }
     const file = path.join(dir, "member/wal", segmentName(sequence + i, bounds[i]!).name);
     fs.writeFileSync(file, Buffer.concat(buffer.pieces()));
@@ -48,13 +49,19 @@ function writeSnap(dir: string, { index, term, voter }: { index: number; term: n
 }
 
 /** Returns a member without a WAL, whose database has the keys of the entries 2 to 20. */
-async function member(): Promise<string> {
+async function member(historyOf = (_main: number) => "new"): Promise<string> {
   const dir = temporaryFolder();
   for (const name of ["snap", "wal"]) fs.mkdirSync(`${dir}/member/${name}`, { recursive: true });
   const buckets: Record<string, Row[]> = {
     key: range(2, 21).map((main) => [
       revisionKey(main, 0),
-      encodeKeyValue({ ...putAt(main, "new"), createRevision: main, modRevision: main, version: 1, lease: 0n }),
+      encodeKeyValue({
+        ...putAt(main, historyOf(main)),
+        createRevision: main,
+        modRevision: main,
+        version: 1,
+        lease: 0n,
+      }),
     ]),
     members: [[Buffer.from("1"), Buffer.from('{"id":1,"peerURLs":["http://localhost:2380"]}')]],
     meta: [
@@ -89,6 +96,44 @@ it("salvage() takes the last part of one WAL if the database is ahead of all par
   const unusedFiles = writeLog(source, { sequence: 0, bounds: [2, 4] });
   writeLog(source, { bounds: [10, 17] });
   expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: true, unusedFiles });
+});
+
+/** Moves the root away from where the meta pages expect it, as a commit during a slow copy does. */
+function tear(dir: string): void {
+  const file = `${dir}/member/snap/db`;
+  const bytes = fs.readFileSync(file);
+  const at = Number(bytes.readBigUInt64LE(32)) * 4096;
+  const root = Buffer.from(bytes.subarray(at, at + 4096));
+  root.writeBigUInt64LE(BigInt(bytes.length / 4096));
+  fs.writeFileSync(file, Buffer.concat([bytes.fill(0, at, at + 4096), root]));
+}
+
+it.each([
+  ["an early file of the same WAL", { sequence: 0, bounds: [2, 6] }],
+  ["the first file of the same restored WAL", { sequence: 0, bounds: [1, 6], snapIndex: 1, snapTerm: 1 }],
+  ["the WAL of another cluster", { history: "old", nodeId: 2n, sequence: 3, bounds: [18, 40] }],
+  ["a later WAL with the same IDs", { history: "old", sequence: 9, bounds: [90, 99] }],
+])("salvage() applies the WAL of a torn copy that also has %s", async (_, other) => {
+  const source = await member();
+  writeLog(source, {});
+  const unusedFiles = writeLog(source, other);
+  tear(source);
+  expect(await salvage({ source })).toMatchObject({ ...WHOLE, unusedFiles });
+});
+
+it.each([
+  ["no key", () => "old"],
+  ["only keys between the old ones", (main: number) => (main === 15 ? "new" : "old")],
+])("salvage() never applies the old WAL to a torn copy that has %s from after its restore", async (_, historyOf) => {
+  const source = await member(historyOf);
+  writeLog(source, { sequence: 0, bounds: [1, 16], snapIndex: 1, snapTerm: 1 });
+  const old = writeLog(source, { history: "old", sequence: 3, bounds: [10, 40] });
+  tear(source);
+  expect(await salvage({ source })).toMatchObject({
+    keys: 19,
+    isComplete: false,
+    unusedFiles: expect.arrayContaining(old),
+  });
 });
 
 it("salvage() applies neither of two WALs that both agree with the database", async () => {

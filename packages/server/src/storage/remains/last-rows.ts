@@ -10,7 +10,7 @@ import { appliedOf } from "./tree-facts.ts";
 import type { RowSink, Tree } from "./types.ts";
 
 /** The newest row nearly always decides. The others are for clients that write the same values again and again. */
-const COMPARED_MAX = 1000;
+export const COMPARED_MAX = 1000;
 
 interface PutRow {
   readonly revision: number;
@@ -46,7 +46,7 @@ async function lastRowsOf(tree: Tree, { signal }: Job): Promise<{ rows: PutRow[]
   return { rows: rows.reverse(), head };
 }
 
-function writesAt(log: LogRemains, at: number): readonly Write[] {
+export function writesAt(log: LogRemains, at: number): readonly Write[] {
   try {
     const request = requestOf(log.entryAt(at));
     return request ? writesOf(request) : [];

@@ -7,12 +7,15 @@ import { SEGMENT_BYTES } from "../wal/types.ts";
 import { keepLogsWithLastRows } from "./last-rows.ts";
 import { LogRemains, segmentsIn } from "./log.ts";
 import { type LogPart, mayPrecede, type SegmentFacts, splitLog } from "./log-parts.ts";
+import { findNewestWriter } from "./newest-writer.ts";
 import { appliedOf, listsMember } from "./tree-facts.ts";
-import type { Tree } from "./types.ts";
+import type { DatabaseRemains, Tree } from "./types.ts";
 
 export interface OwnLog {
   /** Empty if the database decides for none of several parts. */
   readonly log: LogRemains;
+  /** The tree that it was compared with. */
+  readonly tree: Tree | undefined;
   /** The segments of the other parts. */
   readonly unused: readonly string[];
   /** Why those may have writes that the member has acknowledged. */
@@ -28,16 +31,20 @@ function partsText(parts: readonly LogPart[]): string {
   return parts.map((part) => ends(part).join(" to ")).join("; ");
 }
 
-/** The IDs alone do not decide, because a restore with the same token keeps them. */
-async function chooseLog(logs: readonly LogRemains[], tree: Tree, job: Job): Promise<LogRemains | undefined> {
+/** Returns the logs whose IDs, terms and indexes do not contradict a tree. */
+function possibleLogs(logs: readonly LogRemains[], tree: Tree): LogRemains[] {
   const { index, term } = appliedOf(tree);
   // The database of a member that has been removed does not list it.
   const listed = logs.filter(({ memberId }) => listsMember(tree, memberId) !== false);
-  const possible = (
-    listed.length > 0 ? listed : logs.filter(({ memberId }) => listsMember(tree, memberId, "members_removed"))
-  )
+  return (listed.length > 0 ? listed : logs.filter(({ memberId }) => listsMember(tree, memberId, "members_removed")))
     .filter((log) => term === 0 || (log.termOf(index) ?? term) === term)
     .filter((log) => (log.indexes[0] ?? 0) <= index + 1 || log.snapshots.has(index));
+}
+
+/** The IDs alone do not decide, because a restore with the same token keeps them. */
+async function logOfTree(logs: readonly LogRemains[], tree: Tree, job: Job): Promise<LogRemains | undefined> {
+  const { index } = appliedOf(tree);
+  const possible = possibleLogs(logs, tree);
   const reaches = (log: LogRemains): boolean => Math.max(log.lastIndex, log.commit) >= index;
 
   // A copy of a running member may have a database that is ahead of its WAL, so that no part has the newest rows.
@@ -47,6 +54,35 @@ async function chooseLog(logs: readonly LogRemains[], tree: Tree, job: Job): Pro
   const agreeing = possible.length > 1 ? await keepLogsWithLastRows(possible, tree, job) : possible;
   const [only, rival] = agreeing.length > 1 ? agreeing.filter(reaches) : agreeing;
   return rival ? undefined : only;
+}
+
+interface Choice {
+  readonly log: LogRemains | undefined;
+  readonly tree: Tree | undefined;
+}
+
+/** In a torn copy, the tree may be missing, or lead to old keys. Where it leaves a doubt, all pages are asked. */
+async function chooseLog(
+  logs: readonly LogRemains[],
+  databases: readonly DatabaseRemains[],
+  job: Job,
+): Promise<Choice> {
+  const [database] = databases;
+  const [tree] = databases.flatMap(({ trees }) => trees);
+  const log = tree && (await logOfTree(logs, tree, job));
+  const hasIndex = (each: Tree): boolean => appliedOf(each).index > 0;
+  const own = database?.trees.slice(0, 1).filter(hasIndex) ?? [];
+  const isLast = log && !logs.some((other) => mayPrecede(log.files, other.files));
+  if (!database || (isLast && own.length > 0)) return { log, tree };
+
+  const rootsUpTo = (index: number): Tree[] => (own.length > 0 ? own : database.searchTrees(index).filter(hasIndex));
+  const newest = rootsUpTo(Number.POSITIVE_INFINITY);
+  const writer = await findNewestWriter(logs, { database, tree: newest[0] }, job);
+  if (!writer) return { log, tree };
+  // A restore may leave the old cluster's roots in free pages, with higher indexes.
+  const roots = [...rootsUpTo(writer.lastIndex), ...newest];
+  const agreeing = roots.find((root) => possibleLogs(logs, root).includes(writer));
+  return agreeing || roots.length === 0 ? { log: writer, tree: agreeing } : { log, tree };
 }
 
 /** Groups the files as their names and sizes suggest, so that each is usually read only once. */
@@ -63,8 +99,8 @@ function likelyParts(files: readonly string[]): string[][] {
   return groups;
 }
 
-/** @param tree the newest of the database */
-export async function readOwnLog(walDir: string, tree: Tree | undefined, job: Job): Promise<OwnLog> {
+/** @param databases the member's own first */
+export async function readOwnLog(walDir: string, databases: readonly DatabaseRemains[], job: Job): Promise<OwnLog> {
   const opened = new Map<string, LogRemains>();
   const read = async (files: readonly string[]): Promise<LogRemains> => {
     const log = opened.get(files.join()) ?? (await LogRemains.read(files, job));
@@ -74,11 +110,13 @@ export async function readOwnLog(walDir: string, tree: Tree | undefined, job: Jo
 
   const logs: LogRemains[] = [];
   let chosen: LogRemains | undefined;
+  let [tree] = databases.flatMap(({ trees }) => trees);
   try {
     const segments: SegmentFacts[] = [];
     for (const files of likelyParts(segmentsIn(walDir))) segments.push(...(await read(files)).files);
     for (const part of splitLog(segments)) logs.push(await read(filesOf(part)));
-    chosen = logs.length < 2 ? await read(filesOf(segments)) : tree && (await chooseLog(logs, tree, job));
+    if (logs.length < 2) chosen = await read(filesOf(segments));
+    else ({ log: chosen, tree } = await chooseLog(logs, databases, job));
   } finally {
     for (const log of opened.values()) if (log !== chosen) log[Symbol.dispose]();
   }
@@ -90,17 +128,17 @@ export async function readOwnLog(walDir: string, tree: Tree | undefined, job: Jo
     const doubt =
       `the WAL files in ${walDir} do not continue each other (${partsText(parts)}), and the database does not show ` +
       "which are its own, so none was applied; if you know, copy those to a new directory, and pass that to salvage as --wal-dir";
-    return { log: await LogRemains.read([], job), unused, doubt };
+    return { log: await LogRemains.read([], job), tree, unused, doubt };
   }
 
   const own = chosen.files;
   const later = others.filter((part) => mayPrecede(own, part));
   if (later.length === 0) {
     const otherSnapshots = new Map(logs.flatMap((log) => (log === chosen ? [] : [...log.snapshots])));
-    return { log: chosen, unused, otherSnapshots };
+    return { log: chosen, tree, unused, otherSnapshots };
   }
   const doubt =
     `WAL files with higher indexes do not continue the database's own WAL, and were not applied (${partsText(later)}); ` +
     "nothing is lost if they are left from before a restore";
-  return { log: chosen, unused, doubt };
+  return { log: chosen, tree, unused, doubt };
 }

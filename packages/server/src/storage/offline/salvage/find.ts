@@ -147,11 +147,10 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
       problems.push(`${file}: ${isFile ? "it has no intact page" : "it is missing"}`);
     return database ?? [];
   });
-  const [tree] = readable.flatMap(({ trees }) => trees);
-  const ownLog = await readOwnLog(paths.walDir, tree, job);
+  const ownLog = await readOwnLog(paths.walDir, readable, job);
   const { log } = ownLog;
   opened.push(log);
-  const leftovers = leftoversBeside(tree, ownLog);
+  const leftovers = leftoversBeside(ownLog);
   const oldDatabases = readable.slice(1).filter((each) => each.path !== borrowed && leftovers.hasDatabase(each));
   const databases = readable.filter((each) => !oldDatabases.includes(each));
   if (borrowed !== undefined && !memberTableOfFile(borrowed)?.members.has(log.memberId ?? 0n))
@@ -199,7 +198,7 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
 /** Reads the log of a member as a salvage does, without any segments of another history. */
 export async function readLogOf(files: Pick<MemberFiles, "walDir" | "database">, job: Job): Promise<LogRemains> {
   using database = fs.existsSync(files.database) ? openDatabase(files.database) : undefined;
-  return (await readOwnLog(files.walDir, database?.trees[0], job)).log;
+  return (await readOwnLog(files.walDir, database ? [database] : [], job)).log;
 }
 
 function readSnap(file: string): Snapshot | undefined {

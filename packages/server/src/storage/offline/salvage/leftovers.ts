@@ -2,7 +2,7 @@
 import type { Snapshot } from "../../../pb/raftpb.ts";
 import type { OwnLog } from "../../remains/own-log.ts";
 import { appliedOf, listsMember } from "../../remains/tree-facts.ts";
-import type { DatabaseRemains, Tree } from "../../remains/types.ts";
+import type { DatabaseRemains } from "../../remains/types.ts";
 
 export interface Leftovers {
   hasSnap(snapshot: Snapshot): boolean;
@@ -10,7 +10,7 @@ export interface Leftovers {
 }
 
 /** Finds none unless the member's database and its log agree on the member. */
-export function leftoversBeside(tree: Tree | undefined, { log, doubt, otherSnapshots }: OwnLog): Leftovers {
+export function leftoversBeside({ log, tree, doubt, otherSnapshots }: OwnLog): Leftovers {
   const { memberId } = log;
   const agree = tree !== undefined && listsMember(tree, memberId) === true;
   const isLeftover = ({ index, term }: Record<"index" | "term", number>, isListed: boolean | undefined): boolean => {
