@@ -135,6 +135,8 @@ test("adjacent entries have one command, and the verdict of a part names the res
   const { deletions, together, err } = await world.list();
   expect(err).toContain(`To restore them together, run: ${together[0]!.command}`);
   expect(err).toMatch(/^Without a backup.*snapshot save history.db/);
+  const planned = await world.paste(deletions[1]!.command, "--only=/config/b", "--dry-run");
+  expect(planned.err).toContain(`For that, run: ${deletions[0]!.command} --dry-run\n`);
   const part = await world.paste(deletions[1]!.command, "--only=/config/b");
   expect([part.exit, part.out]).toEqual([0, "1 key put, 0 keys deleted\n"]);
   expect(part.err).toContain(

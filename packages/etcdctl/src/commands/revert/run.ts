@@ -84,7 +84,8 @@ export async function runRevert(context: CommandContext, args: readonly string[]
     ...kubernetes,
     replaced: flags.list("replace"),
     program: programWords(context),
-    commandOf: (entries: readonly Deletion[]) => revertCommand(context, entries, search),
+    commandOf: (entries: readonly Deletion[]) =>
+      revertCommand(context, entries, search, flags.bool("dry-run") ? ["--dry-run"] : []),
     openHistory: (async (scope = ALL_KEYS) =>
       clusterSource(context, connected as Connected<CtlClient>, {
         scope,

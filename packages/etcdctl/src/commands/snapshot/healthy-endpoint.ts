@@ -69,7 +69,8 @@ export async function oneEndpointAdvice(
   };
   if (!io.env["ETCDCTL_ENDPOINTS"]) words.push(`--endpoints=${endpoint}`);
   const given = ["compress", "require-leader"].filter((name) => flags.bool(name));
-  const rest = ["snapshot", "save", ...given.map((name) => `--${name}`), file];
+  const store = flags.isTyped("s3-endpoint") ? [`--s3-endpoint=${flags.string("s3-endpoint")}`] : [];
+  const rest = ["snapshot", "save", ...given.map((name) => `--${name}`), ...store, file];
   return withVariables(variables, shellCommand([program, ...words, ...rest]));
 }
 

@@ -150,6 +150,8 @@ test("on a terminal, several endpoints get the command with a follower", async (
   const env = { NO_COLOR: "1", ETCDCTL_ENDPOINTS: "a:1,b:1" };
   const { err } = await etcdctl(["snapshot", "save", "s.db"], { ...options, env });
   expect(err).toContain("try: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= snapshot save s.db\n");
+  const toBucket = ["snapshot", "save", "--s3-endpoint=http://127.0.0.1:1", "s3://backups/s.db"];
+  expect((await etcdctl(toBucket, { ...options, env })).err).toContain(`${toBucket.join(" ")}\n`);
 });
 
 test("on a terminal, snapshot restore with a flag of etcdutl names that tool", async () => {
