@@ -2,6 +2,7 @@
 // Commands need random access, so a packed or piped database is written to a temporary file.
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
+import { addAbortSignal, Readable } from "node:stream";
 import { badArgs, ExitError, isBucketAddress, isRepository, momentFlags, temporaryFileError } from "@etcd-ts/cli";
 import {
   DamagedFileError,
@@ -19,7 +20,7 @@ import type { CommandContext, Tool } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
 import { type Content, damageText, isPackedFile, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
-import { runJob } from "./run-job.ts";
+import { nextInterruption, runJob } from "./run-job.ts";
 import { placeFor } from "./temporary-place.ts";
 import { asRepositoryOrFile, needsRepository, openObject } from "./input/bucket.ts";
 import { warnIfSnapshotIsMeant } from "./input/snapshots-beside.ts";
@@ -196,7 +197,10 @@ async function openPacked(
   const name = sourceName(source);
   if (source === "-") {
     if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
-    return { name, pieces: io.input.pieces(), sizeBytes: 0, [Symbol.asyncDispose]: async () => {} };
+    const pieces = io.input.pieces();
+    // A stalled pipe gives the job no turn in which to notice a signal.
+    if (pieces instanceof Readable) addAbortSignal(nextInterruption(), pieces);
+    return { name, pieces, sizeBytes: 0, [Symbol.asyncDispose]: async () => {} };
   }
   const stat = fs.statSync(source);
   const handle = await open(source);
