@@ -25,19 +25,14 @@ export const quotaFlag = () =>
 /** @param isOfEtcdutl as in etcd 3.5, only that tool has a default size of the memory map */
 export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
   ...inGroup(
-    "What to write",
+    "The usual restore",
     flag.string("data-dir", "data directory to create, or with --replace that of the member (default: NAME.etcd)", {
       isPath: true,
     }),
     flag.string("wal-dir", "separate WAL directory", { isPath: true }),
-    backendFlag(),
     flag.bool("dry-run", "only print what would be done", { isExtra: true }),
-  ),
-  ...inGroup(
-    "In place",
     flag.bool("replace", "replace the stopped member in --data-dir, and keep its old data there", { isExtra: true }),
     flag.bool("yes", "with --replace, do not ask for confirmation on a terminal", { isExtra: true }),
-    flag.int64("snapshot-revision", "with --replace, refuse a snapshot that has another revision", { isExtra: true }),
   ),
   ...inGroup(
     "The new cluster",
@@ -82,6 +77,7 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
       "increase the latest revision by this much; for one member, requires --mark-compacted",
     ),
     flag.bool("mark-compacted", "mark revisions before the bumped revision as compacted; requires --bump-revision"),
+    flag.int64("snapshot-revision", "with --replace, refuse a snapshot that has another revision", { isExtra: true }),
     compactFlag(),
     quotaFlag(),
   ),
@@ -90,6 +86,7 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
     revisionFlag("restore this revision of a backup repository (default: the latest)"),
     ...momentFlags(),
   ),
+  backendFlag(),
   flag.bool("skip-hash-check", "skip the integrity check; files copied from a data directory have no hash"),
   flag.uint64("initial-memory-map-size", "has no effect; accepted for compatibility", {
     default: isOfEtcdutl ? "10737418240" : "0",

@@ -53,9 +53,7 @@ describe("etcdutl", () => {
     expect(restored).toEqual({
       code: 0,
       out: "",
-      err: expect.stringMatching(
-        /^The restored database takes .*\nRestored revision 11 .*\nStart .*\n(?:.* chown .*\n)?.* restart the clients .*\n$/,
-      ),
+      err: expect.stringMatching(/^Restored revision 11 .*\nStart .*\n(?:.* chown .*\n)?.* restart the clients .*\n$/),
     });
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);

@@ -57,7 +57,9 @@ describe.skipIf(!realBin || process.platform !== "linux")("beside the real etcd"
 
     m.sh("mv 'host volume' aside");
     const moved = await m.restore("s.db", "--data-dir=host volume/data", "--replace", "--dry-run");
-    expect(moved.stderr).toMatch(/aside\/data,.*If you have moved that directory.*keep your command/s);
+    expect(moved.stderr).toMatch(
+      /aside\/data,.*Keep your command if .*another cluster.*you have moved that directory/s,
+    );
     m.sh("mv aside 'host volume'");
 
     await member.kill();

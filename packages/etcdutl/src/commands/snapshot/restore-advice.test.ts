@@ -27,7 +27,7 @@ it.for([
 it("a restore names its revision and the next step, and tells a used directory from an unreadable one", async () => {
   const { dataDir, typed } = staged();
   const { err } = await typed();
-  expect(err).toContain("database takes ");
+  expect(err).not.toContain("database takes ");
   expect(err).toContain(
     `Restored revision 4 into ${dataDir}.\nStart the member with its usual settings, and: etcd --data-dir=${dataDir}\n`,
   );

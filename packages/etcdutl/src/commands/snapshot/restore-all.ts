@@ -27,7 +27,7 @@ export async function restoreAll(context: Restore): Promise<void> {
     reportMembers(context);
     printCommands(context);
     // These commands are plain restores, which print no check. It is a comment, because it must wait for the start.
-    return void io.err.write(renderReport(io.err, checkAdvice(checked), "# "));
+    return void io.err.write(renderReport(io.err, checkAdvice(context, checked), "# "));
   }
 
   const restored = await runJob(context, (job) => restoreCluster({ ...job, ...storage }));
@@ -50,7 +50,7 @@ export async function restoreAll(context: Restore): Promise<void> {
       ...(pendingChown && { chown: chownCommand(pendingChown) }),
       ...(!isDryRun && { check: checkCommand(restored) }),
     });
-    return report(io.err, !isDryRun && checkAdvice(restored));
+    return report(io.err, !isDryRun && checkAdvice(context, restored));
   }
   const done = isDryRun ? "would restore" : "restored";
   report(
@@ -72,7 +72,7 @@ export async function restoreAll(context: Restore): Promise<void> {
     sentence("Move each directory to its machine, and start etcd on it with the name and URLs of the member."),
   );
   if (pendingChown) report(io.out, chownAdvice(pendingChown));
-  report(io.err, io.err.isTerminal && sentence(RESTART_CLIENTS), checkAdvice(restored));
+  report(io.err, checkAdvice(context, restored), io.err.isTerminal && sentence(RESTART_CLIENTS));
 }
 
 /** The token alone decides the IDs, on which scripts rely. So another run gives the same cluster another revision. */

@@ -1,27 +1,44 @@
-// The last step of a restore. No file shows that etcd will start on the result, so the running cluster must be asked.
+// The steps after a restore. No file shows that etcd will start on the result, so the running cluster must be asked.
 import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
 import type { Restored } from "@etcd-ts/server/storage";
 import { hex } from "../../print.ts";
-import { hasRun } from "./restore-members.ts";
-import type { OldData } from "./restore-old-data.ts";
+import { GENERATED_TOKEN } from "./restore-old-data.ts";
+import { isPrintedCommand } from "./restore-options.ts";
+import type { Restore } from "./restore-source.ts";
 
 type NewCluster = Pick<Restored, "clusterId" | "revision" | "members">;
 
 export const checkCommand = ({ clusterId, revision }: NewCluster): string =>
   shellCommand(["etcdctl", "doctor", "--restored", `${hex(clusterId)}:${revision}`]);
 
-export function checkAdvice(restored: NewCluster, old?: OldData): Report {
-  const oldMembers = old?.served.members ?? [];
-  const keepsIds =
-    oldMembers.some(hasRun) && restored.members.every(({ id }) => oldMembers.some((member) => member.id === id));
+/** No file tells which tokens a cluster has had: its disk may be new, or the directory wrong. */
+function tokenCaveat({ options, plan: { token, bump, printsCommands } }: Restore): Report {
+  // A dry run makes a typed token unique by appending the revision bump.
+  const isDerived =
+    (isPrintedCommand(options) || printsCommands) && bump.value > 0n && token.value.endsWith(`-${bump.value}`);
+  if (isDerived || GENERATED_TOKEN.test(token.value)) return undefined;
+  return sentence(
+    "If the cluster has had this --initial-cluster-token before, it gets its old ID again, and the following check may pass on the old data too. Then also read a key that differs.",
+  );
+}
+
+export const checkAdvice = (context: Restore, restored: NewCluster): Report => [
+  tokenCaveat(context),
+  sentence("When all members run, check that they serve the restored data. Add your usual endpoints and credentials:"),
+  commandLine(checkCommand(restored)),
+];
+
+/** Returns all steps after a restore in place, for a terminal. */
+export function numberedSteps(context: Restore, restored: NewCluster): Report {
+  const isAlone = restored.members.length === 1;
+  const start = isAlone
+    ? "Start etcd with its usual settings."
+    : "Restore the other machines, and start etcd on all with its usual settings.";
   return [
-    keepsIds &&
-      sentence(
-        "This --initial-cluster-token gives the cluster its old ID again, so the following check may pass on the old data too. Also read a key that differs.",
-      ),
-    sentence(
-      "When all members run, check that they serve the restored data. Add your usual endpoints and credentials:",
-    ),
+    tokenCaveat(context),
+    sentence(start, { lead: "1. " }),
+    sentence("Check the result. Add your usual endpoints and credentials:", { lead: "2. " }),
     commandLine(checkCommand(restored)),
+    sentence("Restart the clients that log in or watch keys: they may hang, or keep old values.", { lead: "3. " }),
   ];
 }

@@ -4,7 +4,7 @@ import { computeMemberId, type Member } from "@etcd-ts/server/storage";
 import { type Access, accessOf, findOldMember } from "@etcd-ts/server/tools";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
-import type { Options } from "./restore-options.ts";
+import { isPrintedCommand, type Options } from "./restore-options.ts";
 import type { Restore } from "./restore-source.ts";
 
 /** Any part of it may be unreadable. */
@@ -34,7 +34,7 @@ export const generateToken = (): string =>
   `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
 
 /** Matches a token that no cluster had before its commands were printed. */
-const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
+export const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
 
 export async function readOldData({ dataDir, walDir = "", snapshotName }: Options): Promise<OldData | undefined> {
   const found = await findOldMember({ dataDir, walDir }, Date.now(), snapshotName);
@@ -71,7 +71,7 @@ function hasRunOnResult({ options: { token }, plan }: Restore, old: OldData, sta
 export function checkAgainstOldData(context: Restore, snapshotRevision: number): void {
   const { io, options, old } = context;
   const { bump } = context.plan;
-  const isPrinted = options.snapshotRevision !== undefined;
+  const isPrinted = isPrintedCommand(options);
   if (isPrinted && options.snapshotRevision !== BigInt(snapshotRevision)) {
     throw new ExitError(
       ERROR,

@@ -17,6 +17,9 @@ export interface RestoreContext extends CommandContext {
   readonly options: Options;
 }
 
+/** Returns whether a dry run of --replace has printed this command. */
+export const isPrintedCommand = ({ snapshotRevision }: Options): boolean => snapshotRevision !== undefined;
+
 /** The command for each machine gets these flags as they were given. */
 const PASSED_ON = [
   "wal-dir",

@@ -16,12 +16,18 @@ function runningWarning(options: Options, running: RunningMember): Report {
   const title = `the running etcd (${member?.name ? `member ${member.name}, ` : ""}pid ${pid})`;
   const text = usesDataDir
     ? `${title} has its WAL in ${walDir}. Unless that is the restore's --wal-dir, etcd replays the old WAL on the restored data.`
-    : `${title} uses ${dirs?.dataDir ?? database}, and not ${options.dataDir}. This restore has no effect until etcd starts on the latter.`;
+    : `${title} uses ${dirs?.dataDir ?? database}, and not ${options.dataDir}. If that is the member to restore, this restore has no effect until etcd starts on the latter.`;
   if (!dirs) return warning(isReachable ? text : `${text} That may be a path inside its container.`);
+
+  // Open files follow a `mv`, and so does a container's volume, until the next start.
+  const moved = "you have moved that directory aside while etcd ran";
+  // Two projects from one Compose file have the same names, URLs and IDs.
+  const exceptions = usesDataDir
+    ? moved
+    : `that etcd belongs to another cluster, if you are rehearsing on a copy, or if ${moved}`;
   return [
     warning(text),
-    // Open files follow a `mv`, and so does a container's volume, until the next start.
-    sentence("If you have moved that directory aside while etcd ran, keep your command. Otherwise, use this one:"),
+    sentence(`Keep your command if ${exceptions}. Otherwise, use this one:`),
     commandLine(restoreCommand(options, { "data-dir": dirs.dataDir, "wal-dir": dirs.walDir || undefined })),
   ];
 }

@@ -219,3 +219,27 @@ it("all commands agree that the empty database of a failed start has never had d
   expect((await run(["salvage", dir, "--dry-run"])).err).toContain("has never had data");
   expect(await replace(...TEST)).toMatchObject({ code: 0, out: expect.stringContaining("never had data") });
 });
+
+it("the check has a caveat for every token that no restore has generated", async () => {
+  const { folder, file, all } = await staged();
+  const caveat = "may pass on the old data";
+  const token = "--initial-cluster-token=production";
+  expect((await restore(file, `--data-dir=${folder}/new`, "--replace", ...TEST, token)).err).toContain(caveat);
+  expect((await restore(file, `--data-dir=${folder}/each`, "--all", token)).err).toContain(caveat);
+
+  const plan = await restore(file, `--data-dir=${all}/a`, "--replace", "--dry-run", token);
+  const printed = await run(/(?<=^etcdutl ).*/m.exec(plan.out)![0].split(" "));
+  expect(printed).toMatchObject({ code: 0, err: expect.not.stringContaining(caveat) });
+});
+
+it("on a terminal, a printed command repeats nothing of its dry run, and numbers the next steps", async () => {
+  const { file, all } = await staged();
+  const plan = await restore(file, `--data-dir=${all}/a`, "--replace", "--dry-run");
+  const words = /(?<=^etcdutl ).*/m.exec(plan.out)![0].split(" ");
+  const { out, err } = await run(words, {}, [], true, "y");
+  expect(out + err).not.toMatch(/quota|32 bits|clients notice/);
+  expect(err).toMatch(/1\. .*start etcd.*\n2\. .*\n {2}etcdctl doctor --restored \S+\n3\. Restart the clients/);
+
+  const quota = Math.round(fs.statSync(`${all}/a/member/snap/db`).size / 0.9);
+  expect((await run([...words, `--quota-backend-bytes=${quota}`], {}, [], true, "n")).err).toContain("% of the quota");
+});

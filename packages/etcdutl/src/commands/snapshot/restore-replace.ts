@@ -22,7 +22,7 @@ import { revisionOf } from "../../database.ts";
 import { isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { RESTART_CLIENTS } from "./restore-advice.ts";
-import { checkAdvice, checkCommand } from "./restore-check.ts";
+import { checkAdvice, checkCommand, numberedSteps } from "./restore-check.ts";
 import { placeWarnings } from "./restore-places.ts";
 import { printCommands, requireSnapshotFile } from "./restore-commands.ts";
 import type { LocalMember } from "./restore-members.ts";
@@ -30,7 +30,7 @@ import { checkAgainstOldData } from "./restore-old-data.ts";
 import { type Restore, type Storage, storageOptions } from "./restore-source.ts";
 import { type Comparison, compare, startCountingOld } from "./restore-comparison.ts";
 import { replacedJson } from "./restore-json.ts";
-import { outcome, reportFindings, summary } from "./restore-summary.ts";
+import { outcome, reportFindings, startAdvice, summary } from "./restore-summary.ts";
 import { fingerprintOf, requireUnchanged } from "./restore-unchanged.ts";
 
 export type Replacement = Restore & { readonly snapshotRevision: number };
@@ -71,9 +71,14 @@ async function replaceHere(context: Replacement, local: LocalMember): Promise<vo
   const replaced = await runJob(context, (job) => replaceMember({ ...job, ...storage }, Date.now()));
 
   if (!asks) await reportFindings(context, replaced, { isPlan: false, facts: storage.facts });
-  if (isJson(context)) printJson(context, { ...replacedJson(plan, local, replaced), check: checkCommand(replaced) });
-  else report(io.out, !asks && summary(context, local, replaced), outcome(context, replaced));
-  report(io.err, !isJson(context) && sentence(RESTART_CLIENTS), checkAdvice(replaced, context.old));
+  if (isJson(context)) {
+    printJson(context, { ...replacedJson(plan, local, replaced), check: checkCommand(replaced) });
+    return report(io.err, checkAdvice(context, replaced));
+  }
+  report(io.out, !asks && summary(context, local, replaced), outcome(context, replaced));
+  if (io.out.isTerminal && io.err.isTerminal) return report(io.err, numberedSteps(context, replaced));
+  report(io.out, startAdvice(replaced));
+  report(io.err, sentence(RESTART_CLIENTS), checkAdvice(context, replaced));
 }
 
 interface Preview {

@@ -6,6 +6,8 @@ import type { Chosen } from "../../repository/moment.ts";
 import type { Restore } from "./restore-source.ts";
 
 const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
+/** A restore usually leaves out the history, which grows back, so half of the quota is near already. */
+const NEAR_SHARE = 0.5;
 
 interface Size {
   readonly dbSize: number;
@@ -13,10 +15,10 @@ interface Size {
   readonly quotaBytes: number;
   readonly point: Chosen | undefined;
   readonly hasHistory: boolean;
-  readonly stage: "saved" | "planned" | "restored";
+  readonly stage: "saved" | "planned" | "asked" | "restored";
 }
 
-/** Shows the size on a terminal and in a dry run, and warns everywhere if it exceeds the quota. */
+/** Warns if the size exceeds the quota. Otherwise, a restore shows it in a dry run, and on a terminal if it is near. */
 export function compareWithQuota(io: ToolIo, { dbSize, quotaBytes, point, hasHistory, stage }: Size): void {
   const bytes = quotaBytes || point?.quotaBytes || DEFAULT_QUOTA_BYTES;
   const name = quotaBytes ? "the quota" : point?.quotaBytes ? "the cluster's quota" : "etcd's default quota";
@@ -31,10 +33,14 @@ export function compareWithQuota(io: ToolIo, { dbSize, quotaBytes, point, hasHis
           `${remedy} all members with a larger --quota-backend-bytes.`,
       ),
     );
-  } else if (io.err.isTerminal || stage === "planned") {
-    const share = quota.bytes > 0 ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
-    report(io.err, sentence(`${size.replace(/^t/, "T")}${share}.`));
+    return;
   }
+
+  const isNear = quota.bytes > 0 && dbSize >= quota.bytes * NEAR_SHARE;
+  const showsSize = stage === "planned" || (io.err.isTerminal && (isNear || stage === "saved"));
+  const showsQuota = isNear || (quota.bytes > 0 && !io.err.isTerminal);
+  const share = showsQuota ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
+  report(io.err, showsSize && sentence(`${size.replace(/^t/, "T")}${share}.`));
 }
 
 /** For `snapshot save`. */

@@ -6,6 +6,7 @@ import { chownAdvice } from "../../chown-advice.ts";
 import { hasKeys } from "../../database.ts";
 import { hex } from "../../print.ts";
 import { type LocalMember, snapshotMembers } from "./restore-members.ts";
+import { isPrintedCommand } from "./restore-options.ts";
 import { revisionLines } from "./restore-revision.ts";
 import type { Restore } from "./restore-source.ts";
 import { reportContent, warnOfMembers } from "./restore-warning.ts";
@@ -59,7 +60,11 @@ function otherMachineWarning({ old, plan: { local, members, printsCommands } }: 
   );
 }
 
-export function summary({ io, plan }: Restore, { name, peerUrls }: LocalMember, { revision }: Replaced): Report {
+export function summary(context: Restore, { name, peerUrls }: LocalMember, { revision }: Replaced): Report {
+  const { io, plan, options } = context;
+  // The dry run has shown the members, and has explained the revision.
+  if (io.out.isTerminal && isPrintedCommand(options) && !options.isDryRun)
+    return sentence(`This command is for the member ${name.value} at ${peerUrls.value}.`);
   return labelled([
     ["name", `${name.value} (from ${name.origin})`],
     ["peer URLs", `${peerUrls.value} (from ${peerUrls.origin})`],
@@ -69,15 +74,18 @@ export function summary({ io, plan }: Restore, { name, peerUrls }: LocalMember, 
 }
 
 export function outcome({ options, old }: Restore, replaced: Replaced): Report {
-  const { pendingChown, members, memberId, clusterId } = replaced;
-  const quorum = members.length > 1 ? " It answers when a majority of the restored members runs." : "";
+  const { pendingChown, memberId, clusterId } = replaced;
   return [
     sentence(`Restored ${options.dataDir} as member ${hex(memberId)} of the new cluster ${hex(clusterId)}.`),
     keptData(replaced),
     old?.isEmpty && sentence("That member never had data. If etcd runs with a --wal-dir, this command needs it too."),
     pendingChown && chownAdvice(pendingChown),
-    sentence(`Start etcd with its usual settings.${quorum}`),
   ];
+}
+
+export function startAdvice({ members }: Replaced): Report {
+  const quorum = members.length > 1 ? " It answers when a majority of the restored members runs." : "";
+  return sentence(`Start etcd with its usual settings.${quorum}`);
 }
 
 function keptData({ keptDir, earlierKeptDir }: Replaced): Report {

@@ -7,6 +7,7 @@ import { currentKeysOf } from "../../database.ts";
 import { withProgress } from "../../progress.ts";
 import { restoreCommand } from "./restore-advice.ts";
 import { clusterOf, type MemberList, nameIn, votersText } from "./restore-members.ts";
+import { isPrintedCommand } from "./restore-options.ts";
 import { compareWithQuota } from "./restore-size.ts";
 import { newRevision } from "./restore-revision.ts";
 import { type Restore, readFacts } from "./restore-source.ts";
@@ -35,8 +36,10 @@ export async function reportContent(
   }
   const size = { dbSize: restored.dbSize, quotaBytes: options.quotaBytes, point };
   const hasHistory = !options.compacts && bump === 0n;
-  compareWithQuota(io, { ...size, hasHistory, stage: isPlan ? "planned" : "restored" });
-  if (isPlan && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
+  const isQuestion = isPlan && !options.isDryRun && !context.plan.printsCommands;
+  compareWithQuota(io, { ...size, hasHistory, stage: !isPlan ? "restored" : isQuestion ? "asked" : "planned" });
+  const isExplained = isQuestion && isPrintedCommand(options);
+  if (isPlan && !isExplained && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
     report(
       io.err,
       sentence("The new revision exceeds 32 bits. If a client cannot store that, choose a smaller --bump-revision."),
