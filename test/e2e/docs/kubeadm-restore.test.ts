@@ -7,7 +7,7 @@ import { followAdvice, serves, withRestored } from "../harness/advice.ts";
 import { freePort, Member, must, realBin, repoRoot, runFile, temporaryFolder } from "../harness/processes.ts";
 import { ControlPlane, hasKubernetes } from "../kubernetes/control-plane.ts";
 
-const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-cluster.md"), "utf8");
+const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-kubernetes.md"), "utf8");
 const [plan, stop, start, check] = [
   ...page.split("## Kubernetes with kubeadm")[1]!.matchAll(/```bash\n(.*?)```/gs),
 ].map(([, block]) => block!.replaceAll(/etcd[cu]tl/g, "$&-ts")) as [string, string, string, string];

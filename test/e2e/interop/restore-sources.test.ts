@@ -7,7 +7,7 @@ import { followAdvice } from "../harness/advice.ts";
 import { allocateMembers, launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { httpRequest, type Member, must, realBin, run, temporaryFolder } from "../harness/processes.ts";
 
-const RESTORE = { page: "docs/operating/restore-cluster.md" };
+const RESTORE = { page: "docs/operating/restore-variants.md" };
 const ADDRESS = "s3://backups/snapshots/backup.db.gz";
 
 describe.skipIf(!realBin || !hasMinio)("three members of the real etcd", () => {

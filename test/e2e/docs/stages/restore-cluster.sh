@@ -32,28 +32,10 @@ RESTORED=$(sed -n 's/.* --restored //p' restored.txt | uniq)
 etcdctl() { if [ $1 = doctor ]; then command etcdctl "${@/CLUSTER_ID:REVISION/$RESTORED}" --interval=1s || true; else command etcdctl "$@"; fi; }
 @block
 
-## Restore into new directories
-HERE=machine
-@block
-@block
-# Each machine runs its line, here in a folder of its own.
-for name in a b c; do
-  grep -e "--name $name " commands.txt | sed "s|$HOME/machine|$HOME/machine-$name|" | bash
-done
-etcdutl inspect machine-{a,b,c}/var/lib/etcd
-
-## Write a snapshot file from a backup repository
-etcdctl backup run backup.etcd --once
-@block
-etcdutl get restore.db /config/color -w json
-
-#> "\"value\":\"Ymx1ZQ==\""
 #> "# The members come from the old data."
 #> "It answers when a majority of the restored members runs."
 #> "restart the clients that log in or watch keys"
 #> "Every member belongs to the restored cluster "
-#> "restored 3 members of the new cluster "
 #> " above the snapshot. The revision follows the clock"
 #> "/config/color\nblue\n"
 #> "# on the machine of c:\netcdutl snapshot restore backup.db.gz "
-#> "These are 3 of the 3 voting members"
