@@ -98,6 +98,29 @@ describe("every call", () => {
     expect(await outcome(server.keys.put(put("a"), { token: "invented.99999999" }))).toBe("InvalidAuthToken");
   });
 
+  it.each(["3.6", "3.7"] as const)(
+    "a member that acts as %s refuses maintenance calls with the usual errors",
+    async (emulatedVersion) => {
+      const { server } = await start(temporaryDir(), { emulatedVersion });
+      await withUsers(server);
+      const { maintenance } = server;
+      const callers = {
+        UserEmpty: {},
+        PermissionDenied: await login(server, "ann"),
+        InvalidAuthToken: { token: "old.1" },
+      };
+      for (const [kind, ctx] of Object.entries(callers)) {
+        const calls = [
+          maintenance.defragment(ctx),
+          maintenance.hash(ctx),
+          maintenance.hashKv(HashKVRequest.create(), ctx),
+          maintenance.snapshot(ctx),
+        ];
+        expect(await Promise.all(calls.map(outcome))).toEqual([kind, kind, kind, kind]);
+      }
+    },
+  );
+
   it("every call is authorized for its caller", async () => {
     const { server } = await start(temporaryDir());
     await withUsers(server);

@@ -3,7 +3,7 @@ import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import type { Auth, Caller } from "../auth/index.ts";
 import type { RequestContext } from "./api-types.ts";
 
-/** Errors that etcd reports with internal texts for Defragment, Hash, HashKV and Snapshot. */
+/** Errors that etcd 3.5 reports with internal texts for Defragment, Hash, HashKV and Snapshot. */
 const internalKinds: Partial<Record<ErrorKind, ErrorKind>> = {
   UserEmpty: "AuthInnerUserEmpty",
   UserNotFound: "AuthInnerUserNotFound",

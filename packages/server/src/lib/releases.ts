@@ -23,6 +23,10 @@ export interface Release {
   readonly learnerCode: "Unavailable" | "FailedPrecondition";
   /** Whether AuthStatus needs neither the root role nor a login. */
   readonly isAuthStatusPublic: boolean;
+  /** Whether Defragment, Hash, HashKV and Snapshot refuse a caller with code 2 and the auth store's own texts. */
+  readonly hasInternalAuthErrors: boolean;
+  /** Whether a CORRUPT alarm has the ID of the member whose data differs, and not 0. */
+  readonly namesCorruptMember: boolean;
   /** Gates that the release reports, and whose defaults apply. */
   readonly featureGates: readonly string[];
   /** Metrics that the oldest release lacks. */
@@ -39,6 +43,8 @@ const OLDEST = {
   persistsCheckpoints: false,
   learnerCode: "Unavailable",
   isAuthStatusPublic: false,
+  hasInternalAuthErrors: true,
+  namesCorruptMember: false,
   featureGates: [],
   metrics: [],
 } as const satisfies Release;
@@ -53,6 +59,8 @@ const CHANGES = [
     hasExtendedMaintenance: true,
     persistsCheckpoints: true,
     learnerCode: "FailedPrecondition",
+    hasInternalAuthErrors: false,
+    namesCorruptMember: true,
     featureGates: [
       "CompactHashCheck",
       "InitialCorruptCheck",

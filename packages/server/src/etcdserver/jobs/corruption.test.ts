@@ -231,3 +231,32 @@ it("all checks accept the former hash from a peer, and no other one", async () =
     expect(refusals).toBe(hash === 9 ? 3 : 0);
   }
 });
+
+describe("the members of the alarm", () => {
+  const other = () => ({ hash: 8 });
+  const down = () => new Error("connection refused");
+  const stored = [{ hash: 7, revision: 10, compactRevision: 3 }];
+
+  async function named(peers: Setting["peers"], check: "checkHistory" | "checkCompactions"): Promise<unknown[]> {
+    const raised: unknown[] = [];
+    await new CorruptionChecker({ ...setUp({ peers, stored }).deps, raiseCorrupt: (ids) => raised.push(ids) })[check](
+      signal,
+    );
+    return raised;
+  }
+
+  it.each([
+    ["a follower that differs", { 2: same, 3: other }, [3n]],
+    ["a leader that differs", { 2: other, 3: other }, [1n]],
+    ["two of five members", { 2: other, 3: same, 4: same, 5: () => ({ hash: 9 }) }, [2n, 5n]],
+    ["no member that is only down", { 2: other, 3: same, 4: same, 5: down }, [2n]],
+    ["nobody without a majority", { 2: other, 3: down }, []],
+  ])("both checks name %s", async (_what, peers, ids) => {
+    expect(await named(peers, "checkHistory")).toEqual([ids]);
+    expect(await named(peers, "checkCompactions")).toEqual([ids]);
+  });
+
+  it("the periodic check names a follower that is ahead of the leader", async () => {
+    expect(await named({ 2: same, 3: () => ({ currentRevision: 11 }) }, "checkHistory")).toEqual([[3n]]);
+  });
+});

@@ -8,12 +8,13 @@
  *   compact    the leader compares the hashes stored by compactions, which is cheap
  *
  * If the leader finds a difference, it raises the CORRUPT alarm, which blocks key writes, compactions, and lease grants
- * and revocations. The alarm names no member, because it is unknown which one has the wrong data.
+ * and revocations. Since 3.6, the alarm names each member that differs from a majority.
  */
 import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import type { Config } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { goDuration } from "../../lib/go-format.ts";
+import { quorumOf } from "../../lib/quorum.ts";
 import { withEitherSignal } from "../../lib/wait.ts";
 import type { Member } from "../../membership/index.ts";
 import type { Environment } from "../environment.ts";
@@ -51,7 +52,8 @@ export interface CorruptionDeps extends Pick<Environment, "clock" | "logger"> {
   /** Requests the hash from a peer URL. Rejects with an EtcdError if refused, with another error if unreachable. */
   peerHashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash>;
   linearizableRead(signal: AbortSignal): Promise<void>;
-  raiseCorrupt(): void;
+  /** @param outliers the members that differ from the majority; empty if no majority agrees */
+  raiseCorrupt(outliers: readonly bigint[]): void;
 }
 
 /** Dependencies of the initial check, which runs before the member joins. */
@@ -113,6 +115,26 @@ export async function checkInitially(deps: InitialCheckDeps): Promise<void> {
   logger.info("initial corruption checking passed; no corruption", local);
 }
 
+/**
+ * Returns the members that differ from a majority, which may include the leader; none if there is no majority.
+ * @param implausible members whose answers are wrong whatever their hash is
+ */
+function outliersOf(
+  leader: Pick<HistoryHash, "hash" | "formerHash" | "compactRevision"> & { readonly id: bigint },
+  answers: readonly PeerResult[],
+  implausible: ReadonlySet<bigint> = new Set(),
+): bigint[] {
+  const peers = answers.flatMap(({ id, found }) =>
+    found?.compactRevision === leader.compactRevision ? { ...found, id } : [],
+  );
+  const comparable = [leader, ...peers].filter(({ id }) => !implausible.has(id));
+  const majority = comparable
+    .map((one) => comparable.filter((other) => isSameHash(one, other)))
+    .find((group) => group.length >= quorumOf(answers.length + 1));
+  if (!majority) return [];
+  return [...implausible, ...comparable.filter((each) => !majority.includes(each)).map(({ id }) => id)];
+}
+
 export class CorruptionChecker {
   readonly #deps: CorruptionDeps;
   /** Compactions up to this revision have equal hashes on all members. */
@@ -124,12 +146,13 @@ export class CorruptionChecker {
 
   /** Compares the history of all members, as the leader. Rejects if the check could not run. */
   async checkHistory(signal: AbortSignal): Promise<void> {
-    const { logger } = this.#deps;
+    const { logger, memberId } = this.#deps;
     const before = await this.#deps.hashKv(0, signal);
     const answers = await requestHashes(this.#deps, before.revision, signal);
     await this.#deps.linearizableRead(signal);
     const after = await this.#deps.hashKv(0, signal);
     let isCorrupt = false;
+    const implausible = new Set<bigint>();
     const reportMismatch = (line: string, fields: Readonly<Record<string, unknown>>) => {
       logger.warn(line, fields);
       isCorrupt = true;
@@ -139,6 +162,7 @@ export class CorruptionChecker {
       after.compactRevision === before.compactRevision &&
       after.hash !== before.hash
     ) {
+      implausible.add(memberId);
       reportMismatch("found hash mismatch", {
         "revision-1": before.revision,
         "compact-revision-1": before.compactRevision,
@@ -155,6 +179,7 @@ export class CorruptionChecker {
       const peer = { "follower-peer-id": hexId(id) };
       // Everything the peer had when it was asked was committed, so after the read the leader has it too.
       if (found.currentRevision > after.revision) {
+        implausible.add(id);
         reportMismatch("revision from follower must be less than or equal to leader's", {
           "leader-revision": after.revision,
           "follower-revision": found.currentRevision,
@@ -162,6 +187,7 @@ export class CorruptionChecker {
         });
       }
       if (found.compactRevision > after.compactRevision) {
+        implausible.add(id);
         reportMismatch("compact revision from follower must be less than or equal to leader's", {
           "leader-compact-revision": after.compactRevision,
           "follower-compact-revision": found.compactRevision,
@@ -178,7 +204,7 @@ export class CorruptionChecker {
         });
       }
     }
-    if (isCorrupt) this.#deps.raiseCorrupt();
+    if (isCorrupt) this.#deps.raiseCorrupt(outliersOf({ ...before, id: memberId }, answers, implausible));
     logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
   }
 
@@ -201,7 +227,7 @@ export class CorruptionChecker {
       for (const { id, found } of answers) {
         if (found?.compactRevision !== own.compactRevision) continue;
         if (!isSameHash(found, own)) {
-          this.#deps.raiseCorrupt();
+          this.#deps.raiseCorrupt(outliersOf({ ...own, id: memberId }, answers));
           logger.error("failed compaction hash check", {
             revision: own.revision,
             "leader-compact-revision": own.compactRevision,

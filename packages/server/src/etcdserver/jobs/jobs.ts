@@ -103,7 +103,10 @@ function watchCorruption(jobDeps: JobDeps, stop: AbortSignal) {
     compactionHashes: () => store.compactionHashes,
     peerHashKv: (url: string, revision: number, signal: AbortSignal) => transport.hashKv(url, revision, signal),
     linearizableRead: (signal: AbortSignal) => reads.linearizable({ signal }),
-    raiseCorrupt: () => void proposals.raiseAlarm({ memberId: 0n, alarm: AlarmType.Corrupt }),
+    raiseCorrupt: (outliers: readonly bigint[]) => {
+      const named = cluster.release.namesCorruptMember && outliers.length > 0 ? outliers : [0n];
+      for (const memberId of named) void proposals.raiseAlarm({ memberId, alarm: AlarmType.Corrupt });
+    },
   };
   return runCorruptionChecks(new CorruptionChecker(deps), config, deps, stop);
 }

@@ -67,7 +67,8 @@ export class Maintenance {
     }
     // Not raised through raft, where it would stop the healthy members too.
     const own = { memberId: this.#deps.state.cluster.localId, alarm: AlarmType.Corrupt };
-    return { ...response, alarms: [...response.alarms, own] };
+    const isListed = response.alarms.some(({ memberId, alarm }) => memberId === own.memberId && alarm === own.alarm);
+    return isListed ? response : { ...response, alarms: [...response.alarms, own] };
   }
 
   async status(ctx: RequestContext): Promise<StatusResponse> {
@@ -101,25 +102,33 @@ export class Maintenance {
     };
   }
 
+  /** Checks the caller of Defragment, Hash, HashKV or Snapshot, whose refusals depend on the release. */
+  #requireAdmin(ctx: RequestContext): Promise<void> {
+    const { access, state } = this.#deps;
+    return state.cluster.release.hasInternalAuthErrors
+      ? access.requireAdminWithInternalErrors(ctx)
+      : access.requireAdmin(ctx);
+  }
+
   /** @param started called once the caller's rights have been checked */
   async defragment(ctx: RequestContext, started?: () => void): Promise<DefragmentResponse> {
-    await this.#deps.access.requireAdminWithInternalErrors(ctx);
+    await this.#requireAdmin(ctx);
     started?.();
     await this.turn.run(() => this.#deps.state.backend.defragment());
     return { header: undefined };
   }
 
   async hash(ctx: RequestContext): Promise<HashResponse> {
-    const { access, headers } = this.#deps;
-    await access.requireAdminWithInternalErrors(ctx);
+    const { headers } = this.#deps;
+    await this.#requireAdmin(ctx);
     const { hash, revision } = await this.#deps.state.store.hash(ctx);
     return { header: headers.at(revision), hash };
   }
 
   async hashKv(request: HashKVRequest, ctx: RequestContext): Promise<HashKVResponse> {
-    const { access, headers } = this.#deps;
+    const { headers } = this.#deps;
     const { cluster, store } = this.#deps.state;
-    await access.requireAdminWithInternalErrors(ctx);
+    await this.#requireAdmin(ctx);
     const header = headers.now();
     const { hash, compactRevision, revision } = await store.hashKv(request.revision, ctx);
     return { header, hash, compactRevision, hashRevision: cluster.release.hasExtendedMaintenance ? revision : 0 };
@@ -128,7 +137,7 @@ export class Maintenance {
   /** Opens a snapshot for a client. `version` is its storage version, which is empty before 3.6. */
   async snapshot(ctx: RequestContext): Promise<SnapshotStream & { readonly version: string }> {
     const { backend } = this.#deps.state;
-    await this.#deps.access.requireAdminWithInternalErrors(ctx);
+    await this.#requireAdmin(ctx);
     const version = readStorageVersion(backend) ?? "";
     return { ...(await this.openImage({ signal: ctx.signal, wantsHash: true })), version };
   }
