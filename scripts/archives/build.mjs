@@ -185,10 +185,9 @@ export async function buildArchives({ platforms, hasRpm }) {
       const folder = path.join(archiveFolder, name);
       process.stderr.write(`release: building ${name}\n`);
       await assemble(platform, folder, { hasServer });
-      // Root keeps the owners when it unpacks.
-      execFileSync("tar", ["-czf", `${folder}.tar.gz`, "--owner=0", "--group=0", "--numeric-owner", name], {
-        cwd: archiveFolder,
-      });
+      // Root keeps the owners and modes when it unpacks, so they must not be the builder's.
+      const attributes = ["--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX"];
+      execFileSync("tar", ["-czf", `${folder}.tar.gz`, ...attributes, name], { cwd: archiveFolder });
       if (hasServer) files.set(platform, `${folder}.tar.gz`);
       if (hasServer && platform.startsWith("linux")) {
         const staged = await stagePackage(folder, workFile(`root-${platform}`));

@@ -43,9 +43,14 @@ export function installFromGit(folder: string): string {
 }
 
 export function installFromArchive(folder: string): string {
-  exec("tar", ["-xzf", built(/^etcd-ts-tools-v.*-linux-amd64/), "--strip-components=1"], folder);
+  const file = built(/^etcd-ts-tools-v.*-linux-amd64/);
+  expect(exec("tar", ["-tvzf", file], folder)).toMatch(/^(?:.(?:rwxr-xr-x|rw-r--r--) .*\n)+$/);
+  exec("tar", ["-xzf", file, "--strip-components=1"], folder);
+  // As if a user with umask 027 had unpacked it.
+  fs.chmodSync(path.join(folder, "etcdctl"), 0o750);
   expect(fs.existsSync(path.join(folder, "etcd"))).toBe(false);
   for (const _ of ["install", "upgrade"]) exec("./install", [path.join(folder, "prefix")], folder);
+  expect(fs.statSync(path.join(folder, "prefix/bin/etcdutl-ts")).mode & 0o777).toBe(0o755);
   for (const name of ["etcdctl", "etcdutl"]) fs.rmSync(path.join(folder, name));
   return path.join(folder, "prefix/bin");
 }
