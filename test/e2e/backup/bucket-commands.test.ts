@@ -135,7 +135,18 @@ it("backup prune --dry-run removes nothing, and etcdutl saves a restore point to
   ]).toEqual([2, 2, 1]);
 
   const words = ["snapshot", "save", "s3://bucket//s.db", `--from=${repository}`, "--write-out=json"];
-  expect(JSON.parse(await must("etcdutl", words, { env }))).toMatchObject({ path: "s3://bucket//s.db" });
+  // A SIGKILL during the upload would leave any file that has a name.
+  const TMPDIR = stageFolder();
+  let named: unknown;
+  bucket.fault = ({ key, body }) => {
+    if (key === "s.db" && body.length > 0)
+      named = fs.readdirSync(TMPDIR, { recursive: true, withFileTypes: true }).filter((each) => each.isFile());
+    return undefined;
+  };
+  expect(JSON.parse(await must("etcdutl", words, { env: { ...env, TMPDIR } }))).toMatchObject({
+    path: "s3://bucket//s.db",
+  });
+  expect(named).toEqual([]);
   const saved = bucket.objects.get("s.db") ?? expect.fail("no object");
   expect(saved.subarray(-32)).toEqual(createHash("sha256").update(saved.subarray(0, -32)).digest());
 });

@@ -10,10 +10,15 @@ import { CHUNK_BYTES } from "../../input/archive.ts";
 import { placeOf } from "../../input/bucket.ts";
 import { temporaryFolderIn } from "../../temporary-place.ts";
 
-async function* checkedContent(file: string, { signal, onProgress }: JobOptions): AsyncGenerator<Uint8Array> {
+async function* checkedContent(
+  file: string,
+  handle: fs.promises.FileHandle,
+  { signal, onProgress }: JobOptions,
+): AsyncGenerator<Uint8Array> {
   const check = new EndingHash();
-  const totalBytes = fs.statSync(file).size;
-  for await (const piece of fs.createReadStream(file, { signal, highWaterMark: CHUNK_BYTES })) {
+  const totalBytes = (await handle.stat()).size;
+  for await (const piece of handle.createReadStream({ highWaterMark: CHUNK_BYTES })) {
+    signal?.throwIfAborted();
     check.update(piece);
     onProgress?.({ what: "uploading", doneBytes: check.size, totalBytes });
     yield piece;
@@ -33,6 +38,9 @@ export async function saveToBucket<T>(
   using folder = temporaryFolderIn(os.tmpdir());
   const file = path.join(folder.path, "snapshot");
   const saved = await save(file);
-  await object.write(checkedContent(file, job));
+  await using handle = await fs.promises.open(file);
+  // The snapshot may be a decrypted one. Without a name, it is gone even if a long upload is ended by SIGKILL.
+  fs.unlinkSync(file);
+  await object.write(checkedContent(file, handle, job));
   return saved;
 }
