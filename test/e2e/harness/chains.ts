@@ -38,7 +38,7 @@ const ANY_POLICY = "2.5.29.32.0";
 
 type Keys = { publicKey: KeyObject; privateKey: KeyObject };
 const curve = (namedCurve: string): Keys => generateKeyPairSync("ec", { namedCurve });
-const rsa = (modulusLength: number): Keys => generateKeyPairSync("rsa", { modulusLength });
+export const rsa = (modulusLength: number): Keys => generateKeyPairSync("rsa", { modulusLength });
 
 interface Shape {
   readonly keys?: Keys;
@@ -114,7 +114,7 @@ function chain(
   return { ca: root.pem, cert: own.pem + intermediate.pem, key };
 }
 
-const shaped = (shapes: Parameters<typeof chain>[2]) => chain([], undefined, shapes);
+export const shaped = (shapes: Parameters<typeof chain>[2]) => chain([], undefined, shapes);
 const withLeaf = (...extensions: Buffer[]) => chain([], [names(LOCAL), ...extensions]);
 const limited = (constraint: Buffer, ...more: Buffer[]) => chain([constraint], [names(LOCAL, ...more)]);
 const withPolicy = (middle: Buffer[], ...ids: string[]) =>

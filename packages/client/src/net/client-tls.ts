@@ -5,6 +5,7 @@ import tls, { type ConnectionOptions, type PeerCertificate, type SecureContextOp
 import { alternativeNames, canonicalIp, isCertificateFor, matchesName } from "./address.ts";
 import { VerifyError } from "./chain.ts";
 import { parseAuthorities, parseKeyPair } from "./credentials.ts";
+import { secureContextOf } from "./secure-context.ts";
 import { cacheLast } from "./tls-files.ts";
 import { Trust } from "./trust.ts";
 
@@ -45,7 +46,7 @@ export class ClientTls {
   readonly #contextOf = cacheLast(
     (trust: Trust | undefined, cert: Uint8Array | undefined, key: Uint8Array | undefined) => {
       if (!cert !== !key) throw new Error("tls.cert and tls.key must both be present");
-      return tls.createSecureContext({
+      return secureContextOf({
         ...this.#settings.protocol,
         ...(trust?.contextOptions ?? { ca: [] }),
         ...(cert && key ? parseKeyPair({ name: "tls.cert", bytes: cert }, { name: "tls.key", bytes: key }) : {}),

@@ -47,6 +47,11 @@ export function privateKeyOf(file: TlsFile, block: PemBlock): KeyObject {
 /** The results of {@link parseKeyPair}, by certificate. Files are checked when they are read, and again when used. */
 const checkedPairs = new WeakMap<Uint8Array, { readonly cert: Buffer; readonly key: Buffer }>();
 
+const fileNames = new WeakMap<Uint8Array, string>();
+
+/** Returns the name of the file from which {@link parseKeyPair} has made a certificate. */
+export const fileNameOf = (cert: Uint8Array): string => fileNames.get(cert) ?? "tls.cert";
+
 /** Returns a certificate with its intermediates, and its key. The two may be the same file. @throws TlsFileError */
 export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): { readonly cert: Buffer; readonly key: Buffer } {
   const checked = checkedPairs.get(certFile.bytes);
@@ -77,6 +82,7 @@ export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): { readonly ce
     key: Buffer.from(key.export({ type: "pkcs8", format: "pem" })),
   };
   checkedPairs.set(pair.cert, pair);
+  fileNames.set(pair.cert, certFile.name);
   return pair;
 }
 

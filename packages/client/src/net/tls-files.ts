@@ -11,6 +11,8 @@ const TIME_GRAIN_MS = 2000;
 
 /** @throws TlsFileError with Go's text */
 export function readTlsFile(path: string, bytesMax = PEM_FILE_BYTES_MAX): TlsFile {
+  if (path.includes("PRIVATE KEY-----"))
+    throw new TlsFileError("open: give the name of the key's file, and not the key itself");
   try {
     return { name: path, bytes: readSmallFile(path, bytesMax) };
   } catch (error) {

@@ -4,7 +4,7 @@
  * in it and refuse certificates on a CRL. A resumed session passes the same checks as a new one.
  */
 import type { Socket } from "node:net";
-import { createSecureContext, type PeerCertificate, type SecureContextOptions, TLSSocket } from "node:tls";
+import { type PeerCertificate, type SecureContextOptions, TLSSocket } from "node:tls";
 import {
   alternativeNames,
   Certificate,
@@ -12,6 +12,7 @@ import {
   cacheLast,
   followFile,
   isCertificateFor,
+  secureContextOf,
   type TlsFile,
   Trust,
 } from "@etcd-ts/client/net";
@@ -194,7 +195,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const trustOf = cacheLast((ca: Buffer | undefined) => (wantsCertificate ? new Trust(ca) : undefined));
   // A new context has new ticket keys, so no session outlives the CA that it was verified with.
   const contextOf = cacheLast((trust: Trust | undefined, cert: Buffer | undefined, key: Buffer | undefined) =>
-    createSecureContext({
+    secureContextOf({
       ...protocol,
       ...trust?.contextOptions,
       cert,
