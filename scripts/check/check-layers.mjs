@@ -51,6 +51,8 @@ const MAY_IMPORT = {
   "formats/src/defrag-rule": [],
   "formats/src/cluster-id": [],
   "formats/src/disk-space": ["formats/src/go"],
+  "formats/src/host": [],
+  "formats/src/secrets": [],
   "formats/src/key-table": [],
   "formats/src/publish": ["formats/src/go"],
   "cli/src/table": ["cli/src"],
@@ -138,7 +140,9 @@ const EVERYWHERE = [
   "client/src/net",
   "formats/src/cluster-id",
   "formats/src/disk-space",
+  "formats/src/host",
   "formats/src/publish",
+  "formats/src/secrets",
 ];
 
 /** Small modules without an index.ts, whose files may be imported directly. */

@@ -3,6 +3,7 @@
 // accepted, and every error has pflag's text. The command tree, option values, dispatch and actions are commander's
 // own.
 import { Command as CommanderCommand } from "commander";
+import { hideSecretArguments } from "@etcd-ts/formats/secrets";
 import { editDistance } from "./edit-distance.ts";
 import { badArgs } from "./exit.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
@@ -361,7 +362,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   #readLong(word: string, rest: string[]): void {
     const [, name = "", value] = /^(--[^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-    if (name === "") throw new FlagError(`bad flag syntax: ${word}`, this);
+    if (name === "") throw new FlagError(`bad flag syntax: ${hideSecretArguments([word])[0]}`, this);
     const found = this.findFlag(name);
     if (!found) throw new FlagError(`unknown flag: ${name}`, this);
     const text = value ?? (found.flag.type === "bool" ? "true" : rest.pop());
@@ -378,7 +379,10 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
       if (!found) {
         // pflag works on bytes and prints the first byte of a multi-byte character.
         const byte = String.fromCharCode(toBytes(letter)[0] as number);
-        throw new FlagError(`unknown shorthand flag: ${quoteRune(byte)} in -${letters}`, this);
+        throw new FlagError(
+          `unknown shorthand flag: ${quoteRune(byte)} in ${hideSecretArguments([`-${letters}`])[0]}`,
+          this,
+        );
       }
       const hasValue = after.length > 1 && after.startsWith("=");
       if (found.flag.type === "bool" && !hasValue) {
@@ -387,7 +391,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
         continue;
       }
       const text = hasValue ? after.slice(1) : after !== "" ? after : rest.pop();
-      if (text === undefined) throw new FlagError(`flag needs an argument: ${quoteRune(letter)} in -${letters}`, this);
+      if (text === undefined)
+        throw new FlagError(
+          `flag needs an argument: ${quoteRune(letter)} in ${hideSecretArguments([`-${letters}`])[0]}`,
+          this,
+        );
       this.#set(found, text);
       return;
     }

@@ -13,7 +13,8 @@ export {
 export { answersYes, canAsk, shouldConfirm } from "./confirm.ts";
 export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
 export { longDuration, parseSpan } from "./durations.ts";
-export { otherToolAdvice, withoutPasswords } from "./other-tool.ts";
+export { otherToolAdvice } from "./other-tool.ts";
+export { withoutPasswords } from "@etcd-ts/formats/secrets";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { exportLine, jsonBytes } from "./export-line.ts";

@@ -1,5 +1,6 @@
 // Recognizes a command line that was typed into the wrong one of the two tools.
 import fs from "node:fs";
+import { withoutPasswords } from "@etcd-ts/formats/secrets";
 import { isRepository } from "./repository-flags.ts";
 import { restoreFlags } from "./restore-flags.ts";
 import { shellCommand } from "./shell.ts";
@@ -41,13 +42,6 @@ const READING = ["export", "get", "history", "ls", "space"];
 const OF_BACKUP = ["list", "prune", "restore", "run", "status", "verify"];
 
 const isSource = (word: string): boolean => !word.startsWith("-") && (isRepository(word) || fs.existsSync(word));
-
-/** The advice may go to a log. */
-export const withoutPasswords = (words: readonly string[]): string[] =>
-  words.flatMap((word, at) => {
-    if (/^--password(=|$)/.test(word) || words[at - 1] === "--password") return [];
-    return word.startsWith("--user=") || words[at - 1] === "--user" ? word.replace(/:.*/s, "") : word;
-  });
 
 function forEtcdctl(before: readonly string[], name: string, rest: readonly string[]): readonly string[] | undefined {
   if (ONLY_ON_FILES.includes(name)) return ["etcdutl", name, ...before, ...rest];

@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import tty from "node:tty";
+import { ignoreUnusedSignals } from "@etcd-ts/formats/host";
 import { inheritedDescriptors, runChild } from "./child.ts";
 import { ERROR } from "./exit.ts";
 import type { Io } from "./io.ts";
@@ -9,9 +10,6 @@ import { isUnderNohup } from "./nohup.ts";
 import { processIo } from "./process-io.ts";
 import { stackText } from "./stack.ts";
 import { releaseLostTerminal } from "./terminal.ts";
-
-/** Go ignores these. Node would open its debugger at the first, and end at the others. */
-const IGNORED = ["SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
 
 /** Node's own report lacks the release, and shows every field of the error, which may hold a password. */
 function crash(error: unknown): never {
@@ -27,7 +25,7 @@ export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
   const io = processIo(process.argv.slice(2));
   process.on("uncaughtException", crash);
   if (process.platform === "win32") return run(io);
-  for (const name of IGNORED) process.on(name, () => {});
+  ignoreUnusedSignals();
   process.on("exit", releaseLostTerminal);
   const isDetached = isUnderNohup();
   if (isDetached) process.on("SIGHUP", () => {});

@@ -58,6 +58,8 @@ function makeFolder() {
   }
 }
 
+// Without a server, which ignores the signal itself, it would open Node's debugger.
+if (bundle === "") process.on("SIGUSR1", () => {});
 process.on("disconnect", end);
 if (!process.connected) {
   end();

@@ -7,8 +7,9 @@
  * SIGHUP only ends a process that is attached to a terminal.
  */
 import { readdirSync, statSync } from "node:fs";
-import { networkInterfaces } from "node:os";
 import { isatty } from "node:tty";
+import { ignoreUnusedSignals, ownAddresses } from "@etcd-ts/formats/host";
+import { hideSecretArguments } from "@etcd-ts/formats/secrets";
 import type { RunningEtcd } from "./boot.ts";
 import {
   adoptDefaultHost,
@@ -27,7 +28,6 @@ import {
   parseArguments,
   SetupError,
   UsageError,
-  hideSecretArguments,
 } from "./config/index.ts";
 import type { RepairNeededError } from "./etcdserver/index.ts";
 import { systemClock } from "./lib/clock.ts";
@@ -110,8 +110,7 @@ function identifyDataDir(dataDir: string, logger: ZapLogger): "member" | "proxy"
 
 /** Returns an address of this machine that others can reach. */
 function ownAddress(): string | undefined {
-  const addresses = Object.values(networkInterfaces()).flat();
-  return addresses.find((each) => each?.family === "IPv4" && !each.internal)?.address;
+  return ownAddresses().find((each) => each.family === "IPv4" && !each.internal)?.address;
 }
 
 /** Returns the validated flags and the configured logger. */
@@ -177,7 +176,7 @@ function ignoreHangupWithoutTerminal(): void {
 async function runProxyCommand(argv: readonly string[]): Promise<void> {
   const { runGateway, systemGatewayNames } = await import("./proxy/index.ts");
   const deps = {
-    argv,
+    argv: hideSecretArguments(argv),
     clock: systemClock,
     random: systemRandom,
     names: systemGatewayNames,
@@ -199,6 +198,7 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
 }
 
 async function run(argv: readonly string[]): Promise<void> {
+  ignoreUnusedSignals();
   ignoreHangupWithoutTerminal();
   if (argv[1] === "gateway" || argv[1] === "grpc-proxy") return runProxyCommand(argv);
   const { flags, logger } = await configure(argv);

@@ -3,8 +3,8 @@ import { WebSocket } from "ws";
 import { type Deferred, deferred } from "../../../packages/server/src/lib/wait.ts";
 import { type Member, until } from "./processes.ts";
 
-/** Environment that makes a process open its inspector on a free port when it receives SIGUSR1. */
-export const inspectable = { NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --inspect-port=127.0.0.1:0` };
+/** Environment that makes a process open its inspector on a free port. */
+export const inspectable = { NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --inspect=127.0.0.1:0` };
 
 const closedError = () => new Error("the connection to the inspector is closed");
 
@@ -28,7 +28,6 @@ export class Inspector implements Disposable {
 
   /** The member must have been started with {@link inspectable}. */
   static async open(member: Member): Promise<Inspector> {
-    member.process.kill("SIGUSR1");
     const url = await until("the inspector listens", () => /ws:\/\/127\.0\.0\.1:\S+/.exec(member.log)?.[0]);
     const socket = new WebSocket(url);
     const isOpen = deferred();

@@ -16,6 +16,7 @@ import {
   writeLog,
 } from "@etcd-ts/cli";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
+import { hideSecret } from "@etcd-ts/formats/secrets";
 import { BAD_CONNECTION } from "../exit.ts";
 
 const envName = (flag: string): string => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
@@ -101,7 +102,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
       continue;
     }
     writeLog(io, "warn", "flags/flag.go:93", "unrecognized environment variable", {
-      "environment-variable": `${key}=${value}`,
+      "environment-variable": `${key}=${hideSecret(key, value ?? "")}`,
     });
   }
 }
@@ -109,7 +110,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
 /** For --debug: writes every global flag as an environment variable. */
 export function writeSettings(command: AnyCommand, flags: Flags, io: Io): void {
   const globalNames = globalFlagsOf(command).flatMap((each) => (each.isExtra ? [] : each.name()));
-  for (const name of globalNames.toSorted()) io.err.write(`${envName(name)}=${flags.text(name)}\n`);
+  for (const name of globalNames.toSorted()) io.err.write(`${envName(name)}=${hideSecret(name, flags.text(name))}\n`);
 }
 
 export interface TlsFiles {

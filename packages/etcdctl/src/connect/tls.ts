@@ -4,12 +4,13 @@
 import { badArgs } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
 import { followTlsFiles, TlsFileError } from "@etcd-ts/client/net";
+import { hideSecret } from "@etcd-ts/formats/secrets";
 import type { TlsFiles } from "./settings.ts";
 
 /** Returns the contents, and `reload` for commands that outlive a certificate. @throws ExitError 128 */
 export function readTlsFiles({ cert, key, cacert }: TlsFiles): Pick<TlsOptions, "ca" | "cert" | "key" | "reload"> {
   if ((cert === "") !== (key === "")) {
-    throw badArgs(`KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
+    throw badArgs(`KeyFile and CertFile must both be present[key: ${hideSecret("key", key)}, cert: ${cert}]`);
   }
   const reload = followTlsFiles({ caFile: cacert, certFile: cert, keyFile: key });
   try {

@@ -1,9 +1,9 @@
 // Recognises a cluster under another spelling of its address: an alias, another address of this machine, another member.
 import { lookup } from "node:dns/promises";
-import os from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { canonicalIp, endpointKey, parseEndpoint } from "@etcd-ts/client/net";
 import { Cluster } from "@etcd-ts/client/wire";
+import { ownAddresses } from "@etcd-ts/formats/host";
 import type { CallClient } from "../context.ts";
 
 /** After this time, a name is compared only as text, and a cluster only by the given address. */
@@ -17,7 +17,7 @@ async function addressesOf(host: string): Promise<readonly string[]> {
     delay(ANSWER_WAIT_MS, [], { ref: false }),
   ]);
   // Members on one machine may differ only in their address in 127.0.0.0/8.
-  const own = Object.values(os.networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
+  const own = ownAddresses().map(({ address }) => address);
   const local = ["0.0.0.0", "::", "::1", "127.0.0.1", ...own].map(canonicalIp);
   const ips = found.map(({ address }) => canonicalIp(address.replace(/^::ffff:(?=\d+\.)/i, "")) ?? address);
   return ips.map((ip) => (local.includes(ip) ? THIS_MACHINE : ip));

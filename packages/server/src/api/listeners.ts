@@ -3,7 +3,8 @@
  * same addresses fails before it touches any data. Peers are served once raft runs, clients once the member has
  * published its name and URLs.
  */
-import { type Config, hideSecretArguments, type TlsSettings } from "../config/index.ts";
+import { hideSecretArguments } from "@etcd-ts/formats/secrets";
+import type { Config, TlsSettings } from "../config/index.ts";
 import type { EtcdServer } from "../etcdserver/index.ts";
 import type { Timer } from "../lib/clock.ts";
 import { isTlsScheme, parseEtcdUrl } from "../lib/net/listen-url.ts";

@@ -9,6 +9,7 @@ import {
   type AuthUserChangePasswordRequest,
   EtcdError,
 } from "@etcd-ts/client/wire";
+import { hideSecret } from "@etcd-ts/formats/secrets";
 import { utf8Text } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Backend } from "../storage/index.ts";
@@ -112,6 +113,14 @@ export class Auth {
     return this.store.isEnabled ? { username: "root", authRevision: this.store.revision } : undefined;
   }
 
+  /**
+   * Returns the name of a login for a log. `etcdctl --user NAME:PASSWORD` sends that whole word if it has another password too.
+   * @internal
+   */
+  loggedName(name: string): string {
+    return this.store.user(name) ? name : hideSecret("user", name);
+  }
+
   /** Checks the password, which can be slow. The returned request does not contain the password. */
   async login({ name, password }: AuthenticateRequest, { remoteHost, signal }: Credentials): Promise<Login> {
     const { store } = this;
@@ -128,7 +137,10 @@ export class Auth {
       }
     } catch (error) {
       if (error instanceof EtcdError) {
-        this.#logger.warn("invalid authentication was requested", { user: name, error: logTextOf(error) });
+        this.#logger.warn("invalid authentication was requested", {
+          user: this.loggedName(name),
+          error: logTextOf(error),
+        });
       }
       throw error;
     }

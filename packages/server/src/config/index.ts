@@ -18,6 +18,5 @@ export {
 export { envName, flagSpecs } from "./flags.ts";
 export { flagsText, USAGE } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";
-export { hideSecretArguments } from "./secrets.ts";
 export { isGateOn } from "./feature-gates.ts";
 export { parseRule } from "@etcd-ts/formats/defrag-rule";

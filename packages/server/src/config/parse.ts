@@ -3,11 +3,11 @@
  * ignored. Otherwise flags apply first, then variables for flags that are not set; setting both is a fatal error.
  */
 import { parseBool, parseInt64, parseUint32, parseUint64, saturate } from "@etcd-ts/formats/go/strconv";
+import { hideSecret, hideSecretArguments } from "@etcd-ts/formats/secrets";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { LogFields } from "../lib/log.ts";
 import { gateNames } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
-import { hideSecretVariable } from "./secrets.ts";
 import { parseEtcdUrls } from "../lib/net/listen-url.ts";
 
 export type FlagValue = string | boolean | number | readonly string[];
@@ -157,7 +157,7 @@ export function parseArguments(args: readonly string[]): { flags: FlagSet; isHel
     const word = rest.shift() as string;
     if (word === "--") break;
     const [name = "", inlineValue] = word.replace(/^--?/, "").split(/=(.*)/s);
-    if (name === "" || name.startsWith("-")) throw new UsageError(`bad flag syntax: ${word}`);
+    if (name === "" || name.startsWith("-")) throw new UsageError(`bad flag syntax: ${hideSecretArguments([word])[0]}`);
     const spec = specByName.get(name);
     if (!spec) {
       if (name === "help" || name === "h") return { flags, isHelp: true, rest: [] };
@@ -209,13 +209,14 @@ export function applyEnvironment(
       failure = new ConfigError(`invalid value ${JSON.stringify(value)} for ${key}: ${(error as Error).message}`);
       continue;
     }
-    const fields = { "variable-name": key, "variable-value": hideSecretVariable(key, value) };
+    const fields = { "variable-name": key, "variable-value": hideSecret(key, value) };
     log("info", "recognized and used environment variable", fields);
   }
   for (const [key, value] of Object.entries(environment)) {
     if (value === undefined || used.has(key) || key === "ETCD_VERSION" || !key.startsWith("ETCD_")) continue;
     if (given.has(key)) log("fatal", SHADOWED, { "environment-variable": key });
-    else log("warn", "unrecognized environment variable", { "environment-variable": `${key}=${value}` });
+    else
+      log("warn", "unrecognized environment variable", { "environment-variable": `${key}=${hideSecret(key, value)}` });
   }
   if (failure) throw failure;
 }

@@ -62,8 +62,10 @@ export function auditCall(deps: ApiDeps, op: string, call: CallContext, request:
   const { audit } = server;
   try {
     if (!audit || !isToLog(server, audit, op, request, error)) return;
-    usernameOf(server, op, call, request, error)
-      .then((username) => audit.called(op, { source: call, username, request, error }))
+    const logged =
+      op === "Authenticate" ? { name: server.reads.loggedName((request as { name: string }).name) } : request;
+    usernameOf(server, op, call, logged, error)
+      .then((username) => audit.called(op, { source: call, username, request: logged, error }))
       .catch((fault: unknown) => reportFault(deps, op, fault));
   } catch (fault) {
     reportFault(deps, op, fault);

@@ -76,6 +76,11 @@ export class Reads {
     return caller.then((found) => auth.store.checkRange(found, key, rangeEnd));
   }
 
+  /** Returns the name of a login without a password that it may contain. @internal */
+  loggedName(name: string): string {
+    return this.#deps.auth.loggedName(name);
+  }
+
   /** Returns the name of the caller; undefined if it is anonymous or auth is disabled. */
   async usernameOf(ctx: RequestContext): Promise<string | undefined> {
     return (await this.#deps.auth.callerOf(ctx))?.username;

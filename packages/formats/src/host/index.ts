@@ -1,0 +1,2 @@
+export { ownAddresses } from "./addresses.ts";
+export { ignoreUnusedSignals } from "./signals.ts";
