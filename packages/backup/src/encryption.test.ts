@@ -67,3 +67,9 @@ it("an existing repository with only a token's key opens, with a warning", async
   await made.store.write("repository.json", made.encodeJson({ format: 1, recipients: [TOKEN] }));
   expect((await openFor("existing", [TOKEN])).recipientWarning).toContain("these tools can restore nothing");
 });
+
+it("a private key in place of its file's name is not repeated in the error", async () => {
+  await expect(decryptingWith("AGE-SECRET-KEY-1ABC", [], "repository")).rejects.toThrow(
+    /^--identity takes the name [^A]*$/,
+  );
+});

@@ -1,8 +1,10 @@
 // Encryption in the age format. The writer needs only public keys; `age --decrypt` opens a base without our tools.
+import { generateKeyPairSync, getFips } from "node:crypto";
 import { Readable } from "node:stream";
 import { decodeText } from "@etcd-ts/client/text";
 import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
 import { errnoText } from "@etcd-ts/formats/go/errno";
+import { hideSecret } from "@etcd-ts/formats/secrets";
 import { readKeyFile } from "./key-file.ts";
 import { decryptNatively, type NativeKey, nativeKey } from "./native-age.ts";
 import { recipientProblem } from "./recipients.ts";
@@ -17,7 +19,25 @@ export interface Cipher {
 const webStream = (input: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> =>
   Readable.toWeb(Readable.from(input, { objectMode: false })) as ReadableStream<Uint8Array>;
 
+/** The keys that `age-keygen` makes by default. The library needs OpenSSL for these, and not for post-quantum ones. */
+const X25519_KEY = /^(?:age1[^1]+$|AGE-SECRET-KEY-1)/;
+
+/** Throws if the host's policy forbids these keys. Older FIPS providers still offer X25519, so it is tried. */
+function requireAlgorithms(keys: readonly string[]): void {
+  if (!getFips() || !keys.some((key) => X25519_KEY.test(key))) return;
+  try {
+    generateKeyPairSync("x25519");
+  } catch {
+    throw new RepositoryError(
+      "this Node runs in FIPS mode, which forbids the X25519 of age encryption. " +
+        "If your policy allows it, use a host without FIPS mode, or the standalone programs, which have their own OpenSSL. " +
+        "For a new repository, you can omit --recipient, and use an encrypted disk or S3's server-side encryption (ETCD_TS_S3_SSE)",
+    );
+  }
+}
+
 export function encryptingFor(recipients: readonly string[]): Cipher {
+  requireAlgorithms(recipients);
   const encrypter = new Encrypter();
   for (const recipient of recipients) {
     try {
@@ -41,6 +61,7 @@ export async function decryptingWith(file: string, recipients: readonly string[]
   const own: string[] = [];
   const natives: NativeKey[] = [];
   const lines = linesOf(file);
+  requireAlgorithms(lines);
   for (const [number, line] of lines.entries()) {
     if (line === "" || line.startsWith("#") || isPluginKey(line)) continue;
     try {
@@ -84,6 +105,9 @@ function linesOf(file: string): string[] {
       .split("\n")
       .map((line) => line.trim());
   } catch (error) {
+    if (hideSecret("identity", file) !== file) {
+      throw new RepositoryError("--identity takes the name of the key's file, and not the key itself");
+    }
     throw new RepositoryError(`cannot read the key ${file}: ${errnoText(error)}`, { cause: error });
   }
 }

@@ -6,6 +6,7 @@ import os from "node:os";
 import type { Duplex } from "node:stream";
 import { S3Client } from "@aws-sdk/client-s3";
 import { ClientTls, dial, hostAndPort, proxyOf, readTlsFile } from "@etcd-ts/client/net";
+import { md5 } from "@noble/hashes/legacy.js";
 import { getProfileName, parseKnownFiles } from "@smithy/core/config";
 import { RepositoryError } from "./object-store.ts";
 
@@ -176,7 +177,16 @@ function learnFrom({ statusCode, headers }: HttpResponse, place: S3Place): void 
 function addMd5({ headers, body }: HttpRequest): void {
   if (typeof body !== "string" && !(body instanceof Uint8Array)) return;
   for (const name of Object.keys(headers)) if (/^x-amz-(sdk-)?checksum-/i.test(name)) delete headers[name];
-  headers["content-md5"] = createHash("md5").update(body).digest("base64");
+  headers["content-md5"] = md5Of(body).toString("base64");
+}
+
+/** OpenSSL has no MD5 in FIPS mode. It serves only as the protocol's checksum: the request's signature has a SHA-256 of the body. */
+function md5Of(body: string | Uint8Array): Buffer {
+  try {
+    return createHash("md5").update(body).digest();
+  } catch {
+    return Buffer.from(md5(typeof body === "string" ? Buffer.from(body) : body));
+  }
 }
 
 /** Addresses a request without TLS to the proxy in HTTP_PROXY, if there is one for its host. */

@@ -33,7 +33,7 @@ export function likenessOf(place: Place, value: Uint8Array, object: KubernetesOb
   const content = object ? jsonText([settings, fieldAt(metadata, "labels") ?? null, annotations]) : value;
   return {
     place,
-    content: createHash("md5").update(content).digest("base64"),
+    content: createHash("sha256").update(content).digest("base64"),
     hasSettings: Object.keys(settings).length > 0,
     hasOwner: listAt(metadata, "ownerReferences").length > 0,
     marks: place.resource === "namespaces" ? marksOf(object ?? {}) : undefined,

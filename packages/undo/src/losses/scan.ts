@@ -42,7 +42,7 @@ const OPEN_MAX = 8;
 export const isLock = ({ key, lease }: Deleted): boolean => lease !== 0n && key.endsWith(`/${lease.toString(16)}`);
 
 const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string =>
-  object?.uid || createHash("md5").update(value).digest("base64");
+  object?.uid || createHash("sha256").update(value).digest("base64");
 
 export class Recorder {
   readonly #objects: ObjectReader;
