@@ -69,7 +69,6 @@ function checkForFips({ cert, key }: SecureContextOptions): void {
 /**
  * Like `tls.createSecureContext()`, for the results of `parseKeyPair()`.
  * @throws TlsFileError that names the file and the policy
- * @internal
  */
 export function secureContextOf(options: SecureContextOptions): SecureContext {
   checkForFips(options);

@@ -12,7 +12,6 @@ import {
   cacheLast,
   followFile,
   isCertificateFor,
-  secureContextOf,
   type TlsFile,
   Trust,
 } from "@etcd-ts/client/net";
@@ -195,7 +194,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const trustOf = cacheLast((ca: Buffer | undefined) => (wantsCertificate ? new Trust(ca) : undefined));
   // A new context has new ticket keys, so no session outlives the CA that it was verified with.
   const contextOf = cacheLast((trust: Trust | undefined, cert: Buffer | undefined, key: Buffer | undefined) =>
-    secureContextOf({
+    Trust.secureContextOf({
       ...protocol,
       ...trust?.contextOptions,
       cert,
