@@ -1,9 +1,9 @@
-/** Own certificates that Go accepts, and the security level of OpenSSL may not. */
+/** Certificates of a company's CA: those that the security level of OpenSSL may refuse, and CAs that expire. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { type Chain, rsa, shaped } from "../harness/chains.ts";
-import { freePort, Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { freePort, Member, must, ourBin, realBin, run, runFile, temporaryFolder } from "../harness/processes.ts";
 
 const CLIENT = ["--cacert=ca.pem", "--cert=cert.pem", "--key=key.pem"];
 
@@ -13,9 +13,11 @@ async function stage(cwd: string, chain: Chain) {
   const tlsPort = await freePort();
   const urls = `--listen-client-urls=http://127.0.0.1:${clientPort},https://127.0.0.1:${tlsPort}`;
   const flags = [urls, "--trusted-ca-file=ca.pem", "--cert-file=cert.pem", "--key-file=key.pem"];
+  const url = `https://localhost:${tlsPort}`;
   return {
+    url,
     server: { dataDir: path.join(cwd, "d"), clientPort, flags },
-    client: [`--endpoints=https://localhost:${tlsPort}`, ...CLIENT],
+    client: [`--endpoints=${url}`, ...CLIENT],
   };
 }
 
@@ -50,3 +52,36 @@ it("a key that is too short for the security level is refused with its file and 
     expect((await run("etcdctl", [...client, ...command], { cwd: folder.path, env })).stderr).toContain(text);
   }
 });
+
+it.each(["middle", "root", "renewed root"] as const)(
+  "doctor gives a notice about an expiring CA only if the chain needs it: %s",
+  async (kind) => {
+    using folder = temporaryFolder("policy");
+    const cwd = folder.path;
+    const expiring = { ageDays: 900, days: 2.5 };
+    // The subject is CN=ca.
+    const root = { keys: rsa(2048), subject: Buffer.from("300d310b300906035504030c026361", "hex"), days: 900 };
+    const chain = shaped({ root, middle: kind === "middle" ? expiring : { days: 900 } });
+    const oldRoot = shaped({ root: { ...root, ...expiring } }).ca;
+    const unrelated = shaped({ root: { days: -1 } }).ca;
+    const ca = unrelated + { middle: chain.ca, root: oldRoot, "renewed root": oldRoot + chain.ca }[kind];
+    const { server, client, url } = await stage(cwd, { ...chain, ca });
+    // Without a client certificate, only the server shows the intermediate.
+    const isMutual = kind !== "middle";
+    const flags = [...server.flags, `--advertise-client-urls=${url}`, ...(isMutual ? [] : ["--trusted-ca-file="])];
+    await using _member = await Member.start({ ...server, flags, bin: realBin ?? ourBin });
+
+    const { stdout } = await run(
+      "etcdctl",
+      [...(isMutual ? client : client.slice(0, 2)), "doctor", "--interval=10ms", "-w=json"],
+      { cwd },
+    );
+    const { findings } = JSON.parse(stdout) as { findings: { step: string; next: string }[] };
+    const notices = findings.filter(({ step }) => step === "certificate");
+    const notice = { severity: "notice", text: expect.stringMatching(/^the CA certificate "CN=.+" expires in 2 days/) };
+    expect(notices).toMatchObject(kind === "renewed root" ? [] : [notice]);
+    for (const { next } of notices) {
+      expect((await runFile("sh", ["-c", next], { cwd })).stdout.match(/Not After/g)).toHaveLength(2);
+    }
+  },
+);

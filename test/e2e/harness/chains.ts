@@ -50,6 +50,7 @@ interface Shape {
   readonly serial?: Buffer;
   readonly version?: number;
   readonly days?: number;
+  readonly ageDays?: number;
 }
 
 interface Issued {
@@ -79,7 +80,7 @@ function issue(by: Issued | undefined, shape: Shape): Issued {
     shape.serial ?? integer(1),
     algorithm,
     shape.issuer ?? by?.subject ?? subject,
-    seq(day(-2), day(shape.days ?? 2)),
+    seq(day(-(shape.ageDays ?? 2)), day(shape.days ?? 2)),
     subject,
     keys.publicKey.export({ type: "spki", format: "der" }),
     extensions.length > 0 ? der(0xa3, seq(...extensions)) : NONE,

@@ -6,6 +6,7 @@ import { endpointKey } from "@etcd-ts/client/net";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
+import { authorityOf, certificatesIn, datesOf, presentedWith } from "./authorities.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchOwnPage, METRICS_ADVICE, MemberMetrics } from "../../cluster/member-metrics.ts";
@@ -58,7 +59,7 @@ export async function examine(
   // Each member is measured on its own, so that one that is silent delays no other.
   const [runs, certificates] = await Promise.all([
     Promise.all(targets.map((target) => measure(context, connected, target, { pages, detours, durationMs }))),
-    serverCertificates(targets, tls, uncheckedCertificates),
+    serverCertificates(targets, tls, context.flags.string("cacert"), uncheckedCertificates),
   ]);
   const unchecked = [...pages.urlsById]
     .filter(([id]) => !targets.some(({ member }) => member && hexId(member.id) === id))
@@ -254,20 +255,20 @@ async function timeCalls(
   return { statusMs: middleMs - startMs, readMs: io.now() - middleMs };
 }
 
-const datesOf = ({ validFrom, validTo }: X509Certificate) => {
-  return { validFromMs: Date.parse(validFrom), validToMs: Date.parse(validTo) };
-};
-
 function clientCertificate({ flags }: CommandContext, { tls }: Connected): readonly Certificate[] {
   if (!tls?.cert) return [];
   const command = shellCommand(["openssl", "x509", "-noout", "-subject", "-dates", "-in", flags.string("cert")]);
-  return [{ title: "client certificate", ...datesOf(new X509Certificate(tls.cert)), member: undefined, command }];
+  return [
+    { title: "client certificate", ...datesOf(new X509Certificate(tls.cert)), member: undefined, command },
+    ...authorityOf(certificatesIn(tls.cert), shellCommand(["cat", flags.string("cert")]), tls, flags.string("cacert")),
+  ];
 }
 
 /** Returns the certificates that members present to clients and to one another. */
 async function serverCertificates(
   targets: readonly Target[],
   tls: Connected["tls"],
+  caFile: string,
   unchecked: string[],
 ): Promise<readonly Certificate[]> {
   const shown = targets.flatMap(({ name, endpoint, member }) => {
@@ -280,11 +281,12 @@ async function serverCertificates(
   const found = await Promise.all(
     shown.map(async ({ name, url, title }): Promise<readonly Certificate[]> => {
       try {
-        const dates = datesOf(await serverCertificate(url, tls));
+        const leaf = await serverCertificate(url, tls);
         // curl shows no certificate if the server ends the handshake for lack of a client certificate, as with TLS 1.2.
         const connect = shellCommand(["openssl", "s_client", "-connect", addressOf(url, tls).authority]);
         const command = `${connect} </dev/null 2>/dev/null | openssl x509 -noout -subject -dates`;
-        return [{ title: `${title} certificate`, ...dates, member: name, command }];
+        const authority = authorityOf(presentedWith(leaf), `${connect} -showcerts </dev/null 2>/dev/null`, tls, caFile);
+        return [{ title: `${title} certificate`, ...datesOf(leaf), member: name, command }, ...authority];
       } catch (error) {
         unchecked.push(`${title} certificate of ${name}: ${(error as Error).message}`);
         return [];

@@ -113,8 +113,9 @@ export interface CallTimes {
 }
 
 export interface Certificate {
-  /** `server certificate`, `peer certificate` or `client certificate`. */
+  /** `server certificate`, `peer certificate` or `client certificate`, or the name of a CA. */
   readonly title: string;
+  readonly isAuthority?: boolean;
   readonly validFromMs: number;
   readonly validToMs: number;
   /** Name of the member that uses it. */
