@@ -5,6 +5,7 @@ import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Salvaged } from "@etcd-ts/server/salvage";
+import { ownAddresses } from "@etcd-ts/formats/host";
 import { fileTimesOf, isCopiedInTurn, isCopy, isOriginal } from "../../input/file-times.ts";
 
 /**
@@ -28,22 +29,13 @@ async function addressesOf(host: string): Promise<string[]> {
   return found.map(({ address }) => address);
 }
 
-function ownAddresses(): string[] {
-  try {
-    return Object.values(os.networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address));
-  } catch {
-    // A sandbox may forbid the call.
-    return [];
-  }
-}
-
 /** Returns undefined for a name that does not resolve, such as that of a stopped container or pod. */
 async function isOfThisMachine(peerUrl: string): Promise<boolean | undefined> {
   const host = URL.canParse(peerUrl) ? new URL(peerUrl).hostname.replace(/^\[|\]$/g, "") : "";
   if (host === "" || LOCAL_HOST.test(host) || host === os.hostname().toLowerCase()) return true;
   const addresses = await addressesOf(host);
   if (addresses.length === 0) return undefined;
-  const own = ownAddresses();
+  const own = ownAddresses().map(({ address }) => address);
   return addresses.some((address) => LOCAL_HOST.test(address) || own.includes(address));
 }
 
