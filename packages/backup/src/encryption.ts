@@ -30,7 +30,7 @@ function requireAlgorithms(keys: readonly string[]): void {
   } catch {
     throw new RepositoryError(
       "this Node runs in FIPS mode, which forbids the X25519 of age encryption. " +
-        "If your policy allows it, use a host without FIPS mode, or the standalone programs, which have their own OpenSSL. " +
+        "If your policy allows it, use a host without FIPS mode, or the standalone programs with OPENSSL_CONF unset. " +
         "For a new repository, you can omit --recipient, and use an encrypted disk or S3's server-side encryption (ETCD_TS_S3_SSE)",
     );
   }

@@ -58,6 +58,20 @@ describe.skipIf(!archive)("the standalone archive", () => {
     folder[Symbol.dispose]();
   });
 
+  it("a short command ignores SIGUSR1, SIGUSR2 and SIGALRM", async () => {
+    const server = http2.createServer().listen(0, "127.0.0.1");
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const endpoints = `--endpoints=127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const child = spawn(path.join(bin, "etcdctl"), [endpoints, "put", "k", "v"], { env, stdio: "ignore" });
+    server.on("stream", (stream: http2.ServerHttp2Stream) => {
+      for (const signal of ["SIGUSR1", "SIGUSR2", "SIGALRM"] as const) child.kill(signal);
+      const refusal = { "content-type": "application/grpc", "grpc-status": "3" };
+      stream.on("error", () => {}).respond(refusal, { endStream: true });
+    });
+    expect(await once(child, "exit")).toEqual([1, null]);
+  });
+
   it("has a checksum, and the licenses", () => {
     execFileSync("shasum", ["--check", "--ignore-missing", "SHA256SUMS"], { cwd: path.dirname(String(archive)) });
     expect(fs.readdirSync(path.join(unpacked, "licenses"))).toEqual(

@@ -18,5 +18,5 @@ function closeUnwantedDebugger(): void {
 export function ignoreUnusedSignals(): void {
   if (process.platform === "win32") return;
   for (const name of IGNORED) process.on(name, () => {});
-  setTimeout(closeUnwantedDebugger, DEBUGGER_CHECK_MS).unref();
+  if (process.versions["bun"] === undefined) setTimeout(closeUnwantedDebugger, DEBUGGER_CHECK_MS).unref();
 }
