@@ -119,14 +119,7 @@ async function migrateToVersion(context: CommandContext, options: Options, versi
       migratedReport(result, options),
     );
   }
-  if (result.firstRound && !isJson(context)) {
-    if (refusal === undefined && !options.isDryRun)
-      report(
-        context.io.err,
-        sentence("This member is migrated. The next lines are for the other members, before you start this one."),
-      );
-    report(context.io.err, firstRoundReport(result.firstRound, options));
-  }
+  if (result.firstRound && !isJson(context)) report(context.io.err, firstRoundReport(result.firstRound, options));
   if (refusal !== undefined) throw new ExitError(ERROR, refusal);
   if (options.isDryRun && result.obstacles?.length === 0 && !isJson(context)) {
     report(context.io.err, sentence(`The data directory has no obstacle to etcd ${result.to}.`));
@@ -152,7 +145,7 @@ function migratedReport(
 
 function firstRoundReport(
   { version, dropsV2Keys }: NonNullable<Preparation["firstRound"]>,
-  { dataDir, walDir }: Readonly<Record<"dataDir" | "walDir", string>>,
+  { dataDir, walDir, isDryRun }: Options,
 ): Report {
   const line = shellCommand([
     ...["etcdutl", "migrate", "--data-dir", dataDir, ...(walDir ? ["--wal-dir", walDir] : [])],
@@ -163,8 +156,12 @@ function firstRoundReport(
       `A leader of ${version} can send such an obstacle back. Remove it from all members before you upgrade the first.`,
     ),
     dropsV2Keys && sentence("This deletes the keys of the v2 API, so first copy those that you need."),
-    sentence(`Stop one member at a time, run this command with its directory, and start it with ${version} again:`),
+    // This member may be down, so stopping any other first could cost the quorum.
+    sentence(
+      `Begin with this member. ${isDryRun ? "Stop it if it runs, run" : "Run"} this command, and start it with ${version} again:`,
+    ),
     commandLine(line),
+    sentence("When all members are healthy again, stop the next one, and do the same with its directory."),
   ];
 }
 

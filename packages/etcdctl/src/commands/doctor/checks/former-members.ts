@@ -34,7 +34,7 @@ export function checkFormerMembers({ members, formerIds = [] }: Examination): re
     {
       step: "cluster",
       severity: former.every(({ status, answeredBy }) => status ?? answeredBy) ? "notice" : "problem",
-      text: `the member list has former members, which do not vote: ${names}. Do not start them. A migration removes them from the database`,
+      text: `the member list has former members, which do not vote: ${names}. Do not start them. A migration removes them from the database. Start each migrated member again before you stop the next`,
       source: "member list; /debug/vars of the leader: raft.status",
       next: `etcdutl migrate --data-dir ${DATA_DIR} --target-version ${version}`,
       nextOn: `each member of ${version} in turn, with etcd stopped`,

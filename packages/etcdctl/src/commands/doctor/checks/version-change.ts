@@ -17,7 +17,7 @@ export function checkDowngrade({ members, targetVersion }: Examination): readonl
   if (minor === undefined || targetVersion === `3.${minor}`) return [];
   const left = members.filter(({ status }) => status && minorOf(status.last.version) > minor).map(({ name }) => name);
   if (left.length === 0) return [];
-  const text = `an unfinished downgrade holds the cluster at version 3.${minor}: restart ${left.join(", ")} with that version, or cancel the downgrade`;
+  const text = `an unfinished downgrade holds the cluster at version 3.${minor}: restart ${left.join(", ")} with that version, one member at a time, or cancel the downgrade`;
   const severity = targetVersion === undefined ? "notice" : "problem";
   return [{ step: "version", severity, text, source: "Status: downgradeInfo", next: "etcdctl downgrade cancel" }];
 }
@@ -105,6 +105,9 @@ export function checkStorageVersions({ members }: Examination): readonly Finding
     });
 }
 
+/** All members usually get the same finding. */
+const IN_TURN = "Restart only one member at a time";
+
 const hasV2Flag = (commandLine: readonly string[]): boolean =>
   /^[1t]/i.test(new Map(flagsOf(commandLine)).get("enable-v2") ?? "");
 
@@ -113,7 +116,7 @@ function v2Findings({ name, commandLine = [], servesV2 }: MemberMeasurements, ta
   if (!servesV2 || hasV2Flag(commandLine)) return [];
   const text =
     "it serves the v2 API: remove ETCD_ENABLE_V2 from its environment, or enable-v2 from its flags or its configuration file. " +
-    `Restart this member before you upgrade any other: one health probe here stops all members of ${target}`;
+    `Restart this member before you upgrade any other: one health probe here stops all members of ${target}. ${IN_TURN}`;
   const next = `etcdctl doctor --target-version ${target}`;
   return [{ step: "flags", severity: "problem", member: name, text, source: "GET /v2/members", next }];
 }
@@ -126,7 +129,7 @@ function flagFindings({ name, commandLine = [], metrics }: MemberMeasurements, t
   const remark = isOurs
     ? ". etcd-ts accepts them in every version"
     : servesV2
-      ? `. Restart this member without --enable-v2 before you upgrade any other: one health probe here stops all members of ${target}`
+      ? `. Restart this member without --enable-v2 before you upgrade any other: one health probe here stops all members of ${target}. ${IN_TURN}`
       : "";
   return [
     {
@@ -159,7 +162,11 @@ function dryRun({ name, commandLine }: MemberMeasurements, target: string, needs
   const remarks = [
     "check its files, also while it runs",
     ...onDirectories,
-    ...(needsStop ? ["the rollback itself needs all members stopped"] : []),
+    ...(needsStop
+      ? [
+          "the rollback itself needs all members stopped, unless you first enable a downgrade while the cluster is healthy",
+        ]
+      : []),
   ];
   const next = shellCommand([
     ...["etcdutl", "migrate", ...dirFlags],

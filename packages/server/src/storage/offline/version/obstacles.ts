@@ -35,7 +35,9 @@ export interface Goal {
 
 const restartWith = (version: string): string =>
   `Start the member with ${version}, wait until it is healthy, and stop it with SIGTERM`;
-const STOP_ALL = "Stop all members, migrate each of them with --cluster-stopped, and only then start them";
+const rollbackAdvice = (from: Version): string =>
+  `To roll back without an outage, let all members run ${versionText(from)}, and first run \`etcdctl downgrade enable 3.${from.minor - 1}\`. ` +
+  "Otherwise stop all members, migrate each of them with --cluster-stopped, and only then start them";
 const NEW_SNAPSHOT = "write a raft snapshot, so that etcd does not read these entries";
 
 export function findObstacles(state: MemberState, goal: Goal): Obstacle[] {
@@ -123,7 +125,7 @@ function v2Data(state: MemberState, { target, isClusterStopped, dropsV2Keys = fa
   if (hasTtl && mayFollowOldLeader && isAbove(target, V3_5)) {
     const remedy =
       `While a leader of 3.5 has v2 keys with a TTL, it sends requests on which etcd ${versionText(target)} exits. ` +
-      "Copy the keys that you need to the v3 API. Then delete them from one member after the other: " +
+      "Copy the keys that you need to the v3 API. Then delete them from one member after the other, beginning with this one: " +
       "stop it, migrate it with --target-version 3.5 --drop-v2-keys, and start it with 3.5";
     return { kind: "v2 keys", problem: `the member has ${v2KeysText(keys)}`, isRemovable: false, remedy };
   }
@@ -160,7 +162,7 @@ function newerVersion(state: MemberState, { target, isClusterStopped }: Goal): O
   const isRemovable = isClusterStopped || !state.hasPeers || !isAbove(agreedVersion(state), target);
   const remedy = isRemovable
     ? `lower the cluster version to ${name}`
-    : `The other members have that version too, and etcd ${name} exits when one of them sends it a raft snapshot. ${STOP_ALL}. If the others already run ${name}, migrate only this member with that flag`;
+    : `The other members have that version too, and etcd ${name} exits when one of them sends it a raft snapshot. ${rollbackAdvice(newest)}. If the others already run ${name}, migrate only this member with that flag`;
   return { kind: "cluster version", problem, isRemovable, remedy };
 }
 
@@ -203,7 +205,7 @@ function unappliedEntries({ pending }: MemberState, { target }: Goal): Obstacle 
   // The version that ran last may be the target, which has exited on this entry.
   const reader = requestOf(entry)?.v2 ? "etcd 3.6" : "the newer version";
   const remedy = isClientV2Request(entry)
-    ? `Remove --enable-v2 from all members. ${restartWith("etcd 3.5")}`
+    ? "Start the member with etcd 3.5, and wait until it is healthy. Remove --enable-v2 from all members, and restart one at a time. Then stop this member with SIGTERM"
     : restartWith(reader);
   return { kind: "unapplied entries", problem, isRemovable: false, remedy };
 }
