@@ -1,16 +1,41 @@
 import fs from "node:fs";
 import path from "node:path";
-import { ERROR, ExitError, flag, shellCommand } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, humanBytes, report, sentence, shellCommand } from "@etcd-ts/cli";
 import { DataDirLockedError, defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
 import { refuseKeptFolder } from "@etcd-ts/server/tools";
-import { command } from "../context.ts";
+import { type CommandContext, command } from "../context.ts";
+import { openDatabase, readRows } from "../database.ts";
 import { NO_DATABASE } from "../exit.ts";
-import { doneWithSizes, printDoneOrPlan } from "../print.ts";
+import { KeySizes } from "../key-sizes.ts";
+import { doneWithSizes, isJson, printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
+
+/** Only a database of this size, which has kept this share of it, is searched for history. */
+const NOTABLE_BYTES = 1_000_000;
+const KEPT_SHARE = 0.9;
+
+/** Says so if the history takes most of the database. */
+async function explainSize(context: CommandContext, file: string, fileBytes: number): Promise<void> {
+  const sizes = new KeySizes();
+  try {
+    using database = openDatabase(file);
+    await readRows(database, {}, (row) => sizes.add(row));
+  } catch {
+    // The defragmentation has succeeded, and etcd may already be changing the file.
+    return;
+  }
+  if (sizes.historyBytes < fileBytes / 2) return;
+
+  const text =
+    `A defragmentation keeps the history, which takes ${humanBytes(sizes.historyBytes)}. To compact it, start the member, ` +
+    "and see `etcdctl space recover --without-alarm --dry-run`. If the cluster cannot start, restore it from a snapshot " +
+    "of the newest data directory, saved with --compact.";
+  report(context.io.err, sentence(text));
+}
 
 function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string | undefined {
   if (error instanceof DataDirLockedError)
-    return "stop the member first, or defragment it while it runs with `etcdctl defrag`";
+    return "stop the member first, if all other members are healthy, or defragment it while it runs with `etcdctl defrag`";
   const isMemberDir = path.basename(path.resolve(dataDir)) === "member" && fs.existsSync(path.join(dataDir, "snap"));
   if (!(error instanceof NoDatabaseError) || !isMemberDir) return undefined;
   return shellCommand([
@@ -61,4 +86,7 @@ export const defrag = () =>
         ],
         doneWithSizes(result),
       );
+      const staysLarge = result.afterBytes >= Math.max(NOTABLE_BYTES, KEPT_SHARE * result.beforeBytes);
+      if (staysLarge && context.io.err.isTerminal && !isJson(context))
+        await explainSize(context, result.path, result.afterBytes);
     });

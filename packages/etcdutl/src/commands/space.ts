@@ -15,13 +15,8 @@ import {
 import { memberSelectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { withRows } from "../database.ts";
-import { KeyTable } from "@etcd-ts/formats/key-table";
+import { KeySizes } from "../key-sizes.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
-
-/** Offsets into the numbers that KeyTable stores per key. */
-const STORED = 0;
-const LIVE = 1;
-const REVISIONS = 2;
 
 /** How many of the keys with the most revisions are listed. */
 const BUSIEST = 5;
@@ -53,22 +48,12 @@ export const space = () =>
       const source = onlyArgument(args, "space requires exactly one argument");
       requireFormat(context);
       const sums = prefixSums(flags, 4);
-      const table = new KeyTable(3);
-      let tombstones = 0;
-      const facts = await withRows(context, memberSelectionOf(flags, source), ({ key, rowBytes, isDeletion }) => {
-        const at = table.at(key);
-        const { numbers } = table;
-        numbers[at + STORED] = (numbers[at + STORED] as number) + rowBytes;
-        numbers[at + LIVE] = isDeletion ? 0 : rowBytes;
-        numbers[at + REVISIONS] = (numbers[at + REVISIONS] as number) + 1;
-        if (isDeletion) tombstones++;
-      });
+      const table = new KeySizes();
+      const facts = await withRows(context, memberSelectionOf(flags, source), (row) => table.add(row));
+      const { tombstones } = table;
       const busiest: BusyKey[] = [];
       let keys = 0;
-      table.forEach((key, at) => {
-        const stored = table.numbers[at + STORED] as number;
-        const live = table.numbers[at + LIVE] as number;
-        const revisions = table.numbers[at + REVISIONS] as number;
+      table.forEach((key, stored, live, revisions) => {
         if (live > 0) keys++;
         sums.add(key, stored, stored - live, live > 0 ? 1 : 0, revisions);
         if (revisions === 1 || revisions <= (busiest[BUSIEST - 1]?.revisions ?? 0)) return;
