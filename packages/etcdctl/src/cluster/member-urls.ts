@@ -6,6 +6,10 @@ import type { Member } from "@etcd-ts/client/wire";
 export const isSharedUrl = (url: string, members: readonly Member[]): boolean =>
   members.filter(({ clientUrls }) => clientUrls.map(endpointKey).includes(endpointKey(url))).length > 1;
 
+/** Returns whether every member that has started advertises this URL. */
+export const isCommonUrl = (url: string, members: readonly Member[]): boolean =>
+  members.every(({ clientUrls }) => clientUrls.length === 0 || clientUrls.map(endpointKey).includes(endpointKey(url)));
+
 /** Returns the client URLs that only this member advertises, or all of them if it has no such URL. */
 export function directUrls({ clientUrls }: Member, members: readonly Member[]): readonly string[] {
   const own = clientUrls.filter((url) => !isSharedUrl(url, members));

@@ -118,9 +118,20 @@ export interface Page {
   readonly date: string | undefined;
 }
 
+/** The port has rejected a request of HTTP/1, as etcd's does if HTTP has a port of its own. */
+export class NoHttpError extends Error {}
+
 export async function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 30_000): Promise<Page> {
   const [, endpoint = url, path = "/"] = /^(.*?)(\/debug\/vars|\/v2\/members|\/[^/]*)$/.exec(url) ?? [];
-  const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, { tls, timeoutMs });
+  const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, { tls, timeoutMs }).catch(
+    (error: unknown) => {
+      const { code, message } = error as NodeJS.ErrnoException;
+      // With TLS, gRPC closes a connection that has not chosen HTTP/2.
+      if (code === "ECONNRESET") throw new NoHttpError(message, { cause: error });
+      if (code !== "HPE_INVALID_CONSTANT") throw error;
+      throw new NoHttpError("the port does not serve HTTP pages", { cause: error });
+    },
+  );
   const chunks = await response.setEncoding("utf8").toArray();
   return { status: response.statusCode ?? 0, text: chunks.join(""), date: response.headers.date };
 }

@@ -10,7 +10,8 @@ import { authorityOf, certificatesIn, datesOf, presentedWith } from "./authoriti
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchOwnPage, METRICS_ADVICE, MemberMetrics } from "../../cluster/member-metrics.ts";
-import { type Metrics, readMetrics } from "../../cluster/metrics.ts";
+import { type Metrics, NoHttpError, readMetrics } from "../../cluster/metrics.ts";
+import { isCommonUrl } from "../../cluster/member-urls.ts";
 import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { answeredByText, askForStatus, otherMemberIn } from "../../cluster/own-answer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
@@ -19,6 +20,7 @@ import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
 import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
+import { uncheckedPages } from "./grpc-only.ts";
 import { stateOnPage } from "./database-state.ts";
 import { uncheckedLinks } from "./checks/network.ts";
 
@@ -35,6 +37,7 @@ interface Sample {
   readonly isSilent?: boolean;
   readonly metrics: Metrics | undefined;
   readonly metricsProblem: string;
+  readonly lacksHttp?: boolean;
   readonly clock: Range | undefined;
 }
 
@@ -87,11 +90,16 @@ export async function examine(
     const answeredBy = otherMemberIn(after.status, member?.id);
     if (answeredBy !== undefined) {
       unchecked.push(`${name}: ${answeredByText(answeredBy)}`);
-      return { ...identity, peerUrls, outage: undefined, ...nothing, metrics, answeredBy };
+      const hasCommonUrl = isCommonUrl(
+        endpoint ?? "",
+        targets.flatMap((each) => each.member ?? []),
+      );
+      return { ...identity, peerUrls, outage: undefined, ...nothing, metrics, answeredBy, hasCommonUrl };
     }
     if (member?.id === 0n) unchecked.push(`${name}: it is a proxy, so the values are those of any member behind it`);
     const firstStatus = otherMemberIn(before.status, member?.id) === undefined ? before.status : undefined;
-    if (endpoint !== undefined && !after.metrics) {
+    const servesOnlyGrpc = Boolean(after.lacksHttp && (after.status || after.isRefused));
+    if (endpoint !== undefined && !after.metrics && !servesOnlyGrpc) {
       unchecked.push(
         `metrics of ${name}: ${after.status || after.isRefused ? `${after.metricsProblem}; ${METRICS_ADVICE}` : "it does not answer"}`,
       );
@@ -102,11 +110,13 @@ export async function examine(
       status: after.status && { first: firstStatus ?? after.status, last: after.status },
       outage: after.status ? undefined : outageOf(after, cause, observer.loginError),
       metrics,
+      servesOnlyGrpc,
       calls,
       readError,
       clock: commonRange(before.clock, after.clock),
     };
   });
+  unchecked.push(...uncheckedPages(members));
   const comparison = await compareMembers(connected, members, { comparesHashes });
   const statuses = runs.map(({ target, after }) => ({ target, status: after.status }));
   const nowMs = Date.now();
@@ -217,7 +227,7 @@ async function takeSample(connected: Connected, { endpoint, member }: Target, pa
   return { ...answer, ...page };
 }
 
-type PageSample = Pick<Sample, "metrics" | "metricsProblem" | "clock">;
+type PageSample = Pick<Sample, "metrics" | "metricsProblem" | "lacksHttp" | "clock">;
 
 async function readPage(connected: Connected, id: bigint | undefined, url: string): Promise<PageSample> {
   try {
@@ -225,7 +235,12 @@ async function readPage(connected: Connected, id: bigint | undefined, url: strin
     const clock = date === undefined ? undefined : clockRange({ sentMs, receivedMs, date });
     return { metrics, metricsProblem: "", clock };
   } catch (error) {
-    return { metrics: undefined, metricsProblem: `${url}: ${(error as Error).message}`, clock: undefined };
+    return {
+      metrics: undefined,
+      metricsProblem: `${url}: ${(error as Error).message}`,
+      lacksHttp: error instanceof NoHttpError,
+      clock: undefined,
+    };
   }
 }
 

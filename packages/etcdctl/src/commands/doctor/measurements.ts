@@ -75,6 +75,10 @@ export interface MemberMeasurements {
   readonly status: Samples<StatusResponse> | undefined;
   /** The hexadecimal ID of the member that answers in its place. It then has neither a status nor an outage. */
   readonly answeredBy?: string;
+  /** Set with `answeredBy`: all members advertise its client URL, so it leads to a balancer or to the local member. */
+  readonly hasCommonUrl?: boolean;
+  /** Whether its client port answers calls, but no request for a page. */
+  readonly servesOnlyGrpc?: boolean;
   /** Why the member does not answer: the step at which a call fails. */
   readonly outage: Outage | undefined;
   /** Undefined if its metrics could not be read. */

@@ -1,7 +1,8 @@
 // Reads the settings of the members, for a change of version.
-import { fetchPage, metricsUrl } from "../../../cluster/metrics.ts";
+import { fetchPage, metricsUrl, NoHttpError } from "../../../cluster/metrics.ts";
 import { isAheadOfPeers } from "../checks/version-change.ts";
 import { type Connection, readDebugVars } from "../debug-vars.ts";
+import { uncheckedPages } from "../grpc-only.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
 import { flagsOf } from "./flags.ts";
 
@@ -34,23 +35,29 @@ export async function withTargetVersion(
   targetVersion: string,
   connection: Connection,
 ): Promise<Examination> {
-  const unchecked = [...examination.unchecked];
+  const superseded = uncheckedPages(examination.members);
+  const unchecked = examination.unchecked.filter((line) => !superseded.includes(line));
   const members: MemberMeasurements[] = [];
   const lacksV2 = targetVersion !== "3.5";
   for (const measured of examination.members) {
     const member = { ...measured, servesV2: lacksV2 ? await askForV2(measured, connection) : undefined };
-    if (lacksV2 && member.status && member.servesV2 === undefined)
-      unchecked.push(`whether ${member.name} serves the v2 API: /v2/members does not tell`);
     try {
       const { commandLine } = await readDebugVars(member, connection);
       members.push({ ...member, commandLine });
       const file = new Map(flagsOf(commandLine)).get("config-file");
       if (file) unchecked.push(`settings of ${member.name}: they are in ${file}`);
     } catch (error) {
+      if (error instanceof NoHttpError && member.status) {
+        members.push({ ...member, servesOnlyGrpc: true });
+        continue;
+      }
       members.push(member);
       unchecked.push(`flags of ${member.name}: ${(error as Error).message}`);
     }
+    if (lacksV2 && member.status && member.servesV2 === undefined)
+      unchecked.push(`whether ${member.name} serves the v2 API: /v2/members does not tell`);
   }
+  unchecked.push(...uncheckedPages(members, { needsSettings: true }));
   unchecked.push("environment variables and configuration files: a member shows only its command line");
   return { ...examination, members, unchecked, targetVersion };
 }
