@@ -62,7 +62,10 @@ describe.skipIf(!realBin)("doctor's advice on the quota ends with a working clus
     const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
     await overfill(a);
     await cluster.kill(c);
-    const blocked = await finding(a.endpoint, /NOSPACE.*needs every voter, so first start or remove m3/);
+    const blocked = await finding(
+      a.endpoint,
+      /NOSPACE.*needs every voter, so first start m3. Remove a member only if it is lost for good/,
+    );
     await cluster.restart(c);
     await until("it recovers", () => follow(blocked));
     await write(c.endpoint);

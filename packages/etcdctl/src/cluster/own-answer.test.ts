@@ -99,7 +99,7 @@ test("doctor does not take members for down if another one answers for them", as
   const stage = { ...ONLY_FIRST, status: { dbSize: 1000, errors: ["memberID:1 alarm:NOSPACE "] } };
   const { out } = await runThroughBalancer("doctor", stage, "--target-version=3.6", "-w", "json");
   expect(out).toContain("the alarm NOSPACE is raised");
-  expect(out).not.toMatch(/start or remove|does not answer/);
+  expect(out).not.toMatch(/first start|does not answer/);
 });
 
 test("top's first line counts the members that are not checked", async () => {

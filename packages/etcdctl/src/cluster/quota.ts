@@ -44,8 +44,9 @@ export const ROOM_PERCENT = 80;
 export const haveRoom = (sizes: readonly { size: number; quota: number | undefined }[], percent: number): boolean =>
   sizes.length > 0 && sizes.every(({ size, quota = 0 }) => size * 100 < percent * quota);
 
-export const disarmIsEnough = (percent: number): string =>
-  `Every member that answers is below ${percent}% of its quota, so \`etcdctl alarm disarm\` is enough, and keeps the history`;
+/** @param hasHidden some members run, but their sizes are unknown */
+export const disarmIsEnough = (percent: number, hasHidden: boolean): string =>
+  `Every member that answers is below ${percent}% of its quota${hasHidden ? ". If the others are too," : ", so"} \`etcdctl alarm disarm\` is enough, and keeps the history`;
 
 /** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
 const GROWTH_MAX = 1.5;

@@ -28,9 +28,10 @@ import type { Trace } from "../connect/make-context.ts";
 import { writeFindings } from "./connection.ts";
 import { causeOf, type Findings, findingsIn, findingsOf } from "./outage.ts";
 
-/** Advice to print if an error message contains the given text. */
-const ADVICE: readonly (readonly [text: string, advice: string])[] = [
-  ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run"],
+/** Advice to print on a terminal if an error message contains the given text. The commands in `loggedBy` always print it. */
+const ADVICE: readonly (readonly [text: string, advice: string, loggedBy?: readonly string[]])[] = [
+  // A maintenance job that runs under a lock never starts during NOSPACE, so it cannot give this advice itself.
+  ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run", ["lock"]],
   ["etcdserver: root user does not exist", "etcdctl user add root"],
   ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
   [": user name is empty", "--user NAME, because the cluster requires authentication"],
@@ -137,8 +138,8 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}${ending}\n`);
   const lastCopy = lastCopyAdvice(error);
   if (lastCopy !== "") io.err.write(lastCopy);
-  if (!io.err.isTerminal) return exitCode;
-  const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
+  const [, advice, loggedBy] = ADVICE.find(([part]) => text.includes(part)) ?? [];
+  if (!io.err.isTerminal && !loggedBy?.includes(command.name())) return exitCode;
   if (error instanceof ExitError && error.advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
   } else if (exitCode === BAD_ARGS && trace.step === "arguments") {

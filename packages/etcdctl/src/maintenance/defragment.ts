@@ -13,6 +13,14 @@ const RECHECK_AFTER_MS = 2_000;
 /** A leader that stays because of a long lease is the ordinary case on Kubernetes. Only a turn this slow endangers locks. */
 const RISKY_TURN_MS = 5_000;
 
+const NO_ROOM_ADVICE =
+  "That member's disk has no room for the copy of its database. Free some space there. Or stop only that member, run " +
+  "`etcdutl defrag --data-dir DIR` on its machine, which names the files that can make room, and start it again. " +
+  "Then repeat this command";
+
+/** The member passes on the system's error as text, without a code of its own. */
+export const lacksDiskSpace = (error: unknown): boolean => errorText(error).includes("no space left on device");
+
 export type Defragmented = {
   readonly endpoint: string;
   readonly beforeBytes: number;
@@ -52,9 +60,9 @@ export class Defragmentation {
   }
 
   /** For a dry run: announces an automatic handover that the sizes alone call for. */
-  async announceHandover(chosen: readonly Answering[], { voters }: Survey): Promise<void> {
+  async announceHandover(chosen: readonly Answering[], { voters, linked }: Survey): Promise<void> {
     const leader = chosen.find(({ isLeader }) => isLeader);
-    const turn = leader && (await this.#decide(leader, "settled", voters.length > 1));
+    const turn = leader && (await this.#decide(leader, "settled", voters.length + linked.length > 1));
     if (leader && turn?.kind === "hand over" && turn.reason !== undefined) {
       const proviso = this.#options.goal.kind === "recover" ? " The compaction may make that unnecessary." : "";
       this.#say(`${leader.endpoint} would hand its leadership over first, because ${turn.reason}.${proviso}`);
@@ -68,6 +76,7 @@ export class Defragmentation {
   steps(chosen: readonly Answering[], { maySkip }: { readonly maySkip: boolean }): readonly Step[] {
     const { pauseMs = 0, isTolerated } = this.#options;
     const waiting = new Set(chosen.map(({ member }) => member.id));
+    let advice = "";
     const run = async (found: Survey): Promise<void> => {
       const voter = found.voters.find(({ member }) => waiting.has(member.id));
       // Otherwise the remaining members have been removed meanwhile.
@@ -75,13 +84,14 @@ export class Defragmentation {
       const { member, endpoint } = voter;
       const isDefragmented = await this.#takeTurn(voter, found, maySkip).catch((error: unknown) => {
         if (isTolerated?.(voter, error)) return false;
+        if (lacksDiskSpace(error)) advice = `. ${NO_ROOM_ADVICE}`;
         throw exitWith(ERROR, error, (reason) => terminalText(`${titleOf(member)} at ${endpoint}: ${reason}`));
       });
       waiting.delete(member.id);
       if (isDefragmented) await this.#record(voter);
     };
     const ifStopped = (): string =>
-      `stopped, with ${waiting.size} ${waiting.size === 1 ? "member" : "members"} not yet defragmented`;
+      `stopped, with ${waiting.size} ${waiting.size === 1 ? "member" : "members"} not yet defragmented${advice}`;
     return chosen.map((_, i) => {
       const title = `defragmenting member ${i + 1} of ${chosen.length}`;
       return { title, pauseMs: i > 0 ? pauseMs : 0, ifStopped, run };
@@ -113,11 +123,14 @@ export class Defragmentation {
     return true;
   }
 
-  async #handOverIfDue(voter: Answering, { voters }: Survey): Promise<void> {
+  async #handOverIfDue(voter: Answering, { voters, linked }: Survey): Promise<void> {
     const { client, timeoutMs } = this.#cluster.connected;
     const { endpoint } = voter;
     const leads = voters.some(({ member, isLeader }) => isLeader && member.id === voter.member.id);
-    const followers = voters.filter(({ isLeader }) => !isLeader);
+    const followers = [
+      ...voters.filter(({ isLeader }) => !isLeader).map(({ member, endpoint }) => ({ member, title: endpoint })),
+      ...linked.map((member) => ({ member, title: titleOf(member) })),
+    ];
     // One that is done will not have to hand over again.
     const successor = followers.find(({ member }) => this.done.has(member.id)) ?? followers[0];
     const startMs = performance.now();
@@ -127,8 +140,8 @@ export class Defragmentation {
     if (!successor || turn.kind !== "hand over") return;
     try {
       await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
-      if (turn.reason === undefined) this.#options.log(terminalText(`${successor.endpoint}: is now the leader`));
-      else this.#say(`${endpoint} has handed its leadership to ${successor.endpoint}, because ${turn.reason}.`);
+      if (turn.reason === undefined) this.#options.log(terminalText(`${successor.title}: is now the leader`));
+      else this.#say(`${endpoint} has handed its leadership to ${successor.title}, because ${turn.reason}.`);
     } catch (error) {
       if (turn.reason === undefined) throw error;
       const risk = "short leases may expire during its turn";
@@ -185,11 +198,11 @@ export const stillBusyNote = (member: string): string =>
   "Let it finish before you stop or defragment another member.\n";
 
 /** Returns a line for each learner. etcd refuses to defragment one, and the quorum does not depend on it. */
-export const learnerNotes = ({ learners, silent }: Survey): readonly string[] => [
+export const learnerNotes = ({ learners, silent }: Pick<Survey, "learners" | "silent">): readonly string[] => [
   ...learners.map(
     ({ member, status }) =>
-      `Skipping the learner, ${titleOf(member)}, with ${humanBytes(status.dbSize)}: to defragment it, stop it and ` +
-      "run `etcdutl defrag`.\n",
+      `Skipping the learner, ${titleOf(member)}, with ${humanBytes(status.dbSize)}: to defragment it, stop it, ` +
+      "run `etcdutl defrag`, and start it again.\n",
   ),
   ...silent.flatMap(({ member, problem }) =>
     member.isLearner ? `Skipping the learner, ${titleOf(member)}, which ${problem}.\n` : [],

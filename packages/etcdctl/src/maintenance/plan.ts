@@ -8,8 +8,9 @@ import { type Disk, disksOf } from "../cluster/disk.ts";
 import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../cluster/member-metrics.ts";
 import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
-import { isRefused, withConsequence } from "../errors.ts";
-import { type Answering, rootNeeded, type Survey, survey, titleOf } from "./survey.ts";
+import { errorText, isRefused, withConsequence } from "../errors.ts";
+import { isHidden, isOutOfReach, silenceText, withLinks } from "./links.ts";
+import { type Answering, membersAt, rootNeeded, type Silent, type Survey, survey, titleOf } from "./survey.ts";
 import type { Durations } from "../cluster/metrics.ts";
 
 /** How long a member may take to find a leader, and to catch up with it. */
@@ -48,53 +49,76 @@ export interface MemberFacts {
   readonly unchecked: string | undefined;
 }
 
+export interface MaintenanceOptions {
+  /** Returns the ID of a member that must not be relied on for requests. */
+  readonly avoid?: (members: Survey["members"]) => bigint | undefined;
+  /** The command changes only the members in --endpoints, so a peer link can vouch for a voter that is out of reach. */
+  readonly isForEndpoints?: boolean;
+  /** Says how to do the job if some voters are out of reach. Continues "Or". */
+  readonly otherWay: (found: Survey) => string;
+}
+
+interface Opened extends Pick<MaintenanceOptions, "otherWay"> {
+  readonly given: readonly string[];
+  readonly initial: Survey;
+  readonly avoidedId: bigint | undefined;
+  readonly selectedIds: readonly bigint[] | undefined;
+}
+
 /** A cluster that a command is about to change. */
 export class MaintainedCluster implements AsyncDisposable {
   readonly #context: CommandContext;
   /** --endpoints. */
   readonly #endpoints: readonly string[];
   readonly #avoidedId: bigint | undefined;
+  /** Undefined if the command is for all members. */
+  readonly #selectedIds: readonly bigint[] | undefined;
+  readonly #otherWay: MaintenanceOptions["otherWay"];
   readonly #firstFacts = new Map<bigint, Promise<MemberFacts>>();
   /** Reaches the voters themselves: --endpoints may name only a learner, or a member that is about to go. */
   readonly connected: Connected;
   /** The state in which the command has found the cluster. */
   readonly initial: Survey;
+  /** The state at the last successful health check. */
+  latest: Survey;
   readonly metrics: MemberMetrics;
 
-  private constructor(
-    context: CommandContext,
-    connected: Connected,
-    metrics: MemberMetrics,
-    found: { readonly given: readonly string[]; readonly initial: Survey; readonly avoidedId: bigint | undefined },
-  ) {
+  private constructor(context: CommandContext, connected: Connected, metrics: MemberMetrics, found: Opened) {
     this.#context = context;
     this.connected = connected;
     this.metrics = metrics;
     this.#endpoints = found.given;
     this.#avoidedId = found.avoidedId;
+    this.#selectedIds = found.selectedIds;
+    this.#otherWay = found.otherWay;
     this.initial = found.initial;
+    this.latest = found.initial;
   }
 
-  /**
-   * @param avoid returns the ID of a member that must not be relied on for requests
-   * @throws ExitError if the cluster has no quorum, or the user may not maintain it
-   */
+  /** @throws ExitError if the cluster has no quorum, or the user may not maintain it */
   static async open(
     context: CommandContext,
-    avoid?: (members: Survey["members"]) => bigint | undefined,
+    { avoid, isForEndpoints, otherWay }: MaintenanceOptions,
   ): Promise<MaintainedCluster> {
     await using first = await context.connect({ isProbe: true });
     const given = first.client.endpoints.map((endpoint) => endpoint.trim());
-    const initial = await unchangedOnFailure(async () => {
+    const surveyed = await unchangedOnFailure(async () => {
       const found = await survey(first, given);
       await requireRoot(first);
       return found;
     });
-    const avoidedId = avoid?.(initial.members);
+    const avoidedId = avoid?.(surveyed.members);
+    const selectedIds = isForEndpoints ? await unchangedOnFailure(() => membersAt(first, given, surveyed)) : undefined;
     const metrics = await unchangedOnFailure(() => MemberMetrics.open(first, context.flags.list("metrics-urls")));
+    const initial = await withLinks(surveyed, metrics);
     const voters = initial.voters.filter(({ member }) => member.id !== avoidedId).map(({ endpoint }) => endpoint);
     const connected = await context.connect({ endpoints: voters.length > 0 ? voters : given, isProbe: true });
-    return new MaintainedCluster(context, connected, metrics, { given, initial, avoidedId });
+    return new MaintainedCluster(context, connected, metrics, { given, initial, avoidedId, selectedIds, otherWay });
+  }
+
+  /** Returns those of the members that the command is for. */
+  selected<Each extends Answering | Silent>(members: readonly Each[]): readonly Each[] {
+    return members.filter(({ member }) => this.#selectedIds?.includes(member.id) ?? true);
   }
 
   /**
@@ -108,7 +132,21 @@ export class MaintainedCluster implements AsyncDisposable {
       if (!settle) return found;
       await settle(found);
       return this.healthy(requirement);
+    }).catch((error: unknown) => {
+      const advice = this.#reachAdvice();
+      throw advice === undefined ? error : new ExitError(ERROR, `${errorText(error)}. ${advice}`, { cause: error });
     });
+  }
+
+  /** Returns the way on if voters that the command needs are out of reach, and may well run. */
+  #reachAdvice(): string | undefined {
+    const silent = this.initial.silent.filter(({ member }) => member.id !== this.#avoidedId);
+    if (this.#selectedIds) {
+      const isUnknown = silent.some((each) => isOutOfReach(each) && !each.link);
+      return isUnknown ? `A member in --endpoints can tell whether its peers run, if you ${METRICS_ADVICE}` : undefined;
+    }
+    if (!silent.some(isHidden)) return undefined;
+    return `Add each member's own address, or a tunnel to it, to --endpoints. Or ${this.#otherWay(this.initial)}`;
   }
 
   /** Like {@link factsOf}, but asks each member only once. */
@@ -165,14 +203,17 @@ export class MaintainedCluster implements AsyncDisposable {
   /** Waits until each voter that answers has a leader, and has applied what the cluster has committed by now. */
   async healthy(requirement: Requirement, known?: Survey): Promise<Survey> {
     const startMs = performance.now();
-    let cluster = known ?? (await this.#survey());
+    let cluster = known ? this.#acceptLinks(known) : await this.#survey();
     const committed = Math.max(...cluster.voters.map(({ status }) => status.raftIndex));
     for (;;) {
       requirement(cluster);
       const waitedMs = performance.now() - startMs;
       const leaderless = cluster.voters.find(({ status }) => status.leader === 0n);
       const behind = cluster.voters.find(({ status }) => status.raftAppliedIndex < committed);
-      if (!leaderless && !behind) return cluster;
+      if (!leaderless && !behind) {
+        this.latest = cluster;
+        return cluster;
+      }
       if (leaderless && waitedMs > ELECTION_TIMEOUT_MS) {
         throw new ExitError(ERROR, `${titleOf(leaderless.member)} has no leader`);
       }
@@ -185,10 +226,25 @@ export class MaintainedCluster implements AsyncDisposable {
     }
   }
 
-  /** Does not wait again for a learner or the avoided member if it was silent at the start. */
-  #survey(): Promise<Survey> {
-    const givenUp = this.initial.silent.filter(({ member }) => member.isLearner || member.id === this.#avoidedId);
-    return survey(this.connected, this.#endpoints, givenUp);
+  /** Does not wait again for a member that was silent at the start, if the command can do without its answer. */
+  async #survey(): Promise<Survey> {
+    const givenUp = this.initial.silent.filter(
+      (each) => each.member.isLearner || each.member.id === this.#avoidedId || this.#isJudgedByLink(each),
+    );
+    const found = await survey(this.connected, this.#endpoints, givenUp);
+    return this.#selectedIds ? this.#acceptLinks(await withLinks(found, this.metrics)) : found;
+  }
+
+  /** A voter that has answered at the start must go on answering. */
+  #isJudgedByLink({ member: { id } }: Silent): boolean {
+    if (!this.#selectedIds || this.#selectedIds.includes(id)) return false;
+    return this.initial.silent.some((each) => each.member.id === id && isOutOfReach(each));
+  }
+
+  #acceptLinks(found: Survey): Survey {
+    const linked = found.silent.filter((each) => each.link?.isUp && this.#isJudgedByLink(each));
+    const silent = found.silent.filter((each) => !linked.includes(each));
+    return { ...found, silent, linked: linked.map(({ member }) => member) };
   }
 
   [Symbol.asyncDispose](): PromiseLike<void> {
@@ -200,7 +256,7 @@ export class MaintainedCluster implements AsyncDisposable {
 export const allVotersAnswer: Requirement = ({ silent }) => {
   const missing = silent.filter(({ member }) => !member.isLearner);
   if (missing.length === 0) return;
-  throw new ExitError(ERROR, missing.map(({ member, problem }) => `${titleOf(member)} ${problem}`).join("; "));
+  throw new ExitError(ERROR, missing.map(silenceText).join("; "));
 };
 
 async function unchangedOnFailure<T>(check: () => Promise<T>): Promise<T> {

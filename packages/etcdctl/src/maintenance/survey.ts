@@ -4,7 +4,7 @@ import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
-import { errorText, isRefused, isTransient } from "../errors.ts";
+import { errorText, exitWith, isRefused, isTransient } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
 import { explainedFailure } from "../failure/outage.ts";
 import { directUrls, isSharedUrl } from "../cluster/member-urls.ts";
@@ -27,6 +27,10 @@ export interface Silent {
   readonly problem: string;
   /** Its process accepts connections. */
   readonly isRunning?: boolean;
+  /** Set if no call gets as far as the member, so that its silence does not show whether it runs. */
+  readonly barrier?: "other member" | "no connection" | undefined;
+  /** Whether a voter that answers is connected to its peer port. Undefined if that is unknown. */
+  readonly link?: { readonly isUp: boolean; readonly witness: Member } | undefined;
 }
 
 export interface Survey {
@@ -36,9 +40,16 @@ export interface Survey {
   readonly learners: readonly Answering[];
   /** Voters and learners that do not answer. */
   readonly silent: readonly Silent[];
+  /** Voters that do not count as silent, because the command accepts their peer links in place of an answer. */
+  readonly linked: readonly Member[];
 }
 
+class OtherMemberError extends Error {}
+
 export const titleOf = ({ id, name }: Member): string => `member ${hexId(id)} (${terminalText(name) || "not started"})`;
+
+export const latestRevision = ({ voters }: Survey): number =>
+  Math.max(0, ...voters.map(({ status }) => status.header?.revision ?? 0));
 
 /** Returns the error for a user whom the cluster does not allow to maintain it. */
 export const rootNeeded = (error: unknown): ExitError =>
@@ -83,7 +94,28 @@ export async function survey(
     voters: answering.filter(({ member }) => !member.isLearner).sort((a, b) => Number(a.isLeader) - Number(b.isLeader)),
     learners: answering.filter(({ member }) => member.isLearner),
     silent: found.filter((each) => "problem" in each),
+    linked: [],
   };
+}
+
+/** Returns the IDs of the members at these endpoints. @throws ExitError if one is silent, or of another cluster */
+export function membersAt(
+  { client, timeoutMs }: Connected,
+  endpoints: readonly string[],
+  { voters }: Survey,
+): Promise<bigint[]> {
+  const ids = endpoints.map(async (endpoint): Promise<bigint> => {
+    const name = terminalText(endpoint);
+    const { header } = await client
+      .call(Maintenance.methods.status, {}, { timeoutMs, endpoint })
+      .catch((error: unknown) => {
+        throw exitWith(ERROR, error, (reason) => `${name} does not answer: ${reason}`);
+      });
+    if (voters.some(({ status }) => status.header?.clusterId !== header?.clusterId))
+      throw new ExitError(ERROR, `${name} belongs to another cluster than the other endpoints`);
+    return header?.memberId ?? 0n;
+  });
+  return Promise.all(ids);
 }
 
 interface Search {
@@ -106,7 +138,7 @@ async function locate(
   const answerAt = async (endpoint: string): Promise<Answering> => {
     const status = await statusAt(endpoint);
     const answeringId = status.header?.memberId ?? 0n;
-    if (answeringId !== id) throw new Error(`member ${hexId(answeringId)} answers there`);
+    if (answeringId !== id) throw new OtherMemberError(`member ${hexId(answeringId)} answers there`);
     return { member, endpoint, status, isLeader: status.leader === id };
   };
   /** One answer does not show where the next call goes, because a service mesh balances each call. */
@@ -137,12 +169,20 @@ async function locate(
     if (refusal) throw rootNeeded(refusal);
     const problem = terminalText(`does not answer at ${clientUrls[0]}: ${errorText(errors[0])}`);
     const found = await elsewhere(steadyAnswerAt);
-    if (found || !isTransient(errors[0])) return found ?? { member, problem };
+    if (found) return found;
+    if (errors.every((error) => error instanceof OtherMemberError)) return { member, problem, barrier: "other member" };
+    if (!errors.some(isTransient)) return { member, problem };
 
     const findings = await diagnoseAll(clientUrls, tls);
-    const cause = findings.find((each) => each?.silence) ?? findings[0];
+    const cause = findings.find((each) => each?.silence) ?? findings.find((each) => each !== undefined);
     if (!cause) return { member, problem };
     const isRunning = cause.silence === "busy" || cause.silence === "not serving";
-    return { member, isRunning, problem: `${problem} (${cause.problem})` };
+    const hasNoConnection = cause.step === "dns" || cause.step === "tcp" || cause.isMisconfigured;
+    return {
+      member,
+      isRunning,
+      barrier: hasNoConnection ? "no connection" : undefined,
+      problem: `${problem} (${cause.problem})`,
+    };
   }
 }

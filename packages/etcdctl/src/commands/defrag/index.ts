@@ -1,4 +1,4 @@
-import { badArgs, flag, longDuration, report, shellCommand, warning, withoutPasswords } from "@etcd-ts/cli";
+import { badArgs, flag, longDuration, report, shellCommand, warning } from "@etcd-ts/cli";
 import { comparisonsWithoutUnit, parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
@@ -22,9 +22,11 @@ export const defrag = () =>
       "--pause, --move-leader or --dry-run, the command also checks before each",
       "member that all voters answer, and waits for compactions and snapshot",
       "downloads. It then defragments the leader last, and skips learners. These",
-      "flags require --cluster. With them, an etcd leader transfers leadership",
-      "before a long turn, so that leases can be renewed. It stays the leader if a",
-      "lease has a TTL of over 5 minutes, because a new leader restarts every TTL.",
+      "flags apply to the members in --endpoints, unless you add --cluster. Without",
+      "it, a voter that is out of reach only has to be connected to its peers.",
+      "With these flags, an etcd leader transfers leadership before a long turn, so",
+      "that leases can be renewed. It stays the leader if a lease has a TTL of over",
+      "5 minutes, because a new leader restarts every TTL.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )
@@ -33,6 +35,7 @@ export const defrag = () =>
       "etcdctl defrag --cluster",
       "etcdctl defrag --cluster --dry-run",
       "etcdctl defrag --cluster --when 'free > 200MiB && free > 30%'",
+      "etcdctl defrag --when 'free > 30%'",
     )
     .flags(
       flag.bool("cluster", "use the client URLs of all members"),
@@ -47,12 +50,12 @@ export const defrag = () =>
       const { flags, io } = context;
       const dataDir = flags.string("data-dir");
       if (PLAN_FLAGS.some((name) => flags.changed(name))) {
-        if (dataDir !== "" || !flags.bool("cluster"))
-          throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for --cluster`, planAdvice(context));
+        if (dataDir !== "")
+          throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for running members`, planAdvice(context));
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
         for (const text of comparisonsWithoutUnit(flags.string("when")))
           report(io.err, warning(`the number in \`${text}\` counts as bytes. Add a unit, as in 80% or 200MiB.`));
-        await warnOfSeveralClusters(context);
+        if (flags.bool("cluster")) await warnOfSeveralClusters(context);
         return defragmentByPlan(context, rule);
       }
       if (flags.changed("metrics-urls")) throw badArgs(`--metrics-urls needs one of --${PLAN_FLAGS.join(", --")}`);
@@ -72,9 +75,8 @@ function ruleOf(text: string): Rule {
   }
 }
 
-/** Returns the user's command as it works: for the whole cluster, or with etcdutl for a stopped member. */
-function planAdvice({ flags, io }: CommandContext): string {
-  if (flags.string("data-dir") === "") return shellCommand(["etcdctl", ...withoutPasswords(io.argv), "--cluster"]);
+/** Returns the user's command as it works for a stopped member. */
+function planAdvice({ flags }: CommandContext): string {
   const dryRun = flags.bool("dry-run") ? ["--dry-run"] : [];
   return shellCommand(["etcdutl", "defrag", `--data-dir=${flags.string("data-dir")}`, ...dryRun]);
 }

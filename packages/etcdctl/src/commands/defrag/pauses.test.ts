@@ -13,7 +13,7 @@ function textFor(seconds: readonly number[], { voters = 3, isOwnServer = false }
 
 test("a dry run names the rolling defragmentation only for a pause of over five seconds", () => {
   expect(textFor([0.1, 4.5])).toMatch(/a: 2.3 s on average, slowest over 4.1 s \(2 times\)\n$/);
-  expect(textFor([12])).toMatch(/a: 12 s \(once\)\n.*rolling defragmentation avoids/);
+  expect(textFor([12])).toMatch(/a: 12 s \(once\)\n.*rolling defragmentation avoids.*healthy before you stop the next/);
   expect(textFor([12], { voters: 1 })).toContain("needs at least three voters");
   expect(textFor([12], { isOwnServer: true })).toMatch(/keeps answering\n$/);
 });

@@ -32,7 +32,7 @@ export function pausesReport(
   const pauses = chosen.map(({ endpoint, facts }) => ({ endpoint, ...pauseOf(facts) }));
   const advice =
     voterCount >= 3
-      ? "A rolling defragmentation avoids that: stop one member at a time, run `etcdutl defrag` on its data directory, and start it again."
+      ? "A rolling defragmentation avoids that: stop one member at a time, run `etcdutl defrag` on its data directory, and start it again. Wait until it is healthy before you stop the next."
       : "A rolling defragmentation would avoid that, but it needs at least three voters.";
   return [
     blankLine,

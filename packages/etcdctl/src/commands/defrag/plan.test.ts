@@ -78,11 +78,35 @@ test.each([[defrag()], [defrag("--dry-run")]])("%s warns of endpoints of differe
   });
 });
 
-test("defrag refuses rules without --cluster, and percentages of an unknown quota", async () => {
-  expect(await etcdctl(["defrag", "--when", "free > 1"], { answers: unevenCluster() })).toMatchObject({
-    exit: 128,
-    calls: [],
-  });
+test("defrag --when without --cluster takes only the members in --endpoints, and checks the others too", async () => {
+  const words = ["defrag", "--when=size>0", `--endpoints=${urls[0]},${urls[2]}`];
+  const cluster = fakeCluster();
+  expect(changes((await etcdctl([...words, "--dry-run"], { answers: cluster })).calls)).toEqual([]);
+  expect(changes((await etcdctl(words, { answers: cluster })).calls)).toEqual(["Defragment 2", "Defragment 0"]);
+
+  for (const down of [urls[1], urls[2]]) {
+    const Status: Answers[string] = (request, options) =>
+      options.endpoint === down ? Promise.reject(new Error("refused")) : cluster["Status"]?.(request, options);
+    const { exit, calls } = await etcdctl(words, { answers: { ...cluster, Status } });
+    expect([exit, changes(calls)]).toEqual([1, []]);
+  }
+});
+
+test.each([
+  ["--when=size>0", "NOSPACE", "alarm disarm"],
+  ["--when=size>0", "CORRUPT", "space recover"],
+  ["--when=size>1GB", "NOSPACE", "space recover"],
+  ["--dry-run", "NOSPACE", "space recover"],
+])("defrag %s leaves NOSPACE raised beside %s, and names %s", async (flag, other, next) => {
+  const cluster = fakeCluster();
+  const errors = ["memberID:2 alarm:NOSPACE ", `memberID:1 alarm:${other} `];
+  const Status: Answers[string] = (...given) => ({ ...(cluster["Status"]!(...given) as object), errors });
+  const { exit, err, calls } = await etcdctl(defrag(flag), { answers: { ...cluster, Status } });
+  expect([exit, err]).toEqual([0, expect.stringMatching(`NOSPACE alarm is raised.*etcdctl ${next}`)]);
+  expect(changes(calls)).not.toContain("Alarm");
+});
+
+test("defrag refuses a plan for a stopped member, and percentages of an unknown quota", async () => {
   expect(await etcdctl(["defrag", "--data-dir=d", "--dry-run"], { answers: unevenCluster() })).toMatchObject({
     exit: 128,
     children: [],
@@ -112,8 +136,8 @@ test("defrag --when does not let etcd enlarge a tight database beyond its quota,
 test("defrag says which checks it could not make, and on a terminal which command takes its flags", async () => {
   const { err } = await etcdctl(defrag("--dry-run"), { answers: unevenCluster() });
   expect(err).toContain("whether it is sending a snapshot is unknown: name its metrics page with --metrics-urls");
-  const typed = await etcdctl(["defrag", "--dry-run"], { isTerminal: true, env: { NO_COLOR: "1" } });
-  expect(typed.err).toContain("\n  try: etcdctl defrag --dry-run --cluster\n");
+  const typed = await etcdctl(["defrag", "--data-dir=d", "--dry-run"], { isTerminal: true, env: { NO_COLOR: "1" } });
+  expect(typed.err).toContain("\n  try: etcdutl defrag --data-dir=d --dry-run\n");
 });
 
 /** Returns the URL of a port that accepts connections. */

@@ -4,14 +4,15 @@ import type { CommandContext } from "../../context.ts";
 import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
 import { refreshSizes, untilCompacted } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
-import type { Answering } from "../../maintenance/survey.ts";
+import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
 import { handoverOf } from "../../maintenance/turn.ts";
 import { untilSnapshotsEnd } from "../../maintenance/downloads.ts";
+import { alarmReport, historyReport } from "./outlook.ts";
 import { pausesReport } from "./pauses.ts";
 
 /**
- * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
+ * Runs `defrag` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
  * except in a dry run, carries it out.
  */
 export async function defragmentByPlan(context: CommandContext, rule: Rule): Promise<void> {
@@ -19,7 +20,10 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   context.prepare();
   const printer = await context.printer();
   printer.require("report");
-  await using cluster = await MaintainedCluster.open(context);
+  await using cluster = await MaintainedCluster.open(context, {
+    isForEndpoints: !flags.bool("cluster"),
+    otherWay: () => "run this command without --cluster on each member's machine, one after the other",
+  });
   const turns = new Defragmentation(cluster, {
     io,
     goal: { kind: "release" },
@@ -35,10 +39,11 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
         await untilSnapshotsEnd(cluster, voter, { io, log: (line) => io.err.write(`${line}\n`) });
       await refreshSizes(cluster.connected, voter.endpoint);
     };
-    await Promise.all(voters.map(settle));
+    await Promise.all(cluster.selected(voters).map(settle));
   });
+  const selected = cluster.selected(found.voters);
   const plan = await Promise.all(
-    found.voters.map(async (voter) => {
+    selected.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;
       const { quota, unchecked } = await cluster.firstFactsOf(voter);
       if (quota === undefined && needsQuota(flags.string("when"))) {
@@ -57,7 +62,9 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   ]);
   printer.note(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
   const notChecked = chosen.flatMap(({ unchecked }) => unchecked ?? []);
-  io.err.write([...learnerNotes(found), ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));
+  if (chosen.length > 0 && found.linked.length > 0) notChecked.push(uncheckedVoters(found));
+  const skipped = learnerNotes({ learners: cluster.selected(found.learners), silent: cluster.selected(found.silent) });
+  io.err.write([...skipped, ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));
   const json = {
     members: plan.map(({ voter: { endpoint, isLeader, status }, isChosen }) => {
       return { endpoint, isLeader, dbSize: status.dbSize, dbSizeInUse: status.dbSizeInUse, isChosen };
@@ -66,6 +73,13 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
     notChecked,
   };
   const voters = chosen.map(({ voter }) => voter);
+  const gainOf = ({ member, status }: Answering): number =>
+    status.dbSize - (turns.done.get(member.id)?.afterBytes ?? status.dbSizeInUse);
+  const sayWhatIsLeft = async (): Promise<void> => {
+    const alarm = await alarmReport(cluster);
+    if (alarm) report(io.err, alarm);
+    else if (io.err.isTerminal) report(io.err, await historyReport(cluster, selected, gainOf));
+  };
   if (flags.bool("dry-run")) {
     await turns.announceHandover(voters, found);
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });
@@ -74,9 +88,9 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
         endpoint: voter.endpoint,
         facts: await cluster.firstFactsOf(voter),
       }));
-      report(io.err, pausesReport(await Promise.all(members), found.voters.length));
+      report(io.err, pausesReport(await Promise.all(members), found.voters.length + found.linked.length));
     }
-    return;
+    return await sayWhatIsLeft();
   }
   await cluster.carryOut(turns.steps(voters, { maySkip: false }), allVotersAnswer);
   const { done } = turns;
@@ -94,5 +108,10 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
         "until you run `etcdctl space recover`, or raise --quota-backend-bytes.\n",
     );
   }
+  await sayWhatIsLeft();
   if (hasOutgrown) throw exitSilently(ERROR, "a member has outgrown its quota");
 }
+
+const uncheckedVoters = ({ linked }: Survey): string =>
+  `only the peer connection was checked for ${linked.map(titleOf).join(" and ")}. ` +
+  "Without a member's client port, it is unknown whether it has caught up, or is being defragmented";

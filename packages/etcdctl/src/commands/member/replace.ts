@@ -61,7 +61,11 @@ async function replace(context: CommandContext, given: string): Promise<void> {
   const printer = await context.printer();
   printer.require(flags.bool("dry-run") ? "report" : "memberAdd");
   await warnOfSeveralClusters(context);
-  await using cluster = await MaintainedCluster.open(context, (members) => findMember(members, given)?.id);
+  await using cluster = await MaintainedCluster.open(context, {
+    avoid: (members) => findMember(members, given)?.id,
+    otherWay: () =>
+      "take the steps yourself while all other voters run: `etcdctl member remove ID`, and then `etcdctl member add NAME --learner --peer-urls=URL`",
+  });
   const old = findMember(cluster.initial.members, given);
   if (!old) throw noSuchMember(cluster.initial.members, given);
   const { count, answering } = remainingVoters(cluster.initial, old);
@@ -110,7 +114,7 @@ async function replace(context: CommandContext, given: string): Promise<void> {
 /** Returns an empty text if the old member is down. */
 function runningWarning({ voters, learners, silent }: Survey, old: Member): string {
   const running = [...voters, ...learners].find(({ member }) => member.id === old.id);
-  const isOpen = silent.some(({ member, isRunning }) => member.id === old.id && isRunning);
+  const isOpen = silent.some(({ member, isRunning, link }) => member.id === old.id && (isRunning || link?.isUp));
   if (!running && !isOpen) return "";
   const state = running
     ? `still answers at ${terminalText(running.endpoint)}`

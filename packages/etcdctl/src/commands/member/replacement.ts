@@ -3,6 +3,7 @@
 import { badArgs, ERROR, ExitError, quote } from "@etcd-ts/cli";
 import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 import type { Member } from "@etcd-ts/client/wire";
+import { isHidden, silenceText } from "../../maintenance/links.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { quorumOf } from "../../cluster/members.ts";
 import { isOwnServer, METRICS_ADVICE, type MemberMetrics } from "../../cluster/member-metrics.ts";
@@ -59,7 +60,10 @@ export function checkReplacement(cluster: Survey, replacement: Replacement, need
   const { count, answering } = remainingVoters(cluster, old);
   if (count === 0) refuse("it is the only voter: add another member first");
   const silent = cluster.silent.filter(({ member }) => member.id !== old.id && !member.isLearner);
-  const where = silent.map(({ member, problem }) => `${titleOf(member)} ${problem}`).join("; ");
+  const where = silent.map(silenceText).join("; ");
+  const mayBeRefused = silent.length > 0 && (needsAllVoters !== false || answering.length < quorumOf(count + 1));
+  // The advice below would have the operator remove a healthy member.
+  if (mayBeRefused && silent.some(isHidden)) refuse(`not all voters can be checked: ${where}`);
   if (answering.length < quorumOf(count)) {
     refuse(`this would stop the cluster: without that member, ${votersText(count, answering.length)}; ${where}`);
   }

@@ -11,6 +11,7 @@ import {
   prefixFlags,
   type PrefixSum,
   prefixSums,
+  report,
   startProgress,
   terminalText,
   toBytes,
@@ -24,6 +25,7 @@ import { memberKeys } from "../../sources/cluster-keys.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";
 import { openStored } from "../../sources/stored.ts";
 import { spaceRecover } from "./recover.ts";
+import { remainderReport } from "./remainder.ts";
 
 /** Long, so that a page delayed by a busy disk does not make the whole command fail. */
 const PAGE_TIMEOUT_MS = 60_000;
@@ -80,7 +82,7 @@ export const space = () =>
         } finally {
           progress.stop();
         }
-        return sums;
+        return sums.finish();
       };
       const measureStored = async (selected: Selection) => {
         const printer = await context.printer();
@@ -91,7 +93,14 @@ export const space = () =>
           omitsValues: true,
         });
         const { name, sizeBytes, inUseBytes } = source.about;
-        return { printer, endpoint: name, dbSize: sizeBytes, dbSizeInUse: inUseBytes, sums: await sumsOf(source, 0) };
+        return {
+          printer,
+          endpoint: name,
+          dbSize: sizeBytes,
+          dbSizeInUse: inUseBytes,
+          list: await sumsOf(source, 0),
+          remark: [],
+        };
       };
       const measureCluster = async () => {
         // The status is refused to a user without the role root, so failed attempts are not logged.
@@ -106,8 +115,13 @@ export const space = () =>
             // Without --rev, each page is read at the latest revision, because that of the first could be compacted.
             read: (request) => keys.read({ ...request, revision }),
           };
-          const sums = await sumsOf(source, revision);
-          return { printer, endpoint, dbSize: status?.dbSize, dbSizeInUse: status?.dbSizeInUse, sums };
+          const list = await sumsOf(source, revision);
+          const [bytes = 0, count = 0] = list[0]?.sums ?? [];
+          const isWhole = prefix === "" && revision === 0;
+          const isRead = io.err.isTerminal && printer.isForPeople;
+          const remark =
+            status && isWhole && isRead ? await remainderReport(reader, status, { bytes, keys: count }) : [];
+          return { printer, endpoint, dbSize: status?.dbSize, dbSizeInUse: status?.dbSizeInUse, list, remark };
         };
         const members = await memberStatuses(context, connected, client.endpoints).catch((error: unknown) =>
           isDenied(error) ? undefined : Promise.reject(error),
@@ -122,10 +136,9 @@ export const space = () =>
           return await measure(reader, endpoint, status);
         });
       };
-      const { printer, endpoint, dbSize, dbSizeInUse, sums } = await (selection
+      const { printer, endpoint, dbSize, dbSizeInUse, list, remark } = await (selection
         ? measureStored(selection)
         : measureCluster());
-      const list = sums.finish();
       const isMisspelt = !"recover".startsWith(prefix) && nearest(["recover"], prefix).length > 0;
       if (isMisspelt && (list[0]?.sums[1] ?? 0) === 0) {
         throw badArgs(`no key starts with "${prefix}"; did you mean: etcdctl space recover`);
@@ -138,6 +151,7 @@ export const space = () =>
         text: sizesText(list, before),
         json: { endpoint, dbSize, dbSizeInUse, prefixes: list.map(sizeJson) },
       });
+      report(io.err, remark);
     });
 
 /** Reads from one member after the other, until one stays up to the end. */

@@ -1,8 +1,9 @@
 // What `space recover` says about members that are full: as voters or as learners.
 import { ERROR, ExitError, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
 import { isShort, shortageOf } from "../../cluster/disk.ts";
+import { quotaText } from "../../cluster/quota.ts";
 import type { MemberFacts } from "../../maintenance/plan.ts";
-import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
+import { type Answering, latestRevision, type Survey, titleOf } from "../../maintenance/survey.ts";
 
 export const stillFull = ({ endpoint, status }: Answering, limit: string, otherCause = ""): ExitError =>
   new ExitError(
@@ -10,6 +11,34 @@ export const stillFull = ({ endpoint, status }: Answering, limit: string, otherC
     `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} ${limit}: the alarm remains. ` +
       `Delete keys (\`etcdctl space\` shows where they are) or raise --quota-backend-bytes, and run this again${otherCause}`,
   );
+
+/** A compaction keeps the deletion markers of its own revision, and during the alarm no put can follow a deletion. */
+export function fullOfMarkers(
+  { endpoint, status }: Answering,
+  {
+    quota,
+    keyBytes,
+    isSkipped,
+  }: { readonly quota: number | undefined; readonly keyBytes: number; readonly isSkipped: boolean },
+): ExitError {
+  const steps =
+    status.dbSize < (quota ?? 0)
+      ? "Run `etcdctl alarm disarm`, and after the next write, `etcdctl space recover --without-alarm`"
+      : "Delete one more key or raise --quota-backend-bytes, and run this again";
+  const gaps = isSkipped ? ". If there was no such deletion, its pages have gaps, which `etcdctl defrag` closes" : "";
+  return new ExitError(
+    ERROR,
+    `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} ${quotaText(quota)}: the alarm remains. ` +
+      `The current keys take only ${humanBytes(keyBytes)}, but a large deletion leaves a marker for each key until a later revision is compacted. ${steps}${gaps}`,
+  );
+}
+
+/** Returns the steps of the recovery for members that can be reached only on their own machines. */
+export const separateSteps = (found: Survey, hasAlarm: boolean): string =>
+  "save a snapshot, and take the steps yourself, with your connection flags. " +
+  `Run \`etcdctl compaction ${latestRevision(found)}\` once, which deletes the history. ` +
+  "Then run `etcdctl defrag --when 'size > 0'` on each member's machine, one after the other" +
+  (hasAlarm ? ". Last, run `etcdctl alarm disarm`" : "");
 
 /** Explains why a member has refused the test request. */
 export function stillRefuses(at: Answering, { disks }: MemberFacts): ExitError {

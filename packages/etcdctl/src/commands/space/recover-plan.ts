@@ -2,7 +2,7 @@
 import { ERROR, ExitError, humanBytes } from "@etcd-ts/cli";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { allVotersAnswer, type MaintainedCluster, type MemberFacts, type Requirement } from "../../maintenance/plan.ts";
-import type { Answering, Survey } from "../../maintenance/survey.ts";
+import { type Answering, latestRevision, type Survey } from "../../maintenance/survey.ts";
 import { haveRoom, quotaText } from "../../cluster/quota.ts";
 import { fullLearnerWarnings } from "./recover-advice.ts";
 
@@ -42,7 +42,7 @@ async function factsOfAll(cluster: MaintainedCluster): Promise<RecoveryPlan["fac
 
 /** Returns whether the alarm can simply go. `alarm disarm` clears every alarm, so there must be no other. */
 export async function isDisarmEnough(cluster: MaintainedCluster, { hasAlarm, share }: Goal): Promise<boolean> {
-  const answering = [...cluster.initial.voters, ...cluster.initial.learners];
+  const answering = [...cluster.latest.voters, ...cluster.latest.learners];
   const hasOtherAlarm = alarmsIn(answering.map(({ status }) => status)).some(({ alarm }) => alarm !== "NOSPACE");
   if (!hasAlarm || hasOtherAlarm) return false;
 
@@ -64,7 +64,7 @@ export async function planRecovery(
     share,
     found,
     facts,
-    revision: Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0)),
+    revision: latestRevision(found),
     warnings: fullLearnerWarnings(found, (learner) => quotaIn({ facts }, learner)),
     notChecked: [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []),
   };

@@ -3,6 +3,7 @@ import { disksNeedRecovery } from "./short-disks.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { isRefused, withConsequence } from "../../errors.ts";
 import { learnerNotes } from "../../maintenance/defragment.ts";
+import { isHidden } from "../../maintenance/links.ts";
 import { MaintainedCluster, NOTHING_CHANGED } from "../../maintenance/plan.ts";
 import { rootNeeded } from "../../maintenance/survey.ts";
 import { handoverOf, moveLeaderFlag } from "../../maintenance/turn.ts";
@@ -19,6 +20,7 @@ import {
   quotaIn,
   type RecoveryPlan,
 } from "./recover-plan.ts";
+import { separateSteps } from "./recover-advice.ts";
 import { Recovery, spaceAlarms } from "./recovery.ts";
 
 export const spaceRecover = () =>
@@ -69,10 +71,11 @@ async function recover(context: CommandContext): Promise<void> {
     return;
   }
 
-  await using cluster = await MaintainedCluster.open(context);
+  await using cluster = await MaintainedCluster.open(context, { otherWay: (found) => separateSteps(found, hasAlarm) });
   const goal = { hasAlarm, share: flags.number("below") };
   // Also if the validation fails: while a voter is down, this is the only way to end the alarm.
-  if (await isDisarmEnough(cluster, goal)) report(io.err, sentence(`${disarmIsEnough(goal.share)}.`));
+  if (await isDisarmEnough(cluster, goal))
+    report(io.err, sentence(`${disarmIsEnough(goal.share, cluster.initial.silent.some(isHidden))}.`));
   const found = await cluster.validate(canRecover);
 
   const plan = await planRecovery(cluster, found, goal);
@@ -91,7 +94,7 @@ async function recover(context: CommandContext): Promise<void> {
     printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
     return;
   }
-  await cluster.confirm("Continue?");
+  await cluster.confirm(`This deletes the history up to revision ${revision}. Continue?`);
   await recovery.run();
 
   const defragmented = [...recovery.turns.done.values()];

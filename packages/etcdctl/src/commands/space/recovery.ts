@@ -4,14 +4,15 @@ import { report, sentence } from "@etcd-ts/cli";
 import { shortDiskNotes } from "./short-disks.ts";
 import { disarm, listAlarms } from "../../cluster/alarms.ts";
 import type { Connected } from "../../context.ts";
-import { errorText, kindOf, withConsequence } from "../../errors.ts";
-import { Defragmentation, type DefragmentOptions } from "../../maintenance/defragment.ts";
+import { kindOf, withConsequence } from "../../errors.ts";
+import { Defragmentation, type DefragmentOptions, lacksDiskSpace } from "../../maintenance/defragment.ts";
 import { compact } from "../../maintenance/idle.ts";
 import { type MaintainedCluster, NOTHING_CHANGED, type Step } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
-import { haveRoom, quotaText } from "../../cluster/quota.ts";
-import { noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
+import { haveRoom, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { fullOfMarkers, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 import { canRecover, quotaIn, type RecoveryPlan } from "./recover-plan.ts";
+import { bytesOfFewKeys } from "./remainder.ts";
 
 type RecoveryOptions = Pick<DefragmentOptions, "io" | "log" | "handover">;
 
@@ -100,18 +101,24 @@ export class Recovery {
   }
 
   /** Returns the skipped members that would shrink. @throws ExitError about the full member if there is none */
-  #shrinkable(skipped: readonly Answering[], full: Answering): readonly Answering[] {
+  async #shrinkable(skipped: readonly Answering[], full: Answering): Promise<readonly Answering[]> {
     // All members have the same data, so one that etcd has rewritten shows the size that another would get.
     const rewritten = [...this.turns.done].filter(([id]) => !this.#plan.facts.get(id)?.isOwnServer);
     const chosen = skipped.filter(({ status }) => rewritten.some(([, { afterBytes }]) => afterBytes < status.dbSize));
     if (chosen.length > 0) return chosen;
 
-    const room = ". First free space on its disk, so that the defragmentation fits";
+    const quota = quotaIn(this.#plan, full);
+    if (this.#withoutRoom.has(full.member.id))
+      throw stillFull(full, quotaText(quota), ". First free space on its disk, so that the defragmentation fits");
+
+    const isSkipped = skipped.some(({ member }) => member.id === full.member.id);
+    // A low --below can also fail a database that is nearly empty.
+    const isNearQuota = !haveRoom([{ size: full.status.dbSize, quota }], ROOM_PERCENT);
+    const keyBytes = isNearQuota ? await bytesOfFewKeys(this.#cluster.connected, full.status.dbSize) : undefined;
+    if (keyBytes !== undefined) throw fullOfMarkers(full, { quota, keyBytes, isSkipped });
     const gaps =
       ". If `etcdctl space` shows far less than that size, its pages have gaps, which `etcdctl defrag` closes";
-    const isLeft = skipped.some(({ member }) => member.id === full.member.id);
-    const otherCause = this.#withoutRoom.has(full.member.id) ? room : isLeft ? gaps : "";
-    throw stillFull(full, quotaText(quotaIn(this.#plan, full)), otherCause);
+    throw stillFull(full, quotaText(quota), isSkipped ? gaps : "");
   }
 
   /** If a voter refuses writes, returns the skipped members whose quota is unknown. @throws ExitError if there is none */
@@ -131,8 +138,7 @@ export class Recovery {
 
   /** The compaction alone can make room on the disk of a member of etcd-ts, which survives the failure. */
   #isTolerated({ member, endpoint }: Answering, error: unknown): boolean {
-    if (!this.#plan.facts.get(member.id)?.isOwnServer || !errorText(error).includes("no space left on device"))
-      return false;
+    if (!this.#plan.facts.get(member.id)?.isOwnServer || !lacksDiskSpace(error)) return false;
     this.#options.io.err.write(noRoomNote(endpoint));
     this.#withoutRoom.add(member.id);
     return true;

@@ -4,6 +4,7 @@ import { alarmsIn } from "../../../cluster/alarms.ts";
 import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../cluster/quota.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, reportedQuotaOf } from "../measurements.ts";
+import { connectedPeer } from "./peer-links.ts";
 import { isMostlyFree, learnerRemedy } from "./storage.ts";
 
 export function checkAlarms(examination: Examination): readonly Finding[] {
@@ -27,13 +28,13 @@ export function checkAlarms(examination: Examination): readonly Finding[] {
       return { ...finding, text, next: "etcdctl doctor --hashes", cause: "space" };
     }
     const answering = members.filter(({ status }) => status);
-    const enough = answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT)}` : "";
-    const down = members
-      .filter(({ status, answeredBy, isLearner }) => !(status ?? answeredBy) && !isLearner)
-      .map(({ name }) => name);
+    const silent = members.filter(({ status, isLearner }) => !status && !isLearner);
+    const hidden = silent.filter(({ id = 0n, answeredBy }) => answeredBy ?? connectedPeer(examination, hexId(id)));
+    const enough = answering.every(isBelowQuota) ? `. ${disarmIsEnough(ROOM_PERCENT, hidden.length > 0)}` : "";
+    const down = silent.filter((each) => !hidden.includes(each)).map(({ name }) => name);
     const first =
       down.length > 0 && !enough
-        ? `. \`etcdctl space recover\` needs every voter, so first start or remove ${down.join(", ")}`
+        ? `. \`etcdctl space recover\` needs every voter, so first start ${down.join(", ")}. Remove a member only if it is lost for good`
         : "";
     const text = `${refusal}${enough}${first}`;
     const next = enough && down.length > 0 ? "etcdctl alarm disarm" : "etcdctl space recover --dry-run";

@@ -411,6 +411,21 @@ test("a machine that runs on a copy of another member's directory is not blamed 
   ]);
 });
 
+test("a member that is down is not taken for a copy if all members have the same client URL", () => {
+  const page = ['etcd_network_active_peers{Local="1",Remote="2"} 1'];
+  expect(found(examined({ a: { metrics: [page, page] }, c: { answeredBy: "1", hasCommonUrl: true } }))).toEqual([
+    expect.stringContaining("If it is down, start it"),
+  ]);
+});
+
+test("during NOSPACE, a voter behind a firewall is neither to be started nor removed", () => {
+  const page = [2, 3].map((id) => `etcd_network_active_peers{Local="1",Remote="${id}"} 1`);
+  const a = { metrics: [page, page] as const, status: { errors: ["memberID:1 alarm:NOSPACE "] } };
+  const text = found(examined({ a, c: { outage: { step: "tcp", problem: "no answer", advice: "" } } })).join();
+  expect(text).toContain("NOSPACE");
+  expect(text).not.toMatch(/first start|remove/i);
+});
+
 test("a member with another revision than a majority is saved first", () => {
   const differences = [1n, 2n].map((id) => ({ ids: [3n, id] as const, by: "revision" as const, evidence: "" }));
   expect(checks.flatMap((check) => check(examined({}, { differences })))).toMatchObject([

@@ -1,5 +1,6 @@
 // Checks for damaged or full databases and large values.
 import { hexId, humanBytes, percent, shellCommand } from "@etcd-ts/cli";
+import { COMPACT_COMMAND, keptRevisions, longHistoryText } from "../../../cluster/history.ts";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding } from "../finding.ts";
@@ -130,24 +131,12 @@ const FULL = "size > 95%";
 const NEARLY_FULL = "size > 80%";
 const MOSTLY_FREE = "free > 200MiB && free > 50%";
 
-const COMPACT = "etcdctl space recover --without-alarm --dry-run";
-
-/** Returns the remedy for a database without much free space. No member reports the size of its history, only counts. */
+/** Returns the remedy for a database without much free space. */
 function contentRemedy({ metrics, status }: MemberMeasurements, text: string): Pick<Finding, "text" | "next"> {
-  const [keys, compacted] = ["keys_total", "compact_revision"].map((name) =>
-    metrics?.last.value(`etcd_debugging_mvcc_${name}`),
-  );
-  const revisions = (status?.last.header?.revision ?? 0) - Math.max(compacted ?? 0, 1);
-  // One revision can have many puts.
-  const writes = Math.max(revisions, (compacted ?? 0) > 0 ? 0 : (metrics?.last.value("etcd_mvcc_put_total") ?? 0));
-  if (keys !== undefined && compacted !== undefined && writes > 2 * keys) {
-    return {
-      text: `${text}; its history has at least ${writes} writes for ${keys} current keys, so compact it`,
-      next: COMPACT,
-    };
-  }
-  const otherwise = `; if the current keys take much less, compact the history with \`${COMPACT}\``;
-  return { text: revisions > 0 ? text + otherwise : text, next: "etcdctl space" };
+  const counts = longHistoryText(status?.last, metrics?.last);
+  if (counts !== undefined) return { text: `${text}; its history has ${counts}, so compact it`, next: COMPACT_COMMAND };
+  const otherwise = `; if the current keys take much less, compact the history with \`${COMPACT_COMMAND}\``;
+  return { text: keptRevisions(status?.last, metrics?.last) > 0 ? text + otherwise : text, next: "etcdctl space" };
 }
 
 /** Finds databases near their quota, and those that a defragmentation would shrink considerably. */

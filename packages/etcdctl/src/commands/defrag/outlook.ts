@@ -1,0 +1,44 @@
+// Says what a defragmentation leaves to do: a standing NOSPACE alarm, or a history that fills the database.
+import { type Report, sentence, warning } from "@etcd-ts/cli";
+import { alarmsIn } from "../../cluster/alarms.ts";
+import { COMPACT_COMMAND, longHistoryText, NOTABLE_BYTES } from "../../cluster/history.ts";
+import { ROOM_PERCENT } from "../../cluster/quota.ts";
+import type { MaintainedCluster } from "../../maintenance/plan.ts";
+import type { Answering } from "../../maintenance/survey.ts";
+import { isDisarmEnough } from "../space/recover-plan.ts";
+
+/** A gain below this share of the size counts as almost nothing. */
+const SMALL_GAIN = 0.1;
+
+/** Returns undefined if the last health check has seen no NOSPACE alarm. */
+export async function alarmReport(cluster: MaintainedCluster): Promise<Report | undefined> {
+  const alarms = alarmsIn(cluster.latest.voters.map(({ status }) => status));
+  if (!alarms.some(({ alarm }) => alarm === "NOSPACE")) return undefined;
+
+  const state = "the NOSPACE alarm is raised, so the cluster refuses writes, and a defragmentation does not disarm it.";
+  if (!(await isDisarmEnough(cluster, { hasAlarm: true, share: ROOM_PERCENT })))
+    return warning(`${state} To end it, run \`etcdctl space recover\`, which deletes the history.`);
+  const condition =
+    cluster.latest.linked.length > 0
+      ? "There is room here now. When the members on the other machines have room too,"
+      : "The members have room now, so";
+  return warning(`${state} ${condition} run \`etcdctl alarm disarm\`.`);
+}
+
+/** @param gainOf the bytes that a voter has released, or could release */
+export async function historyReport(
+  cluster: MaintainedCluster,
+  voters: readonly Answering[],
+  gainOf: (voter: Answering) => number,
+): Promise<Report> {
+  const staysLarge = (voter: Answering): boolean =>
+    voter.status.dbSizeInUse >= NOTABLE_BYTES && gainOf(voter) < SMALL_GAIN * voter.status.dbSize;
+  const [first] = voters;
+  if (!first || !voters.every(staysLarge)) return [];
+
+  const counts = longHistoryText(first.status, await cluster.metrics.read(first));
+  if (counts === undefined) return [];
+  return sentence(
+    `A defragmentation keeps the history, which has ${counts}. To compact it, see \`${COMPACT_COMMAND}\`.`,
+  );
+}
