@@ -1,5 +1,6 @@
 // @ts-check
 // The tests that CI may skip. Any other skip fails it, because a skip looks like a pass.
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 
 /** @type {readonly (readonly [cause: string, test: RegExp, applies?: boolean])[]} */
@@ -19,6 +20,11 @@ const CAUSES = [
   ["this kernel has no XFS", /file-systems\.test.*XFS/, !fs.existsSync("/sys/fs/xfs")],
   ["this kernel has no btrfs", /file-systems\.test.*btrfs/, !fs.existsSync("/sys/fs/btrfs")],
   ["this machine has no cgroups of version 1", /e2e\/containers\//, !fs.existsSync("/sys/fs/cgroup/memory")],
+  [
+    "this machine allows no network namespace",
+    /own-machines\.test/,
+    spawnSync("unshare", ["--net", "true"]).status !== 0,
+  ],
   ["this copy is no git repository", /tools of the git URL/, !fs.existsSync(new URL("../../.git", import.meta.url))],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
   ["the scripts of the Go raft library are not in this repository", /golden files of the Go library/],

@@ -23,6 +23,8 @@ const NEEDED: Record<string, string[]> = {
     'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
+  // The step before it saves the history.
+  "space.md": [`etcdctl compaction "$(etcdctl endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf &&", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };
@@ -65,4 +67,17 @@ it("stop_etcd stops no ready member without a snapshot or a claim, and a failed 
   expect([stop("*pvc*"), stop("*snapshot*", "SKIP_SNAPSHOT=yes"), stop("nothing")]).toEqual([false, true, true]);
   const saved = fs.readdirSync(work.path).filter((name) => /^before-stop-.*\.gz$/.test(name));
   expect(saved).toEqual(["before-stop-2.db.gz", "before-stop-4.db.gz"]);
+});
+
+it.each([
+  ["change-addresses.md", /no member down.*3\. Stop the member/s],
+  ["containers.md", /all other members are healthy.*\n+```bash\ndocker stop etcd1 &&/],
+  ["defragment.md", /no other member is down.*\n+```sh\nsystemctl stop/],
+  ["space.md", /a voter runs, but.*Leave it running.*\n.*Remove it only if/],
+  ["tls-and-auth.md", /restart the etcd members.*\s.*one member at a time/],
+  ["upgrade-etcd.md", /zombie.*Stop one member.*start it/],
+  ["upgrade.md", /To abort it.*\s.*one at a time/],
+  ["verify.md", /no other member is down.*start it again.*\n+Stop the member/],
+])("%s keeps its reader from taking a second member out of service", (page, guard) => {
+  expect(fs.readFileSync(path.join(folder, page), "utf8")).toMatch(guard);
 });

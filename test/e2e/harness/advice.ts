@@ -34,6 +34,8 @@ export interface FollowOptions extends Pick<RunOptions, "cwd" | "env" | "stdin">
   readonly values?: Readonly<Record<string, string>>;
   /** Takes the steps that the advice gives in words, such as starting etcd. */
   before?(command: string): unknown;
+  /** The words that run a command on another machine. */
+  readonly enter?: readonly string[];
   /** For commands that report a finding with their exit code. The default is only 0. */
   readonly exitCodes?: readonly number[];
 }
@@ -130,7 +132,8 @@ export async function followAdvice(advice: Advice, options: FollowOptions): Prom
       .flatMap((each) => (each === INSTALL_FOLDER ? installed.tools : [installed.system, each]));
     const PATH = [env["PATH"] ?? [], folders].flat().join(":");
     const variables = isCron ? ["-i", "SHELL=/bin/sh", `HOME=${env["HOME"] ?? installed.path}`] : [];
-    const ended = await runFile("/usr/bin/env", [...variables, `PATH=${PATH}`, "/bin/sh", "-c", line], options);
+    const shell = [...(options.enter ?? []), "/bin/sh", "-c", line];
+    const ended = await runFile("/usr/bin/env", [...variables, `PATH=${PATH}`, ...shell], options);
     output += ended.stdout + ended.stderr;
     if (!exitCodes.includes(ended.code ?? -1)) {
       throw new Error(`${line}\nended with ${ended.code ?? ended.signal}:\n${output}`);

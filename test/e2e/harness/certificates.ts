@@ -48,6 +48,7 @@ export class Authority {
     name: string,
     commonName: string,
     validity: { readonly notBefore?: Date; readonly notAfter?: Date } = {},
+    otherAddresses: readonly string[] = [],
   ): Promise<CertificateFiles> {
     const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const spki = publicKey.export({ type: "spki", format: "der" });
@@ -63,7 +64,9 @@ export class Authority {
       extensions: [
         new x509.BasicConstraintsExtension(false),
         new x509.ExtendedKeyUsageExtension(usages),
-        new x509.SubjectAlternativeNameExtension([{ type: "ip", value: "127.0.0.1" }]),
+        new x509.SubjectAlternativeNameExtension(
+          ["127.0.0.1", ...otherAddresses].map((value) => ({ type: "ip", value })),
+        ),
       ],
     });
     const files = { certFile: path.join(this.#folder, `${name}.crt`), keyFile: path.join(this.#folder, `${name}.key`) };
