@@ -160,3 +160,12 @@ test.each([
   const { err } = await etcdctl(["space", "recover", "--dry-run"], { answers });
   expect(err.includes("alarm disarm")).toBe(advises);
 });
+
+test("space recover names the loss of the history in its question, because JSON has no plan before it", async () => {
+  const options = { answers: fakeCluster(), isTerminal: true, stdin: "n\n", env: { ETCDCTL_WRITE_OUT: "json" } };
+  const { err, calls } = await etcdctl(["space", "recover"], options);
+  expect([err, changes(calls)]).toEqual([
+    expect.stringContaining("deletes the history up to revision 7. Continue?"),
+    [],
+  ]);
+});

@@ -161,7 +161,10 @@ it.each<[string, (more?: object) => Promise<unknown>]>([
 it("migrate lowers the version of a member with peers only with --cluster-stopped", async () => {
   await commit(settingVersion("3.6.0"));
   await setMeta(metaKeys.consistentIndex, RESTORED + 1);
-  await expectRefusal(() => toVersion("3.5"), /has run at cluster version 3\.6/);
+  await expectRefusal(
+    () => toVersion("3.5"),
+    /has run at cluster version 3\.6.*without an outage.*downgrade enable 3\.5/s,
+  );
   expect(await toVersion("3.5", { isClusterStopped: true })).toMatchObject({ isChanged: true });
 });
 
@@ -170,6 +173,11 @@ it("migrate skips a version only with --cluster-stopped", async () => {
   await setMeta(metaKeys.consistentIndex, RESTORED + 2);
   await expectRefusal(() => toVersion("3.7"), /cannot run beside its members/);
   expect(await toVersion("3.7", { isClusterStopped: true })).toMatchObject({ isChanged: true });
+});
+
+it("migrate has the stopped member started before the others are restarted without the v2 API", async () => {
+  await commit(settingVersion("3.5.0"), Request.encode(Request.create({ id: 1n, method: "QGET" })));
+  await expectRefusal(() => toVersion("3.6"), /Start the member.*Remove --enable-v2.*one at a time/);
 });
 
 it("migrate refuses an unapplied entry on which the target would exit", async () => {

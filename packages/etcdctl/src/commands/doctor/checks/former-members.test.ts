@@ -7,7 +7,11 @@ import { checkConnections } from "./cluster.ts";
 import { checkFormerMembers, findFormerMembers } from "./former-members.ts";
 
 const DOWN = { next: "systemctl status etcd", nextOn: "c" };
-const FORMER = { next: "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6", severity: "problem" };
+const FORMER = {
+  next: "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6",
+  severity: "problem",
+  text: expect.stringContaining("before you stop the next"),
+};
 
 test.each([
   ["has it", { 1: {}, 2: {}, 3: {} }, DOWN],

@@ -66,3 +66,9 @@ test.each([
   const examination = examined({ c: { status, metrics: [page, page], commandLine: ["etcd", "--data-dir=/data"] } });
   expect(checkStorageVersions(examination).map(({ next }) => next)).toEqual(cures);
 });
+
+test("the advice for a rollback keeps the quorum", () => {
+  const downgradeInfo = { enabled: true, targetVersion: "3.5.0" };
+  expect(found({ status: { version: "3.6.14", downgradeInfo } })[0]?.text).toContain("one member at a time");
+  expect(found({ status: { version: "3.6.14" } }, "3.5")[0]?.text).toContain("unless you first enable a downgrade");
+});
