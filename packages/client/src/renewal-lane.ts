@@ -7,6 +7,7 @@ import type { Client, Duplex } from "./client.ts";
 import { codeOf, hasKind, isClosedError } from "./errors.ts";
 import type { KeptLease } from "./kept-lease.ts";
 import { RENEWAL_PATIENCE_MS, RENEWAL_STREAMS_MAX } from "./limits.ts";
+import type { StreamBudget } from "./stream-budget.ts";
 import { Code, type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse } from "./wire/index.ts";
 
 /** Codes with which a member or a proxy refuses this client. During an election, members send many others. */
@@ -20,21 +21,27 @@ const REFUSAL_CODES: ReadonlySet<number> = new Set([
 
 interface Stream {
   readonly stop: AbortController;
+  readonly openedMs: number;
   /** Undefined while it waits for a connection. */
   duplex?: Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>;
   /** Send times of the unanswered renewals, oldest first. */
   readonly sentMs: Map<bigint, number>;
+  /** 0 until the first answer. */
   answeredMs: number;
 }
 
 export class RenewalLane {
+  /** When the latest stream was opened. */
+  openedMs: number | undefined;
   readonly #client: Client;
+  readonly #budget: StreamBudget;
   readonly #leases = new Map<bigint, Set<KeptLease>>();
   /** Oldest first. */
   #streams: Stream[] = [];
 
-  constructor(client: Client) {
+  constructor(client: Client, budget: StreamBudget) {
     this.#client = client;
+    this.#budget = budget;
   }
 
   get size(): number {
@@ -71,15 +78,41 @@ export class RenewalLane {
     this.#streams = this.#streams.filter((stream, index) => isKept(stream, index) || stream.stop.abort());
   }
 
-  tick(): void {
+  get needsStream(): boolean {
     const newest = this.#streams.at(-1);
-    if (!newest || this.#isOverdue(newest)) {
-      if (newest) this.#client.avoidSilentConnections(this.#patienceMs(newest));
-      if (this.#streams.length >= RENEWAL_STREAMS_MAX) this.#keepOnly((_stream, index) => index !== 1);
-      const stream: Stream = { stop: new AbortController(), sentMs: new Map(), answeredMs: 0 };
-      this.#streams.push(stream);
-      void this.#run(stream);
-    }
+    return !newest || this.#isOverdue(newest);
+  }
+
+  get hasDue(): boolean {
+    const nowMs = performance.now();
+    return [...this.#consumers()].some(({ nextSendMs, end }) => !end && nextSendMs <= nowMs);
+  }
+
+  /** Opens a stream, if the budget allows it. */
+  open(): void {
+    const newest = this.#streams.at(-1);
+    if (newest) this.#client.avoidSilentConnections(this.#patienceMs(newest));
+
+    const stream: Stream = {
+      stop: new AbortController(),
+      openedMs: performance.now(),
+      sentMs: new Map(),
+      answeredMs: 0,
+    };
+    const giveUp = (): void =>
+      this.#keepOnly((other, index) => other !== stream || index === 0 || other.answeredMs > 0);
+    const takeTurn = (): boolean =>
+      newest ? this.#budget.takeTry(this.#patienceMs(newest), giveUp) : this.#budget.takeReplacement();
+    const isFree = this.openedMs === undefined || this.#budget.isPromising(this.openedMs);
+    if (!isFree && !takeTurn()) return;
+
+    if (this.#streams.length >= RENEWAL_STREAMS_MAX) this.#keepOnly((_stream, index) => index !== 1);
+    this.openedMs = stream.openedMs;
+    this.#streams.push(stream);
+    void this.#run(stream);
+  }
+
+  sendDue(): void {
     for (const stream of this.#streams) this.#sendDue(stream);
   }
 
@@ -126,6 +159,8 @@ export class RenewalLane {
     const sentMs = stream.sentMs.get(response.id);
     if (sentMs === undefined) return;
     stream.sentMs.delete(response.id);
+    if (stream.answeredMs === 0 && this.#streams.every(({ answeredMs }) => answeredMs <= stream.openedMs))
+      this.#budget.noteHelped();
     stream.answeredMs = performance.now();
     for (const lease of this.#leases.get(response.id) ?? []) lease.onResponse(response, sentMs);
     if (stream.sentMs.size === 0 && this.#streams.length > 1 && !stream.stop.signal.aborted) {

@@ -6,9 +6,11 @@ import type { Client } from "./client.ts";
 import type { KeptLease } from "./kept-lease.ts";
 import { LEASES_PER_LANE, RENEWAL_LANES_MAX, RENEWAL_TICK_MS } from "./limits.ts";
 import { RenewalLane } from "./renewal-lane.ts";
+import { StreamBudget } from "./stream-budget.ts";
 
 export class Renewals {
   readonly #client: Client;
+  readonly #budget = new StreamBudget();
   #lanes: RenewalLane[] = [];
   #timer: NodeJS.Timeout | undefined;
 
@@ -46,12 +48,17 @@ export class Renewals {
     if (open) return open;
     if (this.#lanes.length >= RENEWAL_LANES_MAX) return this.#lanes.reduce((a, b) => (b.size < a.size ? b : a));
 
-    const lane = new RenewalLane(this.#client);
+    const lane = new RenewalLane(this.#client, this.#budget);
     this.#lanes.push(lane);
     return lane;
   }
 
   #tick(): void {
-    for (const lane of this.#lanes) lane.tick();
+    this.#budget.tick();
+    // Only a lane with a due renewal can show that a new stream helps. They take turns, as one may always be refused.
+    const needy = this.#lanes.filter((lane) => lane.needsStream);
+    needy.sort((a, b) => Number(b.hasDue) - Number(a.hasDue) || (a.openedMs ?? 0) - (b.openedMs ?? 0));
+    for (const lane of needy) lane.open();
+    for (const lane of this.#lanes) lane.sendDue();
   }
 }

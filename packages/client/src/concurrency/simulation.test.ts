@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import type { Keyspace } from "../keyspace.ts";
-import { LEASES_PER_LANE, RENEWAL_LANES_MAX } from "../limits.ts";
+import { LEASES_PER_LANE, RENEWAL_LANES_MAX, RENEWAL_TICK_MS } from "../limits.ts";
 import { Lock } from "../lock.ts";
 import { sleep } from "../retry.ts";
 import { ExpiringModel, FAULTS, SimulatedLink } from "../testing/simulated-link.ts";
@@ -140,6 +140,18 @@ it.each([
   await pass(2 * TTL_MS);
   expect(sessions.filter(({ isLost }) => isLost)).toHaveLength(0);
   expect(link.streams).toBe(streams);
+});
+
+it.each(FAULTS)("many sessions outlast the fault '%s', and their lanes do not each try new streams", async (fault) => {
+  const lanes = 12;
+  const link = linkTo();
+  const sessions = await result(Promise.all(Array.from({ length: lanes * LEASES_PER_LANE }, () => link.session())));
+  await pass(TTL_MS / 3);
+  link.inject(fault, TTL_MS / 2);
+  await pass(TTL_MS / 2 - 1);
+  expect(link.streams - lanes).toBeLessThanOrEqual(TTL_MS / 2 / RENEWAL_TICK_MS);
+  await pass(TTL_MS / 4);
+  expect(sessions.filter(({ isLost }) => isLost)).toHaveLength(0);
 });
 
 it("a lease that is refused for its whole TTL ends with that error, and its neighbours live on", async () => {
