@@ -52,11 +52,25 @@ it("a revoked lease stops the command and its children, and is an error although
   });
 });
 
-it.each(["TERM", "HUP"])("SIG%s for the tool reaches a shell's child, which cleans up under the lock", async (name) => {
+it.each(["TERM", "HUP"])("SIG%s for the tool ends a shell's child, which cleans up under the lock", async (name) => {
   const get = `${ourBin}/etcdctl --endpoints=${member.endpoint} get --prefix --keys-only ${name}/`;
-  const { stdout } = await lock(name, `(sleep 999 & trap '${get}' ${name}; kill -${name} $PPID; wait); :`);
+  const { stdout } = await lock(name, `(sleep 999 & trap '${get}' TERM; kill -${name} $PPID; wait); :`);
   expect(stdout).toContain(`${name}/`);
   expect(await keys(name)).toEqual([]);
+});
+
+it("SIGINT for the tool alone reaches the command, and no background child outlives the lock", async () => {
+  const ended = await lock("alone", "sleep 999 & trap 'exit 9' INT; kill -INT $PPID; wait");
+  expect(ended.code).toBe(9);
+});
+
+it.runIf(hasScript)("a signal for all processes is not repeated, so the command can clean up", async () => {
+  // The terminal gives the tool a process group of its own.
+  const terminal = new Terminal(
+    [`${ourBin}/etcdctl`, ...words("group", "trap 'trap - TERM; sleep 1 && exit 9' TERM; kill -TERM 0")],
+    {},
+  );
+  expect(await terminal.end()).toBe(9);
 });
 
 it.runIf(hasScript)("typed input and Ctrl-C reach the command", async () => {

@@ -88,8 +88,8 @@ export class ProcessTree {
   }
 
   /** Windows has no signals, so there each one ends the processes at once. */
-  signal(name: NodeJS.Signals): void {
-    for (const pid of this.find()) {
+  signal(name: NodeJS.Signals, pids: readonly number[] = this.find()): void {
+    for (const pid of pids) {
       if (process.platform === "win32") spawnSync("taskkill", ["/T", "/F", "/PID", String(pid)], { stdio: "ignore" });
       try {
         process.kill(pid, name);

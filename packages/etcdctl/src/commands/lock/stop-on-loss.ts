@@ -6,10 +6,11 @@
  *   renewal sent                 SIGTERM                SIGKILL  another holder can start
  * ```
  */
-import { type Child, type ChildEnd, endingSignals, type Io } from "@etcd-ts/cli";
+import type { Child, ChildEnd, Io } from "@etcd-ts/cli";
 import type { Session } from "@etcd-ts/client";
 import { linkedAbort, sleep } from "@etcd-ts/client/internal";
 import { ProcessTree } from "./process-tree.ts";
+import { SignalRelay } from "./signal-relay.ts";
 
 /** Shares of the TTL that are left at each step. */
 const LEFT_AT_START_MIN = 0.5;
@@ -54,7 +55,13 @@ export async function runWhileHeld(
   holding: Holding,
   tree: Tree = new ProcessTree(child.env),
 ): Promise<ChildEnd | Stopped> {
-  using signals = passSignalsOn(tree);
+  // A server takes SIGHUP as the request to reload, which must not end its workers.
+  using signals = new SignalRelay((name) =>
+    tree.signal(
+      name,
+      tree.find().filter((pid) => name !== "SIGHUP" || pid === tree.rootPid),
+    ),
+  );
   const over = linkedAbort(holding.lost);
   const onStarted = (pid: number | undefined): void => {
     tree.rootPid = pid;
@@ -62,8 +69,11 @@ export async function runWhileHeld(
   const run = async (): Promise<ChildEnd> => {
     const end = await io.run({ ...child, onStarted });
     tree.rootPid = undefined;
-    // A shell ends at a signal without waiting for its children, which need the lock while they clean up.
-    while (signals.hasPassed() && !over.signal.aborted && tree.find().length > 0) await sleep(POLL_MS);
+    if (signals.received.size === 0 || over.signal.aborted) return end;
+
+    // A shell ends at a signal without waiting for its children, and those in the background ignore Ctrl-C.
+    if (!signals.received.has("SIGTERM")) tree.signal("SIGTERM");
+    while (!over.signal.aborted && tree.find().length > 0) await sleep(POLL_MS);
     return end;
   };
   const ended = run().finally(() => over.abort());
@@ -106,22 +116,4 @@ async function stop(io: Pick<Io, "err">, tree: Tree, holding: Holding): Promise<
       `Warning: these processes cannot be stopped, and may run without the lock: ${left.join(", ")}. ${causes}.\n`,
     );
   }
-}
-
-/** Keeps a signal from ending this process alone. A terminal sends those of Ctrl-C and Ctrl-\ to the command itself. */
-function passSignalsOn(tree: Tree): Disposable & { hasPassed(): boolean } {
-  let hasPassed = false;
-  const names = process.platform === "win32" ? [] : [...endingSignals(), "SIGQUIT" as const];
-  const onSignal = (name: NodeJS.Signals): void => {
-    if (name === "SIGINT" || name === "SIGQUIT") return;
-    hasPassed = true;
-    tree.signal(name);
-  };
-  for (const name of names) process.on(name, onSignal);
-  return {
-    hasPassed: () => hasPassed,
-    [Symbol.dispose]() {
-      for (const name of names) process.off(name, onSignal);
-    },
-  };
 }
