@@ -4,5 +4,5 @@ import fc from "fast-check";
 const given = process.env["ETCD_TS_SEED"] || "1";
 if (!/^-?\d{1,10}$/.test(given)) throw new Error(`ETCD_TS_SEED must be an integer, not "${given}"`);
 export const SEED = Number(given);
-// A failure prints its seed and its smallest input.
-fc.configureGlobal({ seed: SEED });
+// A failure prints its seed and its smallest input. `npm run mutate` has no use for that slow search.
+fc.configureGlobal({ seed: SEED, endOnFailure: "ETCD_TS_MUTATE_TESTS" in process.env });

@@ -422,6 +422,17 @@ describe("streams", () => {
     expect(got).toEqual(["a", "b"]);
   });
 
+  it("serverStream() does not start again after a response, which would repeat a part of a snapshot", async () => {
+    const fake = await server();
+    fake.onStream(Maintenance.methods.snapshot, (stream) => {
+      stream.send({ blob: key });
+      stream.end(new EtcdError("AuthOldRevision"));
+    });
+    const responses = (await client([fake])).serverStream(Maintenance.methods.snapshot, {});
+    await responses.next();
+    expect(await fails(responses.next())).toMatchObject({ kind: "AuthOldRevision" });
+  });
+
   it("leaving the loop cancels the stream", async () => {
     const fake = await server();
     let gone: AbortSignal | undefined;

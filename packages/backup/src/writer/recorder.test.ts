@@ -123,6 +123,16 @@ it("the recorder stores each change once across a restart, and the last one with
   expect(await isIntact(repository, base)).toBe(true);
 });
 
+it("a joined segment that has lost exactly its last frame is refused", async () => {
+  source.change("b");
+  await settle();
+  await stop();
+  const joined = (await spans())[0]?.segments.findLast(({ firstFrame, lastFrame }) => firstFrame < lastFrame);
+  const file = repository.pathOf(joined?.name ?? expect.fail("no joined segment"));
+  fs.truncateSync(file, fs.readFileSync(file).lastIndexOf("ETCB"));
+  await expect(stored()).rejects.toThrow("it ends after frame");
+});
+
 it("the recorder stores leases, their ends, and alarms", async () => {
   source.leases.set(7n, 60);
   source.change("b", 7n);

@@ -197,6 +197,58 @@ describe("lessor", () => {
   });
 });
 
+describe("the end of a lease", () => {
+  /** Returns a leader that has just granted lease 1 for 100 s. */
+  function granted(options: Partial<LessorOptions> = {}) {
+    const made = setUp(options);
+    made.lessor.promote(0);
+    made.lessor.grant(made.tx, { id: 1n, ttlSeconds: 100 });
+    return made;
+  }
+
+  it("a follower's restart keeps its leases, and revives none that was revoked", () => {
+    const { lessor, tx } = setUp();
+    for (const id of [1n, 2n]) lessor.grant(tx, { id, ttlSeconds: 5 });
+    lessor.revoke(tx, 1n);
+    lessor.reload(tx);
+    expect([lessor.has(1n), lessor.has(2n)]).toEqual([false, true]);
+  });
+
+  it("a received snapshot ends the leases that it lacks", () => {
+    const { lessor } = granted();
+    lessor.reload(memoryTable());
+    expect([lessor.has(1n), lessor.renew(1n).kind]).toEqual([false, "unknown"]);
+  });
+
+  it.each([1000, 50_000])("a lease that is renewed after %i ms ends a whole TTL later", (afterMs) => {
+    const { lessor, clock } = granted();
+    clock.advance(afterMs);
+    lessor.renew(1n);
+    clock.advance(99_999);
+    expect([lessor.takeExpired(), lessor.claimRevocation(1n)]).toEqual([[], false]);
+    clock.advance(1);
+    expect([lessor.takeExpired(), lessor.claimRevocation(1n), lessor.claimRevocation(1n)]).toEqual([[1n], true, false]);
+  });
+
+  it("a former leader neither renews nor revokes, and gives a whole TTL when it leads again", () => {
+    const { lessor, clock } = granted();
+    clock.advance(100_000);
+    expect(lessor.takeExpired()).toEqual([1n]);
+    lessor.demote();
+    expect([lessor.renew(1n).kind, lessor.claimRevocation(1n)]).toEqual(["notPrimary", false]);
+    lessor.promote(1000);
+    expect(lessor.lookup(1n)?.remainingMs).toBe(101_000);
+  });
+
+  it("a new leader that spreads many deadlines shortens none", () => {
+    const { lessor, tx } = setUp();
+    const ids = Array.from({ length: 1000 }, (_, n) => BigInt(n + 1));
+    for (const id of ids) lessor.grant(tx, { id, ttlSeconds: 10 });
+    lessor.promote(5000);
+    expect(Math.min(...ids.map((id) => lessor.lookup(id)?.remainingMs ?? 0))).toBe(15_000);
+  });
+});
+
 describe("DeadlineQueue", () => {
   it("always returns the earliest deadline, checked against a simple model", () => {
     fc.assert(

@@ -80,16 +80,20 @@ function event(key: string, value = "", modRevision = 5) {
   return { ...Event.decode(bytes), bytes, memory, from: 0, to: memory.length };
 }
 
-function setup({ messageBytesMax = 1 << 20, isSlow = false } = {}) {
+/** Refuses every range that contains the key `secret`. */
+function checkWatch(key: Uint8Array, rangeEnd: Uint8Array): void {
+  if (text(key) === "secret" || (text(key) < "secret" && text(rangeEnd) > "secret"))
+    throw new EtcdError("PermissionDenied");
+}
+
+function setup({ messageBytesMax = 1 << 20, isSlow = false, isLoginPending = false } = {}) {
   const stream = new FakeStream();
   const clock = new VirtualClock();
   const server = {
     watch: { newStream: () => stream },
     header: () => ResponseHeader.create({ clusterId: 1n, memberId: 2n, revision: 9, raftTerm: 3 }),
     reads: {
-      checkWatch(key: Uint8Array) {
-        if (text(key) === "secret") throw new EtcdError("PermissionDenied");
-      },
+      checkWatch: isLoginPending ? async (key: Uint8Array, end: Uint8Array) => checkWatch(key, end) : checkWatch,
     },
   } as unknown as EtcdServer;
   const service = watchService({
@@ -199,6 +203,16 @@ describe("the watch handler", () => {
       'create "a" "b" from 0',
     ]);
   });
+
+  it.each([{ isLoginPending: false }, { isLoginPending: true }])(
+    "watches no range that ends beyond the user's keys, with %j",
+    async (options) => {
+      const watch = setup(options);
+      for (const end of ["z", "b"]) await watch.request(create("a", { rangeEnd: Buffer.from(end) }));
+      expect(watch.sent).toMatchObject([{ canceled: true }, { canceled: false }]);
+      expect(watch.stream.log).toEqual(['create "a" "b" from 0']);
+    },
+  );
 
   it("refuses a create with the store's reason, or with the text of a permission error", async () => {
     const watch = setup();

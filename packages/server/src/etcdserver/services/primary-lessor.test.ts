@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished } from "vitest";
 import { EXPIRED_LEASE_SCAN_MS, Lessor } from "../../lease/index.ts";
 import { VirtualClock } from "../../lib/clock.ts";
+import { silentLogger } from "../../lib/log.ts";
 import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import type { BackendTxn } from "../../storage/index.ts";
 import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS } from "../limits.ts";
@@ -24,11 +25,14 @@ async function setUp(count: number) {
     proposed.push(leaseRevoke.id);
     return proposalsEnd.promise;
   };
+  const leadership = { isLocal: true, hasTicked: () => true, isConfirmed: async () => true };
   const primary = new PrimaryLessor({
-    leadership: { isLocal: true, isConfirmed: async () => true },
+    leadership,
+    headers: { now: () => ({ memberId: 1n }) },
+    revocations: new Set(),
     proposals: { proposeLocally },
     state: { lessor, auth: { root: () => undefined } },
-    env: { clock },
+    env: { clock, logger: silentLogger },
   } as unknown as PrimaryLessorDeps);
   primary.waitBeforeRenewal = async () => {};
 
@@ -42,7 +46,7 @@ async function setUp(count: number) {
   onTestFinished(() => stop.abort());
   void primary.watchExpiry(stop.signal);
   const renew = (id: bigint) => primary.renewAsLeader(id, {}, { isForwarded: true });
-  return { ids, lessor, pass, proposalsEnd, proposed, renew };
+  return { ids, leadership, lessor, pass, primary, proposalsEnd, proposed, renew };
 }
 
 it("a forwarded renewal of an expired lease does not wait for other revocations, and frees its ID", async () => {
@@ -71,3 +75,27 @@ it("the scan repeats a revocation that a renewal has proposed only if it was los
   await pass(EXPIRED_LEASE_SCAN_MS);
   expect(proposed).toEqual([1n, 1n]);
 });
+
+it("a leader that may have been replaced during a pause neither renews nor revokes a lease", async () => {
+  const { leadership, lessor, pass, primary, proposed, renew } = await setUp(1);
+  lessor.grant(tx, { id: 2n, ttlSeconds: 60 });
+  expect(primary.renewNow(2n)).toBe(60);
+
+  leadership.hasTicked = () => false;
+  leadership.isConfirmed = async () => false;
+  expect(primary.renewNow(2n)).toBeUndefined();
+  await expect(renew(2n)).rejects.toMatchObject({ kind: "NotPrimaryLessor" });
+  await pass(EXPIRED_LEASE_SCAN_MS);
+  expect(proposed).toEqual([]);
+});
+
+it.each(["raft", "its lessor"])(
+  "a member leaves a renewal to the new leader as soon as %s has stepped down",
+  async (first) => {
+    const { leadership, lessor, primary, renew } = await setUp(0);
+    lessor.grant(tx, { id: 1n, ttlSeconds: 60 });
+    if (first === "raft") leadership.isLocal = false;
+    else lessor.demote();
+    expect([primary.renewNow(1n), await renew(1n)]).toEqual([undefined, undefined]);
+  },
+);
