@@ -2,6 +2,7 @@ import { expect, it } from "vitest";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { Headers } from "../headers.ts";
 import type { LeaderRequest } from "../consensus/leadership.ts";
+import { CHECKED_KEYS_PER_SLICE } from "../limits.ts";
 import { Leases, type LeasesDeps } from "./leases.ts";
 import { PrimaryLessor, type PrimaryLessorDeps } from "./primary-lessor.ts";
 
@@ -81,4 +82,30 @@ it("timeToLive() through a follower has the follower's header", async () => {
 
 it("grant() refuses a lease over quota", async () => {
   await expect(setUp(true, []).leases.grant({ id: 0n, ttl: 5 }, {})).rejects.toMatchObject({ kind: "NoSpace" });
+});
+
+it.each([
+  ["its first key is another user's", 0, 1, "PermissionDenied"],
+  ["the last of many keys is another user's", CHECKED_KEYS_PER_SLICE, 1, "PermissionDenied"],
+  ["the roles have changed meanwhile", -1, 2, "AuthOldRevision"],
+])("timeToLive() withholds the leader's list of keys if %s", async (_, foreignAt, revision, kind) => {
+  const keys = Array.from({ length: CHECKED_KEYS_PER_SLICE + 1 }, (_, at) => (at === foreignAt ? "foreign" : "own"));
+  const store = {
+    revision: 1,
+    // This member has not applied the foreign key yet.
+    checkLease() {},
+    checkLeaseKeys(_caller: unknown, some: string[]) {
+      if (some.includes("foreign")) throw new EtcdError("PermissionDenied");
+    },
+  };
+  const timeToLive = async () => {
+    store.revision = revision;
+    return { keys };
+  };
+  const leases = new Leases({
+    access: { isEnabled: true, auth: { store }, requireUser() {} },
+    primary: { timeToLive },
+    state: { store: { reads: { nextTurn() {} } } },
+  } as unknown as LeasesDeps);
+  await expect(leases.timeToLive({ id: 4n, keys: true }, {})).rejects.toMatchObject({ kind });
 });

@@ -11,6 +11,9 @@ function setUp() {
   const found = deferred<{ revision: number; pairs: number; count: number; pieces: Uint8Array[] }>();
   const auth = {
     isEnabled: false,
+    checkTxn() {
+      throw new EtcdError("PermissionDenied");
+    },
     checkRange() {
       throw new EtcdError("PermissionDenied");
     },
@@ -57,6 +60,28 @@ it("range() returns nothing to a caller whose permission was revoked during the 
   auth.isEnabled = true;
   found.resolve(nothing);
   await expect(answer).rejects.toMatchObject({ kind: "PermissionDenied" });
+});
+
+it("txn() returns nothing to a caller whose permission was revoked during the read", async () => {
+  const { agreed, auth, finishTxn, reads } = setUp();
+  agreed.resolve();
+  finishTxn.mockImplementation(() => {
+    auth.isEnabled = true;
+  });
+  await expect(reads.txn(TxnRequest.create({}), {}, () => undefined)).rejects.toMatchObject({
+    kind: "PermissionDenied",
+  });
+});
+
+it("checkWatch() checks the whole range of a caller whose token takes time to verify", async () => {
+  const caller = { username: "ann", authRevision: 1 };
+  const checkRange = vi.fn(setUp().auth.checkRange);
+  const reads = new Reads({
+    auth: { store: { isEnabled: true, checkRange }, callerOf: async () => caller },
+  } as unknown as ReadsDeps);
+  const rangeEnd = Buffer.from("z");
+  await expect(reads.checkWatch(request.key, rangeEnd, {})).rejects.toMatchObject({ kind: "PermissionDenied" });
+  expect(checkRange).toHaveBeenCalledWith(caller, request.key, rangeEnd);
 });
 
 it("txn() starts again if its revision is compacted while it reads", async () => {
