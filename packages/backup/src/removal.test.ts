@@ -1,6 +1,7 @@
 // What a prune must leave in a repository with a past: lost snapshots, outages, wrong clocks and replaced clusters.
 import { afterEach, expect, it, vi } from "vitest";
 import { type Base, readCatalog } from "./catalog.ts";
+import { endName } from "./names.ts";
 import { type PruneOptions, prune } from "./prune.ts";
 import { removalOf } from "./removal.ts";
 import { Timeline } from "./testing/timeline.ts";
@@ -108,6 +109,17 @@ it.each([0, 3])(
   },
 );
 
+it("a second prune keeps the markers that tell a pruned gap and the end of a chain from a loss", async () => {
+  const timeline = new Timeline(NOON_MS).days(12);
+  const end = endName(1, segmentsIn(timeline).length);
+  timeline.beginChain(COMPACTED).objects.set(end, undefined);
+  await left(timeline, { counts: { weekly: 2 } });
+  const names = [...timeline.objects.keys()];
+  await left(timeline, { counts: { weekly: 2 } });
+  expect([...timeline.objects.keys()]).toEqual(names);
+  expect(names).toContain(end);
+});
+
 it("the base before one that the store refuses to hand out stays", async () => {
   const timeline = new Timeline(NOON_MS).days(3);
   timeline.refusals.set(baseAt(timeline, 2).snapshot.name, "refused");
@@ -118,7 +130,7 @@ it.each(["read", "write"] as const)("no segment is removed while the store canno
   const timeline = new Timeline(NOON_MS).days(12);
   const before = segmentsIn(timeline);
   const { repository } = timeline;
-  repository.store[operation] = () => Promise.reject(new Error("input/output error"));
+  repository.store[operation] = () => Promise.reject<never>(new Error("input/output error"));
   await expect(left(timeline, { counts: { weekly: 2 } }, repository)).rejects.toThrow("input/output");
   expect(segmentsIn(timeline)).toEqual(before);
 });

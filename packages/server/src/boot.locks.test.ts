@@ -16,7 +16,7 @@ import { systemRandom } from "./lib/random.ts";
 import { MvccStore } from "./mvcc/store.ts";
 import { removeFolders, temporaryFolder } from "./storage/testing/small-members.ts";
 
-const ROOT = { asRoot: true };
+const ROOT = { asRoot: true } as const;
 const ANN = { certCommonName: "ann" };
 const DENIED = { kind: "PermissionDenied" };
 let member: RunningMember;
@@ -48,7 +48,7 @@ const grantLease = async (): Promise<bigint> => (await server.leases.grant({ id:
 const revoke = (id: bigint) => server.leases.revoke({ id }, ROOT);
 
 /** Sets ann's rights on a prefix, by default a new one, and returns it. */
-async function permit(permType: PermissionType, key = utf8Bytes(`name-${++names}.`)): Promise<Uint8Array> {
+async function permit(permType: PermissionType, key: Uint8Array = utf8Bytes(`name-${++names}.`)): Promise<Uint8Array> {
   await server.users.roleGrantPermission({ name: "ann", perm: { permType, key, rangeEnd: prefixEnd(key) } }, ROOT);
   return key;
 }

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { sleep } from "../retry.ts";
 import { Model } from "../testing/lock-model.ts";
 import { EtcdError, KV, Lease } from "../wire/index.ts";
+import type { RecipeClient } from "./holder.ts";
 import { Election, Mutex, Session } from "./index.ts";
 
 const TTL_MS = 10_000;
@@ -80,6 +81,24 @@ describe.each([lock, election])("$name", (contend) => {
       expect(signal.aborted).toBe(true);
     },
   );
+
+  it.each(["is compacted", "reconnects"])("the owner reads its key again when its watch %s", async (event) => {
+    const { kv }: RecipeClient = model;
+    // This watch misses all events, as after a restore.
+    kv.watch = async function* (request, options) {
+      await sleep(100, options?.signal);
+      if (event === "is compacted") throw new EtcdError("Compacted");
+      options?.onReconnect?.();
+      yield* new Model().kv.watch(request, options);
+    };
+    const { owner } = await held();
+    const { signal } = owner;
+    await pass(150);
+    expect(signal.aborted).toBe(false);
+    deleteKey(owner);
+    await pass(100);
+    expect(signal.aborted).toBe(true);
+  });
 
   it("the owner notices a deletion between its read and its watch", async () => {
     const { owner } = await held();
@@ -176,6 +195,15 @@ it("confirm() asks the cluster, and so fails before any watch has told of the lo
   await owner.confirm();
   deleteKey(owner);
   await expect(owner.confirm()).rejects.toMatchObject({ kind: "SessionExpired" });
+});
+
+it("a leader keeps its signal when it proclaims a value", async () => {
+  const { owner, take } = election(await open());
+  await take();
+  const { signal } = owner;
+  await owner.proclaim("news");
+  await pass(0);
+  expect(signal.aborted).toBe(false);
 });
 
 it("a session counts its first TTL from the request for its lease", async () => {
