@@ -122,14 +122,17 @@ describe.each(["lock", "campaign"])("%s", (method) => {
   });
 });
 
-it("a former leader can neither proclaim nor resign for a later term of the same key", async () => {
+it("a former leader cannot proclaim, resign or withdraw for a later term of the same key", async () => {
   const candidate = { name: await permit(PermissionType.ReadWrite), lease: await grantLease() };
   const former = await call("campaign", candidate);
   await call("resign", former);
   const current = await call("campaign", candidate);
   await expect(call("proclaim", former)).rejects.toMatchObject({ kind: "ElectionNotLeader" });
   await call("resign", former);
+  const { name: prefix, key, rev: createRevision } = former.leader ?? expect.fail("no leader");
+  await new LocalClient(server, ANN).withdraw({ prefix, key, createRevision });
   await call("proclaim", current);
+  expect(await call("leader", candidate)).toMatchObject({ kv: { createRevision: current.leader?.rev } });
 });
 
 it("a user can neither release nor observe what is outside its keys", async () => {

@@ -1,6 +1,7 @@
 // A defragmentation blocks its member, so none may begin once another voter has failed, whenever that happens.
 import { afterEach, expect, test, vi } from "vitest";
 import { MemberMetrics } from "../cluster/member-metrics.ts";
+import { Metrics } from "../cluster/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
 import { etcdctl } from "../testing/harness.ts";
 
@@ -47,4 +48,26 @@ test("defrag --when waits for a voter that has applied its whole log, but has no
   });
   const { exit, calls } = await etcdctl(["defrag", "--cluster", "--when=size > 0"], { answers });
   expect([exit, changes(calls)]).toEqual([1, []]);
+});
+
+test.each([
+  ["goes on answering", false, ["Defragment 1"]],
+  ["stops answering", true, []],
+])("peer links vouch only for a voter that was never in reach, while another one %s", async (_, stops, expected) => {
+  let bytes = 0;
+  const linkTo = (id: number): string =>
+    `etcd_network_active_peers{Remote="${id}"} 1\netcd_network_peer_received_bytes_total{From="${id}"} ${++bytes}\n`;
+  vi.spyOn(MemberMetrics.prototype, "read").mockImplementation(async () => new Metrics(linkTo(1) + linkTo(3)));
+  const outOfReach = new Set([urls[2]]);
+  const healthy = fakeCluster();
+  const answers = fakeCluster({
+    Compact: () => {
+      if (stops) outOfReach.add(urls[0]);
+      return {};
+    },
+    Status: (request, { endpoint }) =>
+      healthy["Status"]?.(request, { endpoint: outOfReach.has(endpoint) ? urls[1] : endpoint }),
+  });
+  const { calls } = await etcdctl(["defrag", `--endpoints=${urls[1]}`, "--when=size > 0"], { answers });
+  expect(changes(calls)).toEqual(expected);
 });

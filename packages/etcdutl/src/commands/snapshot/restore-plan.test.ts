@@ -109,3 +109,8 @@ it.each<Mode>(["single", "all", "replace"])("leavesOutHistory() predicts the pla
     expect(leavesOutHistory({ mode, bumpRevision, compacts: true } as Options)).toBe(true);
   }
 });
+
+it("a plain restore makes the member that its flags name", () => {
+  const flags = { name: "b", peerUrls: "http://b:1", initialCluster: "default=http://localhost:2380,b=http://b:1" };
+  expect(plan("single", flags, {})?.local).toMatchObject({ name: { value: "b" }, peerUrls: { value: "http://b:1" } });
+});
