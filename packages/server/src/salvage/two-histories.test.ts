@@ -1,5 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
+import { PutRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { afterEach, expect, it } from "vitest";
 import { InternalRaftRequest, Metadata } from "../pb/etcdserverpb.ts";
 import { Entry, HardState, Snapshot } from "../pb/raftpb.ts";
@@ -20,10 +21,11 @@ afterEach(removeFolders);
 const range = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => from + i);
 const putAt = (index: number, history: string) => ({ key: Buffer.from(`${history}/${index}`), value: Buffer.of(1) });
 
-/** Writes a chain of segments, each from one bound to the next. Every entry puts a new key. */
+/** Writes a chain of segments, each from one bound to the next. By default, every entry puts a new key. */
 function writeLog(
   dir: string,
   { history = "new", nodeId = 1n, sequence = 1, bounds = [10, 15, 25], snapIndex = 0, snapTerm = 2 },
+  requestAt = (index: number): Partial<InternalRaftRequest> => ({ put: PutRequest.create(putAt(index, history)) }),
 ): string[] {
   let crc = sequence;
   return bounds.slice(1).map((end, i) => {
@@ -31,7 +33,7 @@ function writeLog(
     buffer.crc(crc);
     crc = buffer.data(RecordType.metadata, Metadata.encode({ nodeId, clusterId: nodeId }), crc);
     for (const index of range(bounds[i]!, end)) {
-      const data = InternalRaftRequest.encode({ header: { id: BigInt(index) }, put: putAt(index, history) });
+      const data = InternalRaftRequest.encode({ header: { id: BigInt(index) }, ...requestAt(index) });
       crc = buffer.entry(Entry.create({ index, term: 2, data }), crc);
       crc = buffer.hardState(HardState.create({ term: 2, commit: index }), crc);
       if (index === snapIndex)
@@ -127,6 +129,29 @@ it.each([
 ])("salvage() never applies the old WAL to a torn copy that has %s from after its restore", async (_, historyOf) => {
   const source = await member(historyOf);
   writeLog(source, { sequence: 0, bounds: [1, 16], snapIndex: 1, snapTerm: 1 });
+  const old = writeLog(source, { history: "old", sequence: 3, bounds: [10, 40] });
+  tear(source);
+  expect(await salvage({ source })).toMatchObject({
+    keys: 19,
+    isComplete: false,
+    unusedFiles: expect.arrayContaining(old),
+  });
+});
+
+const RESTORED = { snapIndex: 1, snapTerm: 1 };
+const oldPut = (main: number) => ({ put: PutRequest.create(putAt(main, "old")) });
+const oldCreation = (main: number) => ({
+  txn: TxnRequest.create({ success: [{ request: { kind: "requestPut", value: oldPut(main).put } }] }),
+});
+
+it.each([
+  ["has tried to create an old key again", RESTORED, [oldCreation(3)]],
+  ["repeats old values, the newest among them", RESTORED, [oldPut(3), oldPut(20)]],
+  ["repeats an old value under other IDs", { ...RESTORED, nodeId: 2n }, [oldPut(3)]],
+  ["is of a member that has joined the restored cluster", { nodeId: 2n, bounds: [2, 4], snapIndex: 2 }, []],
+])("salvage() never applies the old WAL to a torn copy whose new WAL %s", async (_, own, requests) => {
+  const source = await member(() => "old");
+  writeLog(source, { sequence: 0, bounds: [1, 4], ...own }, (index) => requests[index - 2] ?? {});
   const old = writeLog(source, { history: "old", sequence: 3, bounds: [10, 40] });
   tear(source);
   expect(await salvage({ source })).toMatchObject({

@@ -23,6 +23,8 @@ interface OwnRows {
   last: number;
   /** The highest revision of its rows, including those that other logs have too. */
   head: number;
+  /** False if its own rows may all be older than the log: clients try to create their keys at every start. */
+  hasWritten: boolean;
 }
 
 /** It has 53 bits, because millions of rows are compared with millions of entries. */
@@ -31,20 +33,32 @@ function digestOf({ key, value }: Readonly<Record<"key" | "value", Uint8Array>>)
   return crc32c(value, keySum) * 2 ** 21 + (keySum >>> 11);
 }
 
-async function putsOf(log: LogRemains, { signal }: Job): Promise<Set<number>> {
-  const digests = new Set<number>();
+/** Returns the digests of all puts, each with whether it also occurs outside a transaction. */
+async function putsOf(log: LogRemains, { signal }: Job): Promise<Map<number, boolean>> {
+  const digests = new Map<number, boolean>();
   for (const at of log.indexes.keys()) {
     if (at % SLICE_ENTRIES === 0) await nextTurn(undefined, { signal });
-    for (const { put } of writesAt(log, at)) if (put && !put.ignoreValue) digests.add(digestOf(put));
+    for (const { put, branch } of writesAt(log, at)) {
+      if (!put || put.ignoreValue) continue;
+      const digest = digestOf(put);
+      if (!digests.get(digest)) digests.set(digest, branch === undefined);
+    }
   }
   return digests;
 }
 
 /** Reads all leaves, whether they are free or not. */
 async function findOwnRows(logs: readonly LogRemains[], { database, tree }: Pages, job: Job): Promise<OwnRows[]> {
-  const found: (OwnRows & { readonly puts: ReadonlySet<number> })[] = [];
+  const found: (OwnRows & { readonly puts: ReadonlyMap<number, boolean> })[] = [];
   for (const log of logs)
-    found.push({ log, puts: await putsOf(log, job), first: Number.POSITIVE_INFINITY, last: 0, head: 0 });
+    found.push({
+      log,
+      puts: await putsOf(log, job),
+      first: Number.POSITIVE_INFINITY,
+      last: 0,
+      head: 0,
+      hasWritten: false,
+    });
 
   const row: RowSink["row"] = (cursor) => {
     try {
@@ -58,6 +72,7 @@ async function findOwnRows(logs: readonly LogRemains[], { database, tree }: Page
       if (!writer || rival) return;
       writer.first = Math.min(writer.first, revision);
       writer.last = Math.max(writer.last, revision);
+      if (stored.version > 1 || writer.puts.get(digest)) writer.hasWritten = true;
     } catch {
       // A damaged row proves nothing about any log.
     }
@@ -71,12 +86,17 @@ async function findOwnRows(logs: readonly LogRemains[], { database, tree }: Page
 }
 
 function isEarlier(other: OwnRows, newest: OwnRows): boolean {
+  const mayBeSameLog = mayPrecede(other.log.files, newest.log.files);
   // A restored database has the rows of the old cluster's log. So a log that begins with a restore may be the later
   // one, unless it has rows of its own, and all of them come first.
-  if (other.log.isRestored) return other.last > 0 && other.last < newest.first;
+  if (other.log.isRestored)
+    return mayBeSameLog && other.hasWritten && other.last < newest.first && other.head < newest.last;
+  // A member that joins the restored cluster gets those rows too.
+  const hasJoined = other.log.files[0]?.sequence === 0 && !other.log.isFromEmpty;
+  if (hasJoined && !mayBeSameLog) return false;
 
   // If both have the newest rows, a log of the same member may lack the older ones only because it begins later.
-  const mayBeginLater = other.log.memberId === newest.log.memberId && !mayPrecede(other.log.files, newest.log.files);
+  const mayBeginLater = other.log.memberId === newest.log.memberId && !mayBeSameLog;
   return (mayBeginLater && !newest.log.isRestored ? other.head : other.last) < newest.last;
 }
 
