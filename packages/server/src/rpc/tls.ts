@@ -4,7 +4,7 @@
  * in it and refuse certificates on a CRL. A resumed session passes the same checks as a new one.
  */
 import type { Socket } from "node:net";
-import { type PeerCertificate, type SecureContextOptions, TLSSocket } from "node:tls";
+import { type PeerCertificate, type SecureContext, type SecureContextOptions, TLSSocket } from "node:tls";
 import {
   alternativeNames,
   Certificate,
@@ -23,6 +23,11 @@ import { Revocations } from "./crl.ts";
 import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
 import { remoteAddressOf, type TlsAcceptor } from "./listener.ts";
 import { createRecordSplitter, PacedSocket } from "./paced-socket.ts";
+
+/** The client's published types, against which this package is compiled, leave this internal function out. */
+const { secureContextOf } = Trust as unknown as {
+  secureContextOf(options: SecureContextOptions): SecureContext;
+};
 
 export interface TlsListenSettings {
   readonly certFile: string;
@@ -194,7 +199,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const trustOf = cacheLast((ca: Buffer | undefined) => (wantsCertificate ? new Trust(ca) : undefined));
   // A new context has new ticket keys, so no session outlives the CA that it was verified with.
   const contextOf = cacheLast((trust: Trust | undefined, cert: Buffer | undefined, key: Buffer | undefined) =>
-    Trust.secureContextOf({
+    secureContextOf({
       ...protocol,
       ...trust?.contextOptions,
       cert,
