@@ -139,6 +139,7 @@ it("a user can neither release nor observe what is outside its keys", async () =
   const key = await permit(PermissionType.Read);
   await expect(call("unlock", { key })).rejects.toMatchObject(DENIED);
   await expect(call("leader", { name: utf8Bytes("other") })).rejects.toMatchObject(DENIED);
+  await expect(new LocalClient(server, ANN).forObserving(utf8Bytes("other"))).rejects.toMatchObject(DENIED);
   const client = new LocalClient(server, { ...ANN, signal: AbortSignal.abort() });
   await expect(client.watch([{ key }, { key, rangeEnd: utf8Bytes("z") }], 1).next()).rejects.toMatchObject(DENIED);
 });
