@@ -47,7 +47,7 @@ function election(session: Session) {
   return { session, owner, take: () => owner.campaign("me"), release: () => owner.resign() };
 }
 
-describe.each([lock, election])("$name", (contend) => {
+describe.each(Object.entries({ lock, election }))("%s", (_name, contend) => {
   async function held() {
     const contender = contend(await open());
     await contender.take();

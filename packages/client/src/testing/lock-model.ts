@@ -3,6 +3,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import type { SessionClient } from "../concurrency/index.ts";
 import { type CallOptions, type MethodOf, toText } from "../index.ts";
 import {
+  CompareResult,
   type DeleteRangeRequest,
   EtcdError,
   type Event,
@@ -124,9 +125,15 @@ export class Model implements SessionClient {
   }
 
   #txn({ compare = [], success = [], failure = [] }: Init<TxnRequest>) {
-    const succeeded = compare.every(({ key, targetUnion }) => {
+    const succeeded = compare.every(({ key, result = CompareResult.Equal, targetUnion }) => {
+      if (targetUnion?.kind !== "createRevision") throw new Error("the model compares only create revisions");
       const created = this.#keys.get(toText(key as Uint8Array))?.createRevision ?? 0;
-      return created === targetUnion?.value;
+      return {
+        [CompareResult.Equal]: created === targetUnion.value,
+        [CompareResult.NotEqual]: created !== targetUnion.value,
+        [CompareResult.Greater]: created > targetUnion.value,
+        [CompareResult.Less]: created < targetUnion.value,
+      }[result];
     });
     const branch = succeeded ? success : failure;
     const writes = branch.some((op) => op.request?.kind !== "requestRange");
