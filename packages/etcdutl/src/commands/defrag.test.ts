@@ -1,6 +1,6 @@
 import fs from "node:fs";
-import { BoltWriter } from "@etcd-ts/server/storage";
-import { expect, it } from "vitest";
+import * as storage from "@etcd-ts/server/storage";
+import { expect, it, vi } from "vitest";
 import { run, temporaryFolder } from "../testing/harness.ts";
 
 it.each([
@@ -11,7 +11,7 @@ it.each([
   const file = `${dataDir}/member/snap/db`;
   fs.mkdirSync(`${dataDir}/member/snap`, { recursive: true });
   const image = Buffer.alloc(2 ** 18);
-  const writer = new BoltWriter({ write: (bytes, position) => image.set(bytes, position) }, layout);
+  const writer = new storage.BoltWriter({ write: (bytes, position) => image.set(bytes, position) }, layout);
   const bucket = writer.bucket("key");
   for (let n = 100; n < 200; n++) bucket.put(Buffer.from(String(n)), Buffer.alloc(100));
   bucket.finish();
@@ -22,4 +22,10 @@ it.each([
   const after = fs.statSync(file).size;
   expect(out).toMatch(new RegExp(`^current bytes +${before}\\nestimated bytes +${after}\\n`, "m"));
   expect(Math.sign(after - before)).toBe(isReplaced ? -1 : 0);
+});
+
+it("defrag --dry-run on a running member advises only another dry run", async () => {
+  using _ = vi.spyOn(storage, "defragDataDir").mockRejectedValue(new storage.DataDirLockedError("db is locked"));
+  const { code, err } = await run(["defrag", "--data-dir", temporaryFolder(), "--dry-run"], {}, [], true);
+  expect([code, err.match(/`.*?`/g)]).toEqual([1, ["`etcdctl defrag --dry-run`"]]);
 });

@@ -34,8 +34,11 @@ async function explainSize(context: CommandContext, file: string, fileBytes: num
 }
 
 function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string | undefined {
-  if (error instanceof DataDirLockedError)
-    return "stop the member first, if all other members are healthy, or defragment it while it runs with `etcdctl defrag`";
+  if (error instanceof DataDirLockedError) {
+    return isDryRun
+      ? "`etcdctl defrag --dry-run`, which previews the defragmentation of a running member"
+      : "stop the member first, if all other members are healthy, or defragment it while it runs with `etcdctl defrag`";
+  }
   const isMemberDir = path.basename(path.resolve(dataDir)) === "member" && fs.existsSync(path.join(dataDir, "snap"));
   if (!(error instanceof NoDatabaseError) || !isMemberDir) return undefined;
   return shellCommand([
