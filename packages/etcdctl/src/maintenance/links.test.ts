@@ -3,7 +3,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { MemberMetrics } from "../cluster/member-metrics.ts";
 import { Metrics } from "../cluster/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
-import { etcdctl } from "../testing/harness.ts";
+import { type Answers, etcdctl } from "../testing/harness.ts";
 
 afterEach(() => void vi.restoreAllMocks());
 
@@ -15,7 +15,7 @@ const UP: Link = { gauge: 1, hasTraffic: true };
 const DOWN: Link = { gauge: 0, hasTraffic: false };
 
 /** @param linkAt the link to the third member at each reading; undefined if there are no metrics */
-async function run(line: string, linkAt: (readings: number) => Link | undefined) {
+async function run(line: string, linkAt: (readings: number) => Link | undefined, status: object = {}) {
   let readings = 0;
   vi.spyOn(MemberMetrics.prototype, "read").mockImplementation(async () => {
     const link = linkAt(++readings);
@@ -33,7 +33,11 @@ async function run(line: string, linkAt: (readings: number) => Link | undefined)
     clientUrls: [urls[1]],
     peerUrls: [`http://127.0.0.1:1${n}`],
   }));
-  const answers = fakeCluster({ MemberList: () => ({ members }) });
+  const cluster = fakeCluster({ MemberList: () => ({ members }) });
+  const answers: Answers = {
+    ...cluster,
+    Status: (...given) => ({ ...(cluster["Status"]?.(...given) as object), ...status }),
+  };
   const { exit, err, calls } = await etcdctl([`--endpoints=${urls[1]}`, ...line.split(" ")], { answers });
   return { exit, err, changed: changes(calls) };
 }
@@ -62,8 +66,14 @@ test("defrag --when refuses if no metrics tell whether the other voters run", as
 
 test.each([
   ["defrag --cluster --when=size>0", /runs, but.*--endpoints.*without --cluster/],
-  ["space recover", /runs, but.*--endpoints.*compaction 7.*alarm disarm/],
+  ["space recover", /runs, but.*--endpoints.*compaction 7.*if each has reported room.*alarm disarm/],
   ["member replace m3", /can be checked: member 1 \(m1\) runs, but.*--endpoints.*member add/],
 ])("%s needs an answer of every voter, and names another way", async (line, advice) => {
   expect(await run(line, () => UP)).toEqual(refusal(advice));
+});
+
+test("defrag --when does not only lead back to `space recover` if the member stays full", async () => {
+  const full = { dbSize: 900_000, dbSizeInUse: 900_000, dbSizeQuota: 1_000_000, errors: ["memberID:2 alarm:NOSPACE "] };
+  const { err } = await run("defrag --when=size>0", () => UP, full);
+  expect(err).toMatch(/NOSPACE alarm is raised.*delete keys/);
 });

@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import net from "node:net";
+import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, onTestFinished, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
@@ -203,4 +204,10 @@ test.each([
 ])("defrag --when '%s' warns of a missing unit: %s", async (rule, warns) => {
   const { err } = await etcdctl(defrag("--dry-run", "--when", rule), { answers: fakeCluster() });
   expect(err.includes("counts as bytes")).toBe(warns);
+});
+
+test("defrag --when on a learner's machine names the way to defragment a learner", async () => {
+  const answers = fakeCluster({ MemberList: () => Promise.reject(new EtcdError("NotSupportedForLearner")) });
+  const { exit, err, calls } = await etcdctl(["defrag", "--when=size>0"], { answers });
+  expect([exit, changes(calls), err]).toEqual([1, [], expect.stringMatching(/is a learner.*etcdutl defrag/)]);
 });

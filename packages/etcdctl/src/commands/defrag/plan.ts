@@ -1,6 +1,7 @@
 import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, report, terminalText } from "@etcd-ts/cli";
 import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import type { CommandContext } from "../../context.ts";
+import { errorText } from "../../errors.ts";
 import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
 import { refreshSizes, untilCompacted } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
@@ -10,6 +11,10 @@ import { handoverOf } from "../../maintenance/turn.ts";
 import { untilSnapshotsEnd } from "../../maintenance/downloads.ts";
 import { alarmReport, historyReport } from "./outlook.ts";
 import { pausesReport } from "./pauses.ts";
+
+const LEARNER_REFUSAL =
+  "the member in --endpoints is a learner, which cannot be defragmented while it runs. " +
+  "Stop it, run `etcdutl defrag --data-dir DIR` on its machine, and start it again";
 
 /**
  * Runs `defrag` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -23,6 +28,9 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   await using cluster = await MaintainedCluster.open(context, {
     isForEndpoints: !flags.bool("cluster"),
     otherWay: () => "run this command without --cluster on each member's machine, one after the other",
+  }).catch((error: unknown) => {
+    const isForLearner = !flags.bool("cluster") && errorText(error).includes("not supported for learner");
+    throw isForLearner ? new ExitError(ERROR, LEARNER_REFUSAL, { cause: error }) : error;
   });
   const turns = new Defragmentation(cluster, {
     io,

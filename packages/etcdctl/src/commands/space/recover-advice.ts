@@ -38,7 +38,7 @@ export const separateSteps = (found: Survey, hasAlarm: boolean): string =>
   "save a snapshot, and take the steps yourself, with your connection flags. " +
   `Run \`etcdctl compaction ${latestRevision(found)}\` once, which deletes the history. ` +
   "Then run `etcdctl defrag --when 'size > 0'` on each member's machine, one after the other" +
-  (hasAlarm ? ". Last, run `etcdctl alarm disarm`" : "");
+  (hasAlarm ? ". Last, if each has reported room, run `etcdctl alarm disarm`" : "");
 
 /** Explains why a member has refused the test request. */
 export function stillRefuses(at: Answering, { disks }: MemberFacts): ExitError {
