@@ -81,3 +81,15 @@ it.each([
 ])("%s keeps its reader from taking a second member out of service", (page, guard) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toMatch(guard);
 });
+
+it.each([
+  "change-addresses.md",
+  "defragment.md",
+  "moving.md",
+  "replace-member.md",
+  "upgrade-etcd.md",
+  "upgrade.md",
+  "verify.md",
+])("%s has a check that also finds a stopped member on loopback", (page) => {
+  expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
+});
