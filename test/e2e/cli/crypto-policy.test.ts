@@ -77,6 +77,8 @@ it.each(["middle", "root", "renewed root"] as const)(
       { cwd },
     );
     const { findings } = JSON.parse(stdout) as { findings: { step: string; next: string }[] };
+    const listed = [...(isMutual ? [{ title: "client certificate" }] : []), { title: "server certificate" }];
+    expect(JSON.parse(stdout)).toMatchObject({ certificates: listed });
     const notices = findings.filter(({ step }) => step === "certificate");
     const notice = { severity: "notice", text: expect.stringMatching(/^the CA certificate "CN=.+" expires in 2 days/) };
     expect(notices).toMatchObject(kind === "renewed root" ? [] : [notice]);

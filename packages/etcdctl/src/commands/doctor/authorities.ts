@@ -1,7 +1,7 @@
 // Finds the CA whose expiry ends a chain of certificates.
 import { X509Certificate } from "node:crypto";
 import { shellCommand, terminalText } from "@etcd-ts/cli";
-import { pemBlocks, type TlsOptions } from "@etcd-ts/client/net";
+import { pemBlocks } from "@etcd-ts/client/net";
 import type { Certificate } from "./measurements.ts";
 
 /** A server chooses its chain, so the search needs a bound. Go has the same. */
@@ -9,6 +9,11 @@ const SIGNATURE_CHECKS_MAX = 100;
 /** `openssl x509` would print only the first certificate of its input. */
 const PRINT_DATES =
   "openssl crl2pkcs7 -nocrl -certfile /dev/stdin | openssl pkcs7 -print_certs -text -noout | grep -E 'Not After|Subject:'";
+
+export interface CaFile {
+  readonly name: string;
+  readonly trusted: readonly X509Certificate[];
+}
 
 export const certificatesIn = (bytes: Uint8Array | undefined): X509Certificate[] =>
   bytes ? pemBlocks({ name: "", bytes }).map(({ der }) => new X509Certificate(der)) : [];
@@ -64,10 +69,8 @@ function limitingAuthority(
 export function authorityOf(
   chain: readonly X509Certificate[],
   printChain: string,
-  tls: TlsOptions | undefined,
-  caFile: string,
+  { name: caFile, trusted }: CaFile,
 ): Certificate[] {
-  const trusted = certificatesIn(tls?.ca);
   const authority = limitingAuthority(chain, trusted);
   if (!authority) return [];
   const title = `CA certificate "${terminalText((authority.subject ?? "").replaceAll("\n", ", "))}"`;

@@ -6,7 +6,7 @@ import { endpointKey } from "@etcd-ts/client/net";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
-import { authorityOf, certificatesIn, datesOf, presentedWith } from "./authorities.ts";
+import { authorityOf, type CaFile, certificatesIn, datesOf, presentedWith } from "./authorities.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchOwnPage, METRICS_ADVICE, MemberMetrics } from "../../cluster/member-metrics.ts";
@@ -59,10 +59,12 @@ export async function examine(
     .map((given) => given.trim())
     .filter((given) => !advertised.includes(endpointKey(given)));
   const uncheckedCertificates: string[] = [];
+  // Parsing a system's bundle takes long enough to distort the timings, so it comes before them.
+  const caFile = { name: context.flags.string("cacert"), trusted: certificatesIn(tls?.ca) };
   // Each member is measured on its own, so that one that is silent delays no other.
   const [runs, certificates] = await Promise.all([
     Promise.all(targets.map((target) => measure(context, connected, target, { pages, detours, durationMs }))),
-    serverCertificates(targets, tls, context.flags.string("cacert"), uncheckedCertificates),
+    serverCertificates(targets, tls, caFile, uncheckedCertificates),
   ]);
   const unchecked = [...pages.urlsById]
     .filter(([id]) => !targets.some(({ member }) => member && hexId(member.id) === id))
@@ -130,7 +132,7 @@ export async function examine(
     areHashesEqual: comparison.areHashesEqual ?? false,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs,
-    certificates: [...clientCertificate(context, connected), ...certificates],
+    certificates: [...clientCertificate(context, connected, caFile), ...certificates],
     unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked, ...uncheckedLinks({ members, nowMs })],
   };
 }
@@ -270,12 +272,12 @@ async function timeCalls(
   return { statusMs: middleMs - startMs, readMs: io.now() - middleMs };
 }
 
-function clientCertificate({ flags }: CommandContext, { tls }: Connected): readonly Certificate[] {
+function clientCertificate({ flags }: CommandContext, { tls }: Connected, caFile: CaFile): readonly Certificate[] {
   if (!tls?.cert) return [];
   const command = shellCommand(["openssl", "x509", "-noout", "-subject", "-dates", "-in", flags.string("cert")]);
   return [
     { title: "client certificate", ...datesOf(new X509Certificate(tls.cert)), member: undefined, command },
-    ...authorityOf(certificatesIn(tls.cert), shellCommand(["cat", flags.string("cert")]), tls, flags.string("cacert")),
+    ...authorityOf(certificatesIn(tls.cert), shellCommand(["cat", flags.string("cert")]), caFile),
   ];
 }
 
@@ -283,7 +285,7 @@ function clientCertificate({ flags }: CommandContext, { tls }: Connected): reado
 async function serverCertificates(
   targets: readonly Target[],
   tls: Connected["tls"],
-  caFile: string,
+  caFile: CaFile,
   unchecked: string[],
 ): Promise<readonly Certificate[]> {
   const shown = targets.flatMap(({ name, endpoint, member }) => {
@@ -300,7 +302,7 @@ async function serverCertificates(
         // curl shows no certificate if the server ends the handshake for lack of a client certificate, as with TLS 1.2.
         const connect = shellCommand(["openssl", "s_client", "-connect", addressOf(url, tls).authority]);
         const command = `${connect} </dev/null 2>/dev/null | openssl x509 -noout -subject -dates`;
-        const authority = authorityOf(presentedWith(leaf), `${connect} -showcerts </dev/null 2>/dev/null`, tls, caFile);
+        const authority = authorityOf(presentedWith(leaf), `${connect} -showcerts </dev/null 2>/dev/null`, caFile);
         return [{ title: `${title} certificate`, ...datesOf(leaf), member: name, command }, ...authority];
       } catch (error) {
         unchecked.push(`${title} certificate of ${name}: ${(error as Error).message}`);

@@ -162,9 +162,10 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
     clusters: examination.sides?.length
       ? examination.sides.map(({ clusterId, source: _, ...side }) => ({ clusterId: hexId(clusterId), ...side }))
       : undefined,
-    certificates: certificates.map(({ title, member, validToMs }) => {
-      return { title, member, validTo: new Date(validToMs).toISOString() };
-    }),
+    // Scripts tell these apart by title and member. A CA would appear once for each chain.
+    certificates: certificates
+      .filter(({ isAuthority }) => !isAuthority)
+      .map(({ title, member, validToMs }) => ({ title, member, validTo: new Date(validToMs).toISOString() })),
     notChecked: unchecked,
   };
   return mapLeaves(page, (leaf) => (typeof leaf === "string" ? withoutSecrets(leaf) : leaf)) as Json;
