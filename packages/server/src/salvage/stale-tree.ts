@@ -25,6 +25,14 @@ export function lacksLastWrites({ candidate, base: { history, tablesIndex }, rep
   return candidate.tree !== undefined && Math.max(replayed.revisionOfTables, match?.revision ?? 0) > history.treeHead;
 }
 
+/** Returns whether the entries up to an index seem too few to have made the last row of the tree. */
+function endsAfter({ history: { timeline, lastOfTree }, evidence, compactRevision }: Base, index: number): boolean {
+  // That row itself matches no entry if it is a deletion, or has a value that clients write again and again.
+  const [last] = timeline.around(lastOfTree);
+  if (!last || lastOfTree <= compactRevision) return false;
+  return last.revision + evidence.requests.revisionsMax(last.index, index) < lastOfTree;
+}
+
 /** Returns whether another tree has one of the orphans, and a deletion since its commit would have left a trace. */
 async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Promise<boolean> {
   const { history, evidence, tablesIndex, compactRevision } = base;
@@ -50,20 +58,23 @@ async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Pr
 /** Returns what shows that a tree may lack rows where it looks whole; undefined if nothing does. */
 export async function contradictionOf(result: Result): Promise<string | undefined> {
   const { base, candidate } = result;
-  const { rows, treeCount, timeline, lastOfTree, orphans } = base.history;
+  const { rows, treeCount, orphans } = base.history;
   if (!candidate.tree) return undefined;
   if (base.doubts.hasHiddenHoles) return "its tree lacks keys that the log has written";
   if (orphans.length === 0) return undefined;
-  const [last] = timeline.around(lastOfTree);
-  // A later entry that puts the same value again matches an old row too.
-  const isAhead = last?.revision === lastOfTree && lastOfTree > base.compactRevision && last.index > base.tablesIndex;
+  const seemsAhead = endsAfter(base, base.tablesIndex);
+  // A later entry that puts the same value again matches an old row too, but the log cannot lead from there to the end.
+  const isAhead = seemsAhead && !endsAfter(base, base.evidence.lastIndex);
   const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
   const isOutside = (row: number): boolean =>
     treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;
   if (hasWrongEnd && orphans.some(isOutside))
     return "its tree ends at the wrong revision, and other pages have keys outside of it";
   const { database } = candidate;
-  const searched = (orphans.some(isOutside) && database?.searchTrees(base.tablesIndex, EARLIER_ROOTS_MAX)) || [];
+  const rootsUpTo = (index: number): Tree[] =>
+    (orphans.some(isOutside) && database?.searchTrees(index, EARLIER_ROOTS_MAX)) || [];
+  // If the log was copied before the database, only the later roots show that the copy is torn.
+  const searched = [...rootsUpTo(base.tablesIndex), ...(seemsAhead ? rootsUpTo(Number.POSITIVE_INFINITY) : [])];
   const sinceCompaction = searched.filter(({ tables }) => finishedCompactionOf(tables) === base.compactRevision);
   for (const other of [...(database?.trees ?? []), ...sinceCompaction]) {
     if (other !== candidate.tree && (await hasAnyOf(other, orphans, base)))

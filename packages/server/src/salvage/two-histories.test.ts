@@ -51,7 +51,7 @@ function writeSnap(dir: string, { index, term, voter }: { index: number; term: n
 }
 
 /** Returns a member without a WAL, whose database has the keys of the entries 2 to 20. */
-async function member(historyOf = (_main: number) => "new"): Promise<string> {
+async function member(historyOf = (_main: number) => "new", { index = 20, compacted = 0 } = {}): Promise<string> {
   const dir = temporaryFolder();
   for (const name of ["snap", "wal"]) fs.mkdirSync(`${dir}/member/${name}`, { recursive: true });
   const buckets: Record<string, Row[]> = {
@@ -67,10 +67,11 @@ async function member(historyOf = (_main: number) => "new"): Promise<string> {
     ]),
     members: [[Buffer.from("1"), Buffer.from('{"id":1,"peerURLs":["http://localhost:2380"]}')]],
     meta: [
-      [Buffer.from("consistent_index"), Buffer.of(0, 0, 0, 0, 0, 0, 0, 20)],
+      [Buffer.from("consistent_index"), Buffer.of(0, 0, 0, 0, 0, 0, 0, index)],
       [Buffer.from("term"), Buffer.of(0, 0, 0, 0, 0, 0, 0, 2)],
     ],
   };
+  if (compacted) buckets["meta"]!.splice(1, 0, [Buffer.from("finishedCompactRev"), revisionKey(compacted, 0)]);
   const file = await systemFiles.open(`${dir}/member/snap/db`, "create");
   await writeBolt({ rows: (bucket) => buckets[bucket] ?? [] }, file);
   await file.close();
@@ -136,6 +137,46 @@ it.each([
     isComplete: false,
     unusedFiles: expect.arrayContaining(old),
   });
+});
+
+const LONG = "k".repeat(330);
+
+/** Returns a compacted member whose tree is only the second of its two leaves, with the revisions 12 to 20. */
+async function memberWithLooseLeaf(index: number): Promise<string> {
+  const dir = await member(() => LONG, { index, compacted: 12 });
+  const file = `${dir}/member/snap/db`;
+  const bytes = fs.readFileSync(file);
+  const lastLeaf = Math.floor(bytes.indexOf(`${LONG}/20`) / 4096);
+  const bucket = bytes.indexOf("key", Number(bytes.readBigUInt64LE(32)) * 4096);
+  bytes.writeBigUInt64LE(BigInt(lastLeaf), bucket + "key".length);
+  fs.writeFileSync(file, bytes);
+  return dir;
+}
+
+it.each([
+  ["ends with a repeated value", 16, [20]],
+  ["has only repeated values after its index", 18, [19, 20]],
+])("salvage() notices that the root of the keys is a page of a later tree, which %s", async (_, index, repeated) => {
+  const source = await memberWithLooseLeaf(index);
+  writeLog(source, { bounds: [17, 21 + repeated.length] }, (at) => ({
+    put: PutRequest.create(putAt(repeated[at - 21] ?? at, LONG)),
+  }));
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
+});
+
+it("salvage() notices such a page by the later root if the WAL was copied first", async () => {
+  const source = await memberWithLooseLeaf(18);
+  writeLog(source, { history: LONG, bounds: [17, 19] });
+  const later = await member(() => LONG, { compacted: 12 });
+  tear(later);
+  fs.appendFileSync(`${source}/member/snap/db`, fs.readFileSync(`${later}/member/snap/db`).subarray(-4096));
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
+});
+
+it("salvage() revives no key of a free page because an entry after the last commit repeats an old value", async () => {
+  const source = await memberWithLooseLeaf(20);
+  writeLog(source, { bounds: [21, 22] }, () => ({ put: PutRequest.create(putAt(15, LONG)) }));
+  expect(await salvage({ source })).toMatchObject({ keys: 9, isTreeStale: false });
 });
 
 const RESTORED = { snapIndex: 1, snapTerm: 1 };
