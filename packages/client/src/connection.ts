@@ -54,6 +54,7 @@ export class Connection {
   readonly #options: ClientOptions;
   readonly #owner: Owner;
   readonly #calls: Record<CallKind, number> = { short: 0, lasting: 0 };
+  readonly #destroySockets: () => void;
   #socket: Socket | undefined;
   #session: Http2Session | undefined;
   #lastStreamsMax: number | undefined;
@@ -74,6 +75,7 @@ export class Connection {
     this.#options = options;
     this.#owner = owner;
     const route = routeTo(library, owner.endpoint, options.tls, (socket) => this.#onSocket(socket), owner.memory);
+    this.#destroySockets = route.destroySockets;
     this.grpc = new library.Client(route.target, route.credentials, {
       "grpc.max_receive_message_length": options.receiveBytesMax ?? RECEIVE_BYTES_MAX,
       "grpc.max_send_message_length": -1, // checked earlier, with etcd's error text
@@ -225,6 +227,8 @@ export class Connection {
   close(): void {
     this.#isRetired = true;
     this.grpc.close();
+    // grpc-js leaves an attempt to connect running, and a silent peer would then keep the process from exiting.
+    if (!this.#socket || this.#socket.destroyed) this.#destroySockets();
     this.#owner.onClosed(this);
   }
 }

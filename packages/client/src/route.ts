@@ -21,6 +21,8 @@ const SCHEME = "etcd-ts";
 const ROUTE_OPTION = "etcd-ts.route";
 /** Interval of look-ups while there is no connection. An attempt to reach an old address may hang for minutes. */
 const LOOKUP_INTERVAL_MS = 1000;
+/** Attempts to connect that a channel remembers. It makes one at a time for each address. */
+const DIALS_MAX = 32;
 
 /** What the channels to one endpoint pass on to the next. */
 export interface RouteMemory {
@@ -34,8 +36,21 @@ interface Route {
   /** The endpoint, or its proxy. */
   readonly firstHop: TcpAddress;
   readonly memory: RouteMemory;
+  /** For the latest attempts to connect. Each has its own, because Node never removes a socket's listener from a signal. */
+  readonly dials: AbortController[];
   isConnected: boolean;
 }
+
+/** grpc-js hands an address to `net.connect()` as its options, which is the only way to reach a socket that still connects. */
+const abortableAddress = ({ dials }: Route, host: string, port: number): TcpAddress & { signal: AbortSignal } => ({
+  host,
+  port,
+  get signal(): AbortSignal {
+    const dial = new AbortController();
+    if (dials.push(dial) > DIALS_MAX) dials.shift();
+    return dial.signal;
+  },
+});
 
 const resolverFor = (grpc: Grpc) =>
   class implements experimental.Resolver {
@@ -83,7 +98,9 @@ const resolverFor = (grpc: Grpc) =>
       const result =
         addresses.length === 0
           ? statusOrFromError<experimental.Endpoint[]>({ code: grpc.status.UNAVAILABLE, details })
-          : statusOrFromValue(addresses.map((address) => ({ addresses: [{ host: address, port }] })));
+          : statusOrFromValue(
+              addresses.map((address) => ({ addresses: [abortableAddress(this.#route, address, port)] })),
+            );
       this.#listener(result, {}, null, "");
     }
 
@@ -121,7 +138,13 @@ export function routeTo(
   tlsOptions: TlsOptions | undefined,
   onConnected?: (socket: Socket) => void,
   memory: RouteMemory = { addresses: [] },
-): { readonly target: string; readonly credentials: ChannelCredentials; readonly options: ChannelOptions } {
+): {
+  readonly target: string;
+  readonly credentials: ChannelCredentials;
+  readonly options: ChannelOptions;
+  /** Destroys the channel's TCP sockets, including those that still connect. */
+  readonly destroySockets: () => void;
+} {
   if (!registered.has(grpc)) grpc.experimental.registerResolver(SCHEME, resolverFor(grpc));
   registered.add(grpc);
   const endpoint = parseEndpoint(text, tlsOptions !== undefined);
@@ -129,7 +152,7 @@ export function routeTo(
   // Certificates that have worked may be in the middle of their renewal, which the attempts to connect wait out.
   if (!memory.hasConnected) tls?.current();
   const proxy = proxyOf(endpoint);
-  const route: Route = { firstHop: proxy ?? endpoint, memory, isConnected: false };
+  const route: Route = { firstHop: proxy ?? endpoint, memory, dials: [], isConnected: false };
   const credentials = credentialsFor(grpc, endpoint.isTls, async (socket) => {
     const established = await establish(socket, endpoint, proxy, { tls, alpn: ["h2"] });
     route.isConnected = true;
@@ -141,5 +164,8 @@ export function routeTo(
     target: endpoint.path === undefined ? `${SCHEME}:${endpoint.authority}` : `unix:${endpoint.path}`,
     credentials,
     options: { [ROUTE_OPTION]: route, "grpc.default_authority": endpoint.authority, "grpc.enable_http_proxy": 0 },
+    destroySockets: () => {
+      for (const dial of route.dials.splice(0)) dial.abort();
+    },
   };
 }

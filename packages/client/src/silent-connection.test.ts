@@ -45,3 +45,20 @@ it("a member that is merely slow gets no further connection", { tags: ["slow"] }
   expect((await renew()).value).toMatchObject({ ttl: 60 });
   expect(pairs).toHaveLength(1);
 });
+
+it("close() ends an attempt to connect, which would keep the process running", async () => {
+  const frozen = net.createServer();
+  await once(frozen.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void frozen.close());
+  const accepted = once(frozen, "connection");
+  const endpoints = `https://127.0.0.1:${(frozen.address() as AddressInfo).port}`;
+  const client = await connect({ endpoints, tls: { skipVerify: true } });
+  const renewal = client.lease.keepAlive(5n, { aliveMs: 30_000 }).next();
+  const [socket] = (await accepted) as [net.Socket];
+  await once(socket, "data");
+
+  client.close();
+
+  await once(socket, "close");
+  expect(await renewal).toMatchObject({ done: true });
+});
