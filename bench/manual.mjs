@@ -1,5 +1,6 @@
 // Measures every row of docs/performance.md, beside the real etcd. Needs a quiet Linux machine with 8 GB of memory,
 // 20 GB of disk, `script` and `gzip`. It builds the standalone programs, as `npm run release -- --archives` does.
+// The rows of the slow disks need FUSE and a C compiler, as `npm run power` does.
 // The rows of the cold volume come last, and need what bench/cold/run.mjs needs. A missing row gives exit code 1.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
@@ -52,6 +53,11 @@ const SERVER_ROWS = [
   "restart-10m",
   "shell-get",
   "shell-npm-get",
+];
+const LATENCY_ROWS = [
+  "everyday-p50",
+  "everyday-p99",
+  ...["leader", "all"].flatMap((disks) => ["put", "get", "renewal"].map((call) => `slow-${disks}-${call}`)),
 ];
 /** One round of these takes four minutes. */
 const EVERYDAY_ROWS = ["everyday-40-fresh", "everyday-40", "everyday-memory-fresh", "everyday-memory"];
@@ -121,6 +127,7 @@ await measureTables(TOOL_ROWS, "offline/run.mjs", `--real=${peer}`, only(TOOL_RO
 await measureTables(BACKUP_ROWS, "backup/run.mjs", `--peer=${peer}`);
 await measureServer(SERVER_ROWS, "--seconds=3", ...dataAs("fixtures"));
 await measureServer(EVERYDAY_ROWS, "--rounds=1");
+await measureServer(LATENCY_ROWS);
 await measureTables(COLD_ROWS, "cold/run.mjs", `--peer=${peer}`, ...dataAs("data"));
 for (const failure of failures) console.error(failure);
 if (failures.length > 0) process.exitCode = 1;

@@ -176,8 +176,9 @@ function write() {
 }
 
 for (const [name, row] of wanted) {
-  if (name.startsWith("h2load") && !hasH2load()) {
-    process.stderr.write(`${name}: skipped, h2load is not installed\n`);
+  const obstacle = name.startsWith("h2load") && !hasH2load() ? "h2load is not installed" : await row.obstacle?.();
+  if (obstacle) {
+    process.stderr.write(`${name}: skipped, ${obstacle}\n`);
     continue;
   }
   const runs = Object.fromEntries(Object.keys(kinds).map((kind) => [kind, []]));

@@ -1,33 +1,17 @@
 // A job in which each client holds a lease, and repeats one kind of call through a follower.
-// It uses Node's own HTTP/2 client, because large requests need the flow control that connection.mjs leaves out.
-// That client is slower, so the figure of this job is the servers' CPU time, and not the rate.
+// Node's own HTTP/2 client is slow, so the figure of this job is the servers' CPU time, and not the rate.
 // @ts-check
 import { once } from "node:events";
-import fs from "node:fs";
-import http2 from "node:http2";
 import https from "node:https";
 import { framed } from "./connection.mjs";
 import { leaderAmong } from "./leader.mjs";
 import { measured } from "./measure.mjs";
 import { fields, leaseGrant, message, paths, put } from "./messages.mjs";
+import { call, connect, credentialsOf, open, urlOf } from "./node-client.mjs";
 import { filler } from "./operations.mjs";
 
-/** @typedef {{ host: string, port: number, tls: { certFile: string, keyFile: string } }} Endpoint */
-/** @typedef {{ session: http2.ClientHttp2Session, agent: https.Agent, url: string, lease: number }} Client */
-
-const PREFIX_BYTES = 5;
-
-/** @type {(client: Client, path: string) => http2.ClientHttp2Stream} */
-const open = ({ session }, path) =>
-  session.request({ ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" });
-
-/** @type {(client: Client, path: string, request: Buffer) => Promise<Buffer>} */
-async function call(client, path, request) {
-  const stream = open(client, path).end(framed(request));
-  const [[headers], pieces] = await Promise.all([once(stream, "response"), stream.toArray()]);
-  if (pieces.length === 0) throw new Error(`${path} has failed: ${headers["grpc-message"]}`);
-  return Buffer.concat(pieces).subarray(PREFIX_BYTES);
-}
+/** @typedef {import("./node-client.mjs").Endpoint} Endpoint */
+/** @typedef {import("./node-client.mjs").Client & { agent: https.Agent, url: string, lease: number }} Client */
 
 /** @type {(client: Client, name: string) => Promise<void>} */
 async function lockAndUnlock(client, name) {
@@ -75,17 +59,14 @@ const KINDS = {
 export async function followerCalls(job) {
   const prepare = KINDS[job.call];
   if (!prepare) throw new Error(`unknown call ${job.call}`);
-  const { host, port, tls } = /** @type {Endpoint} */ (job.endpoints.at((await leaderAmong(job.endpoints)) - 1));
-  const cert = fs.readFileSync(tls.certFile);
-  const credentials = { cert, ca: cert, key: fs.readFileSync(tls.keyFile) };
-  const agent = new https.Agent({ ...credentials, keepAlive: true });
-  const url = `https://${host}:${port}`;
+  const follower = /** @type {Endpoint} */ (job.endpoints.at((await leaderAmong(job.endpoints)) - 1));
+  const agent = new https.Agent({ ...credentialsOf(follower), keepAlive: true });
 
   let count = 0;
   let isCounting = false;
   let isOver = false;
   const loops = Array.from({ length: job.clients }, async (_, n) => {
-    const client = { session: http2.connect(url, credentials), agent, url, lease: n + 1 };
+    const client = { ...connect(follower), agent, url: urlOf(follower), lease: n + 1 };
     await call(client, paths.leaseGrant, leaseGrant({ ttl: 3600, id: client.lease }));
     const repeat = prepare(client);
     while (!isOver) {

@@ -12,11 +12,14 @@
 //   snapshot   reads the Snapshot stream and writes it to a file
 //   failover   kills the leader, and measures the time until a write succeeds
 //   followerCalls  repeats one kind of call, such as a renewal or a lock, through a follower with TLS
+//   objectTraffic  times reads and writes of objects of mixed sizes, at a fixed rate
+//   probes     times puts, gets and renewals through one member, at a fixed rate
 import { randomInt } from "node:crypto";
 import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { followerCalls } from "./calls.mjs";
 import { Connection, framed } from "./connection.mjs";
+import { objectTraffic, probes } from "./latency.mjs";
 import { failover, leaderAmong } from "./leader.mjs";
 import { Latencies, measured, startCostWindow, WARM_UP_SECONDS } from "./measure.mjs";
 import {
@@ -510,4 +513,6 @@ export const jobs = {
   snapshot,
   failover,
   followerCalls,
+  objectTraffic,
+  probes,
 };

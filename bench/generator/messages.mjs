@@ -59,6 +59,7 @@ export function guardedPut({ key, value, lease, modRevision }) {
 
 export const txnOfPuts = (puts) => message(...puts.map((one) => [2, requestOp(2, put(one))]));
 
+/** @type {(request: { key: string, rangeEnd?: string, startRevision?: number, prevKv?: boolean }) => Buffer} */
 export const watchCreate = ({ key, rangeEnd, startRevision = undefined, prevKv = undefined }) =>
   message([1, message([1, key], [2, rangeEnd], [3, startRevision], [6, prevKv])]);
 /** Asks for the progress of all watchers of a stream. */

@@ -3,6 +3,7 @@
 // One cluster goes through all phases, so the first of these rows takes two minutes per server and round, and the
 // others no time. CPU time is the sum over the members, and memory their mean.
 // @ts-check
+import { sharedRun } from "./shared-run.mjs";
 
 /** @typedef {{ count: number, tookMs: number, serverCpuMs: number, memory: { anonymous: number, mapped: number } }} Phase */
 /** @typedef {{ cluster: import("./servers.mjs").Cluster, quick: boolean, generate: (job: object) => Promise<Phase>, memoryNow: () => Phase["memory"] }} Run */
@@ -36,11 +37,7 @@ async function runPhases({ cluster, quick, generate, memoryNow }) {
   return found;
 }
 
-/**
- * The phases of each round, by kind of server.
- * @type {Record<string, Record<string, Phase>[]>}
- */
-const measured = {};
+const runOf = sharedRun(runPhases);
 
 /**
  * @param {keyof typeof PHASES} phase
@@ -49,8 +46,6 @@ const measured = {};
  * @param {number} [goal]
  */
 function row(phase, title, value, goal) {
-  /** @type {Record<string, number>} */
-  const roundsDone = {};
   return {
     ...value,
     title: `three members with TLS, ${title}`,
@@ -60,14 +55,7 @@ function row(phase, title, value, goal) {
     hasPeerTls: true,
     startsItself: true,
     goal,
-    async run(/** @type {Run} */ run) {
-      const { name } = run.cluster.kind;
-      const round = roundsDone[name] ?? 0;
-      roundsDone[name] = round + 1;
-      measured[name] ??= [];
-      measured[name][round] ??= await runPhases(run);
-      return measured[name][round][phase];
-    },
+    run: runOf(phase),
   };
 }
 

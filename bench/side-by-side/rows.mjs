@@ -5,6 +5,7 @@
 import { compactionRows } from "./compaction.mjs";
 import { everydayRows } from "./everyday.mjs";
 import { joinRows } from "./join.mjs";
+import { latencyRows } from "./latency.mjs";
 import { networkRows } from "./network.mjs";
 import { threeRows } from "./three.mjs";
 
@@ -339,6 +340,7 @@ export const rows = {
   ...joinRows,
   ...networkRows,
   ...everydayRows,
+  ...latencyRows,
 };
 
 /** Initial data sets: number of keys, written one by one or many per transaction. */

@@ -119,6 +119,12 @@ export class RecordedMount implements AsyncDisposable {
     await this.#waitForLine("set");
   }
 
+  /** Replaces the previous fault by a delay of each sync, which includes the writes with O_DSYNC. */
+  async slowDown(ms: number): Promise<void> {
+    this.#process.stdin?.write(`slow ${ms * 1000}\n`);
+    await this.#waitForLine("set");
+  }
+
   /** Unmounts and completes the log. All users of the mount must have ended. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#process.stdin?.end();

@@ -11,7 +11,8 @@
  *     fail OPERATIONS ERRNO FIRST COUNT PATH-PART
  *
  * An operation matches if its letter is in OPERATIONS and its path contains PATH-PART. Matches are numbered from 1;
- * matches FIRST to FIRST + COUNT - 1 fail with ERRNO. The program exits at the end of its standard input.
+ * matches FIRST to FIRST + COUNT - 1 fail with ERRNO. The line `slow MICROSECONDS` makes each sync take that much
+ * longer instead. The program exits at the end of its standard input.
  */
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -71,6 +72,7 @@ static struct {
   long first, count;
   char path_part[PATH_MAX];
   long seen;
+  long delay_microseconds;
 } fault;
 
 static void record(enum operation operation, uint64_t inode, uint64_t position, const char *path, const char *target,
@@ -110,6 +112,7 @@ static void *read_faults(void *unused) {
     memset(&fault, 0, sizeof fault);
     sscanf(line, "fail %15s %d %ld %ld %s", fault.operations, &fault.error, &fault.first, &fault.count,
            fault.path_part);
+    sscanf(line, "slow %ld", &fault.delay_microseconds);
     pthread_mutex_unlock(&lock);
     printf("set\n");
   }
@@ -241,8 +244,9 @@ static int synced(enum operation operation, int fd) {
   pthread_mutex_lock(&lock);
   uint64_t begun = records;
   int error = injected(operation, current);
+  long microseconds = SYNC_MICROSECONDS + fault.delay_microseconds;
   pthread_mutex_unlock(&lock);
-  usleep(SYNC_MICROSECONDS);
+  usleep(microseconds);
   pthread_mutex_lock(&lock);
   path_of(fd, current);
   record(error ? FAILED_SYNC : operation, inode_of(fd), begun, current, "", "", 0);

@@ -1,0 +1,86 @@
+// Rows for the time of single calls to three members with TLS: under everyday load, and beside slow disks.
+// @ts-check
+import fs from "node:fs";
+import path from "node:path";
+import { importBundled } from "../../scripts/bundled.mjs";
+import { leaderAmong } from "../generator/leader.mjs";
+import { memoryOf } from "./servers.mjs";
+import { sharedRun } from "./shared-run.mjs";
+
+/** @typedef {import("../generator/latency.mjs").Timed} Timed */
+/**
+ * @template Found
+ * @typedef {{ cluster: import("./servers.mjs").Cluster, quick: boolean, seconds: number, generate: (job: object) => Promise<Found> }} Run
+ */
+
+const THREE = { members: 3, hasTls: true, hasPeerTls: true, startsItself: true, unit: " ms", better: "less" };
+const SYNC_DELAY_MS = 100;
+
+/** @type {Promise<typeof import("../../test/e2e/power/mount.ts")> | undefined} */
+let imported;
+/** A file system slows both servers alike, whichever system calls they sync with. */
+const mounts = () => (imported ??= importBundled("test/e2e/power/mount.ts"));
+
+const everydayRun = sharedRun(async (/** @type {Run<Timed>} */ { cluster, quick, generate }) => {
+  await cluster.start();
+  const size = quick ? { keys: 3000, seconds: 4 } : { keys: 30_000, seconds: 20 };
+  return { calls: await generate({ kind: "objectTraffic", perSecond: 100, warmUpSeconds: 5, ...size }) };
+});
+
+/** @type {(quantile: "p50" | "p99") => object} */
+const everydayRow = (quantile) => ({
+  ...THREE,
+  title: `three members with TLS and objects of mixed sizes: ${quantile} of 100 calls a second`,
+  // As kubeadm sets it.
+  flags: ["--snapshot-count=10000"],
+  run: everydayRun("calls"),
+  figure: (/** @type {Timed} */ { latencyMs }) => latencyMs[quantile],
+});
+
+const slowDiskRun = sharedRun(async (/** @type {Run<Record<string, Timed>>} */ { cluster, seconds, generate }) => {
+  const { RecordedMount } = await mounts();
+  const disks = [];
+  try {
+    for (let i = 0; i < cluster.size; i++) {
+      const disk = await RecordedMount.open(fs.mkdtempSync(path.join(cluster.dir, "disk-")));
+      disks.push(disk);
+      fs.symlinkSync(disk.path, path.join(cluster.dir, `member-${i}`));
+    }
+    await cluster.start();
+    const leader = await leaderAmong(cluster.endpoints);
+
+    /** @type {Record<string, Timed & { memory: object }>} */
+    const found = {};
+    let lease = 0;
+    for (const [layout, slow] of Object.entries({ leader: disks.slice(leader, leader + 1), all: disks })) {
+      for (const disk of slow) await disk.slowDown(SYNC_DELAY_MS);
+      const calls = await generate({ kind: "probes", member: leader - 1, lease: ++lease, seconds });
+      const memory = memoryOf(cluster.pids);
+      for (const [call, timed] of Object.entries(calls)) found[`${layout}-${call}`] = { ...timed, memory };
+    }
+    if ((await leaderAmong(cluster.endpoints)) !== leader) throw new Error("the leader has changed beside a slow disk");
+    return found;
+  } finally {
+    await cluster.stop("SIGKILL");
+    for (const disk of disks) await disk[Symbol.asyncDispose]();
+  }
+});
+
+/** @type {(layout: string, whose: string) => [string, object][]} */
+const slowDiskRows = (layout, whose) =>
+  ["put", "get", "renewal"].map((call) => [
+    `slow-${layout}-${call}`,
+    {
+      ...THREE,
+      title: `syncs of ${whose} take ${SYNC_DELAY_MS} ms: median ${call} through a follower`,
+      obstacle: async () => (await mounts()).mountUnsupportedReason(),
+      run: slowDiskRun(`${layout}-${call}`),
+      figure: (/** @type {Timed} */ { latencyMs }) => latencyMs.p50,
+    },
+  ]);
+
+export const latencyRows = {
+  "everyday-p50": everydayRow("p50"),
+  "everyday-p99": everydayRow("p99"),
+  ...Object.fromEntries([...slowDiskRows("leader", "the leader"), ...slowDiskRows("all", "all members")]),
+};
