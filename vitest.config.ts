@@ -37,6 +37,10 @@ const STORAGE = ["packages/{etcdutl/src,server/src/storage}/**/*.test.ts"];
 const SETUP = ["./test/seed.ts", "./test/keep-logs.ts"];
 const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has --all." }];
 
+/** Each project would transform the same sources again. scripts/test.mjs names a folder in which they share the results. */
+const fsModuleCachePath = process.env["ETCD_TS_MODULE_CACHE"];
+const experimental = fsModuleCachePath ? { fsModuleCache: true, fsModuleCachePath } : {};
+
 export const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
   ssr,
@@ -44,6 +48,7 @@ export const project = (test: TestUserConfig): TestProjectInlineConfiguration =>
     environment: "node",
     setupFiles: SETUP,
     tags: TAGS,
+    experimental,
     hookTimeout: 120_000,
     server: { deps: { inline: [/@etcd-ts\//] } },
     ...test,
@@ -68,10 +73,12 @@ const sharingProcesses = (
 export default defineConfig({
   root: import.meta.dirname,
   test: {
+    experimental,
     globalSetup: ["./test/run-folder.ts", "./test/build-first.ts"],
     coverage: { exclude: ["test/**", "dist*/**", "**/testing/**", "**/*.gen.ts"], reporter: ["text-summary", "html"] },
     // At most one test per core: the programs under test keep etcd's timeouts, such as 2 s to connect and log in.
-    maxWorkers: Math.min(os.availableParallelism(), 8),
+    // The quick tests start few programs and often wait for the disk, so they have room for one more.
+    maxWorkers: Math.min(os.availableParallelism() + (level === "quick" ? 1 : 0), 8),
     projects: [
       sharingProcesses("unit", isQuickOnWindows ? WINDOWS_UNIT : UNIT, STORAGE),
       sharingProcesses("storage-unit", isQuickOnWindows ? [] : STORAGE),

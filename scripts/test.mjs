@@ -78,10 +78,16 @@ function printSlowest(title, files, groupOf, rowsMax) {
 /** Returns a file's package, its module of the server, or its folder of end-to-end tests. */
 const folderOf = (file) => /^(?:packages\/server\/src\/|packages\/|test\/e2e\/|test\/)?[^/]+(?=\/)/.exec(file)[0];
 
+/** Creates a folder that is removed at the end of the run. */
+function temporaryFolder(name) {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), `etcd-ts-${name}-`));
+  process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
 /** Packs the npm packages for all tests that install them. */
 function pack() {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-tarballs-"));
-  process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
+  const folder = temporaryFolder("tarballs");
   check("packages", "npm", ["run", "pack", "--", "--pack-destination", folder]);
   process.env.ETCD_TS_TARBALLS = folder;
 }
@@ -130,6 +136,7 @@ if (!options.long) {
 if (options.all) pack();
 const level = ["all", "long"].find((name) => options[name]) ?? "quick";
 process.env.ETCD_TS_LEVEL = level;
+process.env.ETCD_TS_MODULE_CACHE = temporaryFolder("modules");
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests(
   ...(options.long ? [] : ["unit", "storage-unit"]),
