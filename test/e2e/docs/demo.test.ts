@@ -49,7 +49,7 @@ it("the demo prints what the README shows, and ignores the user's cluster", asyn
   expect([connections, fs.readdirSync(temporary.path)]).toEqual([0, []]);
 });
 
-it("an interrupted demo stops its server and removes its files", async () => {
+it("an interrupted demo stops its server and removes its files", { tags: ["slow"] }, async () => {
   using temporary = temporaryFolder("demo");
   const demo = startDemo({ TMPDIR: temporary.path });
   await until("the demo writes a key", () => demo.output.includes("$ etcdctl put") || demo.child.exitCode !== null);

@@ -232,12 +232,16 @@ async function restoreWrongSnapshot(site: Site, acknowledged: Set<string>): Prom
   await expectServed(site, acknowledged);
 }
 
-it.skipIf(!realBin).each([3, 5])(
-  "%i members of etcd come back from each disaster by the same two steps",
-  async (count) => {
+it.skipIf(!realBin).each([
+  { count: 3, disasters: [loseAllDisks, loseQuorum, restoreWrongSnapshot] },
+  // Only a lost quorum differs with five members, because it leaves two survivors to choose from.
+  { count: 5, disasters: [loseQuorum] },
+])(
+  "$count members of etcd come back from each disaster by the same two steps",
+  async ({ count, disasters }) => {
     await using site = await machines(count);
     const acknowledged = new Set<string>();
-    for (const step of [giveItAPast, loseAllDisks, loseQuorum, restoreWrongSnapshot]) await step(site, acknowledged);
+    for (const step of [giveItAPast, ...disasters]) await step(site, acknowledged);
   },
   600_000,
 );

@@ -74,7 +74,8 @@ describe("a server killed under load", () => {
         await using client = await connect({ endpoints: [member.endpoint] });
         let killed: Promise<void> | undefined;
         written = await load(client, (count) => {
-          if (count >= killAt) killed ??= member.kill();
+          // The puts that were not sent would wait for a connection until their timeout.
+          if (count >= killAt) killed ??= member.kill().then(() => client.close());
         });
         await killed;
       }
