@@ -249,9 +249,9 @@ it("every entrance is logged with its client, as are refusals, chosen reads, sna
   const lockKey = Buffer.from(locked.key).toString();
   await has({ op: "Txn", call: "Lock", user: "bob", keys: keys("put", lockKey) });
 
-  const forged = 'mallory"}\n{"op":"x\u001b[2J\u009b\u202e';
-  await expect(anonymous.auth.authenticate(forged, `${SECRET}wrong`)).rejects.toThrow();
-  await has({ op: "Authenticate", user: forged, result: "denied" });
+  const forged = 'mallory"}\n{"op","x\u001b[2J\u009b\u202e';
+  await expect(anonymous.auth.authenticate(`${forged}:${SECRET}`, `${SECRET}wrong`)).rejects.toThrow();
+  await has({ op: "Authenticate", user: `${forged}:***`, result: "denied" });
   await expect(bob.kv.put("other", SECRET)).rejects.toThrow();
   await expect(bob.kv.get("other")).rejects.toThrow();
   await expect(bob.maintenance.snapshot().next()).rejects.toThrow();
