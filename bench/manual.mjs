@@ -57,7 +57,7 @@ const SERVER_ROWS = [
 const LATENCY_ROWS = [
   "everyday-p50",
   "everyday-p99",
-  ...["leader", "all"].flatMap((disks) => ["put", "get", "renewal"].map((call) => `slow-${disks}-${call}`)),
+  ...["leader", "follower", "all"].flatMap((disks) => ["put", "get", "renewal"].map((call) => `slow-${disks}-${call}`)),
 ];
 /** One round of these takes four minutes. */
 const EVERYDAY_ROWS = ["everyday-40-fresh", "everyday-40", "everyday-memory-fresh", "everyday-memory"];

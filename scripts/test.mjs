@@ -81,7 +81,7 @@ const folderOf = (file) => /^(?:packages\/server\/src\/|packages\/|test\/e2e\/|t
 /** Creates a folder that is removed at the end of the run. */
 function temporaryFolder(name) {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), `etcd-ts-${name}-`));
-  process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
+  process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
   return folder;
 }
 

@@ -15,6 +15,7 @@ import { sharedRun } from "./shared-run.mjs";
 
 const THREE = { members: 3, hasTls: true, hasPeerTls: true, startsItself: true, unit: " ms", better: "less" };
 const SYNC_DELAY_MS = 100;
+const WARM_UP_SECONDS = 2;
 
 /** @type {Promise<typeof import("../../test/e2e/power/mount.ts")> | undefined} */
 let imported;
@@ -48,13 +49,17 @@ const slowDiskRun = sharedRun(async (/** @type {Run<Record<string, Timed>>} */ {
     }
     await cluster.start();
     const leader = await leaderAmong(cluster.endpoints);
+    const follower = (leader + 1) % cluster.size;
+    let lease = 0;
+    const probe = (/** @type {number} */ length) =>
+      generate({ kind: "probes", member: follower, lease: ++lease, seconds: length });
+    await probe(WARM_UP_SECONDS);
 
     /** @type {Record<string, Timed & { memory: object }>} */
     const found = {};
-    let lease = 0;
-    for (const [layout, slow] of Object.entries({ leader: disks.slice(leader, leader + 1), all: disks })) {
-      for (const disk of slow) await disk.slowDown(SYNC_DELAY_MS);
-      const calls = await generate({ kind: "probes", member: leader - 1, lease: ++lease, seconds });
+    for (const [layout, slow] of Object.entries({ leader: [leader], follower: [follower], all: [...disks.keys()] })) {
+      for (const [i, disk] of disks.entries()) await disk.slowDown(slow.includes(i) ? SYNC_DELAY_MS : 0);
+      const calls = await probe(seconds);
       const memory = memoryOf(cluster.pids);
       for (const [call, timed] of Object.entries(calls)) found[`${layout}-${call}`] = { ...timed, memory };
     }
@@ -82,5 +87,9 @@ const slowDiskRows = (layout, whose) =>
 export const latencyRows = {
   "everyday-p50": everydayRow("p50"),
   "everyday-p99": everydayRow("p99"),
-  ...Object.fromEntries([...slowDiskRows("leader", "the leader"), ...slowDiskRows("all", "all members")]),
+  ...Object.fromEntries([
+    ...slowDiskRows("leader", "the leader"),
+    ...slowDiskRows("follower", "the called follower"),
+    ...slowDiskRows("all", "all members"),
+  ]),
 };

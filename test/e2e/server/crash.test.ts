@@ -36,6 +36,8 @@ async function load(
           acked.add(n);
           onAcknowledged(acked.size);
         } catch {
+          // All answers have arrived by now. The puts that were not sent would wait for a connection until their timeout.
+          if (!isGone) setImmediate(() => client.close());
           isGone = true;
         }
       }
@@ -74,8 +76,7 @@ describe("a server killed under load", () => {
         await using client = await connect({ endpoints: [member.endpoint] });
         let killed: Promise<void> | undefined;
         written = await load(client, (count) => {
-          // The puts that were not sent would wait for a connection until their timeout.
-          if (count >= killAt) killed ??= member.kill().then(() => client.close());
+          if (count >= killAt) killed ??= member.kill();
         });
         await killed;
       }
