@@ -28,7 +28,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseCommandLine } from "../scripts/bundled.mjs";
 import { ensure, root } from "../scripts/ensure.mjs";
 import { commandRows } from "./side-by-side/commands.mjs";
-import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
+import { h2loadRange } from "./side-by-side/h2load.mjs";
 import { inTurns } from "./side-by-side/processes.mjs";
 import { markdown, median, number, plain, regressions, summarize, svg } from "./side-by-side/report.mjs";
 import { fixtures, rows } from "./side-by-side/rows.mjs";
@@ -176,7 +176,7 @@ function write() {
 }
 
 for (const [name, row] of wanted) {
-  const obstacle = name.startsWith("h2load") && !hasH2load() ? "h2load is not installed" : await row.obstacle?.();
+  const obstacle = await row.obstacle?.();
   if (obstacle) {
     process.stderr.write(`${name}: skipped, ${obstacle}\n`);
     continue;

@@ -4,6 +4,7 @@
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
 import { compactionRows } from "./compaction.mjs";
 import { everydayRows } from "./everyday.mjs";
+import { hasH2load } from "./h2load.mjs";
 import { joinRows } from "./join.mjs";
 import { latencyRows } from "./latency.mjs";
 import { networkRows } from "./network.mjs";
@@ -95,6 +96,7 @@ export const rows = {
     ...closedLoop(MANY, []),
     title: "the same from h2load, linearizable, always the same key",
     fixture: "10k",
+    obstacle: () => (hasH2load() ? undefined : "h2load is not installed"),
     run: ({ h2load, seconds }) => h2load({ ...MANY, seconds, serializable: false }),
     goal: 2,
   },
