@@ -63,7 +63,7 @@ export async function contradictionOf(result: Result): Promise<string | undefine
   if (base.doubts.hasHiddenHoles) return "its tree lacks keys that the log has written";
   if (orphans.length === 0) return undefined;
   const seemsAhead = endsAfter(base, base.tablesIndex);
-  // A later entry that puts the same value again matches an old row too, but the log cannot lead from there to the end.
+  // A later entry that puts the same value again matches an old row too. That shows only if few writes follow it.
   const isAhead = seemsAhead && !endsAfter(base, base.evidence.lastIndex);
   const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
   const isOutside = (row: number): boolean =>
