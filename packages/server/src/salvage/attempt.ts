@@ -69,7 +69,7 @@ type Start = Pick<Match, "index" | "revision"> & { readonly isEstimate?: boolean
 /** Marks the puts that are in no entry, although the log has all entries of their time. */
 function markUnlogged({ requests, remains }: Evidence, { rows, order, timeline }: History): void {
   for (const row of order) {
-    if (!rows.isPut(row) || requests.puts.has(rows.digest(row)) || requests.inheriting.has(rows.keyIdOf(row))) continue;
+    if (!requests.lacksPut(rows, row)) continue;
     const [before, after] = timeline.around(rows.mainOf(row));
     if (before && remains.log.isUnbroken(Math.max(before.index - 1, 0), after?.index ?? Number.POSITIVE_INFINITY)) {
       rows.set(row, UNSURE);

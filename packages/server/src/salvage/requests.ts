@@ -8,6 +8,7 @@ import type { Attributes } from "../storage/index.ts";
 import { type LogRemains, requestOf, seenRevisionOf, v2ChangeOf, writesOf } from "../storage/internal.ts";
 import { digestOf, type Keys, sumOfPut } from "./keys.ts";
 import type { Pace } from "./pace.ts";
+import type { Rows } from "./rows.ts";
 
 export const changesAuth = (request: InternalRaftRequest): boolean =>
   (request.authEnable ??
@@ -126,6 +127,11 @@ export class Requests {
     if (clusterMemberAttrSet?.memberAttributes) {
       this.attributes.set(clusterMemberAttrSet.memberId, clusterMemberAttrSet.memberAttributes);
     }
+  }
+
+  /** Returns whether a row is a put that no entry can have made. */
+  lacksPut(rows: Rows, row: number): boolean {
+    return rows.isPut(row) && !this.puts.has(rows.digest(row)) && !this.inheriting.has(rows.keyIdOf(row));
   }
 
   /** Returns a test of whether some entry may have deleted one of the keys so far, or has revoked its lease. */

@@ -9,6 +9,8 @@ import type { RowSink, Tree } from "../storage/internal.ts";
 import type { Base } from "./base.ts";
 import { appliedOf, type Candidate, compactRevisionOf, finishedCompactionOf } from "./candidate.ts";
 import type { Replayed } from "./replay.ts";
+import { countBetween } from "./requests.ts";
+import { TOMBSTONE } from "./rows.ts";
 
 /** Each start of etcd makes a few commits, whose roots hide that of the last intact tree. */
 const EARLIER_ROOTS_MAX = 12;
@@ -31,6 +33,27 @@ function endsAfter({ history: { timeline, lastOfTree }, evidence, compactRevisio
   const [last] = timeline.around(lastOfTree);
   if (!last || lastOfTree <= compactRevision) return false;
   return last.revision + evidence.requests.revisionsMax(last.index, index) < lastOfTree;
+}
+
+/**
+ * Returns whether the log can have written the rows of the tree that follow its last match. Otherwise, that match may be
+ * an entry that merely repeats the value of an old row.
+ */
+function hasLoggedEnd(base: Base): boolean {
+  const { rows, treeCount, timeline, lastOfTree } = base.history;
+  const { requests, keys, remains, lastIndex } = base.evidence;
+  const [last] = timeline.around(lastOfTree);
+  if (!last || endsAfter(base, lastIndex)) return false;
+  if (!remains.log.isUnbroken(last.index, lastIndex)) return true;
+
+  const deletes = requests.deletionTest(keys);
+  // A tombstone does not name the lease that its key had.
+  const revokes = countBetween(requests.revocations, last.index, lastIndex) > 0;
+  for (let row = treeCount - 1; row >= 0 && rows.mainOf(row) > last.revision; row--) {
+    if (requests.lacksPut(rows, row)) return false;
+    if (rows.has(row, TOMBSTONE) && !revokes && !deletes(rows.keyIdOf(row), 0n)) return false;
+  }
+  return true;
 }
 
 /** Returns whether another tree has one of the orphans, and a deletion since its commit would have left a trace. */
@@ -63,8 +86,7 @@ export async function contradictionOf(result: Result): Promise<string | undefine
   if (base.doubts.hasHiddenHoles) return "its tree lacks keys that the log has written";
   if (orphans.length === 0) return undefined;
   const seemsAhead = endsAfter(base, base.tablesIndex);
-  // A later entry that puts the same value again matches an old row too. That shows only if few writes follow it.
-  const isAhead = seemsAhead && !endsAfter(base, base.evidence.lastIndex);
+  const isAhead = seemsAhead && hasLoggedEnd(base);
   const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
   const isOutside = (row: number): boolean =>
     treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;

@@ -1,12 +1,12 @@
 import fs from "node:fs";
 import path from "node:path";
-import { PutRequest, TxnRequest } from "@etcd-ts/client/wire";
+import { DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { afterEach, expect, it } from "vitest";
 import { InternalRaftRequest, Metadata } from "../pb/etcdserverpb.ts";
 import { Entry, HardState, Snapshot } from "../pb/raftpb.ts";
 import { Snapshot as SnapshotRecord } from "../pb/walpb.ts";
 import { systemFiles } from "../storage/file-system.ts";
-import { encodeKeyValue, revisionKey } from "../storage/index.ts";
+import { encodeKeyValue, revisionKey, tombstoneKey } from "../storage/index.ts";
 import type { Row } from "../storage/pages/rows.ts";
 import { encodeSnapFile, snapFileName } from "../storage/snap/snap-store.ts";
 import { removeFolders, temporaryFolder } from "../storage/testing/small-members.ts";
@@ -51,7 +51,10 @@ function writeSnap(dir: string, { index, term, voter }: { index: number; term: n
 }
 
 /** Returns a member without a WAL, whose database has the keys of the entries 2 to 20. */
-async function member(historyOf = (_main: number) => "new", { index = 20, compacted = 0 } = {}): Promise<string> {
+async function member(
+  historyOf = (_main: number) => "new",
+  { index = 20, compacted = 0, endsWithDeletion = false } = {},
+): Promise<string> {
   const dir = temporaryFolder();
   for (const name of ["snap", "wal"]) fs.mkdirSync(`${dir}/member/${name}`, { recursive: true });
   const buckets: Record<string, Row[]> = {
@@ -71,6 +74,10 @@ async function member(historyOf = (_main: number) => "new", { index = 20, compac
       [Buffer.from("term"), Buffer.of(0, 0, 0, 0, 0, 0, 0, 2)],
     ],
   };
+  if (endsWithDeletion) {
+    const empty = { value: Buffer.of(), createRevision: 0, modRevision: 0, version: 0, lease: 0n };
+    buckets["key"]!.push([tombstoneKey(21, 0), encodeKeyValue({ ...putAt(19, historyOf(19)), ...empty })]);
+  }
   if (compacted) buckets["meta"]!.splice(1, 0, [Buffer.from("finishedCompactRev"), revisionKey(compacted, 0)]);
   const file = await systemFiles.open(`${dir}/member/snap/db`, "create");
   await writeBolt({ rows: (bucket) => buckets[bucket] ?? [] }, file);
@@ -142,8 +149,8 @@ it.each([
 const LONG = "k".repeat(330);
 
 /** Returns a compacted member whose tree is only the second of its two leaves, with the revisions 12 to 20. */
-async function memberWithLooseLeaf(index: number): Promise<string> {
-  const dir = await member(() => LONG, { index, compacted: 12 });
+async function memberWithLooseLeaf(index: number, endsWithDeletion = false): Promise<string> {
+  const dir = await member(() => LONG, { index, compacted: 12, endsWithDeletion });
   const file = `${dir}/member/snap/db`;
   const bytes = fs.readFileSync(file);
   const lastLeaf = Math.floor(bytes.indexOf(`${LONG}/20`) / 4096);
@@ -173,11 +180,29 @@ it("salvage() notices such a page by the later root if the WAL was copied first"
   expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
 });
 
-it("salvage() revives no key of a free page because an entry after the last commit repeats an old value", async () => {
-  const source = await memberWithLooseLeaf(20);
-  writeLog(source, { bounds: [21, 22] }, () => ({ put: PutRequest.create(putAt(15, LONG)) }));
-  expect(await salvage({ source })).toMatchObject({ keys: 9, isTreeStale: false });
+it.each([
+  ["a deletion", { deleteRange: DeleteRangeRequest.create({ key: putAt(19, LONG).key }) }],
+  ["the end of a lease", { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) }],
+])("salvage() notices such a page if it ends with %s", async (_, deletion) => {
+  const source = await memberWithLooseLeaf(18, true);
+  writeLog(source, { bounds: [17, 22] }, (at) => (at === 21 ? deletion : { put: PutRequest.create(putAt(at, LONG)) }));
+  expect(await salvage({ source })).toMatchObject({ isComplete: false, isTreeStale: true });
 });
+
+it.each([
+  { repeated: 15, writes: 0, endsWithDeletion: false, keys: 9 },
+  { repeated: 15, writes: 6, endsWithDeletion: false, keys: 15 },
+  { repeated: 20, writes: 6, endsWithDeletion: true, keys: 14 },
+])(
+  "salvage() revives no key of a free page because an entry repeats the value of revision $repeated, and $writes writes follow",
+  async ({ repeated, writes, endsWithDeletion, keys }) => {
+    const source = await memberWithLooseLeaf(21, endsWithDeletion);
+    writeLog(source, { bounds: [22, 23 + writes] }, (at) => ({
+      put: PutRequest.create(putAt(at === 22 ? repeated : at, LONG)),
+    }));
+    expect(await salvage({ source })).toMatchObject({ keys, isComplete: true, isTreeStale: false });
+  },
+);
 
 const RESTORED = { snapIndex: 1, snapTerm: 1 };
 const oldPut = (main: number) => ({ put: PutRequest.create(putAt(main, "old")) });
