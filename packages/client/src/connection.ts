@@ -55,6 +55,8 @@ export class Connection {
   readonly #owner: Owner;
   readonly #calls: Record<CallKind, number> = { short: 0, lasting: 0 };
   readonly #destroySockets: () => void;
+  /** A name with several addresses can have one for each, and the streams need not be on the latest. */
+  readonly #sockets = new Set<Socket>();
   #socket: Socket | undefined;
   #session: Http2Session | undefined;
   #lastStreamsMax: number | undefined;
@@ -91,6 +93,7 @@ export class Connection {
   }
 
   #onSocket(socket: Socket): void {
+    this.#sockets.add(socket.once("close", () => this.#sockets.delete(socket)));
     this.#socket = socket;
     this.#session = undefined;
     this.#asked = undefined;
@@ -228,7 +231,7 @@ export class Connection {
     this.#isRetired = true;
     this.grpc.close();
     // grpc-js leaves an attempt to connect running, and a silent peer would then keep the process from exiting.
-    if (!this.#socket || this.#socket.destroyed) this.#destroySockets();
+    if ([...this.#sockets].every(({ destroyed }) => destroyed)) this.#destroySockets();
     this.#owner.onClosed(this);
   }
 }

@@ -1,8 +1,9 @@
 // Renewals through the only endpoint, when its connection dies without a word, and when its member is merely slow.
 import { once } from "node:events";
 import net, { type AddressInfo } from "node:net";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { connect } from "./index.ts";
+import { machineNames } from "./net/index.ts";
 import { FakeServer } from "./testing/fake-server.ts";
 import { Lease } from "./wire/index.ts";
 
@@ -61,4 +62,40 @@ it("close() ends an attempt to connect, which would keep the process running", a
 
   await once(socket, "close");
   expect(await renewal).toMatchObject({ done: true });
+});
+
+// Only Linux has a second loopback address without any setup.
+it.runIf(process.platform === "linux")("a call outlives its endpoint after a race between two addresses", async () => {
+  const [slow, other] = [net.createServer(), net.createServer()];
+  await once(slow.listen(0, "127.0.0.1"), "listening");
+  const { port } = slow.address() as AddressInfo;
+  await once(other.listen(port, "127.0.0.2"), "listening");
+  const accepted = Promise.all([once(slow, "connection"), once(other, "connection")]);
+  const lookUp = vi.spyOn(machineNames, "addressesOf").mockResolvedValue(["127.0.0.1", "127.0.0.2"]);
+  const fake = await FakeServer.start();
+  const client = await connect({ endpoints: `localhost:${port}` });
+  onTestFinished(() => {
+    client.close();
+    lookUp.mockRestore();
+    for (const server of [slow, other]) server.close();
+    return fake.stop();
+  });
+  let calls = 0;
+  fake.on(Lease.methods.leaseLeases, () => {
+    calls++;
+    client.setEndpoints([`127.0.0.1:${fake.port}`]);
+    return {};
+  });
+
+  const listed = client.lease.list();
+  const [[winner], [loser]] = (await accepted) as [[net.Socket], [net.Socket]];
+  await once(loser.resume().end(), "close");
+  const far = net.connect(fake.port, "127.0.0.1").on("error", () => {});
+  winner
+    .on("error", () => {})
+    .pipe(far)
+    .pipe(winner);
+
+  await listed;
+  expect(calls).toBe(1);
 });
