@@ -29,17 +29,21 @@ const READ_BYTES = 1024 * 1024;
 /** All connections read into the same buffer; data that is kept must be copied. */
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 
-/** TLS contexts by certificate file, cached because creating one takes longer than a handshake. */
-const contexts = new Map();
+/**
+ * TLS contexts, cached because creating one takes longer than a handshake. The key is a cluster's settings, because the
+ * next round has another certificate at the same path.
+ */
+const contexts = new WeakMap();
 
 /** Returns TLS options that use one self-signed certificate as server, client and CA certificate. */
-function credentials({ certFile, keyFile }) {
-  if (!contexts.has(certFile)) {
+function credentials(tls) {
+  if (!contexts.has(tls)) {
+    const { certFile, keyFile } = tls;
     const cert = readFileSync(certFile);
     // Use the same curve as Go clients. The system's OpenSSL configuration may prefer one that takes milliseconds.
-    contexts.set(certFile, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile), ecdhCurve: "X25519" }));
+    contexts.set(tls, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile), ecdhCurve: "X25519" }));
   }
-  return { secureContext: contexts.get(certFile), ALPNProtocols: ["h2"] };
+  return { secureContext: contexts.get(tls), ALPNProtocols: ["h2"] };
 }
 
 /** Adds the gRPC length prefix to a protobuf message. */

@@ -31,7 +31,7 @@ export function memoryOf(pids) {
 }
 
 /** Creates a certificate like those of kubeadm, for use as server, client and CA certificate. */
-function makeCertificate(dir) {
+export function makeCertificate(dir) {
   const tls = { certFile: path.join(dir, "tls.crt"), keyFile: path.join(dir, "tls.key") };
   const subject = ["-subj", "/CN=etcd", "-addext", "subjectAltName=IP:127.0.0.1"];
   const files = ["-keyout", tls.keyFile, "-out", tls.certFile];
