@@ -181,11 +181,19 @@ it("salvage() notices such a page by the later root if the WAL was copied first"
 });
 
 it.each([
-  ["a deletion", { deleteRange: DeleteRangeRequest.create({ key: putAt(19, LONG).key }) }],
-  ["the end of a lease", { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) }],
-])("salvage() notices such a page if it ends with %s", async (_, deletion) => {
+  ["a deletion", { deleteRange: DeleteRangeRequest.create({ key: putAt(19, LONG).key }) }, 18],
+  // No key of this member has that lease, so the replay deletes none.
+  ["the end of a lease", { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) }, 19],
+])("salvage() notices such a page if it ends with %s", async (_, deletion, keys) => {
   const source = await memberWithLooseLeaf(18, true);
   writeLog(source, { bounds: [17, 22] }, (at) => (at === 21 ? deletion : { put: PutRequest.create(putAt(at, LONG)) }));
+  expect(await salvage({ source })).toMatchObject({ keys, isComplete: false, isTreeStale: true });
+});
+
+it("salvage() notices such a page if the WAL has lost the entry of its last row", async () => {
+  const source = await memberWithLooseLeaf(18);
+  const [first] = writeLog(source, { history: LONG, bounds: [17, 21, 23] });
+  fs.truncateSync(first!, fs.readFileSync(first!).indexOf(`${LONG}/20`));
   expect(await salvage({ source })).toMatchObject({ isComplete: false, isTreeStale: true });
 });
 
