@@ -14,6 +14,7 @@ import { addToScore, emptyScore } from "../salvage/score.ts";
 import { readSnapshot } from "../salvage/snapshot-state.ts";
 import { type Cut, chooseCuts, readLarge } from "./cuts.ts";
 import { Disks, readLog } from "./disk.ts";
+import { keepFolder } from "./mount.ts";
 import type { Recording } from "./recordings.ts";
 import { LOADS, type Load, recordLoad, recordPast } from "./salvage-recordings.ts";
 import { valueText, type Write } from "./writes.ts";
@@ -75,17 +76,22 @@ function compare(pairs: ReadonlyMap<string, KeyValue>, writes: readonly Sent[], 
     if (isWrong) wrong.push(key);
     if (completeAt === undefined) continue;
     const last = sent.findLast(({ revision = Number.POSITIVE_INFINITY }) => revision <= completeAt);
-    if (isWrong || !isResultOf(last)) problems.push(`exit code 0 at revision ${completeAt}, but ${key} is wrong`);
+    const claim = `exit code 0 at revision ${completeAt}`;
+    if (!isResultOf(last)) problems.push(`${claim}, but ${key} is wrong for that revision`);
+    else if (isWrong) problems.push(`${claim}, but a later write of ${key} has reached the disk`);
   }
   return { keys, wrong, problems: completeAt === undefined ? [] : problems };
 }
 
+const folderOfCut = (folder: string, { number }: Cut): string => path.join(folder, `cut-${number}`);
+
+/** If there are problems, leaves the files before etcd's start in `before/data`, and those after it in `data`. */
 async function afterCut(
   { folder, places, flags, writes }: Recording,
   { disks, cut, cutNs, cacheNs }: { disks: Disks; cut: Cut; cutNs: number; cacheNs: number },
   tally: Tally,
 ): Promise<string[]> {
-  const work = path.join(folder, `cut-${cut.number}`);
+  const work = folderOfCut(folder, cut);
   const config = { ...(places[0] as MemberConfig), dataDir: path.join(work, "data") };
   const { dataDir, bin } = config;
   const salvage = async (state: "untouched" | "started"): Promise<string[]> => {
@@ -113,16 +119,17 @@ async function afterCut(
     ];
     return problems.map((problem) => `${state}: ${problem}`);
   };
-  try {
-    const seed = cut.random.below(2 ** 31);
-    // A cache writes in any order, and the other kinds of loss are those of a disk that honours syncs.
-    disks.save(config.name, work, { content: seed % 2 === 0 ? "torn" : "pages", names: "journal" }, new Random(seed));
-    const problems = await salvage("untouched");
-    if (!(await starts(config, flags))) tally.stopped++;
-    return [...problems, ...(await salvage("started"))];
-  } finally {
-    fs.rmSync(work, { recursive: true, force: true });
-  }
+  const seed = cut.random.below(2 ** 31);
+  // A cache writes in any order, and the other kinds of loss are those of a disk that honours syncs.
+  const saveDisk = (into: string): void =>
+    disks.save(config.name, into, { content: seed % 2 === 0 ? "torn" : "pages", names: "journal" }, new Random(seed));
+  saveDisk(work);
+  const problems = await salvage("untouched");
+  if (!(await starts(config, flags))) tally.stopped++;
+  problems.push(...(await salvage("started")));
+  if (problems.length > 0) saveDisk(path.join(work, "before"));
+  else fs.rmSync(work, { recursive: true, force: true });
+  return problems;
 }
 
 export interface SalvageCuts {
@@ -150,6 +157,7 @@ export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) 
     const pending = chooseCuts(recording, log, seed, numbers);
     tally.cuts += pending.length;
     const disks = new Disks({ syncDelayNs: cacheNs });
+    const failedBefore = failed;
     let count = 0;
     for (const change of readLog(log)) {
       disks.step(change);
@@ -162,9 +170,11 @@ export async function salvageAfterCuts({ bin, cuts, seed, print }: SalvageCuts) 
         if (problems.length === 0) continue;
         failed++;
         print(`cut ${pending[0].number}:\n  ${problems.slice(0, 5).join("\n  ")}`);
+        keepFolder(recording.folder);
+        print(`  its files are kept in ${folderOfCut(recording.folder, pending[0])}`);
       }
     }
-    fs.rmSync(recording.folder, { recursive: true, force: true });
+    if (failed === failedBefore) fs.rmSync(recording.folder, { recursive: true, force: true });
   }
   for (const { load, cacheMs, tally } of kinds.filter((kind) => kind.tally.cuts > 0)) {
     print(
