@@ -60,10 +60,18 @@ export async function crossCheck(base: Base, leases: ReadonlySet<bigint>): Promi
   return check.finish();
 }
 
+/** Returns the last index whose deletions may have left no row. Those after the last compaction have their tombstones. */
+function lastTracelessIndex({ holes, history, evidence, compactRevision, keysIndex }: Base): number {
+  if (holes.length > 0) return keysIndex;
+  const [, uncompacted] = history.timeline.around(compactRevision);
+  return Math.min(keysIndex, uncompacted?.index ?? evidence.requests.compactions.get(compactRevision) ?? keysIndex);
+}
+
 class CrossCheck {
   readonly #base: Base;
   readonly #leases: ReadonlySet<bigint>;
   readonly #isClosed: Uint8Array;
+  readonly #tracelessUpTo: number;
   readonly #findings = new Map<number, Finding>();
   /** For each position in the sorted keys, a later one before which all keys are closed; 0 for none. */
   #skips: Uint32Array | undefined;
@@ -72,6 +80,7 @@ class CrossCheck {
     this.#base = base;
     this.#leases = leases;
     this.#isClosed = new Uint8Array(base.newest.length);
+    this.#tracelessUpTo = lastTracelessIndex(base);
   }
 
   #writesAt(at: number): { request: InternalRaftRequest; writes: Write[] } | undefined {
@@ -251,7 +260,7 @@ class CrossCheck {
 
   /** Notes a write of an open key that does not explain its state. */
   #question(step: Step, write: Write, target: { keyId: number; ordinal: number; outcome: boolean | undefined }): void {
-    const { evidence, history, newest, keysIndex } = this.#base;
+    const { evidence, history, newest } = this.#base;
     const { keyId, ordinal, outcome } = target;
     const { revisions, index, at } = step;
     const row = newest[keyId] as number;
@@ -261,11 +270,8 @@ class CrossCheck {
     const known = this.#findings.get(keyId);
     const seen = seenRevisionOf(write);
     const finding = { at, ordinal, revisions, seen, hasHappened: outcome === true };
-    // A lost entry may have deleted the key again, but after the last compaction that would have left a row.
-    const uncompacted =
-      this.#base.holes.length === 0 ? history.timeline.around(this.#base.compactRevision)[1] : undefined;
-    const isUnbroken =
-      isLive || evidence.remains.log.isUnbroken(index, Math.min(keysIndex, uncompacted?.index ?? keysIndex));
+    // A lost entry may have deleted the key again.
+    const isUnbroken = isLive || evidence.remains.log.isUnbroken(index, this.#tracelessUpTo);
     if (outcome === true && isUnbroken) {
       const certainty = evidence.remains.log.isUnbroken(index - 1, index) ? "certain" : "likely";
       this.#findings.set(keyId, { ...(known?.certainty === "likely" ? known : finding), certainty });

@@ -55,6 +55,8 @@ export class Requests {
   readonly #deletedKeys = new Set<number>();
   readonly #deletedRanges = new Map<string, KeyRange>();
   readonly revocations: number[] = [];
+  /** The index of the last entry that asks for a compaction, by the revision that it names. */
+  readonly compactions = new Map<number, number>();
   readonly authChanges: number[] = [];
   readonly authDisables: number[] = [];
   readonly alarmChanges: number[] = [];
@@ -111,6 +113,7 @@ export class Requests {
       this.leaseEvents.get(lease)?.push({ index, ttl: leaseGrant?.ttl });
     }
     if (leaseRevoke) this.revocations.push(index);
+    if (request.compaction) this.compactions.set(request.compaction.revision, index);
     if (changesAuth(request)) this.authChanges.push(index);
     const { authUserAdd, authUserDelete, authRoleAdd, authRoleDelete } = request;
     const [user, role] = [(authUserAdd ?? authUserDelete)?.name, authRoleAdd?.name ?? authRoleDelete?.role];

@@ -1,6 +1,12 @@
 import fs from "node:fs";
 import path from "node:path";
-import { DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
+import {
+  CompactionRequest,
+  DeleteRangeRequest,
+  LeaseRevokeRequest,
+  PutRequest,
+  TxnRequest,
+} from "@etcd-ts/client/wire";
 import { afterEach, expect, it } from "vitest";
 import { InternalRaftRequest, Metadata } from "../pb/etcdserverpb.ts";
 import { Entry, HardState, Snapshot } from "../pb/raftpb.ts";
@@ -149,8 +155,8 @@ it.each([
 const LONG = "k".repeat(330);
 
 /** Returns a compacted member whose tree is only the second of its two leaves, with the revisions 12 to 20. */
-async function memberWithLooseLeaf(index: number, endsWithDeletion = false): Promise<string> {
-  const dir = await member(() => LONG, { index, compacted: 12, endsWithDeletion });
+async function memberWithLooseLeaf(index: number, endsWithDeletion = false, compacted = 12): Promise<string> {
+  const dir = await member(() => LONG, { index, compacted, endsWithDeletion });
   const file = `${dir}/member/snap/db`;
   const bytes = fs.readFileSync(file);
   const lastLeaf = Math.floor(bytes.indexOf(`${LONG}/20`) / 4096);
@@ -211,6 +217,33 @@ it.each([
     expect(await salvage({ source })).toMatchObject({ keys, isComplete: true, isTreeStale: false });
   },
 );
+
+const compaction = (revision: number) => ({ compaction: CompactionRequest.create({ revision }) });
+const putsThen = (later: Record<number, Partial<InternalRaftRequest>>) => (at: number) =>
+  at <= 20 ? { put: PutRequest.create(putAt(at, LONG)) } : (later[at] ?? {});
+
+it("salvage() notices an earlier page at the root of the keys if the WAL ends before the compaction", async () => {
+  const source = await memberWithLooseLeaf(25, false, 21);
+  writeLog(source, { history: LONG, bounds: [17, 21] });
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
+});
+
+it("salvage() does not blame missing keys on an entry that was lost after the compaction", async () => {
+  const source = await memberWithLooseLeaf(25, false, 21);
+  const lost = { put: PutRequest.create(putAt(23, "lost")) };
+  const [first] = writeLog(source, { bounds: [2, 24, 26] }, putsThen({ 22: compaction(21), 23: lost }));
+  fs.truncateSync(first!, fs.readFileSync(first!).indexOf("lost/23"));
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
+});
+
+it.each([
+  ["a short WAL, and the row of its compaction", { bounds: [17, 21] }, 20],
+  ["a whole WAL, and a compaction that has removed the last deletion", { bounds: [22, 26] }, 21],
+])("salvage() revives no key of a free page for a member with %s", async (_, log, compacted) => {
+  const source = await memberWithLooseLeaf(25, false, compacted);
+  writeLog(source, log, putsThen({ 22: compaction(compacted) }));
+  expect(await salvage({ source })).toMatchObject({ keys: 9, isComplete: true, isTreeStale: false });
+});
 
 const RESTORED = { snapIndex: 1, snapTerm: 1 };
 const oldPut = (main: number) => ({ put: PutRequest.create(putAt(main, "old")) });
