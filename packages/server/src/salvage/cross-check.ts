@@ -64,7 +64,12 @@ export async function crossCheck(base: Base, leases: ReadonlySet<bigint>): Promi
 function lastTracelessIndex({ holes, history, evidence, compactRevision, keysIndex }: Base): number {
   if (holes.length > 0) return keysIndex;
   const [, uncompacted] = history.timeline.around(compactRevision);
-  return Math.min(keysIndex, uncompacted?.index ?? evidence.requests.compactions.get(compactRevision) ?? keysIndex);
+  if (uncompacted) return Math.min(keysIndex, uncompacted.index);
+
+  const asked = evidence.requests.compactions.get(compactRevision);
+  // A request for a future revision is in the log too, although it was refused.
+  const wasReached = asked !== undefined && history.timeline.revisionsOf(asked).to >= compactRevision;
+  return wasReached ? Math.min(keysIndex, asked) : keysIndex;
 }
 
 class CrossCheck {

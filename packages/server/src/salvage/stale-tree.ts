@@ -56,17 +56,6 @@ function hasLoggedEnd(base: Base): boolean {
   return true;
 }
 
-/**
- * Returns whether the tree ends before its compaction, and the log ends too early to explain that. A compaction keeps
- * the rows of its own revision, except that etcd before 3.5.16 removes them if they are deletions.
- */
-function endsBeforeCompaction({ history, evidence, compactRevision, tablesIndex }: Base): boolean {
-  const { lastIndex, commit } = evidence.remains.log;
-  // After a snapshot from the leader, an intact log has a commit index beyond its last entry.
-  const isLogShort = lastIndex > 0 && Math.max(lastIndex, commit) < tablesIndex;
-  return isLogShort && history.lastOfTree < compactRevision;
-}
-
 /** Returns whether another tree has one of the orphans, and a deletion since its commit would have left a trace. */
 async function hasAnyOf(other: Tree, orphans: readonly number[], base: Base): Promise<boolean> {
   const { history, evidence, tablesIndex, compactRevision } = base;
@@ -98,8 +87,7 @@ export async function contradictionOf(result: Result): Promise<string | undefine
   if (orphans.length === 0) return undefined;
   const seemsAhead = endsAfter(base, base.tablesIndex);
   const isAhead = seemsAhead && hasLoggedEnd(base);
-  const isBehind = lacksLastWrites(result) || endsBeforeCompaction(base);
-  const hasWrongEnd = isAhead || isBehind || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
+  const hasWrongEnd = isAhead || lacksLastWrites(result) || base.holes.at(-1)?.to === Number.POSITIVE_INFINITY;
   const isOutside = (row: number): boolean =>
     treeCount === 0 || rows.compare(row, 0) < 0 || rows.compare(row, treeCount - 1) > 0;
   if (hasWrongEnd && orphans.some(isOutside))

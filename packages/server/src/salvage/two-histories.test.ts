@@ -222,26 +222,22 @@ const compaction = (revision: number) => ({ compaction: CompactionRequest.create
 const putsThen = (later: Record<number, Partial<InternalRaftRequest>>) => (at: number) =>
   at <= 20 ? { put: PutRequest.create(putAt(at, LONG)) } : (later[at] ?? {});
 
-it("salvage() notices an earlier page at the root of the keys if the WAL ends before the compaction", async () => {
+const putAfterTree = { put: PutRequest.create(putAt(21, LONG)) };
+
+it("salvage() does not blame missing keys on entries that were lost after the compaction", async () => {
   const source = await memberWithLooseLeaf(25, false, 21);
-  writeLog(source, { history: LONG, bounds: [17, 21] });
-  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
+  writeLog(source, { bounds: [2, 23] }, putsThen({ 21: putAfterTree, 22: compaction(21) }));
+  // The keys of both leaves come back. That of entry 21 is in no page, and remains part of the unknown loss.
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isLossKnown: false });
 });
 
-it("salvage() does not blame missing keys on an entry that was lost after the compaction", async () => {
-  const source = await memberWithLooseLeaf(25, false, 21);
-  const lost = { put: PutRequest.create(putAt(23, "lost")) };
-  const [first] = writeLog(source, { bounds: [2, 24, 26] }, putsThen({ 22: compaction(21), 23: lost }));
-  fs.truncateSync(first!, fs.readFileSync(first!).indexOf("lost/23"));
-  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false, isTreeStale: true });
-});
-
+// Before 3.5.16, etcd removes the deletions at the revision of a compaction, so an intact tree can end before it.
 it.each([
-  ["a short WAL, and the row of its compaction", { bounds: [17, 21] }, 20],
-  ["a whole WAL, and a compaction that has removed the last deletion", { bounds: [22, 26] }, 21],
-])("salvage() revives no key of a free page for a member with %s", async (_, log, compacted) => {
-  const source = await memberWithLooseLeaf(25, false, compacted);
-  writeLog(source, log, putsThen({ 22: compaction(compacted) }));
+  ["before a deletion and its compaction", {}],
+  ["after a refused compaction of the same revision", { 21: compaction(21) }],
+])("salvage() revives no key of a free page if the WAL was copied %s", async (_, later) => {
+  const source = await memberWithLooseLeaf(25, false, 21);
+  writeLog(source, { bounds: [2, 22] }, putsThen(later));
   expect(await salvage({ source })).toMatchObject({ keys: 9, isComplete: true, isTreeStale: false });
 });
 
