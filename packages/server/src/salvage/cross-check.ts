@@ -68,8 +68,8 @@ function lastTracelessIndex({ holes, history, evidence, compactRevision, keysInd
 
   const asked = evidence.requests.compactions.get(compactRevision);
   // A request for a future revision is in the log too, although it was refused.
-  const wasReached = asked !== undefined && history.timeline.revisionsOf(asked).to >= compactRevision;
-  return wasReached ? Math.min(keysIndex, asked) : keysIndex;
+  const mayBeReached = asked !== undefined && history.timeline.revisionsOf(asked).to >= compactRevision;
+  return mayBeReached ? Math.min(keysIndex, asked) : keysIndex;
 }
 
 class CrossCheck {
