@@ -65,6 +65,11 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
       },
     ),
     flag.bool(
+      "any-machine",
+      "with --replace --print-commands, print one command for all machines, which finds each one's member and can be repeated",
+      { isExtra: true },
+    ),
+    flag.bool(
       "drop-alarms",
       "leave out the snapshot's alarms, such as NOSPACE; use it for all members or for none. --replace adds it by itself, unless you set both --initial-cluster-token and --bump-revision for several members",
       { isExtra: true },

@@ -1,12 +1,9 @@
 // Finds out whether a salvaged directory is the one on which etcd runs. People salvage copies, and the disks of other
 // machines. A restore into such a path succeeds, and etcd then starts without it.
-import { lookup } from "node:dns/promises";
-import os from "node:os";
 import path from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Salvaged } from "@etcd-ts/server/salvage";
-import { ownAddresses } from "@etcd-ts/formats/host";
 import { fileTimesOf, isCopiedInTurn, isCopy, isOriginal } from "../../input/file-times.ts";
+import { isOfThisMachine } from "../../this-machine.ts";
 
 /**
  * - `usual`: a path at which etcd's installers put the data directory
@@ -19,25 +16,6 @@ export type Place = "usual" | "here" | "copy" | "elsewhere";
 const USUAL_DATA_DIR = /^\/var\/lib\/(?:etcd(?:\/default(?:\.etcd)?)?|rancher\/(?:k3s|rke2)\/server\/db\/etcd)$/;
 /** The volumes of etcd's manual for Docker and of Bitnami's image. A tools container lacks the member's address. */
 const CONTAINER_DATA_DIRS = ["/etcd-data", "/bitnami/etcd/data"];
-const LOCAL_HOST = /^(?:localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
-const LOOKUP_TIMEOUT_MS = 2000;
-
-/** Returns nothing for a name that does not resolve in time, as is usual during an outage. */
-async function addressesOf(host: string): Promise<string[]> {
-  const timeout = delay(LOOKUP_TIMEOUT_MS, [], { ref: false });
-  const found = await Promise.race([lookup(host, { all: true }).catch(() => []), timeout]);
-  return found.map(({ address }) => address);
-}
-
-/** Returns undefined for a name that does not resolve, such as that of a stopped container or pod. */
-async function isOfThisMachine(peerUrl: string): Promise<boolean | undefined> {
-  const host = URL.canParse(peerUrl) ? new URL(peerUrl).hostname.replace(/^\[|\]$/g, "") : "";
-  if (host === "" || LOCAL_HOST.test(host) || host === os.hostname().toLowerCase()) return true;
-  const addresses = await addressesOf(host);
-  if (addresses.length === 0) return undefined;
-  const own = ownAddresses().map(({ address }) => address);
-  return addresses.some((address) => LOCAL_HOST.test(address) || own.includes(address));
-}
 
 export async function placeOf({ files, member, members, hasOtherVoters }: Salvaged): Promise<Place> {
   if (!files) return "elsewhere";

@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { badArgs, blankLine, commandLine, type Report, renderReport, report, sentence } from "@etcd-ts/cli";
 import { isJson, printJson } from "../../print.ts";
-import { restoreCommandLine } from "../../restore-command.ts";
+import { type RestoreFlags, restoreCommandLine } from "../../restore-command.ts";
 import type { RestoreContext } from "./restore-options.ts";
 import { bumpReason } from "./restore-revision.ts";
 import type { Restore, Source } from "./restore-source.ts";
@@ -19,6 +19,8 @@ export function requireSnapshotFile(snapshotName: string): void {
 /** What the dry run of `--replace` has found. */
 interface Checked {
   readonly snapshotRevision: number;
+  /** The `doctor` command for the running cluster. */
+  readonly check: string;
   readonly hasAlarms: boolean;
   /** Printed before the commands. */
   readonly preface: Report;
@@ -35,13 +37,11 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
   const replaces = plan.mode === "replace";
   // Without alarms, the commands need no flag that earlier releases lack.
   const needsFlag = dropsAlarms.value && checked?.hasAlarms !== false;
-  const commands = [...members.urlsByName].map(([name, peerUrls]) => ({
-    name,
-    command: restoreCommandLine(options.snapshotName, {
+  const commandWith = (member: RestoreFlags): string =>
+    restoreCommandLine(options.snapshotName, {
       "data-dir": [options.dataDir],
       replace: replaces || undefined,
-      name: [name],
-      "initial-advertise-peer-urls": [peerUrls.join()],
+      ...member,
       "initial-cluster": [members.value],
       "initial-cluster-token": [token.value],
       "bump-revision": bump.value > 0n || replaces ? [String(bump.value)] : undefined,
@@ -51,9 +51,19 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
       "drop-alarms": needsFlag || (replaces ? options.dropsAlarms?.toString() : undefined),
       ...point?.selection,
       ...options.passedOn,
-    }),
+    });
+  const common = options.isForAnyMachine ? commandWith({ "any-machine": true }) : undefined;
+  const commands = [...members.urlsByName].map(([name, peerUrls]) => ({
+    name,
+    command: common ?? commandWith({ name: [name], "initial-advertise-peer-urls": [peerUrls.join()] }),
   }));
-  const json = { ...checked?.json, initialClusterToken: token.value, bumpRevision: Number(bump.value), commands };
+  const json = {
+    ...checked?.json,
+    initialClusterToken: token.value,
+    bumpRevision: Number(bump.value),
+    commands,
+    check: checked?.check,
+  };
   if (isJson(context)) {
     printJson(context, json);
     return;
@@ -62,6 +72,13 @@ export function printCommands(context: RestoreContext & Source & Pick<Restore, "
   const [reason, ...more] = bumpReason(io.out, bump);
   const revision = [`The new revision is ${reason}`, ...more].map((line) => sentence(line));
   io.out.write(renderReport(io.out, [checked?.preface, revision], "# "));
+  if (common !== undefined) {
+    const names = commands.map(({ name }) => name).toSorted();
+    const comments = [`# members: ${names.join(" ")}`, `# check: ${checked?.check}`];
+    const lines = [...comments, common].map((line) => commandLine(line, ""));
+    report(io.out, blankLine, lines);
+    return;
+  }
   for (const { name, command } of commands)
     report(io.out, blankLine, commandLine(`# on the machine of ${name}:`, ""), commandLine(command, ""));
 }

@@ -4,6 +4,7 @@ import { computeMemberId, type Member } from "@etcd-ts/server/storage";
 import { type Access, accessOf, findOldMember } from "@etcd-ts/server/tools";
 import { revisionOf, wasBumpedTo } from "../../database.ts";
 import { sourceName } from "../../snapshot-input.ts";
+import type { LocalMember } from "./restore-members.ts";
 import { isPrintedCommand, type Options } from "./restore-options.ts";
 import type { Restore } from "./restore-source.ts";
 
@@ -56,15 +57,26 @@ export async function readOldData({ dataDir, walDir = "", snapshotName }: Option
   };
 }
 
-/** Returns whether the old data is the result of this very restore, and etcd has added to it. */
-function hasRunOnResult({ options: { token }, plan }: Restore, old: OldData, start: bigint): boolean {
+/** Returns whether the old data has the members that this very restore gives it. */
+function isResult({ options: { token }, plan }: Restore, old: OldData, start: bigint): boolean {
   if (token === undefined) return false;
   const ids = [...plan.members.urlsByName.values()].map((urls) => computeMemberId(urls, { token }));
-  // A restore writes one entry for each member.
-  if (old.lastIndex <= ids.length || !old.members.some(({ id }) => ids.includes(id))) return false;
+  if (!old.members.some(({ id }) => ids.includes(id))) return false;
   // The cluster may have had a typed token all along.
   if (GENERATED_TOKEN.test(token)) return true;
   return plan.bump.value > 0n && old.database !== undefined && wasBumpedTo(old.database, Number(start));
+}
+
+/** Returns whether etcd has added to the result of this very restore, which writes one entry for each member. */
+const hasRunOnResult = (context: Restore, old: OldData, start: bigint): boolean =>
+  old.lastIndex > context.plan.members.urlsByName.size && isResult(context, old, start);
+
+/** Returns whether both the WAL, which names the member, and the database come from this very command. */
+export function isRestoredAlready(context: Restore, local: LocalMember): boolean {
+  const { options, plan, old } = context;
+  const start = (options.snapshotRevision ?? 0n) + plan.bump.value;
+  const id = computeMemberId(local.peerUrls.value.split(","), { token: plan.token.value });
+  return old?.own?.id === id && (old.revision ?? 0) >= start && isResult(context, old, start);
 }
 
 /** Refuses a printed command that meets another snapshot, its own result, or a cluster that has been restored since. */

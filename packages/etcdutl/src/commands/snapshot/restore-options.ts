@@ -48,6 +48,7 @@ export function readOptions(context: CommandContext, snapshotName: string) {
     snapshotName,
     isForAll: flags.bool("all"),
     printsCommands: flags.bool("print-commands"),
+    isForAnyMachine: flags.bool("any-machine"),
     isDryRun: flags.bool("dry-run"),
     isConfirmed: flags.bool("yes"),
     dataDir: flags.string("data-dir") || (mode === "single" ? `${flags.string("name")}.etcd` : ""),

@@ -97,12 +97,22 @@ const olderLogWarning = ({ options: { walDir, dataDir }, old }: Restore): Report
       "The restore moves those files to the old data. Its --wal-dir must be the one with which etcd runs.",
   );
 
+export interface Places {
+  readonly warnings: Report;
+  /** Whether a running etcd of this member has other directories open. */
+  readonly isEtcdElsewhere: boolean;
+}
+
 /** @param options.isPlan also look at the running processes, which outweigh what the files suggest */
-export async function placeWarnings(context: Restore, { isPlan }: { readonly isPlan: boolean }): Promise<Report> {
+export async function checkPlaces(context: Restore, { isPlan }: { readonly isPlan: boolean }): Promise<Places> {
   const { options } = context;
   const running = isPlan ? await runningFor(options) : [];
   const onDataDir = running.filter(({ usesDataDir }) => usesDataDir);
   const meant = onDataDir.length > 0 ? onDataDir : processesOfMember(context, running);
-  if (meant.length > 0) return meant.map((each) => runningWarning(options, each));
-  return [nearbyWarning(context), olderLogWarning(context)];
+  if (meant.length === 0)
+    return { warnings: [nearbyWarning(context), olderLogWarning(context)], isEtcdElsewhere: false };
+  return {
+    warnings: meant.map((each) => runningWarning(options, each)),
+    isEtcdElsewhere: meant.some(({ usesDataDir, usesWalDir }) => !usesDataDir || !usesWalDir),
+  };
 }

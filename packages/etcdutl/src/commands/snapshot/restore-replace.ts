@@ -23,10 +23,11 @@ import { isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { RESTART_CLIENTS } from "./restore-advice.ts";
 import { checkAdvice, checkCommand, numberedSteps } from "./restore-check.ts";
-import { placeWarnings } from "./restore-places.ts";
+import { printOwnMember, refuseUnusedPlace } from "./restore-any-machine.ts";
+import { checkPlaces } from "./restore-places.ts";
 import { printCommands, requireSnapshotFile } from "./restore-commands.ts";
 import type { LocalMember } from "./restore-members.ts";
-import { checkAgainstOldData } from "./restore-old-data.ts";
+import { checkAgainstOldData, isRestoredAlready } from "./restore-old-data.ts";
 import { type Restore, type Storage, storageOptions } from "./restore-source.ts";
 import { type Comparison, compare, startCountingOld } from "./restore-comparison.ts";
 import { replacedJson } from "./restore-json.ts";
@@ -37,6 +38,8 @@ export type Replacement = Restore & { readonly snapshotRevision: number };
 
 export async function restoreInPlace(context: Restore): Promise<void> {
   const { members, local, printsCommands } = context.plan;
+  if (context.options.isForAnyMachine && local && !printsCommands && isRestoredAlready(context, local))
+    return printOwnMember(context, local, "restored");
   const revision = revisionOf(context.file);
   // The restore explains a snapshot that cannot be read.
   if (revision !== undefined) checkAgainstOldData(context, revision);
@@ -66,7 +69,7 @@ async function replaceHere(context: Replacement, local: LocalMember): Promise<vo
     report(io.err, compared.table, summary(context, local, expected));
     await requireYes(context);
     requireUnchanged(context.file, fingerprint);
-  } else report(io.err, await placeWarnings(context, { isPlan: false }));
+  } else report(io.err, (await checkPlaces(context, { isPlan: false })).warnings);
 
   const replaced = await runJob(context, (job) => replaceMember({ ...job, ...storage }, Date.now()));
 
@@ -89,7 +92,9 @@ interface Preview {
 /** Changes nothing, and prints the warnings. */
 async function check(context: Replacement, storage: Storage): Promise<Preview> {
   await using oldKeys = startCountingOld(context);
-  report(context.io.err, await placeWarnings(context, { isPlan: true }));
+  const places = await checkPlaces(context, { isPlan: true });
+  report(context.io.err, places.warnings);
+  refuseUnusedPlace(context, places);
   const expected = await runJob(context, (job) => checkReplacement({ ...job, ...storage }, Date.now()));
   await reportFindings(context, expected, { isPlan: true, facts: storage.facts });
   return { expected, compared: await compare(context, storage.facts, oldKeys) };
@@ -98,6 +103,7 @@ async function check(context: Replacement, storage: Storage): Promise<Preview> {
 function printDryRun(context: Replacement, local: LocalMember, { expected, compared }: Preview): void {
   if (isJson(context))
     printJson(context, { dryRun: true, ...compared.json, ...replacedJson(context.plan, local, expected) });
+  else if (context.options.isForAnyMachine) printOwnMember(context, local, context.old ? "old" : "none");
   else report(context.io.out, compared.table, summary(context, local, expected), sentence("Nothing was changed."));
 }
 
@@ -112,7 +118,7 @@ async function printForEachMachine(context: Replacement): Promise<void> {
   requireSnapshotFile(options.snapshotName);
   const storage = storageOptions(context);
   await using oldKeys = startCountingOld(context);
-  report(context.io.err, await placeWarnings(context, { isPlan: true }));
+  report(context.io.err, (await checkPlaces(context, { isPlan: true })).warnings);
   // Without old data, the directories and disks may be those of other machines.
   const checked = await (old ? checkReplacement(storage, Date.now()) : checkSnapshot(storage));
   await reportFindings(context, checked, { isPlan: true, facts: storage.facts });
@@ -123,12 +129,17 @@ async function printForEachMachine(context: Replacement): Promise<void> {
     : "Copy the snapshot to each machine, and stop etcd on all of them.";
   printCommands(context, {
     snapshotRevision: context.snapshotRevision,
+    check: checkCommand(checked),
     hasAlarms: checked.droppedAlarms !== undefined,
     json: { ...compared.json, origins: { members: plan.members.origin } },
     preface: [
       compared.table,
       sentence(`The members come from ${plan.members.origin}. ${firstStep}`),
-      sentence("Then run each machine's command, and start etcd. Take all commands from this one output."),
+      sentence(
+        options.isForAnyMachine
+          ? "Then run this command on each machine, and start etcd."
+          : "Then run each machine's command, and start etcd. Take all commands from this one output.",
+      ),
     ],
   });
   if (options.printsCommands || options.isDryRun) return;

@@ -10,10 +10,11 @@ import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { nextStep, RESTART_CLIENTS, refuseConflicts, restoreCommand, withAdvice } from "./restore-advice.ts";
 import { isElsewhere, printUnchecked, restoreAll } from "./restore-all.ts";
+import { withOwnMember } from "./restore-any-machine.ts";
 import { restoredJson } from "./restore-json.ts";
 import { runningLogWarning } from "./restore-places.ts";
 import { type OldData, readOldData } from "./restore-old-data.ts";
-import { type RestoreContext, readOptions } from "./restore-options.ts";
+import { isPrintedCommand, type RestoreContext, readOptions } from "./restore-options.ts";
 import { leavesOutHistory } from "./restore-plan.ts";
 import { restoreInPlace } from "./restore-replace.ts";
 import { warnOfLogRoom } from "./restore-size.ts";
@@ -50,6 +51,11 @@ export const snapshotRestore = () =>
       const options = readOptions(context, onlyArgument(args, "snapshot restore requires exactly one argument"));
       if (options.snapshotRevision !== undefined && options.mode !== "replace")
         throw badArgs("--snapshot-revision requires --replace");
+      if (
+        options.isForAnyMachine &&
+        (options.mode !== "replace" || options.printsCommands === isPrintedCommand(options))
+      )
+        throw badArgs("--any-machine requires --replace and --print-commands, or the command that these have printed");
       if (options.dataDir !== "") refuseKeptFolder(options.dataDir);
       refuseConflicts(options);
       await restore({ ...context, options }).catch((error: unknown) => {
@@ -72,9 +78,10 @@ async function restore(context: RestoreContext): Promise<void> {
   if (onlyPrints && isElsewhere(options.snapshotName)) return printUnchecked(context);
 
   const old = options.mode === "replace" ? await oldDataOf(context) : undefined;
+  const named = await withOwnMember(options, old);
   const execute = (file: string, point?: Chosen): Promise<void> => {
     const source = { file, point, old };
-    return EXECUTE[options.mode]({ ...context, ...source, plan: planFor(options, source) });
+    return EXECUTE[options.mode]({ ...context, ...source, options: named, plan: planFor(named, source) });
   };
 
   const { snapshotName: source, dataDir, walDir } = options;
