@@ -1,0 +1,151 @@
+/** deploy/restore-cluster.sh, through a real sshd, on three stock members with TLS. */
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { followAdvice, indentedScript } from "../harness/advice.ts";
+import { realBin, repoRoot, runFile, until } from "../harness/processes.ts";
+import { hasSshHosts, type SshHosts, SUDO_PASSWORD, startSshHosts } from "../harness/ssh-hosts.ts";
+
+const SCRIPT = path.join(repoRoot, "deploy/restore-cluster.sh");
+const PAGE = "docs/operating/restore-cluster.md";
+const ALL = "10.0.0.1 10.0.0.2 10.0.0.3";
+
+it.skipIf(spawnSync("shellcheck", ["--version"]).status !== 0)("the restore's script passes ShellCheck", async () => {
+  expect(await runFile("shellcheck", [SCRIPT])).toMatchObject({ code: 0, stdout: "" });
+});
+
+describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
+  let site: SshHosts;
+  const sh = (line: string, stdin = "") =>
+    runFile("env", [...site.enter, "bash", "-c", line], { env: site.env, cwd: site.folder, stdin });
+  const etcdctl = (words: string): Promise<string> =>
+    until(`etcdctl ${words} succeeds`, async () => {
+      const { code, stdout } = await sh(`${realBin}/etcdctl ${words}`);
+      return code === 0 && stdout.trim();
+    });
+  const on = (name: string, command: string) => site.hosts.find((host) => host.name === name)!.sh(command);
+  const everywhere = (command: string) => Promise.all(site.hosts.map((host) => host.sh(command)));
+  const restore = (words: string, answers = "y\n") => sh(`${SCRIPT} ${words}`, answers);
+  const colors = () =>
+    Promise.all(
+      site.hosts.map(({ address }) =>
+        until("a member answers", async () => {
+          const line = `ETCDCTL_ENDPOINTS=https://${address}:2379 ${realBin}/etcdctl get color --print-value-only`;
+          return (await sh(line)).stdout.trim() || undefined;
+        }),
+      ),
+    );
+  const keptCounts = async () => (await everywhere("find /var/lib -name 'member.replaced-*' | wc -l")).map(Number);
+
+  /** On a busy machine, `doctor` may find a slow disk. The script then keeps its plan, which the next test must not get. */
+  async function expectRestored({ code, stdout, stderr }: Awaited<ReturnType<typeof sh>>) {
+    expect(stdout, stderr).toContain("Every member belongs to the restored cluster");
+    const isHealthy = stdout.includes("no problem found");
+    expect(code).toBe(isHealthy ? 0 : 1);
+    const left = await everywhere("ls /var/lib; rm -rf /var/lib/etcd-restore");
+    for (const names of left) expect(names.includes("etcd-restore")).toBe(!isHealthy);
+  }
+
+  /** Writes after the snapshot, and forgets the earlier tests' events and old data. */
+  async function begin() {
+    await etcdctl("put color later");
+    await everywhere("find /var/lib -name 'member.replaced-*' -prune -exec rm -r {} +");
+    fs.writeFileSync(`${site.folder}/events`, "");
+  }
+
+  beforeAll(async () => {
+    site = await startSshHosts();
+    fs.symlinkSync(path.dirname(SCRIPT), `${site.folder}/deploy`);
+    await etcdctl("put color saved");
+    await etcdctl("put /service/shop/leader a");
+    await sh("ETCDCTL_ENDPOINTS=https://10.0.0.2:2379 etcdctl-ts snapshot save --compress backup.db.gz");
+  });
+  afterAll(() => site?.[Symbol.dispose]());
+
+  it("stops nothing if a host, a unit, the snapshot or the operator is not ready", async () => {
+    await begin();
+    const whole = fs.readFileSync(`${site.folder}/backup.db.gz`);
+    fs.writeFileSync(`${site.folder}/cut.db.gz`, whole.subarray(0, whole.length - 20));
+    const usual = "backup.db.gz /var/lib/etcd";
+    const refusals = [
+      [`${usual} 10.0.0.1 10.0.0.2 10.0.0.4`, /cannot log in to 10.0.0.4.*--initial-cluster/s],
+      [`--unit etcd-member ${usual} ${ALL}`, /has no unit etcd-member/],
+      [`--stop patrony ${usual} ${ALL}`, /no host has the unit patrony/],
+      [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1/],
+      [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\./],
+      [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\./],
+    ] as const;
+    for (const [words, error] of refusals)
+      expect(await restore(words)).toMatchObject({ code: 1, stderr: expect.stringMatching(error) });
+
+    await on("b", "touch /run/etcd.disabled");
+    const declined = await restore(`${usual} ${ALL}`, "\n");
+    expect(declined).toMatchObject({ code: 1, stdout: expect.stringMatching(/member b .*\n.*etcd is not enabled/) });
+    await on("c", "mv /usr/local/bin/etcdutl-ts /run");
+    expect((await restore(`${usual} ${ALL}`)).stderr).toMatch(/cannot run a current etcdutl-ts on 10.0.0.3/);
+    await on("c", "mv /run/etcdutl-ts /usr/local/bin");
+    expect(site.events()).toEqual([]);
+    expect(await colors()).toEqual(["later", "later", "later"]);
+  });
+
+  it("restores a cluster without a quorum, one of whose disks is new, with the manual's commands", async () => {
+    await begin();
+    await on("a", "systemctl stop etcd; rm -r /var/lib/etcd; mkdir /var/lib/etcd");
+    await on("b", "systemctl stop etcd");
+    const result = await sh(indentedScript(PAGE, /restore-cluster\.sh/), "y\n");
+    expect(result.stdout).toMatch(/10.0.0.1: member a in \/var\/lib\/etcd HAS NO MEMBER/);
+    expect(result.stdout).toContain(indentedScript(PAGE, /Go on\?/).trim());
+    await expectRestored(result);
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+
+    const { enter, env } = site;
+    await followAdvice({ page: PAGE }, { only: / del /, values: { SCOPE: "shop" }, enter, env });
+    expect(await etcdctl("get --prefix '' --keys-only")).toBe("color");
+  });
+
+  it("goes on with its plan after a cut at each step, and never starts an old member", async () => {
+    await begin();
+    for (const name of "ab") await on(name, "echo active >/run/patroni.unit");
+    const words = `--stop patroni backup.db.gz /var/lib/etcd 10.0.0.1 operator1@10.0.0.2 careful@10.0.0.3`;
+    const answers = `${SUDO_PASSWORD}\ny\n`;
+    const cutAfter = async (pattern: string) => {
+      fs.writeFileSync(`${site.folder}/cut`, pattern);
+      const { code, stderr } = await restore(words, answers);
+      expect([code === 0, fs.existsSync(`${site.folder}/cut`)], stderr).toEqual([false, false]);
+    };
+
+    for (const step of ["2 .*cat >", "--print-commands", "sync .*plan"]) await cutAfter(step);
+    expect(site.events()).toEqual([]);
+    for (const step of ["1 .*stop --no-block", "2 .*stop etcd", "1 .*/log "]) await cutAfter(step);
+    expect(site.events()).toEqual(["a stop patroni", "b stop patroni", "a stop etcd", "b stop etcd", "c stop etcd"]);
+    expect(await keptCounts()).toEqual([1, 0, 0]);
+
+    // After a reboot of all hosts, the old majority serves again.
+    await everywhere("systemctl start etcd");
+    fs.writeFileSync(`${site.folder}/events`, "");
+    for (const step of ["2 .*/log ", "3 .*/log "]) await cutAfter(step);
+    expect(site.events()).toEqual(["b stop etcd", "c stop etcd"]);
+    await cutAfter("2 .*start --no-block");
+    await etcdctl("put color newest");
+
+    await expectRestored(await restore(words, answers));
+    expect(site.events().slice(2)).toEqual(["b start etcd", "c start etcd"]);
+    expect(await colors()).toEqual(["newest", "newest", "newest"]);
+    expect(await keptCounts()).toEqual([1, 1, 1]);
+    expect(await on("a", "cat /run/patroni.unit")).toBe("inactive\n");
+  });
+
+  it("refuses a directory that one host's etcd does not use, and then takes that host's own", async () => {
+    await on("c", "systemctl stop etcd; cp -a /var/lib/etcd /var/lib/fast; sed -i s,lib/etcd,lib/fast, /run/etcd.env");
+    await on("c", "systemctl start etcd");
+    await begin();
+    await colors();
+    const refused = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/uses \/var\/lib\/fast.*on 10.0.0.3/s) });
+    expect(site.events()).toEqual([]);
+
+    await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast`));
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+  });
+});
