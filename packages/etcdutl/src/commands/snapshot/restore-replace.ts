@@ -11,12 +11,13 @@ import {
   sentence,
 } from "@etcd-ts/cli";
 import {
+  type CheckedSnapshot,
   checkReplacement,
   checkSnapshot,
   type Replaced,
-  RestoreRefusal,
   replaceMember,
   requireStopped,
+  RestoreRefusal,
 } from "@etcd-ts/server/tools";
 import { revisionOf } from "../../database.ts";
 import { isJson, printJson } from "../../print.ts";
@@ -24,7 +25,7 @@ import { runJob } from "../../run-job.ts";
 import { RESTART_CLIENTS } from "./restore-advice.ts";
 import { checkAdvice, checkCommand, numberedSteps } from "./restore-check.ts";
 import { printOwnMember, refuseUnusedPlace } from "./restore-any-machine.ts";
-import { checkPlaces } from "./restore-places.ts";
+import { checkPlaces, type Places } from "./restore-places.ts";
 import { printCommands, requireSnapshotFile } from "./restore-commands.ts";
 import type { LocalMember } from "./restore-members.ts";
 import { checkAgainstOldData, isRestoredAlready } from "./restore-old-data.ts";
@@ -33,6 +34,8 @@ import { type Comparison, compare, startCountingOld } from "./restore-comparison
 import { replacedJson } from "./restore-json.ts";
 import { outcome, reportFindings, startAdvice, summary } from "./restore-summary.ts";
 import { fingerprintOf, requireUnchanged } from "./restore-unchanged.ts";
+import { SHORT_LEASE_SECONDS_MAX, shortLeasesWarning } from "./restore-leases.ts";
+import { isPrintedCommand } from "./restore-options.ts";
 
 export type Replacement = Restore & { readonly snapshotRevision: number };
 
@@ -91,13 +94,32 @@ interface Preview {
 
 /** Changes nothing, and prints the warnings. */
 async function check(context: Replacement, storage: Storage): Promise<Preview> {
+  return preview(context, storage, (places) => {
+    refuseUnusedPlace(context, places);
+    return runJob(context, (job) => checkReplacement({ ...job, ...storage }, Date.now()));
+  });
+}
+
+/** Prints the findings of `run`, which checks the snapshot with `storage`, and compares the snapshot with the old data. */
+async function preview<T extends CheckedSnapshot>(
+  context: Replacement,
+  { facts }: Storage,
+  run: (places: Places) => Promise<T>,
+): Promise<{ readonly expected: T; readonly compared: Comparison }> {
+  const { io, options, file } = context;
+  // The dry run that printed the command has shown them.
+  const showsLeases = !isPrintedCommand(options);
+  if (showsLeases) facts.noteShortLeases(SHORT_LEASE_SECONDS_MAX);
+
   await using oldKeys = startCountingOld(context);
   const places = await checkPlaces(context, { isPlan: true });
-  report(context.io.err, places.warnings);
-  refuseUnusedPlace(context, places);
-  const expected = await runJob(context, (job) => checkReplacement({ ...job, ...storage }, Date.now()));
-  await reportFindings(context, expected, { isPlan: true, facts: storage.facts });
-  return { expected, compared: await compare(context, storage.facts, oldKeys) };
+  report(io.err, places.warnings);
+  const expected = await run(places);
+  await reportFindings(context, expected, { isPlan: true, facts });
+
+  const compared = await compare(context, facts, oldKeys);
+  if (showsLeases) report(io.err, await shortLeasesWarning(file, facts));
+  return { expected, compared };
 }
 
 function printDryRun(context: Replacement, local: LocalMember, { expected, compared }: Preview): void {
@@ -117,13 +139,11 @@ async function printForEachMachine(context: Replacement): Promise<void> {
   const { options, old, plan } = context;
   requireSnapshotFile(options.snapshotName);
   const storage = storageOptions(context);
-  await using oldKeys = startCountingOld(context);
-  report(context.io.err, (await checkPlaces(context, { isPlan: true })).warnings);
   // Without old data, the directories and disks may be those of other machines.
-  const checked = await (old ? checkReplacement(storage, Date.now()) : checkSnapshot(storage));
-  await reportFindings(context, checked, { isPlan: true, facts: storage.facts });
+  const { expected: checked, compared } = await preview(context, storage, () =>
+    old ? checkReplacement(storage, Date.now()) : checkSnapshot(storage),
+  );
 
-  const compared = await compare(context, storage.facts, oldKeys);
   const firstStep = isBucketAddress(options.snapshotName)
     ? "Stop etcd on all machines."
     : "Copy the snapshot to each machine, and stop etcd on all of them.";

@@ -35,6 +35,8 @@ export interface KeyRows extends RowStore {
 export interface SearchOptions extends Pick<JobOptions, "onProgress"> {
   /** The search ends at the first row after this revision. */
   readonly revision?: number;
+  /** Sees each row of the first pass, so that another search needs no pass of its own. */
+  readonly onRow?: ((row: RowCursor, position: number) => void) | undefined;
   /** Replaces {@link FIRST_KEYS_BYTES} in tests. */
   readonly firstKeysBytes?: number;
 }
@@ -64,7 +66,8 @@ export class CurrentRows {
   readonly #repeated: BloomFilter;
 
   /** Reads all rows once. */
-  constructor(source: KeyRows, { revision, onProgress, firstKeysBytes = FIRST_KEYS_BYTES }: SearchOptions = {}) {
+  constructor(source: KeyRows, options: SearchOptions = {}) {
+    const { revision, onProgress, onRow, firstKeysBytes = FIRST_KEYS_BYTES } = options;
     const { sizeBytes = 0 } = source;
     const report = progressOf(source, "finding the current keys", onProgress);
     this.#firstKeysBytesLeft = firstKeysBytes;
@@ -72,6 +75,7 @@ export class CurrentRows {
     let hasRow = rows.next();
     for (; hasRow && (revision === undefined || mainOfRow(rows) <= revision); hasRow = rows.next()) {
       if (this.#rows % ROWS_PER_REPORT === 0) report();
+      onRow?.(rows, this.#rows);
       this.#add(rows, this.#rows++, sizeBytes);
     }
     this.hasLaterRows = hasRow;
@@ -136,6 +140,12 @@ export class CurrentRows {
       this.has(rows, position);
     }
     return this.#rows - this.#obsolete.size;
+  }
+
+  /** Returns a test like {@link has} that needs no cursor. Reads `source` only if {@link countRows} would. */
+  positionTest(source: KeyRows): (position: number) => boolean {
+    this.countRows(source);
+    return (position) => position < this.#rows && !this.#obsolete.has(position);
   }
 
   /** Like {@link countRows}, but leaves out a row without a key. Throws MalformedError if a row is damaged. */

@@ -1,9 +1,11 @@
 /** What the steps of a restore have read from its snapshot, so that each fact is read once. */
 import fs from "node:fs";
+import type { KeyValue } from "@etcd-ts/client/wire";
 import type { Job, JobOptions } from "../convert/job.ts";
 import { currentRevision, type Store } from "../convert/store.ts";
-import { CurrentRows, countCurrentKeys } from "./current-rows.ts";
+import { CurrentRows, type SearchOptions } from "./current-rows.ts";
 import { type SnapshotFile, startHashCheck } from "./database-file.ts";
+import { LeasedRows } from "./leased-rows.ts";
 
 /** Changes when the file is written or replaced, even if its size and its modification time are kept. */
 function versionOf(file: string): string {
@@ -15,10 +17,13 @@ interface Known {
   readonly version: string;
   isHashRight?: boolean;
   rows?: CurrentRows;
+  /** What the last search has noted, and its result. */
+  leased?: { readonly noted: LeasedRows; readonly rows: CurrentRows };
 }
 
 export class SnapshotFacts {
   #known: Known | undefined;
+  #ttlSecondsMax: number | undefined;
 
   #about(file: string): Known | undefined {
     return this.#known?.version === versionOf(file) ? this.#known : undefined;
@@ -45,13 +50,34 @@ export class SnapshotFacts {
 
   currentRows(store: Store, onProgress?: JobOptions["onProgress"]): CurrentRows {
     const known: Pick<Known, "rows"> = this.#about(store.path) ?? {};
-    known.rows ??= new CurrentRows(store, { revision: currentRevision(store), onProgress });
+    known.rows ??= this.#search(store, { revision: currentRevision(store), onProgress });
     return known.rows;
   }
 
-  /** Like {@link countCurrentKeys}, but uses the current rows if they are known. */
+  /** Like `countCurrentKeys`, but uses the current rows if they are known. */
   countKeys(store: Store, onProgress?: JobOptions["onProgress"]): number {
     const rows = this.#about(store.path)?.rows;
-    return rows && !rows.hasLaterRows ? rows.countKeys(store, onProgress) : countCurrentKeys(store, onProgress);
+    return (rows && !rows.hasLaterRows ? rows : this.#search(store, { onProgress })).countKeys(store, onProgress);
+  }
+
+  /** Makes the later searches for current rows note the keys whose lease has at most this TTL. */
+  noteShortLeases(ttlSecondsMax: number): void {
+    this.#ttlSecondsMax = ttlSecondsMax;
+  }
+
+  /** Returns the current keys that {@link noteShortLeases} has asked for. Call {@link countKeys} first. */
+  keysWithShortLeases(store: Store): Iterable<KeyValue> {
+    const leased = this.#about(store.path)?.leased;
+    return leased?.noted.current(store, leased.rows) ?? [];
+  }
+
+  #search(store: Store, options: SearchOptions): CurrentRows {
+    const known = this.#about(store.path);
+    if (!known || this.#ttlSecondsMax === undefined) return new CurrentRows(store, options);
+
+    const noted = new LeasedRows(store, this.#ttlSecondsMax);
+    const rows = new CurrentRows(store, { ...options, onRow: (row, position) => noted.add(row, position) });
+    known.leased = { noted, rows };
+    return rows;
   }
 }
