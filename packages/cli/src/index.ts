@@ -71,6 +71,7 @@ export { commandReference } from "./reference.ts";
 export {
   isBucketAddress,
   isRepository,
+  notRepositoryError,
   momentFlags,
   walDirFlag,
   REPOSITORY_FILE,

@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { flag } from "./flag.ts";
+import { badArgs, ERROR, ExitError } from "./exit.ts";
 
 export const REPOSITORY_FILE = "repository.json";
 
@@ -14,6 +15,17 @@ export const isBucketAddress = (source: string): boolean => /^s3:\/\//i.test(sou
 export function isRepository(source: string): boolean {
   if (isBucketAddress(source)) return true;
   return [REPOSITORY_FILE, "writers"].some((name) => fs.existsSync(path.join(source, name)));
+}
+
+/** Returns the refusal of a source that is no repository. If the user may not look into it, that is the error instead. */
+export function notRepositoryError(source: string, text: string): ExitError {
+  try {
+    fs.statSync(path.join(source, REPOSITORY_FILE));
+  } catch (error) {
+    const isDenied = (error as NodeJS.ErrnoException).code === "EACCES";
+    if (isDenied) return new ExitError(ERROR, `open ${source}: permission denied`, { cause: error });
+  }
+  return badArgs(text);
 }
 
 export const storeFlag = () =>

@@ -1,5 +1,13 @@
 // The flags with which every command selects a snapshot or a backup, and a revision of it.
-import { badArgs, type Flags, isRepository, type momentFlags, type revisionFlag, type walDirFlag } from "@etcd-ts/cli";
+import {
+  badArgs,
+  type Flags,
+  isRepository,
+  type momentFlags,
+  notRepositoryError,
+  type revisionFlag,
+  type walDirFlag,
+} from "@etcd-ts/cli";
 import type { KeySpan } from "@etcd-ts/client/internal";
 
 /** A database file or a repository, and the newest revision of it that a command reads. */
@@ -71,7 +79,10 @@ export function selectionOf(flags: SelectionFlags, location: string, revisionOf 
   if (!isRepository(location)) {
     const name = (["to-time", "chain", "s3-endpoint", "identity"] as const).find((each) => flags.isTyped(each));
     if (name === undefined) return { location, revision };
-    throw badArgs(`--${name} requires a backup repository, but ${sourceName(location)} is not one`);
+    throw notRepositoryError(
+      location,
+      `--${name} requires a backup repository, but ${sourceName(location)} is not one`,
+    );
   }
   return {
     location,

@@ -9,6 +9,7 @@ import {
   isRepository,
   keyText,
   momentFlags,
+  notRepositoryError,
   prefixCell,
   prefixFlags,
   prefixSums,
@@ -39,7 +40,10 @@ async function selections(context: CommandContext, before: string, after: string
   const revision = flags.changed("from-revision") ? flags.number("from-revision") : undefined;
   const hasOwn = (time ?? revision) !== undefined;
   if (hasOwn && !isRepository(before))
-    throw badArgs(`--from-time and --from-revision require a backup repository, but ${before} is not one`);
+    throw notRepositoryError(
+      before,
+      `--from-time and --from-revision require a backup repository, but ${before} is not one`,
+    );
   if (time !== undefined && revision !== undefined)
     throw badArgs("--from-time and --from-revision cannot be used together");
   if (time !== undefined) (await import("@etcd-ts/backup")).parseTime(time, Date.now(), "from-time");

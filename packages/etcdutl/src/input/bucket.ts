@@ -1,5 +1,5 @@
 // An address in S3 names a repository or a single snapshot, and only the service can tell which.
-import { badArgs, type ExitError, isBucketAddress, isRepository } from "@etcd-ts/cli";
+import { type ExitError, isBucketAddress, isRepository, notRepositoryError } from "@etcd-ts/cli";
 import type { Place } from "@etcd-ts/backup";
 import { type Selection, sourceName } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
@@ -16,7 +16,7 @@ export const placeOf = ({ io }: Pick<Tool, "io">, { location, s3Endpoint }: Addr
 });
 
 export const needsRepository = (what: string, location: string): ExitError =>
-  badArgs(`${what} requires a backup repository, but ${sourceName(location)} is not one`);
+  notRepositoryError(location, `${what} requires a backup repository, but ${sourceName(location)} is not one`);
 
 /** Tries the repository first, which therefore costs no further request, and wins over an object of its name. */
 export async function asRepositoryOrFile<T>(

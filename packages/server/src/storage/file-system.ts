@@ -214,6 +214,33 @@ export function hasCode(error: unknown, code: string): boolean {
   return error instanceof Error && (error as NodeJS.ErrnoException).code === code;
 }
 
+const isAbsence = (error: unknown): boolean => hasCode(error, "ENOENT") || hasCode(error, "ENOTDIR");
+
+/**
+ * Returns whether a path exists, and throws the system's error if that cannot be determined. `fs.existsSync` returns
+ * false for a path in a directory that the user may not enter, so it only suits a search that may overlook something.
+ */
+export function pathExists(file: string): boolean {
+  try {
+    fs.statSync(file);
+    return true;
+  } catch (error) {
+    if (isAbsence(error)) return false;
+    throw error;
+  }
+}
+
+/** Throws the system's error if one of the directories may exist, but cannot be listed. */
+export function requireListable(...dirs: readonly string[]): void {
+  for (const dir of dirs) {
+    try {
+      fs.readdirSync(dir);
+    } catch (error) {
+      if (!isAbsence(error)) throw error;
+    }
+  }
+}
+
 /** Returns the absolute path without links; the path need not exist. */
 export function realPath(file: string): string {
   const absolute = path.resolve(file);

@@ -33,13 +33,19 @@ export { isTombstoneRow, mainOfRow, PlacedRows, type PlaceList, positionOfRow, s
 export {
   type Access,
   accessOf,
-  dataDirsBelow,
+  closedBelowText,
   findTear,
   hasTwoCommits,
   type Tear,
   WrongLevelError,
 } from "../storage/internal.ts";
-export { isAboutDamage, locateMember, type MemberFiles, pathWithin } from "../storage/internal.ts";
+export {
+  isAboutDamage,
+  locateMember,
+  type MemberFiles,
+  pathExists,
+  pathWithin,
+} from "../storage/internal.ts";
 export {
   dataDirsNear,
   findRunningMembers,

@@ -1,4 +1,4 @@
-import { badArgs, isRepository, onlyArgument, restoreFlags } from "@etcd-ts/cli";
+import { badArgs, isRepository, notRepositoryError, onlyArgument, restoreFlags } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
 import { restoreWords, runEtcdutl } from "../../etcdutl.ts";
 
@@ -23,7 +23,10 @@ export const backupRestore = () =>
     .run(async (context, args) => {
       const location = onlyArgument(args, "backup restore takes one repository: a directory or s3://BUCKET/FOLDER");
       if (!isRepository(location)) {
-        throw badArgs(`${location} is not a backup repository; restore a snapshot with etcdutl snapshot restore`);
+        throw notRepositoryError(
+          location,
+          `${location} is not a backup repository; restore a snapshot with etcdutl snapshot restore`,
+        );
       }
       if (context.flags.bool("replace") && !context.flags.string("data-dir"))
         throw badArgs("--replace requires the member's --data-dir");

@@ -15,7 +15,7 @@ import {
 } from "@etcd-ts/cli";
 import type { Salvaged } from "@etcd-ts/server/salvage";
 import { OfflineError } from "@etcd-ts/server/storage";
-import { dataDirsBelow, locateMember, type MemberFiles, pathWithin, segmentsIn } from "@etcd-ts/server/tools";
+import { locateMember, type MemberFiles, pathExists, pathWithin, segmentsIn } from "@etcd-ts/server/tools";
 import type { CommandContext } from "../../context.ts";
 import { LOST } from "../../exit.ts";
 import { snapshotsText } from "../../input/snapshots-beside.ts";
@@ -36,7 +36,7 @@ export interface Copy {
 }
 
 export const isCopiedDirectory = (source: string): boolean =>
-  source !== "-" && !isRepository(source) && fs.existsSync(source) && fs.statSync(source).isDirectory();
+  source !== "-" && !isRepository(source) && pathExists(source) && fs.statSync(source).isDirectory();
 
 /** Calls `use` with a temporary snapshot of all that the directory has. Never writes to the directory. */
 export async function withCopiedDirectory<T>(
@@ -94,9 +94,7 @@ function locate(source: string, snapshots: string | undefined): MemberFiles {
     // Only a file can belong to no member.
     return locateMember(source, undefined) as MemberFiles;
   } catch (error) {
-    const below = dataDirsBelow(source);
-    const ofBelow = below.length > 0 ? `To use a data directory below it, name that: ${below.join(", ")}` : undefined;
-    throw withRemark(withRemark(error, ofBelow), snapshots);
+    throw withRemark(error, snapshots);
   }
 }
 

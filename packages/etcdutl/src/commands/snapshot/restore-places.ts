@@ -1,6 +1,12 @@
 // The signs that etcd runs on other directories than those of a restore in place. They only warn, and choose no path.
 import { commandLine, type Report, sentence, warning } from "@etcd-ts/cli";
-import { dataDirsNear, findRunningMembers, laterDataDirsBelow, type RunningMember } from "@etcd-ts/server/tools";
+import {
+  closedBelowText,
+  dataDirsNear,
+  findRunningMembers,
+  laterDataDirsBelow,
+  type RunningMember,
+} from "@etcd-ts/server/tools";
 import { restoreCommand } from "./restore-advice.ts";
 import { hasRun, isSameServer, type Server, snapshotMembers } from "./restore-members.ts";
 import type { Options } from "./restore-options.ts";
@@ -76,9 +82,13 @@ function nearbyWarning({ options, old, plan }: Restore): Report {
   const { dataDir, snapshotName: source } = options;
   const effect = "If etcd runs with that --data-dir, this restore has no effect on it.";
   if (!old) {
-    return dataDirsNear({ dataDir, source }).map((dir) =>
-      warning(`${dataDir} has no member, but ${dir} has one. ${effect}`),
-    );
+    const closed = closedBelowText(dataDir);
+    return [
+      dataDirsNear({ dataDir, source }).map((dir) =>
+        warning(`${dataDir} has no member, but ${dir} has one. ${effect}`),
+      ),
+      closed !== undefined && warning(`${dataDir} has no member. ${closed}.`),
+    ];
   }
 
   const { database, members } = old.served;

@@ -1,13 +1,13 @@
 /** Determines which database of a data directory is in use. */
-import fs from "node:fs";
 import path from "node:path";
 import { type DataDirPaths, pathsToRead } from "../data-dir/data-dir.ts";
-import { hasCode, realPath } from "../file-system.ts";
+import { pathExists, realPath } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { NoDatabaseError, OfflineError, offlineErrorText } from "./errors.ts";
+import { NoDatabaseError, OfflineError, withPathInError } from "./errors.ts";
 import { refuseIfDisplaced } from "./leftovers.ts";
 import { kindOfFile, openStore } from "./store.ts";
+import { withDataDirsBelow } from "../data-dir/below.ts";
 
 export type BackendKind = "lmdb" | "bbolt";
 
@@ -17,16 +17,7 @@ export interface MemberDirs {
   readonly walDir: string;
 }
 
-/** Returns whether a file exists. Throws if that cannot be determined. */
-function exists(file: string): boolean {
-  try {
-    fs.statSync(file);
-    return true;
-  } catch (error) {
-    if (hasCode(error, "ENOENT") || hasCode(error, "ENOTDIR")) return false;
-    throw new OfflineError(offlineErrorText(error, { call: "open", path: file }), { cause: error });
-  }
-}
+const exists = (file: string): boolean => withPathInError({ call: "open", path: file }, () => pathExists(file));
 
 /**
  * Returns the database in use: the LMDB file, if it exists. A `db` beside it is a link to it, or the file it was
@@ -36,7 +27,7 @@ export function backendKind(paths: DataDirPaths): BackendKind {
   refuseIfDisplaced(paths);
   if (exists(paths.backendFile)) return "lmdb";
   if (exists(paths.boltFile)) return "bbolt";
-  throw new NoDatabaseError(`open ${paths.boltFile}: no such file or directory`);
+  throw new NoDatabaseError(withDataDirsBelow(`open ${paths.boltFile}: no such file or directory`, paths.dataDir));
 }
 
 export const databaseFile = (paths: DataDirPaths, kind: BackendKind): string =>
@@ -67,7 +58,7 @@ export interface UnusedDatabase {
 
 export function newerUnusedDatabase(paths: DataDirPaths, active: BackendKind): UnusedDatabase | undefined {
   const unused = databaseFile(paths, otherKind(active));
-  if (!fs.existsSync(unused)) return undefined;
+  if (!pathExists(unused)) return undefined;
   const index = indexOfDatabase(unused, otherKind(active));
   if (index === undefined) return undefined;
   const activeIndex = indexOfDatabase(databaseFile(paths, active), active);
@@ -107,8 +98,8 @@ export function refuseIfSuperseded(file: string): void {
   const [name, folder] = [path.basename(real), path.dirname(real)];
   if (name !== "db" && name !== "db.lmdb") return;
   const other = path.join(folder, name === "db" ? "db.lmdb" : "db");
-  if (!fs.existsSync(other)) return;
-  if (!fs.existsSync(real)) {
+  if (!pathExists(other)) return;
+  if (!pathExists(real)) {
     throw new OfflineError(`open ${file}: no such file or directory; the database of this member is ${other}`);
   }
   const [index, otherIndex] = [real, other].map((each) => indexOfDatabase(each));

@@ -1,5 +1,4 @@
 /** Reads the true members from a data directory or a snapshot file. Takes no lock and writes nothing. */
-import fs from "node:fs";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
@@ -8,6 +7,7 @@ import { type ClusterLog, type LogFiles, readClusterLog, readOnlySnaps } from ".
 import { type KnownLog, newestMembers } from "./newest-members.ts";
 import { type MemberTable, readMemberTable } from "./table.ts";
 import type { Membership } from "./true-members.ts";
+import { pathExists } from "../file-system.ts";
 
 export interface MembersOfDataDir {
   /** Ordered by ID. Empty if neither the log nor the database can be read. */
@@ -41,7 +41,7 @@ export const membersOfSnapshot = (file: string): Member[] =>
 /** Returns the members after the last entry that is known to be committed. */
 export function membersOfDataDir({ dataDir, walDir }: MemberDirs): Promise<MembersOfDataDir> {
   const paths = pathsToRead(dataDir, walDir);
-  return membersOfFiles({ ...paths, database: fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile });
+  return membersOfFiles({ ...paths, database: pathExists(paths.backendFile) ? paths.backendFile : paths.boltFile });
 }
 
 type Files = LogFiles & { readonly database: string };

@@ -11,7 +11,7 @@ import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
 import { type DataDirPaths, DEFRAG_STAMP, dataDirPaths, pathsToRead } from "../data-dir/data-dir.ts";
-import { LOST_AND_FOUND } from "../file-system.ts";
+import { LOST_AND_FOUND, pathExists } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
@@ -38,6 +38,7 @@ import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from ".
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore, type Store } from "../convert/store.ts";
+import { withDataDirsBelow } from "../data-dir/below.ts";
 
 export interface BackupOptions extends JobOptions, MemberDirs {
   readonly backupDir: string;
@@ -85,10 +86,8 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
   const { files } = job;
   const source = pathsToRead(options.dataDir, options.walDir);
   const target = dataDirPaths(options.backupDir, options.backupWalDir);
-  const fresh = new FreshMember(
-    { dataDir: options.backupDir, walDir: options.backupWalDir, ownedLike: source.memberDir },
-    files,
-  );
+  const dirs = { dataDir: options.backupDir, walDir: options.backupWalDir, ownedLike: source.memberDir };
+  const fresh = await step("failed creating backup snapshot dir", async () => new FreshMember(dirs, files));
   const backup: Backup = { options, source, fresh, job, member: placeholderMember() };
   await step("failed creating backup snapshot dir", async () => {
     requireNoMember(target);
@@ -98,12 +97,10 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
   if (fresh.isWalDirTaken()) {
     throw new OfflineFatal("wal.Create failed", new Error(`mkdir ${target.walDir}: file exists`));
   }
-  if (!fs.existsSync(source.snapDir)) {
-    throw new OfflineFatal(
-      "saveSnap(Snapshoter.Load) failed",
-      new Error(`open ${source.snapDir}: no such file or directory`),
-    );
-  }
+  await step("saveSnap(Snapshoter.Load) failed", async () => {
+    if (pathExists(source.snapDir)) return;
+    throw new Error(withDataDirsBelow(`open ${source.snapDir}: no such file or directory`, options.dataDir));
+  });
   await using _lock = await step("failed to lock the data directory", () => lockForReading(source));
   await fresh.withCleanup(async () => {
     await step("failed creating backup snapshot dir", async () => {
@@ -135,7 +132,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
 function requireNoMember({ memberDir, snapDir }: DataDirPaths): void {
   const accepted = ["snap", "wal", UNFINISHED, LOST_AND_FOUND, DEFRAG_STAMP];
   for (const dir of [snapDir, memberDir]) {
-    if (!fs.existsSync(dir)) continue;
+    if (!pathExists(dir)) continue;
     const names = fs.readdirSync(dir).filter((name) => dir !== memberDir || !accepted.includes(name));
     if (names.length > 0) throw new Error(`expected ${JSON.stringify(dir)} to be empty`);
   }
@@ -147,7 +144,7 @@ function requireBackupSpace(options: BackupOptions, source: DataDirPaths): void 
     const kind = backendKind(source);
     needed += bytesToWrite({ path: databaseFile(source, kind), from: kind, to: options.backend });
   }
-  for (const name of fs.existsSync(source.walDir) ? fs.readdirSync(source.walDir) : []) {
+  for (const name of pathExists(source.walDir) ? fs.readdirSync(source.walDir) : []) {
     // Count allocated blocks: a segment that is not full is a sparse file.
     if (name.endsWith(".wal")) needed += fs.statSync(path.join(source.walDir, name)).blocks * 512;
   }

@@ -4,6 +4,7 @@ import { openStore, type Store } from "../convert/store.ts";
 import { TaskThread, THREAD_BYTES_MIN } from "../convert/tasks.ts";
 import { countCurrentKeys } from "./current-rows.ts";
 import { identifyDatabase } from "./identify.ts";
+import { pathExists } from "../file-system.ts";
 
 /** Returns undefined if the file is damaged. Takes no lock, so a read beside a running member can fail too. */
 export function readFact<T>(file: string, read: (store: Store) => T): T | undefined {
@@ -23,7 +24,7 @@ export interface PendingCount extends AsyncDisposable {
 
 /** Runs {@link keysOfFile} in another thread if the file is large, and otherwise when the result is requested. */
 export function startKeyCount(file: string): PendingCount {
-  const isLarge = fs.existsSync(file) && fs.statSync(file).size >= THREAD_BYTES_MIN;
+  const isLarge = pathExists(file) && fs.statSync(file).size >= THREAD_BYTES_MIN;
   const thread = isLarge ? new TaskThread<number | undefined>({ kind: "countKeys", path: file }) : undefined;
   return {
     result: async () => (thread ? thread.result.catch(() => undefined) : keysOfFile(file)),

@@ -6,6 +6,7 @@ import { isShared } from "../data-dir/access.ts";
 import { memberTableOfFile } from "../members/read.ts";
 import type { MemberTable } from "../members/table.ts";
 import type { Owner } from "./ownership.ts";
+import { pathExists } from "../file-system.ts";
 
 /**
  * `empty`: it has never had data, as after a failed start on a new disk. `removed`: its cluster has removed its member.
@@ -84,7 +85,7 @@ function hasNeverHadData(files: Files, reading: Reading, table: MemberTable | un
   const hasLog = filesIn(files.walDir, /\.wal/)?.length !== 0;
   if (reading.lastIndex > 0 || (hasLog && (reading.isDamaged || reading.memberId === undefined))) return false;
   if (filesIn(files.snapDir, SIGN_OF_A_PAST)?.length !== 0) return false;
-  return !fs.existsSync(files.database) || isBlank(files.database, table);
+  return !pathExists(files.database) || isBlank(files.database, table);
 }
 
 /**
@@ -92,7 +93,7 @@ function hasNeverHadData(files: Files, reading: Reading, table: MemberTable | un
  * it, because etcd often runs as root in such a directory, as in a container.
  */
 function lockOutOf({ memberDir, snapDir, walDir, database }: Files, isUnused: boolean): LockOut | undefined {
-  const statOf = (file: string): fs.Stats | undefined => (fs.existsSync(file) ? fs.statSync(file) : undefined);
+  const statOf = (file: string): fs.Stats | undefined => (pathExists(file) ? fs.statSync(file) : undefined);
   const isInDataDir = path.basename(memberDir) === "member";
   const homes = isUnused && isInDataDir ? [snapDir, path.dirname(memberDir)] : [snapDir];
   const owner = homes.map(statOf).find((stat) => stat?.uid);

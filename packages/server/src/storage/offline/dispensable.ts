@@ -5,6 +5,7 @@ import { mayBeLastCopy } from "../convert/leftovers.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { MemberSwap } from "./member-swap.ts";
+import { pathExists } from "../file-system.ts";
 
 export interface Dispensable {
   readonly file: string;
@@ -26,7 +27,7 @@ export function dispensableFiles(dirs: MemberDirs): Dispensable[] {
   const { snapDir } = swap.paths;
   const each = (files: readonly string[], what: string | undefined): Dispensable[] =>
     what === undefined ? [] : files.map((file) => ({ file, what }));
-  const names = fs.existsSync(snapDir) ? fs.readdirSync(snapDir) : [];
+  const names = pathExists(snapDir) ? fs.readdirSync(snapDir) : [];
   return [
     ...each(swap.spareSegments(), "an empty spare file of etcd: delete it while etcd is stopped"),
     ...names.flatMap((name) => each([path.join(snapDir, name)], leftoverText(snapDir, name))),

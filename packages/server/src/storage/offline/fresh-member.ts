@@ -20,6 +20,7 @@ import {
   isDeletedName,
   isLink,
   LOST_AND_FOUND,
+  pathExists,
   pathWithin,
   realPath,
   syncParent,
@@ -59,7 +60,7 @@ const INSIDE_MEMBER: FreshNames = { ...MEMBER, final: "", moved: ["snap"] };
 const INPUT_NAME = /^\.(?:etcdutl-\w{6}|etcd-[0-9a-f-]{36})$/;
 
 /** Returns the names in a directory; none if it is missing. */
-export const namesIn = (dir: string): string[] => (fs.existsSync(dir) ? fs.readdirSync(dir) : []);
+export const namesIn = (dir: string): string[] => (pathExists(dir) ? fs.readdirSync(dir) : []);
 
 export interface FreshTarget extends MemberDirs {
   /** A file whose owner runs the server, in case the new directories do not tell. */
@@ -76,7 +77,7 @@ const isOwnCache = (file: string): boolean =>
 export function requireCreatable(dir: string): void {
   const nearest = nearestExisting(dir);
   const missing = path.join(nearest, ...path.relative(nearest, dir).split(path.sep, 1));
-  if (missing !== nearest && isLink(missing)) {
+  if (missing !== nearest && isLink(missing) && !pathExists(missing)) {
     throw new OfflineError(`${missing} is a link to ${fs.readlinkSync(missing)}, which does not exist`);
   }
   if (fs.statSync(nearest).isDirectory()) fs.accessSync(nearest, fs.constants.W_OK);
@@ -107,9 +108,8 @@ export class FreshMember {
   constructor(target: FreshTarget, files: FileSystem, names?: FreshNames) {
     const { dataDir, ownedLike } = target;
     const memberDir = path.join(dataDir, "member");
-    const isInside = !names && fs.existsSync(memberDir);
-    if (isInside && fs.existsSync(path.join(dataDir, UNFINISHED)))
-      this.#earlier = new FreshMember(target, files, MEMBER);
+    const isInside = !names && pathExists(memberDir);
+    if (isInside && pathExists(path.join(dataDir, UNFINISHED))) this.#earlier = new FreshMember(target, files, MEMBER);
     this.#target = target;
     this.#files = files;
     this.#names = names ?? (isInside ? INSIDE_MEMBER : MEMBER);
@@ -135,7 +135,7 @@ export class FreshMember {
   static foreignFiles({ dataDir, walDir }: MemberDirs): string[] {
     const memberDir = path.join(dataDir, "member");
     const log = walDir || path.join(memberDir, "wal");
-    const isInterrupted = [dataDir, memberDir].some((dir) => fs.existsSync(path.join(dir, UNFINISHED, WAL_DIR_FILE)));
+    const isInterrupted = [dataDir, memberDir].some((dir) => pathExists(path.join(dir, UNFINISHED, WAL_DIR_FILE)));
     const foreignIn = (dir: string): string[] =>
       fs.readdirSync(dir).flatMap((name) => {
         const file = path.join(dir, name);
@@ -144,7 +144,7 @@ export class FreshMember {
         if (dir === memberDir && name === DEFRAG_STAMP) return [];
         if (dir === dataDir && isOwnCache(file)) return [];
         if (isInterrupted && isLogFile(name) && realPath(dir) === realPath(log)) return [];
-        if (!fs.existsSync(file) || !fs.statSync(file).isDirectory()) return [file];
+        if (!pathExists(file) || !fs.statSync(file).isDirectory()) return [file];
         const isOurs = file === memberDir || (dir === memberDir && (name === "snap" || name === "wal"));
         if (isOurs) return foreignIn(file);
         return pathWithin(file, log) === undefined ? [file] : [];
@@ -155,7 +155,7 @@ export class FreshMember {
   /** Returns whether the log directory is a file, or has a log that no interrupted run has written. */
   isWalDirTaken(): boolean {
     if (!this.#isWalInPlace) return false;
-    if (!fs.existsSync(this.walDir)) return isLink(this.walDir);
+    if (!pathExists(this.walDir)) return isLink(this.walDir);
     if (!fs.statSync(this.walDir).isDirectory()) return true;
     if (this.#earlier && this.#earlier.#recordedWalDir() === this.walDir) return false;
     return this.#recordedWalDir() !== this.walDir && namesIn(this.walDir).some((name) => name.endsWith(".wal"));
@@ -168,7 +168,7 @@ export class FreshMember {
   }
 
   #requireReplaceable(dir: string): void {
-    if (!isLink(dir) && (!fs.existsSync(dir) || fs.statSync(dir).dev === fs.statSync(this.#parent).dev)) return;
+    if (!isLink(dir) && (!pathExists(dir) || fs.statSync(dir).dev === fs.statSync(this.#parent).dev)) return;
     throw new OfflineError(`${dir} is a link or a mount point: restore elsewhere, and copy the files of member/snap`);
   }
 
@@ -178,7 +178,7 @@ export class FreshMember {
    */
   async removeLeftovers(): Promise<void> {
     await this.#earlier?.removeLeftovers();
-    if (!fs.existsSync(this.unfinished)) return;
+    if (!pathExists(this.unfinished)) return;
     const isOwn = (name: string) => isLockFile(name) || this.#names.content.includes(name);
     if (isLink(this.unfinished) || !namesIn(this.unfinished).every(isOwn)) {
       throw new OfflineError(`${this.unfinished} contains files that this restore did not create: move or remove it`);
@@ -206,7 +206,7 @@ export class FreshMember {
   }
 
   async #removeUnfinished(): Promise<void> {
-    if (this.#isWalInPlace && this.#recordedWalDir() === this.walDir && fs.existsSync(this.walDir)) {
+    if (this.#isWalInPlace && this.#recordedWalDir() === this.walDir && pathExists(this.walDir)) {
       for (const file of this.#logFiles()) await this.#files.remove(file);
       // The record of the log must not disappear before the log does.
       await this.#files.syncDirectory(this.walDir);
@@ -233,7 +233,7 @@ export class FreshMember {
   /** Creates a directory with its parents, durably. They get their owner at once, so that it can remove leftovers. */
   async makeDirectory(dir: string): Promise<void> {
     const missing: string[] = [];
-    for (let at = path.resolve(dir); !fs.existsSync(at); at = path.dirname(at)) missing.unshift(at);
+    for (let at = path.resolve(dir); !pathExists(at); at = path.dirname(at)) missing.unshift(at);
     this.#made.push(...missing);
     await this.#files.makeDirectory(dir, 0o700, true);
     for (const each of missing) this.#give(each);

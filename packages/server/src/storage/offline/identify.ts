@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { MAGIC as BOLT_MAGIC, decodeMeta, META_BYTES, PAGE_HEADER_BYTES } from "../bolt/format.ts";
 import { summarize } from "../bolt/hash.ts";
-import { isLink } from "../file-system.ts";
+import { isLink, pathExists } from "../file-system.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import * as lmdb from "../lmdb/format.ts";
 import { readFully } from "../pages/page-file.ts";
@@ -99,7 +99,7 @@ export interface IdentifyOptions {
  */
 export function identifyDatabase(file: string, options: IdentifyOptions = {}): Identified {
   refuseIfSuperseded(file);
-  if (isLink(file) && !fs.existsSync(file) && path.basename(fs.readlinkSync(file)) === "db.lmdb") {
+  if (isLink(file) && !pathExists(file) && path.basename(fs.readlinkSync(file)) === "db.lmdb") {
     throw new OfflineError(`${file} is only a link to db.lmdb, which has the data and was not copied with it`);
   }
   const stat = withPathInError({ call: options.call ?? "open", path: file }, () => fs.statSync(file));

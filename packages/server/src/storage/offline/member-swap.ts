@@ -16,7 +16,7 @@ import { OfflineError } from "../convert/errors.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { type DataDirPaths, dataDirPaths, KEPT_PREFIX as KEPT } from "../data-dir/data-dir.ts";
 import { isLockFile } from "../data-dir/lock.ts";
-import { type FileSystem, isLink, LOST_AND_FOUND, pathWithin, realPath } from "../file-system.ts";
+import { type FileSystem, isLink, LOST_AND_FOUND, pathExists, pathWithin, realPath } from "../file-system.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { isLogFile } from "../wal/names.ts";
 import { namesIn } from "./fresh-member.ts";
@@ -28,7 +28,7 @@ const LOG_STAGING = "wal.restoring";
 /** Returns whether a directory must keep its name: it is a link or a mount point. */
 function isAnchored(dir: string): boolean {
   if (isLink(dir)) return true;
-  if (!fs.existsSync(dir)) return false;
+  if (!pathExists(dir)) return false;
   if (fs.statSync(dir).dev !== fs.statSync(path.dirname(dir)).dev) return true;
   // A bind mount can have the device of its parent.
   const table = fs.existsSync("/proc/self/mounts") ? fs.readFileSync("/proc/self/mounts", "utf8") : "";
@@ -58,11 +58,11 @@ export class MemberSwap {
     this.#isWhole = this.#home === dataDir && realPath(ownLog) === realPath(this.paths.walDir) && !isAnchored(ownLog);
     this.staging = path.join(this.#home, STAGING);
     const keptOf = (run: string): string => path.join(this.#home, KEPT + run);
-    const earlier = this.#runs().filter((run) => fs.existsSync(this.#snapOf(run)));
-    this.interrupted = earlier.map(keptOf).find((kept) => fs.existsSync(path.join(kept, "snap")));
+    const earlier = this.#runs().filter((run) => pathExists(this.#snapOf(run)));
+    this.interrupted = earlier.map(keptOf).find((kept) => pathExists(path.join(kept, "snap")));
     const date = isoTime(nowMs).replace(/[-:]|\.\d+/g, "");
     let run = date;
-    for (let count = 2; fs.existsSync(keptOf(run)); count++) run = `${date}.${count}`;
+    for (let count = 2; pathExists(keptOf(run)); count++) run = `${date}.${count}`;
     this.kept = keptOf(run);
     const stagedLog = this.#isWhole ? "" : path.join(this.paths.walDir, LOG_STAGING);
     this.staged = { dataDir: path.join(this.staging, run), walDir: stagedLog };
@@ -84,7 +84,7 @@ export class MemberSwap {
 
   /** Returns whether the member's place has nothing to keep, as after a `mkdir` or on a new volume. */
   isVacant(): boolean {
-    if (!fs.existsSync(this.paths.memberDir)) return true;
+    if (!pathExists(this.paths.memberDir)) return true;
     const names = namesIn(this.paths.memberDir).filter((name) => name !== LOST_AND_FOUND && name !== STAGING);
     return names.length === 0 && this.#segments().length === 0;
   }
@@ -97,7 +97,7 @@ export class MemberSwap {
         `${snapDir} is a link or a mount point: restore elsewhere, and copy the files of member/snap`,
       );
     }
-    for (const dir of [memberDir, walDir].filter((each) => isLink(each) && !fs.existsSync(each))) {
+    for (const dir of [memberDir, walDir].filter((each) => isLink(each) && !pathExists(each))) {
       throw new OfflineError(`${dir} is a link to ${fs.readlinkSync(dir)}, which does not exist`);
     }
   }
@@ -145,7 +145,7 @@ export class MemberSwap {
   async removeStaged(files: FileSystem, { isDone = false } = {}): Promise<void> {
     for (const run of this.#runs()) {
       const snap = this.#snapOf(run);
-      if (isDone || !fs.existsSync(path.join(this.#home, KEPT + run)))
+      if (isDone || !pathExists(path.join(this.#home, KEPT + run)))
         await files.removeTree(path.join(this.staging, run));
       else for (const name of namesIn(snap)) await files.removeTree(path.join(snap, name));
     }
@@ -177,7 +177,7 @@ export class MemberSwap {
       // This fails unless the folder is empty.
       await fs.promises.rmdir(memberDir).catch(() => {});
       // Between these two, etcd would start an empty cluster.
-      if (fs.existsSync(memberDir)) await renameSafely(memberDir, this.kept, { files });
+      if (pathExists(memberDir)) await renameSafely(memberDir, this.kept, { files });
       await renameSafely(fresh.memberDir, memberDir, { files }).catch(async (error: unknown) => {
         await renameSafely(this.kept, memberDir, { files }).catch(() => {});
         throw error;
@@ -215,7 +215,7 @@ export class MemberSwap {
     for (const name of namesIn(fresh.walDir))
       await renameSafely(path.join(fresh.walDir, name), path.join(walDir, name), { files });
     await files.syncDirectory(walDir);
-    if (fs.existsSync(memberDir)) await renameSafely(fresh.snapDir, snapDir, { files });
+    if (pathExists(memberDir)) await renameSafely(fresh.snapDir, snapDir, { files });
     else await renameSafely(fresh.memberDir, memberDir, { files });
     await files.syncDirectory(memberDir);
   }

@@ -20,7 +20,7 @@ import { BUCKETS } from "../backend/types.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { summarize } from "../bolt/hash.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
-import { linkTarget, realPath } from "../file-system.ts";
+import { linkTarget, pathExists, realPath } from "../file-system.ts";
 import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
 import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { markersIn } from "../data-dir/marker.ts";
@@ -201,7 +201,7 @@ async function removeLeftover(
 ): Promise<number> {
   const hash = hashOf(present, to);
   logger.info("already in the requested format", { path: present, hash });
-  if (!fs.existsSync(leftover) || realPath(leftover) === realPath(present)) return hash;
+  if (!pathExists(leftover) || realPath(leftover) === realPath(present)) return hash;
   let other: number | undefined;
   try {
     other = hashOf(leftover, otherKind(to));

@@ -4,11 +4,12 @@ import path from "node:path";
 import { OfflineError } from "../convert/errors.ts";
 import { currentRevision } from "../convert/store.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
-import { pathWithin } from "../file-system.ts";
+import { pathExists, pathWithin } from "../file-system.ts";
 import { memberTableOfFile } from "../members/read.ts";
 import type { Member } from "../schema/index.ts";
 import { readFact } from "./count-keys.ts";
 import { isBlank, isUnusedRestore } from "./directory-state.ts";
+import { dataDirsBelow, showsMember } from "../data-dir/below.ts";
 
 /** A directory has no member, but one just above or below it has. */
 export class WrongLevelError extends OfflineError {
@@ -26,6 +27,7 @@ export class WrongLevelError extends OfflineError {
   }
 }
 
+/** Overlooks a database that cannot be seen, because it also examines the members near the one that is restored. */
 export const databaseIn = (memberDir: string): string | undefined =>
   ["db.lmdb", "db"].map((name) => path.join(memberDir, "snap", name)).find(fs.existsSync);
 
@@ -33,25 +35,6 @@ export const hasUnusedRestore = (memberDir: string): boolean =>
   isUnusedRestore(memberTableOfFile(databaseIn(memberDir) ?? ""));
 export const hasServed = (memberDir: string): boolean =>
   !hasUnusedRestore(memberDir) && !isBlank(databaseIn(memberDir) ?? "");
-
-const hasMember = (dataDir: string): boolean => fs.existsSync(dataDirPaths(dataDir).snapDir);
-
-/** Returns nothing for a file, or for a folder such as lost+found that cannot be listed. */
-function childrenOf(dir: string): string[] {
-  try {
-    return fs.readdirSync(dir).map((name) => path.join(dir, name));
-  } catch {
-    return [];
-  }
-}
-
-/** Returns the data directories up to two levels below a directory, the nearest first. */
-export function dataDirsBelow(dir: string): string[] {
-  const children = childrenOf(dir);
-  // Storage systems show their snapshots of a volume in a hidden folder, such as .snapshot/hourly.0.
-  const visible = children.filter((child) => !path.basename(child).startsWith("."));
-  return [...children, ...visible.flatMap(childrenOf)].filter(hasMember);
-}
 
 export interface Target {
   readonly dataDir: string;
@@ -72,7 +55,7 @@ const usedBelow = (target: Target): string[] =>
 /** Returns the data directories up to two levels above or below, on which etcd has run. Those beside it do not count. */
 export function dataDirsNear(target: Target): string[] {
   const above = [path.join(target.dataDir, ".."), path.join(target.dataDir, "..", "..")]
-    .filter((dir) => hasMember(dir) && !isSource(target, dir))
+    .filter((dir) => showsMember(dir) && !isSource(target, dir))
     .filter((dir) => isInsideMember(target, dir) || hasServed(memberIn(dir)));
   return [...new Set([...above, ...usedBelow(target)])];
 }
@@ -95,9 +78,9 @@ export function laterDataDirsBelow(target: Target, database: string): { dataDir:
  */
 export function refuseWrongLevel(target: Target): void {
   const { dataDir } = target;
-  if (fs.existsSync(memberIn(dataDir))) return;
+  if (pathExists(memberIn(dataDir))) return;
   const isParent = (parent: string, child: string): boolean => path.resolve(child, "..") === path.resolve(parent);
-  const isRenamedMember = fs.existsSync(path.join(dataDir, "snap"));
+  const isRenamedMember = pathExists(path.join(dataDir, "snap"));
   const meant = dataDirsNear(target).filter(
     (dir) => isInsideMember(target, dir) || isParent(dataDir, dir) || (isRenamedMember && isParent(dir, dataDir)),
   );

@@ -28,6 +28,7 @@ import {
 import { NoSpaceError, nearestExisting } from "./space.ts";
 import { databaseIn, hasServed, hasUnusedRestore, refuseWrongLevel } from "./nearby-members.ts";
 import { v2KeysOf } from "./v2-keys.ts";
+import { pathExists, requireListable } from "../file-system.ts";
 
 export interface Replaced extends Restored {
   /** The folder with the old member; undefined if there was none. */
@@ -112,9 +113,11 @@ export async function findOldMember(
     return undefined;
   }
   const files = filesOf(old);
+  // Otherwise, they would count as lost.
+  requireListable(files.snapDir, files.walDir);
   const read = await readOldMember(old);
   const { state } = judgeDirectory(files, read);
-  const lacksLog = fs.existsSync(swap.paths.snapDir) && old.database && !fs.existsSync(old.walDir);
+  const lacksLog = pathExists(swap.paths.snapDir) && old.database && !pathExists(old.walDir);
   if (dirs.walDir === "" && state === "damaged" && lacksLog) {
     throw new OfflineError(
       `${old.memberDir} has no log, and an old log elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
@@ -129,7 +132,7 @@ export async function findOldMember(
 /** Rejects with DataDirLockedError if a process uses the member. */
 export async function requireStopped({ dataDir, walDir }: MemberDirs): Promise<void> {
   const paths = dataDirPaths(dataDir, walDir);
-  if (fs.existsSync(paths.memberDir)) await refuseIfInUse(paths);
+  if (pathExists(paths.memberDir)) await refuseIfInUse(paths);
 }
 
 type ReplaceOptions = Omit<RestoreOptions, "isDryRun">;
@@ -214,7 +217,7 @@ export async function replaceMember(options: ReplaceOptions, nowMs: number): Pro
   await requireStopped(options);
   const { files, signal } = jobOf(options);
   const made: string[] = [];
-  for (let dir = path.resolve(swap.staging); !fs.existsSync(dir); dir = path.dirname(dir)) made.push(dir);
+  for (let dir = path.resolve(swap.staging); !pathExists(dir); dir = path.dirname(dir)) made.push(dir);
   await files.makeDirectory(swap.staging, 0o700);
   for (const dir of made) giveTo(owner, dir);
   // The old member is not locked. An etcd that waited for that lock would go on with the old database and the new log.

@@ -3,13 +3,13 @@
  * its final name once all of them are complete. An existing one may be a mount point, so they are moved into it then.
  * Either way, directories of different runs are never mixed.
  */
-import fs from "node:fs";
 import path from "node:path";
 import { OfflineError } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { parseInitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { jobOf } from "../convert/job.ts";
 import { checkMember, requireEmpty, type Restored, type RestoreOptions, type Room, writeMember } from "./restore.ts";
+import { pathExists } from "../file-system.ts";
 
 /** `dataDir` is the new folder. */
 export type ClusterRestoreOptions = Omit<RestoreOptions, "name" | "initialAdvertisePeerUrls" | "walDir">;
@@ -58,7 +58,7 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   const { files, signal } = jobOf(options);
   const content = cluster.map(([name]) => name);
   const name = path.basename(dataDir);
-  const [parent, names] = fs.existsSync(dataDir)
+  const [parent, names] = pathExists(dataDir)
     ? [dataDir, { final: "", unfinished: UNFINISHED, content, moved: content }]
     : [path.dirname(dataDir), { final: name, unfinished: `${name}.restoring`, content }];
   const fresh = new FreshMember({ dataDir: parent, walDir: "" }, files, names);

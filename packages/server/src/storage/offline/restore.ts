@@ -31,6 +31,7 @@ import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, currentRevision, damageAsError, kindOfFile, openStore, type Store } from "../convert/store.ts";
 import { SnapshotFacts } from "./snapshot-facts.ts";
+import { pathExists } from "../file-system.ts";
 
 export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly snapshotPath: string;
@@ -269,7 +270,7 @@ export function requireEmpty({ dataDir, walDir }: MemberDirs): void {
     const { code } = error as NodeJS.ErrnoException;
     // If a parent of the path is a file, creating the directory fails later. An existing path that is not a directory
     // is refused here.
-    if (code === "ENOENT" || (code === "ENOTDIR" && !fs.existsSync(dataDir))) return;
+    if (code === "ENOENT" || (code === "ENOTDIR" && !pathExists(dataDir))) return;
     throw new RestoreRefusal("notEmpty", message, { cause: error });
   }
   if (names.length > 0) throw new RestoreRefusal("notEmpty", message);

@@ -5,7 +5,7 @@ import { clearPart, lastCopyOf, partOf, publishPart } from "@etcd-ts/formats/pub
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
-import { pathWithin, realPath, writeFully } from "../file-system.ts";
+import { pathExists, pathWithin, realPath, writeFully } from "../file-system.ts";
 import { lockForReading } from "../data-dir/database-lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
@@ -57,10 +57,10 @@ export async function saveSnapshot(options: SaveOptions) {
 const folderOf = (file: string): string => path.dirname(path.resolve(file));
 
 function requireWritable(snapshotPath: string): void {
-  if (fs.existsSync(snapshotPath) && !fs.statSync(snapshotPath).isFile()) {
+  if (pathExists(snapshotPath) && !fs.statSync(snapshotPath).isFile()) {
     throw new OfflineError(`${snapshotPath} is not a regular file`);
   }
-  if (!fs.existsSync(folderOf(snapshotPath))) {
+  if (!pathExists(folderOf(snapshotPath))) {
     throw new OfflineError(`open ${snapshotPath}.part: no such file or directory`);
   }
 }

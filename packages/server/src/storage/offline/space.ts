@@ -59,7 +59,7 @@ export function usedBytesOfLmdb(file: string): number {
   }
 }
 
-/** Returns `dir` or, if it does not exist yet, its nearest existing parent, which is on the same disk. */
+/** Returns `dir` or, if it does not exist yet, its nearest visible parent, which is on the same disk. */
 export function nearestExisting(dir: string): string {
   let nearest = path.resolve(dir);
   while (!fs.existsSync(nearest)) nearest = path.dirname(nearest);

@@ -3,9 +3,10 @@ import fs from "node:fs";
 import path from "node:path";
 import { OfflineError, withPathInError } from "../convert/errors.ts";
 import { displacedDatabase } from "../convert/leftovers.ts";
-import { LOST_AND_FOUND, realPath } from "../file-system.ts";
+import { LOST_AND_FOUND, pathExists, realPath } from "../file-system.ts";
 import { parseSegmentName } from "../wal/names.ts";
 import { SECTOR_BYTES } from "./row-bytes.ts";
+import { withDataDirsBelow } from "../data-dir/below.ts";
 
 /** If a member has both, it uses the first. */
 const DATABASES = ["db.lmdb", "db"];
@@ -24,8 +25,10 @@ export interface MemberFiles {
   readonly otherSources: readonly string[];
 }
 
-const has = (dir: string, name: string): boolean => fs.existsSync(path.join(dir, name));
-const isMemberFolder = (dir: string): boolean => has(dir, "snap") || has(dir, "wal");
+const has = (dir: string, name: string): boolean => pathExists(path.join(dir, name));
+/** Like `has`, for the folders around the source, which need not be readable. */
+const shows = (dir: string, name: string): boolean => fs.existsSync(path.join(dir, name));
+const isMemberFolder = (dir: string): boolean => shows(dir, "snap") || shows(dir, "wal");
 
 /** Returns nothing for a folder that cannot be listed. Only the source itself must be readable. */
 function entriesOf(dir: string): fs.Dirent[] {
@@ -50,7 +53,7 @@ function dataDirOf(memberDir: string): string | undefined {
   // A restore keeps the old member inside the new one if that is a mount point.
   if (nameOf(parent) === "member") return path.join(parent, "..");
   if (!nameOf(memberDir).includes("member")) return undefined;
-  return has(parent, "member") || foldersIn(parent).every(isMemberFolder) ? parent : undefined;
+  return shows(parent, "member") || foldersIn(parent).every(isMemberFolder) ? parent : undefined;
 }
 
 function filesIn(memberDir: string, walDir: string | undefined): MemberFiles {
@@ -83,10 +86,11 @@ function ofFolder(source: string, walDir: string | undefined): MemberFiles {
   }
   const hasDatabase = entriesOf(source).some((each) => !each.isDirectory() && DATABASES.includes(each.name));
   if (has(source, "snap") || hasDatabase || hasSegments(source)) return filesIn(outerFolder(source), walDir);
-  if (inner.length > 1) throw new OfflineError(`${source} has several members: name one of ${inner.join(", ")}`);
+  const refusal = (text: string): OfflineError => new OfflineError(withDataDirsBelow(`${source} ${text}`, source));
+  if (inner.length > 1) throw refusal(`has several members: name one of ${inner.join(", ")}`);
   const [only = source] = inner;
   if (isMemberFolder(only)) return filesIn(only, walDir);
-  throw new OfflineError(`${source} is not a data directory: it has no folder "member", no database and no log`);
+  throw refusal('is not a data directory: it has no folder "member", no database and no log');
 }
 
 /** A database stands for its whole member, because the log may have later writes. A snapshot stands for itself. */

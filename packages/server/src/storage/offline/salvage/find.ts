@@ -6,7 +6,7 @@ import { OfflineError, withPathInError } from "../../convert/errors.ts";
 import type { Job } from "../../convert/job.ts";
 import { IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
 import { refuseIfDatabaseInUse, refuseIfInUse } from "../../data-dir/lock.ts";
-import { realPath } from "../../file-system.ts";
+import { pathExists, realPath } from "../../file-system.ts";
 import { memberTableOfFile } from "../../members/read.ts";
 import { hasRightHashMeanwhile } from "../database-file.ts";
 import { DATABASE_HEAD_BYTES, databaseHead, identifyDatabase, notADatabase } from "../identify.ts";
@@ -20,6 +20,7 @@ import { findCutSegments, LogRemains } from "../../remains/log.ts";
 import { readOwnLog } from "../../remains/own-log.ts";
 import type { DatabaseRemains } from "../../remains/types.ts";
 import { leftoversBeside } from "./leftovers.ts";
+import { withDataDirsBelow } from "../../data-dir/below.ts";
 
 const HASH_BYTES = 32;
 /** A `.snap` file has only the member list, unless the v2 API was used. */
@@ -129,7 +130,7 @@ async function requireBorrowable(file: string): Promise<void> {
 async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borrowed?: string): Promise<Found> {
   await refuseIfInUse(paths);
   if (borrowed !== undefined) await requireBorrowable(borrowed);
-  const names = fs.existsSync(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
+  const names = pathExists(paths.snapDir) ? fs.readdirSync(paths.snapDir).sort().reverse() : [];
   const problems: string[] = [];
   const inSnapDir = (name: string): string => path.join(paths.snapDir, name);
   const own = paths.database;
@@ -158,8 +159,10 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
       `${borrowed} does not list the member of ${paths.walDir}, so it may be from another cluster`,
     );
   if (log.indexes.length === 0) {
-    if (databases.length === 0)
-      throw new OfflineError(ownLog.doubt ?? `${paths.memberDir} has neither a database nor a log that can be read`);
+    if (databases.length === 0) {
+      const text = ownLog.doubt ?? `${paths.memberDir} has neither a database nor a log that can be read`;
+      throw new OfflineError(withDataDirsBelow(text, paths.dataDir ?? paths.memberDir));
+    }
     if (ownLog.doubt === undefined) problems.push(`${paths.walDir}: it has no entries`);
   }
   const cutSegments = (await findCutSegments(paths.walDir, job, log)).map(({ file }) => file);
@@ -197,7 +200,7 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
 
 /** Reads the log of a member as a salvage does, without any segments of another history. */
 export async function readLogOf(files: Pick<MemberFiles, "walDir" | "database">, job: Job): Promise<LogRemains> {
-  using database = fs.existsSync(files.database) ? openDatabase(files.database) : undefined;
+  using database = pathExists(files.database) ? openDatabase(files.database) : undefined;
   return (await readOwnLog(files.walDir, database ? [database] : [], job)).log;
 }
 

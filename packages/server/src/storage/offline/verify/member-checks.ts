@@ -1,5 +1,4 @@
 /** Compares the files of a member with each other. */
-import fs from "node:fs";
 import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
 import { IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
@@ -11,6 +10,7 @@ import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";
 import { LOST, RESTORE_OR_REMOVE } from "./report.ts";
 import { hasMembersInLog, membersAt, type ReadMember, receivedDatabase } from "./read-member.ts";
+import { pathExists } from "../../file-system.ts";
 
 const MAY_BE_STALE = "a page may be stale, which `etcdutl salvage` finds out";
 
@@ -91,7 +91,7 @@ function checkDatabaseReachesSnapshot({ paths, content, index, newer, snap, onDa
   if (!isBehind) return;
   const received = receivedDatabase(paths, snap);
   const problem = `the database is at index ${index}, behind the snapshot at index ${snap.index}`;
-  if (fs.existsSync(received)) onDatabase.repairable(problem, `the next start replaces it with ${received}`);
+  if (pathExists(received)) onDatabase.repairable(problem, `the next start replaces it with ${received}`);
   else onDatabase.lost(problem, `the changes between the two are ${LOST}`);
 }
 

@@ -25,6 +25,7 @@ import { type LogContent, type SnapContent, verifyLog, verifySnaps } from "./log
 import { type FileReport, LOST, LOST_UNTIL_REBUILD, LOST_UNTIL_START, Report, withAdvice } from "./report.ts";
 import type { MemberTable } from "../../members/table.ts";
 import { findTear, type Tear } from "../torn-copy.ts";
+import { namesIfReadable, pathExists, requireListable } from "../../file-system.ts";
 
 /** A part that is missing or cannot be read is undefined. */
 export interface ReadMember {
@@ -56,13 +57,15 @@ export async function readMember(options: JobOptions & MemberDirs): Promise<Read
   const backend = backendOf(paths);
   const database = databaseFile(paths, backend ?? "lmdb");
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
+  // Otherwise, their files would count as lost.
+  requireListable(paths.snapDir, paths.walDir);
   await refuseIfInUse(paths);
 
   const storageVersion = storageVersionOfFile(database);
   const report = new Report(unknownVersionIn(storageVersion));
   const table = memberTableOfFile(database);
   const log = await verifyLog(paths.walDir, report, table?.index);
-  const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, storageVersion, report) : undefined;
+  const snap = pathExists(paths.snapDir) ? verifySnaps(paths.snapDir, log, storageVersion, report) : undefined;
   const { members, removed } = membersAt(Number.POSITIVE_INFINITY, { table, log, snap });
   const hasOtherVoters = [...members.values()].some(({ id, isLearner }) => !isLearner && id !== log?.memberId);
 
@@ -120,17 +123,14 @@ function backendOf(paths: DataDirPaths): BackendKind | undefined {
   try {
     return backendKind(paths);
   } catch (error) {
-    if (!(error instanceof NoDatabaseError) || !fs.existsSync(paths.memberDir) || !hasLog(paths.walDir)) throw error;
+    if (!(error instanceof NoDatabaseError) || !pathExists(paths.memberDir) || !hasLog(paths.walDir)) throw error;
     return undefined;
   }
 }
 
 export function hasLog(walDir: string): boolean {
-  try {
-    return fs.readdirSync(walDir).some((name) => name.endsWith(".wal"));
-  } catch {
-    return false;
-  }
+  requireListable(walDir);
+  return namesIfReadable(walDir).some((name) => name.endsWith(".wal"));
 }
 
 export const receivedDatabase = (paths: DataDirPaths, snap: SnapContent): string =>
@@ -147,7 +147,7 @@ function reportNoDatabase(
 ): undefined {
   const received = snap && receivedDatabase(paths, snap);
   const problem = "the database is missing";
-  if (received !== undefined && fs.existsSync(received)) {
+  if (received !== undefined && pathExists(received)) {
     report.repairable(problem, `the next start rebuilds it from ${received} and the log`);
   } else if (hasEveryEntry(log, snap)) {
     report.repairable(problem, "the log is complete, and the next start rebuilds the database from it");

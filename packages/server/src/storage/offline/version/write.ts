@@ -1,5 +1,4 @@
 /** The steps of a migration to another version. Each is atomic, and durable when it resolves. */
-import fs from "node:fs";
 import { hexId, utf8Bytes } from "../../../lib/bytes.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { ConfState, type Snapshot } from "../../../pb/raftpb.ts";
@@ -27,6 +26,7 @@ import { findLmdbDamage } from "../verify/lmdb-file.ts";
 import type { Goal } from "./obstacles.ts";
 import type { MemberState } from "./state.ts";
 import { isAbove, storedText, V3_5, type Version, versionIn } from "../../members/version.ts";
+import { pathExists } from "../../file-system.ts";
 
 export interface Files {
   readonly paths: DataDirPaths;
@@ -132,7 +132,7 @@ export function writeVersions(files: Files, target: Version, state?: MemberState
 async function commit({ file, kind, job }: Files, changes: readonly RowChange<Table>[]): Promise<void> {
   if (changes.length === 0) return;
   if (kind === "bbolt") return patchBuckets(file, changes, job.files);
-  if (!fs.existsSync(`${file}-lock`)) requireCreatable(file, `${file}-lock`);
+  if (!pathExists(`${file}-lock`)) requireCreatable(file, `${file}-lock`);
   prepareEnvironmentFiles(file);
   shareLike(file, `${file}-lock`);
   const environment = new Environment({ path: file });
