@@ -86,12 +86,21 @@ it.each([
 
 it.each([
   "change-addresses.md",
+  "containers.md",
   "defragment.md",
   "moving.md",
-  "replace-member.md",
+  "restore-kubernetes.md",
+  "space.md",
+  "tls-and-auth.md",
   "upgrade-etcd.md",
   "upgrade.md",
   "verify.md",
-])("%s has a check that also finds a stopped member on loopback", (page) => {
+])("%s uses the shared check before it stops a member", (page) => {
+  const text = fs.readFileSync(path.join(folder, page), "utf8");
+  expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
+  expect(text).not.toContain("endpoint health --cluster");
+});
+
+it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
 });

@@ -1,12 +1,23 @@
-import { ERROR, ExitError, flag, formatDuration, isPerson, report, warning, writeLine } from "@etcd-ts/cli";
-import { Cluster, Maintenance } from "@etcd-ts/client/wire";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  flag,
+  formatDuration,
+  hexId,
+  isPerson,
+  report,
+  warning,
+  writeLine,
+} from "@etcd-ts/cli";
+import { Cluster, Maintenance, type MemberListResponse } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
 import { type CommandContext, command } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../cluster/members.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
-import { isSharedUrl } from "../cluster/member-urls.ts";
+import { directUrls, isSharedUrl } from "../cluster/member-urls.ts";
 
 export const endpoint = () =>
   command("endpoint", "<subcommand>")
@@ -24,13 +35,20 @@ const endpointHealth = () =>
     .suggestedFor("cluster-health")
     .readsOnly()
     .summary("Check endpoint health and latency")
-    .examples("etcdctl endpoint health", "etcdctl endpoint health --cluster -w table")
+    .examples(
+      "etcdctl endpoint health",
+      "etcdctl endpoint health --cluster -w table",
+      "etcdctl endpoint health --voters",
+    )
+    .flags(flag.bool("voters", "check that every voter serves, and ignore learners", { isExtra: true }))
     .run(async (context) => {
       context.prepare();
       const printer = await context.printer();
-      const endpoints = await chosenEndpoints(context);
+      const checks = context.flags.bool("voters")
+        ? await checkVoters(context)
+        : (await chosenEndpoints(context)).map((endpoint) => healthOf(context, endpoint));
       const list: Health[] = [];
-      await Promise.all(endpoints.map(async (endpoint) => list.push(await healthOf(context, endpoint))));
+      await Promise.all(checks.map(async (check) => list.push(await check)));
       printer.print("endpointHealth", list);
       const failed = list.find(({ error }) => error !== "");
       if (failed) throw new ExitError(ERROR, "unhealthy cluster", { cause: failed.cause });
@@ -40,7 +58,27 @@ interface Health extends EndpointHealth {
   readonly cause?: unknown;
 }
 
-async function healthOf(context: CommandContext, endpoint: string): Promise<Health> {
+interface Identity {
+  readonly clusterId: bigint | undefined;
+  readonly memberId: bigint;
+}
+
+/** Starts one check for each voter. One that has never started has no client URL, but counts towards the quorum. */
+async function checkVoters(context: CommandContext): Promise<Promise<Health>[]> {
+  if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
+  const { header, members } = await listMembers(context);
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  return voters.map(async (voter) => {
+    const identity = { clusterId: header?.clusterId, memberId: voter.id };
+    const results = await Promise.all(directUrls(voter, members).map((url) => healthOf(context, url, identity)));
+    const error = `voter ${hexId(voter.id)} has never started: start it, or remove it with \`etcdctl member remove\``;
+    const unstarted = { endpoint: voter.peerUrls[0] ?? "", health: false, took: "0s", error };
+    return results.find(({ health }) => health) ?? results[0] ?? unstarted;
+  });
+}
+
+/** @param expected the member that must answer, because members may all advertise the same loopback address */
+async function healthOf(context: CommandContext, endpoint: string, expected?: Identity): Promise<Health> {
   let took = "";
   const unhealthy = (error: string, cause?: unknown): Health => ({ endpoint, health: false, took, error, cause });
   try {
@@ -51,6 +89,14 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Heal
       await confirmRead(client, { timeoutMs });
     } finally {
       took = formatDuration(BigInt(Math.round((context.io.now() - start) * 1e6)));
+    }
+    if (expected) {
+      // Unlike the status, the member list needs no role.
+      const { header } = await client.call(Cluster.methods.memberList, {}, { timeoutMs });
+      const unchecked = `voter ${hexId(expected.memberId)} was not reached`;
+      if (header?.clusterId !== expected.clusterId) return unhealthy(`${unchecked}: another cluster answers there`);
+      if (header?.memberId !== expected.memberId)
+        return unhealthy(`${unchecked}: another member answers there, so check each voter on its own machine`);
     }
     try {
       const { alarms } = await listAlarms({ client, timeoutMs: timeoutMs - (context.io.now() - start) });
@@ -131,16 +177,19 @@ const endpointHashKv = () =>
 /** The endpoints given by flags or, with --cluster, the client URLs of all members, ordered by member ID. */
 export async function chosenEndpoints(context: CommandContext): Promise<readonly string[]> {
   if (!context.flags.bool("cluster")) return context.endpoints();
+  const { members } = await listMembers(context);
+  const urls = members.flatMap(({ clientUrls }) => clientUrls);
+  // Scripts count on a line for each URL, as etcd's tool prints it.
+  const shared = context.io.err.isTerminal && urls.find((url) => isSharedUrl(url, members));
+  if (shared) report(context.io.err, warning(`several members advertise ${shared}, so any of them may answer there.`));
+  return urls;
+}
+
+async function listMembers(context: CommandContext): Promise<MemberListResponse> {
   await using connected = await context.connect();
   const { client, timeoutMs } = connected;
   try {
-    const { members } = await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
-    const urls = members.flatMap(({ clientUrls }) => clientUrls);
-    // Scripts count on a line for each URL, as etcd's tool prints it.
-    const shared = context.io.err.isTerminal && urls.find((url) => isSharedUrl(url, members));
-    if (shared)
-      report(context.io.err, warning(`several members advertise ${shared}, so any of them may answer there.`));
-    return urls;
+    return await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
   } catch (error) {
     throw exitWith(ERROR, error, (reason) => `failed to fetch endpoints from etcd cluster member list: ${reason}`);
   }

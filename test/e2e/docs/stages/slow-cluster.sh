@@ -8,6 +8,9 @@ etcdctl() { command etcdctl "$@" || echo "exit code $?" >&2; }
 crash c
 etcdctl doctor --interval 1s
 
+## Check before you stop a member
+@block
+
 ## Open a ticket
 @block
 grep -o '"verdict":"[^"]*"' ticket.json

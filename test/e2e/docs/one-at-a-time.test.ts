@@ -1,0 +1,71 @@
+/** The check that the manual makes before it stops a member, on stock members. */
+import fs from "node:fs";
+import { expect, it } from "vitest";
+import { followAdvice, indentedScript, runInstalled } from "../harness/advice.ts";
+import { Member, realBin, until } from "../harness/processes.ts";
+import { type Slot, TestCluster } from "../harness/test-cluster.ts";
+
+const FLAGS = ["--unsafe-no-fsync", "--strict-reconfig-check=false", "--bcrypt-cost=4"];
+const startCluster = (): Promise<TestCluster> => TestCluster.start({ bins: Array(3).fill(realBin), flags: FLAGS });
+const etcdctl = ({ endpoint }: Slot, line: string) =>
+  runInstalled("etcdctl", [`--endpoints=${endpoint}`, ...line.split(" ")]);
+const CHECK = "endpoint health --voters";
+
+it.skipIf(!realBin)("the rolling script goes on beside learners, but not beside an unstarted voter", async () => {
+  await using cluster = await startCluster();
+  const [first, cwd] = [cluster.slots[0]!, cluster.folder.path];
+  fs.writeFileSync(`${cwd}/ssh`, '#!/bin/sh\ncase "$2" in *stop*) echo "stopped $1"; exit 1; esac\n', { mode: 0o755 });
+  const script = [indentedScript("docs/operating/defragment.md", /ssh /)];
+  const roll = () => followAdvice(script, { env: { PATH: cwd, ETCDCTL_ENDPOINTS: first.endpoint }, exitCodes: [1] });
+
+  const learner = await cluster.addMember(realBin!, { isLearner: true });
+  expect(await roll()).toContain("stopped root@10.0.0.1");
+  await cluster.launch(learner);
+  await until("the learner has started", async () => (await etcdctl(first, "member list")).stdout.includes("m4"));
+  expect(await roll()).toContain("stopped root@10.0.0.1");
+
+  const voter = await cluster.addMember(realBin!);
+  const refusal = await roll();
+  expect(refusal).toContain(`voter ${voter.id!.toString(16)} has never started`);
+  expect(refusal).not.toContain("stopped");
+});
+
+it.skipIf(!realBin)(
+  "the check needs no role, and finds a voter that is down or replaced by a new cluster",
+  async () => {
+    await using cluster = await startCluster();
+    const [first, last] = [cluster.slots[0]!, cluster.slots[2]!];
+    for (const line of ["user add root:secret", "user add app:secret", "auth enable"]) await etcdctl(first, line);
+    expect(await etcdctl(first, `--user=app:secret ${CHECK}`)).toMatchObject({ code: 0 });
+    await etcdctl(first, "--user=root:secret auth disable");
+    expect(await etcdctl(first, `${CHECK} --cluster`)).toMatchObject({ stderr: expect.stringContaining("together") });
+
+    await cluster.moveLeader(first);
+    await cluster.kill(last);
+    const down = await etcdctl(first, `${CHECK} --command-timeout=2s`);
+    expect(down).toMatchObject({ code: 1, stderr: expect.stringContaining(`${last.endpoint} is unhealthy`) });
+
+    await using _ = await Member.start({ bin: realBin!, dataDir: `${last.dataDir}-new`, clientPort: last.clientPort });
+    const replaced = await etcdctl(first, CHECK);
+    expect(replaced).toMatchObject({ code: 1, stderr: expect.stringContaining("another cluster answers there") });
+  },
+);
+
+it.skipIf(!realBin)("the check fails if all members advertise the address of one", async () => {
+  let shared: string | undefined;
+  await using cluster = await TestCluster.start({
+    bins: Array(3).fill(realBin),
+    flags: FLAGS,
+    async flagsOf({ endpoint }) {
+      shared ??= endpoint;
+      return [`--advertise-client-urls=http://${shared}`];
+    },
+  });
+  await until("all members have published their URL", async () => {
+    return (await etcdctl(cluster.slots[0]!, "endpoint status --cluster")).stdout.trim().split("\n").length === 3;
+  });
+
+  const { code, stderr } = await etcdctl(cluster.slots[0]!, CHECK);
+  expect(code).toBe(1);
+  expect(stderr.match(/another member answers there/g)).toHaveLength(2);
+});
