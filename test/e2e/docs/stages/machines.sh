@@ -37,7 +37,7 @@ cluster() {
 # As with Type=notify, a start returns when the member serves.
 systemctl() {
   case $1 in
-    start) start $HERE && ETCDCTL_ENDPOINTS=${CLIENT[$HERE]} healthy ;;
+    start | enable) start $HERE && ETCDCTL_ENDPOINTS=${CLIENT[$HERE]} healthy ;;
     stop) stop $HERE ;;
   esac
 }
