@@ -101,6 +101,24 @@ it.each([
   expect(text).not.toContain("endpoint health --cluster");
 });
 
+it.each([
+  ["containers.md", "stop_etcd && on 0"],
+  ["containers.md", "on etcd1 "],
+  ["copy-keys.md", "## Export"],
+  ["deletions.md", "If your application still"],
+  ["quorum-lost.md", "The report ends with two restore commands"],
+  ["restore-from-backup.md", "As after any restore"],
+  ["restore-kubernetes.md", "## Kubernetes with kubeadm"],
+  ["restore-variants.md", "Then go on with [step 4]"],
+  ["salvage.md", "Run the restore command from the report"],
+  ["undo-changes.md", "If the preview is right"],
+])("%s warns of old leader keys in the section before %j", (page, step) => {
+  const text = fs.readFileSync(path.join(folder, page), "utf8");
+  const [before, after] = text.split(step);
+  expect(after).toBeDefined();
+  expect(before?.split(/^##+ /m).at(-1)).toContain("restore-cluster.md#leader-keys-and-locks-come-back");
+});
+
 it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
 });
