@@ -52,6 +52,18 @@ it("the restores of containers.md end at the first failure, and then start no me
   expect(String(spawnSync("bash", ["-c", [programs, ...steps].join("\n")]).stdout)).toBe("on 0\nstop\non etcd1\n");
 });
 
+it("moving back to etcd stops no member if the data directory is wrong", () => {
+  using work = temporaryFolder("move-back");
+  const block = codeBlocks("docs/operating/moving.md", "sh").find((each) => each.includes("--to bbolt"));
+  const programs = "systemctl() { echo systemctl $1; }; etcdutl() { false; }; etcdctl() { :; }";
+  const run = (dataDir: string) =>
+    String(spawnSync("bash", ["-c", `${programs}\n${block?.replaceAll("/var/lib/etcd", dataDir)}`]).stdout);
+  fs.mkdirSync(`${work.path}/default/member`, { recursive: true });
+
+  expect(run(work.path)).toBe("");
+  expect(run(`${work.path}/default`)).toMatch(/systemctl stop\n$/);
+});
+
 it("stop_etcd stops no ready member without a snapshot or a claim, and a failed save keeps the earlier file", () => {
   using work = temporaryFolder("stop-etcd");
   const [functions] = codeBlocks("docs/operating/containers.md", "bash");

@@ -66,7 +66,7 @@ install_on_disks() {
   $new -subj /CN=ca -keyout ca.key -out /etc/etcd/ca.crt 2> /dev/null
   $new -subj /CN=a -keyout /etc/etcd/member.key -out /etc/etcd/member.crt -CA /etc/etcd/ca.crt -CAkey ca.key \
     -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1 2> /dev/null
-  groupadd --system etcd-keys
+  groupadd --force --system etcd-keys
   chgrp etcd-keys /etc/etcd/member.key && chmod 640 /etc/etcd/member.key
   for unit in etcd etcd-backup; do
     mkdir /etc/systemd/system/$unit.service.d
