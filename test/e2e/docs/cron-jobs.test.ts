@@ -1,8 +1,10 @@
 /** The manual's cron jobs on stock members. cron mails whatever a job prints. */
 import fs from "node:fs";
 import { expect, it } from "vitest";
-import { followAdvice } from "../harness/advice.ts";
-import { Member, realBin, temporaryFolder } from "../harness/processes.ts";
+import { type Advice, followAdvice } from "../harness/advice.ts";
+import { Authority } from "../harness/certificates.ts";
+import { codeBlocks } from "../harness/doc-blocks.ts";
+import { freePort, Member, must, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const NIGHTLY = { page: "docs/operating/nightly-backup.md" };
 /** Runs the command on this machine. */
@@ -28,4 +30,64 @@ it.skipIf(!realBin)("the nightly job and the check of its age print something on
   const yesterday = new Date(Date.now() - 25 * 3_600_000);
   fs.utimesSync(`${cwd}/${saved}`, yesterday, yesterday);
   expect(await job(/find/, 1)).toContain("No etcd snapshot");
+});
+
+const DEFRAGMENT = { page: "docs/operating/defragment.md" };
+const [LOCKED_JOB = ""] = codeBlocks("docs/operating/locks.md", "sh");
+const JOBS: readonly (readonly [Advice, RegExp])[] = [
+  [DEFRAGMENT, /^0 .*--cluster/],
+  [DEFRAGMENT, /^0 .* lock /],
+  [NIGHTLY, /ssh/],
+  [[LOCKED_JOB.replaceAll("etcdctl ", "etcdctl-ts --context local ")], /lock/],
+];
+
+it
+  .skipIf(!realBin)
+  .for([
+    "its member is down",
+    "its certificate has expired",
+    "the quorum is lost",
+    "its member has restarted without a quorum",
+  ] as const)("each cron line fails if %s", async (fault) => {
+  using folder = temporaryFolder("cron");
+  const cwd = folder.path;
+  const env = { HOME: cwd, XDG_CONFIG_HOME: `${cwd}/.config`, PATH: cwd };
+  fs.writeFileSync(`${cwd}/ssh`, SSH, { mode: 0o755 });
+  const authority = await Authority.create(cwd);
+  const [server, client] = [await authority.issue("server", "server"), await authority.issue("client", "client")];
+  const url = `https://127.0.0.1:${await freePort()}`;
+  const connection = [
+    `--endpoints=${url}`,
+    `--cacert=${authority.caFile}`,
+    `--cert=${client.certFile}`,
+    `--key=${client.keyFile}`,
+  ];
+  for (const name of ["maintenance", "local", "k8s"])
+    await must("etcdctl", ["context", "add", name, ...connection], { env: { XDG_CONFIG_HOME: env.XDG_CONFIG_HOME } });
+  const flags = [
+    ...[`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, "--client-cert-auth"],
+    ...[`--cert-file=${server.certFile}`, `--key-file=${server.keyFile}`, `--trusted-ca-file=${authority.caFile}`],
+  ];
+  const launch = () => Member.launch({ bin: realBin!, dataDir: `${cwd}/data`, flags });
+  await using member = await launch();
+  await until("the member serves", () => must("etcdctl", [...connection, "put", "k", "v"]));
+
+  if (fault === "its certificate has expired") {
+    await authority.issue("client", "client", { notBefore: new Date("2020-01-01"), notAfter: new Date("2021-01-01") });
+  }
+  if (fault.includes("quorum")) {
+    // The second voter never starts.
+    await must("etcdctl", [...connection, "member", "add", "b", `--peer-urls=http://127.0.0.1:${await freePort()}`]);
+    await until("the leader has stepped down", () => member.log.includes("lost leader"));
+  }
+  if (fault.startsWith("its member")) await member.kill();
+  await using restarted = fault.includes("restarted") ? await launch() : undefined;
+  if (restarted) await until("the port is open", () => restarted.log.includes("now serving peer/client/metrics"));
+
+  const values = { "--command-timeout 1m": "--command-timeout 2s" };
+  const outputs = await Promise.all(
+    JOBS.map(([job, only]) => followAdvice(job, { cwd, env, only, values, exitCodes: [1] })),
+  );
+  for (const output of outputs) expect(output).toContain("Error: ");
+  expect(fs.readdirSync(cwd).filter((name) => name.startsWith("etcd-"))).toEqual([]);
 });
