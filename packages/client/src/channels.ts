@@ -9,6 +9,7 @@ import type { CallKind, Connection, Grpc } from "./connection.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { type ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
 import { HealthMonitor, type MemberHealth, type OpenCall } from "./health.ts";
+import { ClusterGate } from "./one-cluster/gate.ts";
 import type { ClientOptions } from "./options.ts";
 import { orAborted, removeListenerLimit } from "./retry.ts";
 import { Code } from "./wire/index.ts";
@@ -17,6 +18,18 @@ type Channel = ReturnType<Connection["grpc"]["getChannel"]>;
 
 /** Longest wait for a state change of one channel before all channels are checked again. */
 const STATE_WATCH_MS = 1_000;
+
+/** Where a call may go, and how long it waits for that. */
+export interface Wanted {
+  readonly kind: CallKind;
+  /** As Date.now(). */
+  readonly deadlineMs: number;
+  readonly signal?: AbortSignal | undefined;
+  /** Restricts the choice to one endpoint. */
+  readonly only?: string | undefined;
+  /** The call only asks what is at its endpoint, so that may be any cluster. */
+  readonly isInquiry?: boolean;
+}
 
 export class Channels {
   readonly #grpc: Grpc;
@@ -29,13 +42,26 @@ export class Channels {
   #isClosed = false;
   /** Whether any endpoint has been connected so far. */
   hasConnected = false;
-  /** How often the client has connected again after it had lost all connections. */
-  outages = 0;
+  #reconnections = 0;
+  readonly gate: ClusterGate | undefined;
 
   constructor(grpc: Grpc, options: ClientOptions) {
     this.#grpc = grpc;
     this.#options = options;
     this.#endpoints = [...options.endpoints];
+    this.gate = options.clusterChoice && new ClusterGate(grpc, options.clusterChoice);
+  }
+
+  /** How often the client has connected again after it had lost all connections, or has changed its cluster. */
+  get outages(): number {
+    return this.#reconnections + (this.#options.clusterChoice?.moves ?? 0);
+  }
+
+  /** Rises with all that the client receives, and falls when a connection is replaced. */
+  get bytesRead(): number {
+    let sum = 0;
+    for (const socket of this.#sockets) sum += socket.bytesRead;
+    return sum;
   }
 
   get endpoints(): readonly string[] {
@@ -56,6 +82,8 @@ export class Channels {
   /** Returns the members of all endpoints. One with unusable certificates is left to the call that picks it. */
   #members(): MemberHealth[] {
     return (this.#isClosed ? [] : [...new Set(this.#endpoints)]).flatMap((endpoint) => {
+      // That another cluster is well is no reason to give up a call.
+      if (this.gate?.isStray(endpoint)) return [];
       try {
         return this.#pool(endpoint).connectionFor("short").health;
       } catch {
@@ -101,22 +129,25 @@ export class Channels {
 
   #noteSocket(socket: Socket): void {
     for (const known of this.#sockets) if (known.destroyed) this.#sockets.delete(known);
-    if (this.#sockets.size === 0 && this.hasConnected) this.outages++;
+    if (this.#sockets.size === 0 && this.hasConnected) this.#reconnections++;
     this.#sockets.add(socket);
   }
 
-  /**
-   * Returns the next connected endpoint in round-robin order. Waits for one until `deadlineMs` (as Date.now()) or until
-   * the signal is aborted. `only` restricts the choice to one endpoint.
-   */
-  pick(kind: CallKind, deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
-    if (this.hasConnected && only === undefined) return this.#pick(kind, deadlineMs, signal, only);
+  /** Returns the next connected endpoint in round-robin order. Waits for one until the deadline or the signal. */
+  pick(wanted: Wanted): Promise<Connection> {
+    const { only } = wanted;
+    if (this.hasConnected && only === undefined) return this.#pick(wanted);
     const onEnd = this.#options.onConnecting?.(only === undefined ? this.#endpoints : [only]);
-    const picked = this.#pick(kind, deadlineMs, signal, only);
+    const picked = this.#pick(wanted);
     return onEnd ? picked.finally(onEnd) : picked;
   }
 
-  async #pick(kind: CallKind, deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
+  #connectionsTo(endpoints: readonly string[], kind: CallKind): Connection[] {
+    return [...new Set(endpoints)].map((endpoint) => this.#pool(endpoint).connectionFor(kind));
+  }
+
+  async #pick({ kind, deadlineMs, signal, only, isInquiry }: Wanted): Promise<Connection> {
+    const { gate } = this;
     const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
     removeListenerLimit(signal);
     let connectionError: Promise<ConnectionError | undefined> | undefined;
@@ -125,6 +156,7 @@ export class Channels {
       signal?.throwIfAborted();
       const candidates = only !== undefined ? [only] : this.#endpoints;
       if (candidates.length === 0) throw noEndpointsError();
+      const hasCluster = gate?.review(() => this.#connectionsTo(this.#endpoints, "short"), deadlineMs) ?? true;
       const states: { channel: Channel; state: number }[] = [];
       let failed: Connection | undefined;
       let best: { connection: Connection; offset: number } | undefined;
@@ -133,7 +165,7 @@ export class Channels {
         const connection = pool.connectionFor(kind);
         const channel = connection.grpc.getChannel();
         const state = channel.getConnectivityState(true);
-        if (state === READY) {
+        if (state === READY && hasCluster && (!gate || isInquiry || gate.admits(connection))) {
           const { health } = connection;
           if (health.rank > 0 && candidates.length > 1) health.probe();
           if (!best || health.rank < best.connection.health.rank) best = { connection, offset: i };
@@ -146,11 +178,19 @@ export class Channels {
         return best.connection;
       }
       if (failed && Number.isFinite(deadlineMs)) connectionError = failed.diagnose();
-      if (Date.now() >= deadlineMs) {
+      const isLate = Date.now() >= deadlineMs;
+      gate?.checkWait(this.#connectionsTo(hasCluster ? candidates : this.#endpoints, kind), isLate);
+      if (this.#options.failsUnconnected && states.every(({ state }) => state === TRANSIENT_FAILURE)) {
+        const cause = await failed?.diagnose();
+        if (cause) throw cause;
+      }
+      if (isLate) {
         const cause = await connectionError;
         throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, cause && { cause });
       }
-      await orAborted(this.#waitForStateChange(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS)), signal);
+      const changed = this.#waitForStateChange(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS));
+      const isHeld = gate && (!hasCluster || states.some(({ state }) => state === READY));
+      await orAborted(isHeld ? Promise.race([changed, gate.nextLook()]) : changed, signal);
     }
   }
 
@@ -170,6 +210,7 @@ export class Channels {
   close(): void {
     this.#isClosed = true;
     this.#monitor.stop();
+    this.gate?.close();
     for (const pool of this.#pools.values()) pool.close();
     this.#pools.clear();
   }

@@ -8,7 +8,7 @@
  */
 import type { ClientDuplexStream, ClientReadableStream, ClientUnaryCall, Metadata } from "@grpc/grpc-js";
 import { AuthClient } from "./auth.ts";
-import { Channels } from "./channels.ts";
+import { Channels, type Wanted } from "./channels.ts";
 import { ClusterClient } from "./cluster.ts";
 import type { CallKind, Connection, Grpc } from "./connection.ts";
 import {
@@ -27,9 +27,10 @@ import {
 import { DeprecatedCalls } from "./deprecated.ts";
 import { interruptible, stoppable } from "./iterators.ts";
 import { LeaseClient } from "./lease.ts";
-import { ATTEMPTS_MAX, HOPEFUL_ATTEMPTS_MAX, REFUSED_PAUSE_MS, SILENT_DIALS_MAX } from "./limits.ts";
+import { ATTEMPTS_MAX, HOPEFUL_ATTEMPTS_MAX, QUEUED_MS_MAX, REFUSED_PAUSE_MS, SILENT_DIALS_MAX } from "./limits.ts";
 import { Login } from "./login.ts";
 import { MaintenanceClient } from "./maintenance.ts";
+import { OtherClusterError } from "./one-cluster/choice.ts";
 import { checked, checkedClientOptions, endpointList } from "./option-checks.ts";
 import { type CallOptions, type ClientOptions, type ConnectOptions, withDeadline } from "./options.ts";
 import { isQueueing, queuedKeyOf, untilWithdrawn, withdraw } from "./queue-keys.ts";
@@ -38,7 +39,7 @@ import { TIMER_MS_MAX } from "./timers/index.ts";
 import { onSilence } from "./silence.ts";
 import type { Turns } from "./turns.ts";
 import { CLOSED_BY_SERVER, isDisguisedClose, outcomeOf } from "./wire/internal.ts";
-import { Auth, Code, retryPolicy } from "./wire/index.ts";
+import { Auth, Code, Maintenance, type ResponseHeader, retryPolicy } from "./wire/index.ts";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
 const DEFAULT_DIAL_TIMEOUT_MS = 5_000;
@@ -80,6 +81,9 @@ interface Attempt {
 
 /** A deadline that is sent to the member would make it end a response that is still under way. */
 const grpcOptions = ({ deadlineMs, options }: Attempt) => (options.timesOutOnSilence ? {} : { deadline: deadlineMs });
+
+const isInquiry = (path: string, { endpoint }: CallOptions): boolean =>
+  endpoint !== undefined && path === Maintenance.methods.status.path;
 
 /**
  * Creates a client. The default endpoint is 127.0.0.1:2379. If a username and a password are set, authenticates
@@ -128,6 +132,11 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   /** The endpoints that calls choose from. */
   get endpoints(): readonly string[] {
     return this.#channels.endpoints;
+  }
+
+  /** See {@link Channels.bytesRead}. @internal */
+  get bytesRead(): number {
+    return this.#channels.bytesRead;
   }
 
   /** Replaces the endpoints, for example with those from `cluster.memberList()`. Open streams keep their connection. */
@@ -217,13 +226,14 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
         logins = this.#login.count;
         const sent = { connection, path, isRepeatable, asksForLeader, deadlineMs, options };
         const response = method.response.decode(await this.#unary(sent, kind, bytes));
+        if (!isInquiry(path, options)) this.#checkOrigin(connection, response);
         taken?.release();
         return response;
       } catch (error) {
         taken?.release();
         if (options.signal?.aborted) throw options.signal.reason;
         const status = statusOf(error);
-        if (!status) throw error;
+        if (!status || error instanceof OtherClusterError) throw error;
         const next = retryPolicy.after(status, call, asksForLeader);
         const hasRefusedBefore = next === "elsewhere" && refusedBy?.has(target) === true;
         if (next === "elsewhere") refusedBy = (refusedBy ?? new Set<string>()).add(target);
@@ -243,6 +253,13 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     }
   }
 
+  /** Throws as for a lost connection if the response is from another cluster than the chosen one. */
+  #checkOrigin(connection: Connection, response: unknown): void {
+    const { gate } = this.#channels;
+    if (!gate || gate.accepts(connection, (response as { header?: ResponseHeader }).header?.clusterId ?? 0n)) return;
+    throw new RpcError(Code.Unavailable, `another cluster has answered at ${connection.endpoint}`);
+  }
+
   /** @internal */
   override hasChoice(options: CallOptions = {}): boolean {
     return options.endpoint === undefined && this.endpoints.length > 1;
@@ -258,16 +275,21 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
    * room again, and then starts the call without an `await` in between.
    */
   async #prepare(path: string, kind: CallKind, deadlineMs: number, options: CallOptions): Promise<Connection> {
-    const connection = await this.#pick(kind, deadlineMs, options);
-    if (this.#doubtsToken(path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
-    return connection;
+    const { signal, endpoint } = options;
+    const wanted = { kind, deadlineMs, signal, only: endpoint, isInquiry: isInquiry(path, options) };
+    const connection = await this.#pick(wanted);
+    if (!this.#doubtsToken(path, options)) return connection;
+    await this.#renewLoginWithin(undefined, deadlineMs, options);
+    // The connection may have been replaced by one to another cluster meanwhile.
+    return this.#channels.gate ? this.#pick(wanted) : connection;
   }
 
   /**
    * Picks a connection. If no connection has ever succeeded, the endpoints may be wrong. A call without a timeout then
    * fails after the dial timeout. A server that is merely silent may be slow, and gets longer.
    */
-  async #pick(kind: CallKind, deadlineMs: number, { signal, endpoint }: CallOptions): Promise<Connection> {
+  async #pick(wanted: Wanted): Promise<Connection> {
+    const { deadlineMs, only: endpoint } = wanted;
     const keepsTrying = this.#options.keepsTrying === true;
     for (
       let round = 1;
@@ -275,7 +297,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
       round++
     ) {
       try {
-        return await this.#channels.pick(kind, Date.now() + dialTimeoutMs(this.#options), signal, endpoint);
+        return await this.#channels.pick({ ...wanted, deadlineMs: Date.now() + dialTimeoutMs(this.#options) });
       } catch (error) {
         const { cause } = error as Error;
         if (codeOf(error) !== Code.DeadlineExceeded) throw error;
@@ -284,7 +306,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
         if (round >= SILENT_DIALS_MAX) throw neverConnectedError(endpoints, "no answer", undefined);
       }
     }
-    return this.#channels.pick(kind, deadlineMs, signal, endpoint);
+    return this.#channels.pick(wanted);
   }
 
   /**
@@ -359,7 +381,12 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     let silence: NodeJS.Timeout | undefined;
     if (timesOutOnSilence && timeoutMs !== undefined) {
       // gRPC counts no bytes for a single call. Those of the connection count once this call's response has begun.
-      const bytesRead = () => (isWaiting() ? (hasBegun ? connection.bytesRead : 0) : undefined);
+      const queuedUntilMs = options.waitsBehindOthers ? performance.now() + QUEUED_MS_MAX : 0;
+      const bytesRead = (): number | undefined => {
+        if (!isWaiting()) return undefined;
+        if (performance.now() < queuedUntilMs) return (endpoint === undefined ? this.#channels : connection).bytesRead;
+        return hasBegun ? connection.bytesRead : 0;
+      };
       silence = onSilence(timeoutMs, bytesRead, () => {
         const error = new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT);
         health.noteFailure(error);

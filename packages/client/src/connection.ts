@@ -125,6 +125,11 @@ export class Connection {
     return this.#calls.short + this.#calls.lasting > 0;
   }
 
+  /** The latest socket. */
+  get socket(): Socket | undefined {
+    return this.#socket;
+  }
+
   get bytesRead(): number {
     return this.#socket?.bytesRead ?? 0;
   }

@@ -29,6 +29,13 @@ export const GIVE_UP_TICKS = 20;
 export const PROBE_INTERVAL_MS = 1_000;
 export const PROBE_TIMEOUT_MS = 5_000;
 
+/** How long the choice of a cluster waits for further endpoints, by the doubt that is left. Longer than an election. */
+export const CHOICE_PATIENCE_MS = { slight: 250, strong: 3_000 };
+/** Interval at which endpoints are asked again while they belong to different clusters. */
+export const IDENTITY_REFRESH_MS = 2_000;
+/** How long other responses may delay a call: 2 MB, which an SSH tunnel holds, take less at 64 kbit/s. */
+export const QUEUED_MS_MAX = 5 * 60_000;
+
 /** Interval of keepalive pings, which end a dead connection even if there is no other member to compare it with. */
 export const KEEP_ALIVE_TIME_MS = 10_000;
 

@@ -154,5 +154,7 @@ export function checkedClientOptions(given: ConnectOptions, defaultEndpoint: str
     receiveBytesMax: options.receiveBytesMax,
     onAttemptFailed: options.onAttemptFailed,
     onConnecting: options.onConnecting,
+    clusterChoice: options.clusterChoice,
+    failsUnconnected: options.failsUnconnected,
   } satisfies Record<keyof ClientOptions, unknown>);
 }

@@ -1,4 +1,5 @@
 /** Client options. */
+import type { ClusterChoice } from "./one-cluster/choice.ts";
 
 /** Certificates and key, in PEM. */
 export interface TlsCredentials {
@@ -72,6 +73,10 @@ export interface ClientOptions {
    * The result is called when the call has it, or gives up. @internal
    */
   readonly onConnecting?: ((endpoints: readonly string[]) => () => void) | undefined;
+  /** Sends calls only to this cluster, whatever else answers at the endpoints. @internal */
+  readonly clusterChoice?: ClusterChoice | undefined;
+  /** A call does not wait once all its endpoints have refused a connection. @internal */
+  readonly failsUnconnected?: boolean | undefined;
 }
 
 /** Options of {@link connect}. */
@@ -91,6 +96,11 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** Once the call is sent, `timeoutMs` limits only the pauses between the bytes of its responses. @internal */
   readonly timesOutOnSilence?: boolean | undefined;
+  /**
+   * With `timesOutOnSilence`: the bytes of other responses count too, because this one may be queued behind them. They
+   * are those of `endpoint`, or else of all endpoints, which may share a tunnel. @internal
+   */
+  readonly waitsBehindOthers?: boolean | undefined;
   /** Use only this endpoint. */
   readonly endpoint?: string | undefined;
   /**

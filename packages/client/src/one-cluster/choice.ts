@@ -1,0 +1,125 @@
+/** The cluster that a job talks to. All clients of the job share it, and send no call to any other. */
+import { RpcError } from "../errors.ts";
+import { CHOICE_PATIENCE_MS } from "../limits.ts";
+import { Code } from "../wire/index.ts";
+import { type Identity, isSameCluster } from "./identity.ts";
+import { sidesOf, type View, verdictOf } from "./verdict.ts";
+
+/** A call was not sent, because it could have reached the wrong cluster. The client does not repeat it. */
+export class OtherClusterError extends RpcError {
+  constructor(text: string) {
+    super(Code.Unavailable, text);
+  }
+}
+
+export interface ChoiceOptions {
+  /** Whether the job was given several endpoints. With one, the first response tells the cluster. */
+  readonly hasSeveral: boolean;
+  /** Whether the choice is made again when the endpoints change sides, as after a restore. */
+  readonly follows: boolean;
+  warn(text: string): void;
+}
+
+const idText = ({ clusterId }: Identity): string => (clusterId === 0n ? "of unknown ID" : clusterId.toString(16));
+
+export class ClusterChoice {
+  readonly options: ChoiceOptions;
+  #cluster: Identity | undefined;
+  /** Since when a verdict has been waiting for more answers. */
+  #doubtedMs: number | undefined;
+  readonly #warned = new Set<string>();
+  #left = new AbortController();
+  /** How often the job has changed its cluster. */
+  moves = 0;
+
+  constructor(options: ChoiceOptions) {
+    this.options = options;
+  }
+
+  get cluster(): Identity | undefined {
+    return this.#cluster;
+  }
+
+  /** Is aborted when the job leaves the cluster that it has now. */
+  get left(): AbortSignal {
+    return this.#left.signal;
+  }
+
+  /** Starts from a cluster that is known by other means, such as the one that a backup has followed so far. */
+  assume(clusterId: bigint): void {
+    if (this.#cluster?.clusterId !== clusterId) this.#take({ clusterId, hasLeader: true });
+  }
+
+  #take(cluster: Identity): void {
+    if (this.#cluster && !isSameCluster(this.#cluster, cluster)) {
+      this.moves++;
+      this.#warned.clear();
+      this.#left.abort(new OtherClusterError("the endpoints now belong to another cluster, or to a restored one"));
+      this.#left = new AbortController();
+    }
+    this.#cluster = cluster;
+    this.#doubtedMs = undefined;
+  }
+
+  /**
+   * Chooses, if the answers so far permit it.
+   * @param isComplete whether every endpoint has answered or failed
+   * @param leftMs time until the deadline of the call that waits
+   */
+  review(views: readonly View[], { isComplete, leftMs }: { isComplete: boolean; leftMs: number }): void {
+    const current = this.#cluster;
+    const { cluster, doubt } = verdictOf(views, current);
+    if (!cluster) this.#doubtedMs = undefined;
+    else if (doubt === "none") this.#take(cluster);
+    else {
+      this.#doubtedMs ??= performance.now();
+      const waitedMs = performance.now() - this.#doubtedMs;
+      // The current cluster may only be electing a leader, so it always gets the whole time.
+      const isHurried = !current && (isComplete || waitedMs >= leftMs);
+      if (waitedMs < CHOICE_PATIENCE_MS[doubt] && !isHurried) return;
+
+      this.#take(cluster);
+      const isAlone = doubt === "strong" && sidesOf(views).length === 1;
+      if (isAlone) this.options.warn(`using the only cluster that answers, which may be a stray one: ${text(views)}`);
+    }
+
+    // During a restore, the endpoints that come back first are not the strays.
+    if (!views.some(({ identity }) => identity && this.has(identity))) return;
+    for (const { endpoint, identity } of views) if (identity) this.warnOfStray(endpoint, identity);
+  }
+
+  has(identity: Identity): boolean {
+    return this.#cluster !== undefined && isSameCluster(this.#cluster, identity);
+  }
+
+  /** Warns once for each endpoint, if it belongs to another cluster. */
+  warnOfStray(endpoint: string, identity: Identity): void {
+    if (!this.#cluster || this.has(identity) || this.#warned.has(endpoint)) return;
+    this.#warned.add(endpoint);
+    this.options.warn(
+      `the endpoints belong to different clusters: ${endpoint} is not used, because it is in cluster ` +
+        `${idText(identity)}, and the others are in ${identity.clusterId === this.#cluster.clusterId ? "a separate one with that ID" : idText(this.#cluster)}`,
+    );
+  }
+
+  /** Returns why none of these endpoints is used. */
+  refusal(views: readonly View[]): OtherClusterError {
+    if (this.#cluster) {
+      const problem = `no endpoint answers for cluster ${idText(this.#cluster)}: ${text(views)}`;
+      const advice = "; if that cluster is gone for good, give --endpoints only those of the new one";
+      return new OtherClusterError(this.options.follows ? problem + advice : problem);
+    }
+    const problem =
+      sidesOf(views).length > 1
+        ? "the endpoints belong to different clusters"
+        : "the only cluster that answers is empty, and most endpoints are not its members";
+    return new OtherClusterError(
+      `${problem}: ${text(views)}; give --endpoints only those of the cluster that you mean`,
+    );
+  }
+}
+
+const text = (views: readonly View[]): string =>
+  views
+    .map(({ endpoint, identity }) => `${endpoint} ${identity ? `is in ${idText(identity)}` : "does not answer"}`)
+    .join(", ");

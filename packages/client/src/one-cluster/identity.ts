@@ -1,0 +1,96 @@
+/** Asks an endpoint which cluster it belongs to. That needs neither a login nor a quorum. */
+import type { ClientUnaryCall } from "@grpc/grpc-js";
+import type { MethodOf } from "../client.ts";
+import type { Connection, Grpc } from "../connection.ts";
+import type { Status } from "../health.ts";
+import { Cluster, Code, Maintenance, type Member, type ResponseHeader, retryPolicy, Watch } from "../wire/index.ts";
+import { outcomeOf } from "../wire/internal.ts";
+
+/** What an endpoint says about its cluster. With authentication, etcd may tell only the ID and whether it has a leader. */
+export interface Identity {
+  /** 0 if the endpoint does not tell, as a gRPC proxy in front of a cluster with authentication. */
+  readonly clusterId: bigint;
+  readonly hasLeader: boolean;
+  readonly progress?: { readonly revision: number; readonly logIndex: number } | undefined;
+  readonly members?: readonly Pick<Member, "id" | "clientUrls">[] | undefined;
+}
+
+interface Reply<Response> {
+  readonly response?: Response | undefined;
+  readonly error?: Status | undefined;
+}
+
+const serialize = (bytes: Uint8Array): Buffer => Buffer.from(bytes);
+
+/** Returns undefined if the endpoint has not answered. Never rejects. */
+export async function askIdentity(
+  grpc: Grpc,
+  connection: Connection,
+  signal: AbortSignal,
+): Promise<Identity | undefined> {
+  const supervise = (call: ClientUnaryCall): void => {
+    connection.count(call, "short");
+    signal.addEventListener("abort", () => call.cancel());
+  };
+  const ask = <Response>({ path, response }: MethodOf<never, Response>, metadata: InstanceType<Grpc["Metadata"]>) =>
+    new Promise<Reply<Response>>((resolve) => {
+      const onEnd = (error: Status | null, answer?: Response): void =>
+        resolve(error ? { error } : { response: answer });
+      supervise(connection.grpc.makeUnaryRequest(path, serialize, response.decode, new Uint8Array(0), metadata, onEnd));
+    });
+  /** The refusal of a watch is the only one that comes with a header. */
+  const askWatch = () =>
+    new Promise<Reply<{ readonly header: ResponseHeader | undefined }>>((resolve) => {
+      const { path, request, response } = Watch.methods.watch;
+      const call = connection.grpc.makeBidiStreamRequest(path, serialize, response.decode);
+      supervise(call);
+      call.on("error", (error: Status) => resolve({ error })).on("end", () => resolve({}));
+      call.once("data", (answer) => {
+        resolve({ response: answer });
+        call.cancel();
+      });
+      call.write(request.encode({ requestUnion: { kind: "createRequest", value: { key: Uint8Array.of(0) } } }));
+    });
+
+  try {
+    const needsLeader = new grpc.Metadata();
+    needsLeader.set("hasleader", "true");
+    const [status, list] = await Promise.all([
+      ask(Maintenance.methods.status, new grpc.Metadata()),
+      ask(Cluster.methods.memberList, needsLeader),
+    ]);
+    if (isLost(status) || signal.aborted) return undefined;
+    const known = status.response?.header ?? list.response?.header;
+    const watch = known ? {} : await askWatch();
+    if (isLost(watch)) return undefined;
+
+    const header = known ?? watch.response?.header;
+    const members = list.response?.members;
+    const isLeaderless = list.error !== undefined && retryPolicy.refusalOf(list.error) === "leaderless";
+    return {
+      clusterId: header?.clusterId ?? 0n,
+      hasLeader: status.response ? status.response.leader !== 0n : !isLeaderless,
+      progress: status.response && { revision: header?.revision ?? 0, logIndex: status.response.raftIndex },
+      // A gRPC proxy lists itself instead of the members.
+      members: members?.some(({ id }) => id === header?.memberId) ? members : undefined,
+    };
+  } catch {
+    // The connection has been closed meanwhile.
+    return undefined;
+  }
+}
+
+function isLost({ error }: Reply<unknown>): boolean {
+  if (!error || retryPolicy.refusalOf(error)) return false;
+  return error.code === Code.Canceled || outcomeOf(error) !== undefined;
+}
+
+export function isSameCluster(a: Identity, b: Identity): boolean {
+  if (a.clusterId === 0n || b.clusterId === 0n) return (a.progress === undefined) === (b.progress === undefined);
+  // The same restore or --force-new-cluster on two machines makes two clusters of one member with equal IDs.
+  const [first, second] = [soleMemberOf(a), soleMemberOf(b)];
+  return a.clusterId === b.clusterId && (first === undefined || second === undefined || first === second);
+}
+
+const soleMemberOf = ({ members }: Identity): string | undefined =>
+  members?.length === 1 ? `${members[0]?.id} ${members[0]?.clientUrls}` : undefined;

@@ -1,0 +1,54 @@
+import { expect, it } from "vitest";
+import type { Identity } from "./identity.ts";
+import { verdictOf } from "./verdict.ts";
+
+const listing = (...hosts: string[]) => hosts.map((host) => ({ id: 1n, clientUrls: [`http://${host}:2379`] }));
+const at = (revision: number, logIndex: number) => ({ hasLeader: true, progress: { revision, logIndex } });
+
+const real: Identity = { clusterId: 1n, ...at(500, 600), members: listing("a", "b", "c") };
+const aliased: Identity = { ...real, members: listing("x", "y", "z") };
+const leaderless: Identity = { ...real, hasLeader: false, members: undefined };
+const guarded: Identity = { clusterId: 1n, hasLeader: true };
+const proxy: Identity = { clusterId: 0n, hasLeader: true };
+const blank: Identity = { clusterId: 2n, ...at(1, 4), members: listing("c") };
+const written: Identity = { ...blank, ...at(20, 23) };
+const restored: Identity = { clusterId: 3n, ...at(400, 4), members: listing("a") };
+const twin: Identity = { ...restored, members: listing("b") };
+const rebuilt: Identity = { clusterId: 4n, ...at(1, 8), members: listing("a", "b", "c") };
+const down = undefined;
+
+function decide(identities: readonly (Identity | undefined)[], current?: Identity): string {
+  const views = identities.map((identity, i) => ({ endpoint: `${"abc"[i]}:2379`, identity }));
+  const { cluster, doubt } = verdictOf(views, current);
+  return cluster ? `${cluster.clusterId} ${doubt}` : "refused";
+}
+
+it.each([
+  ["takes the majority", [real, real, blank], "1 none"],
+  ["takes an empty majority", [rebuilt, rebuilt, leaderless], "4 none"],
+  ["does not wait for members that a cluster lists", [real, down], "1 none"],
+  ["waits a moment for members under other names", [aliased, down], "1 slight"],
+  ["settles a tie by the list of members", [real, down, written], "1 none"],
+  ["prefers keys to none, even without a leader", [leaderless, down, blank], "1 strong"],
+  ["prefers a cluster with authentication to an empty one", [guarded, blank], "1 strong"],
+  ["counts a proxy that tells nothing with the members", [guarded, proxy, blank], "1 none"],
+  ["prefers a restore to an old member", [restored, down, leaderless], "3 strong"],
+  ["takes a restore that answers alone", [restored, down, down], "3 strong"],
+  ["refuses an empty etcd that answers alone", [down, down, blank], "refused"],
+  ["refuses a used stray beside an old member", [leaderless, down, written], "refused"],
+  ["refuses an empty etcd that advertises another endpoint", [blank, down, down], "refused"],
+  ["refuses a tie", [aliased, written], "refused"],
+  ["refuses two clusters with equal IDs", [restored, twin], "refused"],
+])("the first choice %s", (_, identities, expected) => {
+  expect(decide(identities)).toBe(expected);
+});
+
+it.each([
+  ["stays in a tie", [aliased, restored], "1 none"],
+  ["stays while only a used stray answers", [down, down, written], "1 none"],
+  ["stays during an election", [leaderless, leaderless, restored], "1 none"],
+  ["follows a restore beside an old member", [restored, down, leaderless], "3 strong"],
+  ["follows a new majority", [rebuilt, rebuilt, leaderless], "4 none"],
+])("a job that has a cluster %s", (_, identities, expected) => {
+  expect(decide(identities, real)).toBe(expected);
+});

@@ -1,0 +1,99 @@
+/** Decides which cluster a list of endpoints stands for, from the answers so far. */
+import { endpointKey } from "../net/index.ts";
+import { type Identity, isSameCluster } from "./identity.ts";
+
+/** Log entries that a cluster has before its first write: its member, the leader's first entry, and its attributes. */
+const BOOTSTRAP_ENTRIES = 3;
+
+export interface View {
+  readonly endpoint: string;
+  /** Undefined if the endpoint does not answer. */
+  readonly identity: Identity | undefined;
+}
+
+export interface Verdict {
+  /** Undefined if none may be used. */
+  readonly cluster: Identity | undefined;
+  /** How likely it is that the endpoints that have not answered would change the verdict. */
+  readonly doubt: "none" | "slight" | "strong";
+}
+
+interface Side {
+  readonly identity: Identity;
+  readonly endpoints: string[];
+  hasLeader: boolean;
+}
+
+export function sidesOf(views: readonly View[]): Side[] {
+  const sides: Side[] = [];
+  for (const { endpoint, identity } of views) {
+    if (!identity) continue;
+    const side = sides.find((each) => isSameCluster(each.identity, identity));
+    if (!side) sides.push({ identity, endpoints: [endpoint], hasLeader: identity.hasLeader });
+    else {
+      side.endpoints.push(endpoint);
+      side.hasLeader ||= identity.hasLeader;
+    }
+  }
+  return sides;
+}
+
+/** A member lists no others before it has a leader. */
+const mayBeAlone = ({ members, hasLeader }: Identity): boolean => (members ? members.length === 1 : !hasLeader);
+
+/** Returns whether this looks like the etcd that a package starts on a new machine. */
+const isBlank = ({ identity }: Side): boolean => mayBeAlone(identity) && identity.progress?.revision === 1;
+
+/** Like `isBlank`, but clients may have written to it. Each revision takes a log entry, unless it was restored. */
+const hasStartedBlank = ({ identity, identity: { progress } }: Side): boolean =>
+  mayBeAlone(identity) &&
+  progress !== undefined &&
+  (progress.revision === 1 || progress.logIndex >= progress.revision + BOOTSTRAP_ENTRIES);
+
+/** Returns the side with the most endpoints; undefined for a tie. */
+function largest(sides: readonly Side[]): Side | undefined {
+  const [first, second] = sides.toSorted((a, b) => b.endpoints.length - a.endpoints.length);
+  return first?.endpoints.length === second?.endpoints.length ? undefined : first;
+}
+
+/** Returns the side that most endpoints belong to. One that has a leader also speaks for the members that it lists. */
+function majorityOf(sides: readonly Side[], views: readonly View[]): Side | undefined {
+  const answered = sides.find(({ endpoints }) => endpoints.length > views.length / 2);
+  if (answered) return answered;
+
+  const claiming = sides.filter(({ identity, endpoints, hasLeader }) => {
+    const listed = new Set(identity.members?.flatMap(({ clientUrls }) => clientUrls.map(endpointKey)));
+    const own = views.filter(({ endpoint }) => endpoints.includes(endpoint) || listed.has(endpointKey(endpoint)));
+    // A stray's default URL, localhost, may be another endpoint too.
+    return hasLeader && Math.min(own.length, identity.members?.length ?? 0) > views.length / 2;
+  });
+  return largest(claiming);
+}
+
+/** @param current the cluster in use, which is left only for a majority, or for a restore once it has no leader */
+export function verdictOf(views: readonly View[], current?: Identity): Verdict {
+  const sides = sidesOf(views);
+  const majority = majorityOf(sides, views);
+  if (majority) return { cluster: majority.identity, doubt: "none" };
+
+  if (current) {
+    const serving = sides.filter(({ hasLeader }) => hasLeader);
+    const isServing = serving.some(({ identity }) => isSameCluster(identity, current));
+    const restored = isServing ? undefined : largest(serving.filter((side) => !hasStartedBlank(side)));
+    return restored ? { cluster: restored.identity, doubt: "strong" } : { cluster: current, doubt: "none" };
+  }
+
+  const [only] = sides;
+  if (only && sides.length === 1) {
+    if (isBlank(only) && only.endpoints.length < views.length / 2) return { cluster: undefined, doubt: "strong" };
+    // The silent endpoints may be its members under other names, unless it has too few.
+    const isSmall = (only.identity.members?.length ?? views.length) <= views.length / 2;
+    return { cluster: only.identity, doubt: isSmall ? "strong" : "slight" };
+  }
+
+  const used = sides.filter((side) => !isBlank(side));
+  const hasLeaderless = used.some(({ hasLeader }) => !hasLeader);
+  // What is left of a cluster gives way to its restore, but not to a new etcd.
+  const preferred = used.filter((side) => side.hasLeader && !(hasLeaderless && hasStartedBlank(side)));
+  return { cluster: (used.length === 1 ? used[0] : largest(preferred))?.identity, doubt: "strong" };
+}
