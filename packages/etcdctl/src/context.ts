@@ -2,6 +2,7 @@
 // have been checked.
 import { Command, type Flag, type Flags, type Io } from "@etcd-ts/cli";
 import type { Client, TlsOptions } from "@etcd-ts/client";
+import type { ClusterChoice } from "@etcd-ts/client/internal";
 import type { ActiveContext } from "./contexts/apply.ts";
 import type { GlobalFlag } from "./global-flags.ts";
 import type { Printer } from "./print/printer.ts";
@@ -21,6 +22,8 @@ export interface Connected<C extends CallClient = CallClient> extends AsyncDispo
   readonly tls: TlsOptions | undefined;
   /** Says why none of these endpoints answers, unless the result is called within some seconds. */
   readonly beginWait?: (endpoints: readonly string[]) => () => void;
+  /** Set if the client keeps to one cluster. */
+  readonly clusterChoice?: ClusterChoice | undefined;
 }
 
 export interface ConnectOptions {
@@ -38,6 +41,14 @@ export interface ConnectOptions {
   readonly isAnonymous?: boolean;
   /** The client changes nothing, whatever its command does, so that any context permits it. */
   readonly isReading?: boolean;
+  /**
+   * What to do if other clusters answer at the endpoints. "one": all such clients of the command keep to the cluster that
+   * most endpoints belong to. "followed": the same, but they move on to a restored cluster. "any": each call goes to
+   * whichever answers. Default: "any" for the commands that etcd has too, and otherwise "one".
+   */
+  readonly cluster?: "one" | "followed" | "any";
+  /** Reports an endpoint that is left out. Default: a line on standard error. */
+  readonly warn?: (text: string) => void;
 }
 
 export interface CommandContext {

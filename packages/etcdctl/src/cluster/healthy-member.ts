@@ -20,7 +20,7 @@ export async function chooseMember(
   const chosen = linkedAbort(outer);
   const { signal } = chosen;
   const probes = client.endpoints.map(async (endpoint) => {
-    const options = { endpoint, timeoutMs, signal };
+    const options = { endpoint, timeoutMs, signal, timesOutOnSilence: true, waitsBehindOthers: true };
     const { leader, header, isLearner, errors } = await client.call(Maintenance.methods.status, {}, options);
     if (clusterId !== undefined && hexId(header!.clusterId) !== clusterId)
       throw new Error(`${endpoint} belongs to another cluster`);

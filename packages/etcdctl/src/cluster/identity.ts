@@ -74,7 +74,7 @@ export async function severalClusters(client: CallClient, timeoutMs: number): Pr
   return twins.length === 0 ? undefined : terminalText(twins.map((twin) => twin.join(" ")).join("; "));
 }
 
-/** For a command that works on the cluster of whichever endpoint answers. */
+/** For the `defrag --cluster` of etcd, which works on the cluster of whichever endpoint answers. */
 export async function warnOfSeveralClusters(context: CommandContext): Promise<void> {
   const endpoints = await context.endpoints();
   if (endpoints.length < 2) return;
@@ -82,8 +82,7 @@ export async function warnOfSeveralClusters(context: CommandContext): Promise<vo
   // --command-timeout is often minutes here, too long to wait for an endpoint that is down.
   const proof = await severalClusters(connected.client, context.flags.milliseconds("dial-timeout"));
   if (proof === undefined) return;
-  const subject = context.command.name() === "defrag" ? "--cluster" : "this command";
   context.io.err.write(
-    `Warning: the endpoints belong to different clusters, and ${subject} takes only one of them: ${proof}\n`,
+    `Warning: the endpoints belong to different clusters, and --cluster takes only one of them: ${proof}\n`,
   );
 }

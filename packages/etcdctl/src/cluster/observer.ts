@@ -18,10 +18,11 @@ export async function openObserver<C extends Connected>(
   connect: (options: ConnectOptions) => Promise<C>,
 ): Promise<Observer<C>> {
   savedContext();
-  if (flags.string("user") === "") return { connected: await connect({ isProbe: true }), loginError: undefined };
+  const options: ConnectOptions = { isProbe: true, cluster: "any" };
+  if (flags.string("user") === "") return { connected: await connect(options), loginError: undefined };
   let connected: C | undefined;
   try {
-    connected = await connect({ isProbe: true });
+    connected = await connect(options);
     // A client may log in only with its first call.
     await connected.client.call(Cluster.methods.memberList, {}, { timeoutMs: connected.timeoutMs });
     return { connected, loginError: undefined };
@@ -30,7 +31,7 @@ export async function openObserver<C extends Connected>(
     if (connected && !isUnavailable && kindOf(error) !== "AuthFailed") return { connected, loginError: undefined };
     await connected?.[Symbol.asyncDispose]();
     if (!isUnavailable) throw error;
-    return { connected: await connect({ isProbe: true, isAnonymous: true }), loginError: error };
+    return { connected: await connect({ ...options, isAnonymous: true }), loginError: error };
   }
 }
 

@@ -40,7 +40,7 @@ function targetVersion([version, ...surplus]: readonly string[]): string {
 }
 
 async function request(context: CommandContext, action: DowngradeAction, version: string): Promise<void> {
-  await using connected = await context.connect();
+  await using connected = await context.connect({ cluster: "any" });
   const { client, printer, timeoutMs } = connected;
   const response = await client.call(Maintenance.methods.downgrade, { action, version }, { timeoutMs });
   printer.print("downgrade", { ...response, action: context.command.name() });

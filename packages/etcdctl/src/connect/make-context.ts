@@ -1,7 +1,8 @@
 // Creates a command's context: clients and printers, configured by the global flags when the command requests them.
 
-import { type Command, type Flags, type Io, isTty, type Output, openColors } from "@etcd-ts/cli";
+import { type Command, type Flags, type Io, isTty, type Output, openColors, terminalText } from "@etcd-ts/cli";
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
+import type { ClusterChoice } from "@etcd-ts/client/internal";
 import { etcdErrorFromStatus } from "@etcd-ts/client/wire";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
@@ -159,6 +160,9 @@ export function makeContext(
   };
   /** Opens the quick client if the options permit it. */
   const openForCalls = async (options: ClientOptions, connectOptions?: ConnectOptions): Promise<CallClient> => {
+    // The quick client does not ask its endpoints for their cluster.
+    if (options.clusterChoice?.options.hasSeveral)
+      return openFully({ ...options, failsUnconnected: connectOptions?.isOptional }, connectOptions);
     const { isQuick, QuickClient } = await import("./quick-client.ts");
     const given = configured(options, connectOptions);
     if (!isQuick(given)) return openFully(options, connectOptions);
@@ -171,6 +175,22 @@ export function makeContext(
         ? Promise.reject(new Error(dialError))
         : openFully(options, connectOptions),
     );
+  };
+  let choice: ClusterChoice | undefined;
+  /** Returns the choice that the command's clients share; undefined for a client that may talk to any cluster. */
+  const choiceFor = async (endpoints: readonly string[], options: ConnectOptions) => {
+    const { cluster = command.path.some(({ isExtra }) => isExtra) ? "one" : "any" } = options;
+    const hasSeveral = new Set(endpoints.map((endpoint) => endpoint.trim())).size > 1;
+    if (cluster === "any" || (cluster === "followed" && !hasSeveral)) return undefined;
+
+    const { ClusterChoice } = await import("./cluster-choice.ts");
+    const {
+      warn = (text) =>
+        io.err.write(`Warning: ${terminalText(text)}
+`),
+    } = options;
+    choice ??= new ClusterChoice({ hasSeveral, follows: cluster === "followed", warn });
+    return choice;
   };
   const connectWith = async <C extends CallClient>(
     open: (options: ClientOptions, connectOptions: ConnectOptions) => Promise<C>,
@@ -195,9 +215,11 @@ export function makeContext(
     });
     const tls = await tlsOfFlags;
     trace.target = { endpoints: [...new Set([...(trace.target?.endpoints ?? []), ...endpoints])], tls };
-    const client = await open({ endpoints, tls, ...user }, options);
+    const clusterChoice = await choiceFor(endpoints, options);
+    const client = await open({ endpoints, tls, ...user, clusterChoice }, options);
     return {
       client,
+      clusterChoice,
       printer: openedPrinter,
       timeoutMs: flags.milliseconds("command-timeout"),
       tls,

@@ -100,7 +100,7 @@ export class MaintainedCluster implements AsyncDisposable {
     context: CommandContext,
     { avoid, isForEndpoints, otherWay }: MaintenanceOptions,
   ): Promise<MaintainedCluster> {
-    await using first = await context.connect({ isProbe: true });
+    await using first = await context.connect({ isProbe: true, cluster: "one" });
     const given = first.client.endpoints.map((endpoint) => endpoint.trim());
     const surveyed = await unchangedOnFailure(async () => {
       const found = await survey(first, given);
@@ -112,7 +112,11 @@ export class MaintainedCluster implements AsyncDisposable {
     const metrics = await unchangedOnFailure(() => MemberMetrics.open(first, context.flags.list("metrics-urls")));
     const initial = await withLinks(surveyed, metrics);
     const voters = initial.voters.filter(({ member }) => member.id !== avoidedId).map(({ endpoint }) => endpoint);
-    const connected = await context.connect({ endpoints: voters.length > 0 ? voters : given, isProbe: true });
+    const connected = await context.connect({
+      endpoints: voters.length > 0 ? voters : given,
+      isProbe: true,
+      cluster: "one",
+    });
     return new MaintainedCluster(context, connected, metrics, { given, initial, avoidedId, selectedIds, otherWay });
   }
 

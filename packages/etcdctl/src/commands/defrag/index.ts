@@ -55,7 +55,6 @@ export const defrag = () =>
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
         for (const text of comparisonsWithoutUnit(flags.string("when")))
           report(io.err, warning(`the number in \`${text}\` counts as bytes. Add a unit, as in 80% or 200MiB.`));
-        if (flags.bool("cluster")) await warnOfSeveralClusters(context);
         return defragmentByPlan(context, rule);
       }
       if (flags.changed("metrics-urls")) throw badArgs(`--metrics-urls needs one of --${PLAN_FLAGS.join(", --")}`);

@@ -60,7 +60,8 @@ test("defrag --when stops if a member does not come back", async () => {
   );
 });
 
-test.each([[defrag()], [defrag("--dry-run")]])("%s warns of endpoints of different clusters", async (words) => {
+test("defrag --cluster warns of endpoints of different clusters", async () => {
+  const words = defrag();
   const cluster = fakeCluster();
   const Status: Answers[string] = (request, options) => {
     if (options.endpoint === "down") throw new Error("connection refused");

@@ -5,7 +5,6 @@ import { flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
 import { alarmsIn } from "../../cluster/alarms.ts";
-import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
@@ -60,7 +59,6 @@ async function replace(context: CommandContext, given: string): Promise<void> {
   context.prepare();
   const printer = await context.printer();
   printer.require(flags.bool("dry-run") ? "report" : "memberAdd");
-  await warnOfSeveralClusters(context);
   await using cluster = await MaintainedCluster.open(context, {
     avoid: (members) => findMember(members, given)?.id,
     otherWay: () =>

@@ -7,7 +7,6 @@ import { isHidden } from "../../maintenance/links.ts";
 import { MaintainedCluster, NOTHING_CHANGED } from "../../maintenance/plan.ts";
 import { rootNeeded } from "../../maintenance/survey.ts";
 import { handoverOf, moveLeaderFlag } from "../../maintenance/turn.ts";
-import { warnOfSeveralClusters } from "../../cluster/identity.ts";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { disarmIsEnough, ROOM_PERCENT } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
@@ -62,7 +61,6 @@ async function recover(context: CommandContext): Promise<void> {
   const printer = await context.printer();
   printer.require("report");
   const log = (line: string): void => printer.note(`${terminalText(line)}\n`);
-  await warnOfSeveralClusters(context);
   const hasAlarm = await hasSpaceAlarm(context);
   const isEarly = !hasAlarm && flags.bool("without-alarm");
   if (!hasAlarm && !isEarly && !(await disksNeedRecovery(context))) {

@@ -106,7 +106,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
   let connected: Connected<CtlClient> | undefined;
   let connecting: Promise<Connected<CtlClient>> | undefined;
   const connect = async (): Promise<Connected<CtlClient>> => {
-    connecting ??= context.connectFully({ isProbe: true }).catch((error: unknown) => {
+    connecting ??= context.connectFully({ isProbe: true, cluster: "followed" }).catch((error: unknown) => {
       connecting = undefined;
       throw error;
     });

@@ -1,6 +1,7 @@
 // What all changes from the page share: the guard of --write and PREFIX, and runs of the undo.
 import { keyText } from "@etcd-ts/cli";
 import type { Encryption } from "@etcd-ts/kubernetes";
+import { linkedAbort } from "@etcd-ts/client/internal";
 import { type ChangeOptions, type Connection, type Listener, type Outcome, Run, type WantedState } from "@etcd-ts/undo";
 import { connectionOf, failureOfRun, surroundingsOf } from "../../changes/index.ts";
 import { BULK_TIMEOUT_MS, type CommandContext, type Connected, type CtlClient } from "../../context.ts";
@@ -49,11 +50,16 @@ export class Writing {
   async connect(signal?: AbortSignal): Promise<Connected & Connection> {
     const shared = await this.options.connect();
     const { client } = shared;
+    // The page follows a restore, but a change that has begun must not go on in the restored cluster.
+    const left = shared.clusterChoice?.left;
     const connected: Connected = {
       ...shared,
       client: {
         endpoints: client.endpoints,
-        call: (method, request, options) => client.call(method, request, { ...(signal && { signal }), ...options }),
+        call(method, request, options) {
+          const ended = linkedAbort(options && "signal" in options ? options.signal : signal, left);
+          return client.call(method, request, { ...options, signal: ended.signal }).finally(ended.unlink);
+        },
         async [Symbol.asyncDispose]() {},
       },
     };

@@ -1,0 +1,160 @@
+/** Jobs whose endpoints include an etcd of another cluster, as after a machine is reinstalled. With ETCD_REAL_BIN, on etcd. */
+import fs from "node:fs";
+import path from "node:path";
+import { connect } from "@etcd-ts/client";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
+import { Backup, exported, rangesOf } from "../backup/harness.ts";
+import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { type Slot, TestCluster } from "../harness/test-cluster.ts";
+
+const bin = realBin ?? ourBin;
+const folder = temporaryFolder("stray");
+afterAll(() => folder[Symbol.dispose]());
+
+let names = 0;
+const newPath = (): string => path.join(folder.path, String(++names));
+const ctl = (endpoints: readonly string[], ...words: string[]) =>
+  run("etcdctl", [`--endpoints=${endpoints}`, ...words], { env: { XDG_STATE_HOME: folder.path } });
+const startCluster = () => TestCluster.start({ bins: [bin, bin, bin], flags: ["--unsafe-no-fsync"] });
+const endpointsOf = ({ slots }: TestCluster): string[] => slots.map(({ endpoint }) => endpoint);
+
+/** Starts a cluster of one member, which is empty unless `dataDir` has data. */
+async function startAlone(clientPort?: number, dataDir = newPath(), flags: readonly string[] = []): Promise<Member> {
+  const member = await Member.start({
+    bin,
+    dataDir,
+    flags: ["--unsafe-no-fsync", `--initial-cluster-token=${dataDir}`, ...flags],
+    ...(clientPort && { clientPort }),
+  });
+  onTestFinished(() => member.kill());
+  return member;
+}
+
+async function keysAt(endpoint: string): Promise<number> {
+  await using client = await connect({ endpoints: [endpoint] });
+  return (await client.getAll("/").keys()).length;
+}
+
+function exportFile(keys: number): string {
+  const file = newPath();
+  const line = (_: unknown, i: number): string => `${JSON.stringify({ key: `/imported/${i}`, value: "v" })}\n`;
+  fs.writeFileSync(file, Array.from({ length: keys }, line).join(""));
+  return file;
+}
+
+describe("beside an empty etcd at a member's address", () => {
+  let cluster: TestCluster;
+  let stray: Member;
+  let endpoints: string[];
+
+  beforeAll(async () => {
+    cluster = await startCluster();
+    endpoints = endpointsOf(cluster);
+    await (await cluster.client).put("/key", "value");
+    const lost = cluster.slots[0] as Slot;
+    await cluster.kill(lost);
+    stray = await Member.start({ bin, dataDir: newPath(), clientPort: lost.clientPort });
+    await (cluster.slots[1] as Slot).member?.ready();
+  });
+  afterAll(() => Promise.all([stray.kill(), cluster[Symbol.asyncDispose]()]));
+
+  it.each([
+    ["export", "/key"],
+    ["ls /", "key"],
+    ["history /key", "value"],
+    ["space /", "9 B"],
+  ])("%s reads the cluster", { tags: ["slow"] }, async (line, expected) => {
+    expect(await ctl(endpoints, ...line.split(" "))).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining(expected),
+    });
+  });
+
+  it("import writes only to the cluster, also if only one of its members is given", async () => {
+    const ended = await ctl(endpoints.slice(0, 2), "import", exportFile(300));
+    expect(ended).toMatchObject({ code: 0, stderr: expect.stringContaining(`${stray.endpoint} is not used`) });
+    expect([await keysAt(stray.endpoint), await keysAt(endpoints[1] as string)]).toEqual([0, 301]);
+  });
+
+  it("the checked defrag examines the cluster", { tags: ["slow"] }, async () => {
+    const { code, stderr } = await ctl(endpoints, "defrag", "--cluster", "--dry-run");
+    expect([code, stderr]).toEqual([1, expect.stringContaining("a member of another cluster")]);
+  });
+
+  it("a job does not take the stray for the cluster while the members are down", async () => {
+    const down = [stray.endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    const { code, stderr } = await ctl(down, "--command-timeout=2s", "import", exportFile(1));
+    expect([code, stderr]).toEqual([1, expect.stringContaining("the only cluster that answers is empty")]);
+    expect(await keysAt(stray.endpoint)).toBe(0);
+  });
+});
+
+it("a job refuses two endpoints of two clusters with keys, and etcd's commands do not", {
+  tags: ["slow"],
+}, async () => {
+  const endpoints = (await Promise.all([startAlone(), startAlone()])).map(({ endpoint }) => endpoint);
+  for (const endpoint of endpoints) await ctl([endpoint], "put", "/key", "value");
+  const { code, stderr } = await ctl(endpoints, "import", exportFile(1));
+  expect([code, stderr]).toEqual([1, expect.stringContaining("the endpoints belong to different clusters")]);
+  expect(await ctl(endpoints, "get", "/key")).toMatchObject({ code: 0, stderr: "" });
+});
+
+it("a user with few rights reads the cluster that has authentication", { tags: ["slow"] }, async () => {
+  const [member, stray] = await Promise.all([startAlone(undefined, newPath(), ["--bcrypt-cost=4"]), startAlone()]);
+  await using client = await connect({ endpoints: [member.endpoint] });
+  await client.put("/app/key", "value");
+  for (const line of [
+    "user add root:secret",
+    "user grant-role root root",
+    "user add reader:secret",
+    "role add app",
+    "role grant-permission app --prefix read /app/",
+    "user grant-role reader app",
+    "auth enable",
+  ])
+    await must("etcdctl", [`--endpoints=${member.endpoint}`, ...line.split(" ")], { bin });
+  const { stdout, stderr } = await ctl([stray.endpoint, member.endpoint], "--user=reader:secret", "ls", "/app/");
+  expect([stdout, stderr]).toEqual([expect.stringContaining("key"), expect.stringContaining("is not used")]);
+  expect(stderr).not.toContain("unknown ID");
+});
+
+it("an import with one endpoint does not go on in the etcd that takes its address", async () => {
+  const member = await startAlone();
+  const importing = ctl([member.endpoint], "import", exportFile(1_000), "--rate=20", "--command-timeout=4s");
+  await until("the import writes", async () => (await keysAt(member.endpoint)) > 0);
+  await member.kill();
+  const stray = await startAlone(Number(new URL(member.clientUrl).port));
+  expect((await importing).code).toBe(1);
+  expect(await keysAt(stray.endpoint)).toBe(0);
+});
+
+it("the backup keeps its chain beside a stray, and follows a restore beside an old member", {
+  tags: ["slow"],
+}, async () => {
+  await using cluster = await startCluster();
+  const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+  const repository = newPath();
+  const put = async ({ endpoint }: Slot, key: string): Promise<number> => {
+    await using client = await connect({ endpoints: [endpoint] });
+    return await until("a write succeeds", async () => (await client.kv.put(key, "value")).header?.revision);
+  };
+  for (let i = 0; i < 10; i++) await put(b, "/first");
+  await using backup = new Backup([repository, `--endpoints=${endpointsOf(cluster)}`, "--flush-interval=100ms"]);
+  await backup.logs("saved the base");
+
+  await cluster.kill(a);
+  await startAlone(a.clientPort);
+  await backup.logs(`${a.endpoint} is not used`);
+  await backup.stores(repository, await put(b, "/beside-the-stray"));
+  expect(backup.log.match(/is not used|begins at/g)).toEqual(["begins at", "is not used"]);
+
+  const [snapshot, dataDir] = [newPath(), newPath()];
+  await must("etcdctl", [`--endpoints=${b.endpoint}`, "snapshot", "save", snapshot], { bin });
+  await must("etcdutl", ["snapshot", "restore", snapshot, `--data-dir=${dataDir}`], { bin });
+  await cluster.kill(b);
+  await startAlone(b.clientPort, dataDir);
+  await backup.logs("chain 2 begins");
+  await put(b, "/restored");
+  await until("the new chain can be restored", async () => "/restored" in (await exported([repository])));
+  expect([c.member?.isRunning, (await rangesOf(repository)).map(({ chain }) => chain)]).toEqual([true, [1, 2]]);
+});
