@@ -3,6 +3,8 @@ import { once } from "node:events";
 import net from "node:net";
 import { connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import { LeaseTracker } from "../../../packages/backup/src/writer/lease-tracker.ts";
+import type { Batch } from "../../../packages/backup/src/writer/follower.ts";
 import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { GrpcProxy } from "../harness/grpc-proxy.ts";
 
@@ -29,11 +31,11 @@ afterAll(async () => {
 });
 
 /** Returns an endpoint that passes on the member's bytes slowly, and only the first `bytesMax` of each connection. */
-async function slowLink(bytesMax = Number.POSITIVE_INFINITY): Promise<string> {
+async function slowLink(bytesMax = Number.POSITIVE_INFINITY, pieceBytes = LINK.bytes): Promise<string> {
   const server = net.createServer((near) => {
     const far = net.connect(Number(new URL(member.clientUrl).port), "127.0.0.1");
     const timer = setInterval(() => {
-      const bytes = near.bytesWritten < bytesMax && far.read(Math.min(far.readableLength, LINK.bytes) || 1);
+      const bytes = near.bytesWritten < bytesMax && far.read(Math.min(far.readableLength, pieceBytes) || 1);
       if (bytes) near.write(bytes);
     }, LINK.everyMs);
     const close = () => {
@@ -71,6 +73,28 @@ it("a read whose bytes stop times out", async () => {
   const ended = await Promise.all(LINES.map((line) => ctl(endpoint, line)));
   expect(ended).toMatchObject(LINES.map(() => ({ code: 1, stdout: "" })));
   await failing;
+});
+
+it("a backup waits for the answers that are queued behind its snapshot", { tags: ["slow"] }, async () => {
+  const { code, stderr } = await ctl(await slowLink(), `backup run ${folder.path}/repository --once`);
+  expect([code, stderr]).toEqual([0, expect.not.stringContaining("warning")]);
+});
+
+it("a backup whose bytes stop fails", { tags: ["slow"] }, async () => {
+  const { code, stderr } = await ctl(
+    await slowLink(1),
+    `backup run ${folder.path}/stopped --once --command-timeout=300ms`,
+  );
+  expect([code, stderr]).toEqual([1, expect.stringContaining("no answer from")]);
+});
+
+it("a backup waits for a long list of leases", { tags: ["slow"] }, async () => {
+  await using near = await connect({ endpoints: [member.endpoint] });
+  for (let i = 0; i < 50; i++) await Promise.all(Array.from({ length: 100 }, () => near.lease.grant(3_600)));
+  await using far = await connect({ endpoints: [await slowLink(undefined, 1_500)] });
+  const batch = { revision: 1, leases: new Set(), hasDeletions: false } as unknown as Batch;
+  const record = await new LeaseTracker(far).update(batch, { isFinal: true, timeMs: 0, patienceMs: 0 });
+  expect(record?.all).toHaveLength(5_000);
 });
 
 it.skipIf(!realBin)("history names etcd's grpc-proxy, which never says that a watch has caught up", async () => {

@@ -33,6 +33,8 @@ const PENDING_BYTES_MAX = 8 * 2 ** 20;
  * because a member may need long for one response, and each new watch makes it start over.
  */
 const STALL_MS = 30_000;
+/** Above this rate, a response is arriving, and the time does not count as a stall. Answers to the rounds are far less. */
+const ARRIVING_BYTES_PER_MS = 8;
 /** A compaction may have removed all changes of the known revision, so the wait for them ends. */
 const RECOGNITION_WAIT_MS = 2_000;
 /** A watch fails when a member stops, is a learner, or has forgotten the token. The next one usually works. */
@@ -57,7 +59,7 @@ export interface Batch extends Position {
 }
 
 export interface FollowerOptions {
-  readonly client: WatchClient & Pick<Client, "call">;
+  readonly client: WatchClient & Pick<Client, "call" | "bytesRead">;
   /** Opens the history of all keys, which is read without harm to the member however long it is. */
   openHistory(): Pick<Source, "changes"> & AsyncDisposable;
   readonly clock: Pick<Clock, "now">;
@@ -90,6 +92,8 @@ export class Follower {
   /** Since when the watch has been behind and silent. */
   #waitingMs: number | undefined;
   #stallMs = STALL_MS;
+  /** The client's count of bytes at the last `reach`. */
+  #received = { bytes: 0, atMs: 0 };
   #recognizedByMs = 0;
   #failures = 0;
   #failure: unknown;
@@ -124,6 +128,11 @@ export class Follower {
     this.#target = revision;
     // A snapshot must arrive whole before its first change does. The history ends by itself if its member is silent.
     if (this.isFull || this.#isReadingHistory) this.#waitingMs = undefined;
+    const received = { bytes: this.#options.client.bytesRead, atMs: performance.now() };
+    const passedMs = received.atMs - this.#received.atMs;
+    const isArriving = received.bytes - this.#received.bytes > ARRIVING_BYTES_PER_MS * passedMs;
+    if (isArriving && this.#waitingMs !== undefined) this.#waitingMs += passedMs;
+    this.#received = received;
     this.#waitingMs ??= performance.now();
     if (performance.now() - this.#waitingMs > this.#stallMs) {
       this.stop();

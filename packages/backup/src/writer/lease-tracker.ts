@@ -30,16 +30,24 @@ export class LeaseTracker {
     return this.#listedMs !== undefined && this.#unasked.size === 0;
   }
 
-  /** Returns what has changed; undefined if nothing has. A call that fails is made again in a later round. */
+  /**
+   * Returns what has changed; undefined if nothing has. A call that fails is made again in a later round.
+   * @param patienceMs for how long a call may be silent, if that is more than a round's usual time
+   */
   async update(
     batch: Batch,
-    { isFinal, timeMs }: { readonly isFinal: boolean; readonly timeMs: number },
+    {
+      isFinal,
+      timeMs,
+      patienceMs,
+    }: { readonly isFinal: boolean; readonly timeMs: number; readonly patienceMs: number },
   ): Promise<LeaseRecord | undefined> {
+    const timeoutMs = Math.max(2 * ROUND_MS_MAX, patienceMs);
     const intervalMs = LIST_INTERVAL_MS * Math.max(1, this.#recorded.size / LISTED_OFTEN_MAX);
     const sinceListMs = performance.now() - (this.#listedMs ?? Number.NEGATIVE_INFINITY);
     const isDue =
       isFinal || sinceListMs >= intervalMs || (batch.hasDeletions && this.#recorded.size <= LISTED_OFTEN_MAX);
-    const alive = isDue ? await this.#list(batch.revision) : undefined;
+    const alive = isDue ? await this.#list(batch.revision, timeoutMs) : undefined;
     const all = alive && this.#listedMs === undefined ? [...alive].map(String) : undefined;
     const ended = alive ? [...this.#recorded].filter((id) => !alive.has(id)) : [];
     for (const id of ended) this.#recorded.delete(id);
@@ -48,13 +56,13 @@ export class LeaseTracker {
     const wanted = [...new Set([...batch.leases, ...this.#unasked, ...(alive ?? [])])].filter(
       (id) => !this.#recorded.has(id),
     );
-    const granted = await this.#askTtls(wanted);
+    const granted = await this.#askTtls(wanted, timeoutMs);
     if (!all && ended.length === 0 && Object.keys(granted).length === 0) return undefined;
     return { kind: "leases", timeMs, granted, ended: ended.map(String), all };
   }
 
-  async #list(revision: number): Promise<Set<bigint> | undefined> {
-    const options = { timeoutMs: 2 * ROUND_MS_MAX };
+  async #list(revision: number, timeoutMs: number): Promise<Set<bigint> | undefined> {
+    const options = { timeoutMs, timesOutOnSilence: true };
     for (const endMs = performance.now() + ROUND_MS_MAX; performance.now() < endMs; await delay(RETRY_MS)) {
       const answer = await this.#client.call(Lease.methods.leaseLeases, {}, options).catch(() => undefined);
       // A member that lags would not list the newest leases.
@@ -63,7 +71,7 @@ export class LeaseTracker {
     return undefined;
   }
 
-  async #askTtls(ids: readonly bigint[]): Promise<Record<string, number>> {
+  async #askTtls(ids: readonly bigint[], timeoutMs: number): Promise<Record<string, number>> {
     for (const id of ids) this.#unasked.add(id);
     const granted: Record<string, number> = {};
     const endMs = performance.now() + ROUND_MS_MAX;
@@ -71,7 +79,7 @@ export class LeaseTracker {
     await mapBounded(ids, PARALLEL_CALLS, async (id) => {
       if (performance.now() >= endMs || failures >= PARALLEL_CALLS) return;
       const lease = await this.#client
-        .call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs: 2 * ROUND_MS_MAX })
+        .call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })
         .catch(() => void failures++);
       if (!lease) return;
       this.#unasked.delete(id);

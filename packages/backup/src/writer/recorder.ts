@@ -20,12 +20,13 @@ import {
 import { Appender } from "./appender.ts";
 import { Clock } from "./clock.ts";
 import { Follower, type FollowerOptions } from "./follower.ts";
+import { LateAnswer } from "./late-answer.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
 import { LostObjects } from "./lost-objects.ts";
 import { type MassDeletion, MassDeletions } from "./mass-deletions.ts";
 import type { Resumption } from "./resume.ts";
-import { type Cluster, contradicts, hadLease, readAuth, readCheckpoint, saveBase } from "./source.ts";
+import { behindTransfers, type Cluster, contradicts, hadLease, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 
 /** The stored reason for the first base of a chain. */
@@ -35,6 +36,8 @@ const LATE_MS = 5_000;
 const CATCH_UP_WAIT_MS = 500;
 /** The changes that have arrived are stored even if the cluster does not answer. */
 const PROBE_MS_MAX = 2_000;
+/** A round waits this much longer than the timeout of a call, so that it reports a silent member itself. */
+const TIMEOUT_SLACK_MS = 500;
 /** The changes and the refresh of the lock wait for the comparison with a hash, and must not be late for a lost member. */
 const COMPARISON_MS_MAX = { atStart: 10_000, later: 2_000 };
 /** The question goes through raft, so an idle cluster is asked less often. */
@@ -96,6 +99,10 @@ export class Recorder {
   readonly #appender: Appender;
   readonly #saving = new Task<Base>();
   readonly #hashing = new Task<Checkpoint>();
+  readonly #header = new LateAnswer<{ header: ResponseHeader; knownRevision: number; askedMs: number }>();
+  readonly #auth = new LateAnswer<{ text: string; seen: NonNullable<Base["authUnchanged"]> }>();
+  /** How long the last header that came in time has taken. */
+  #headerMs = 0;
   readonly #clock: Clock;
   readonly #lostObjects: LostObjects;
   readonly #startMs = Date.now();
@@ -223,6 +230,7 @@ export class Recorder {
   /** Returns whether the repository has every change made before the call. Throws if cluster or repository fail. */
   async round({ isFinal = false } = {}): Promise<boolean> {
     let failure: unknown;
+    if (isFinal) this.#header.reset();
     const isCaughtUp = await this.#follow().catch((error: unknown) => {
       failure = new Error(`cannot follow the cluster: ${this.#options.cluster.outageText(error)}`, { cause: error });
       return false;
@@ -265,14 +273,20 @@ export class Recorder {
 
   async #follow(): Promise<boolean> {
     const { cluster, intervalMs } = this.#options;
-    const knownRevision = this.#current?.follower.revision ?? 0;
-    const askedMs = this.#clock.now();
     const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : this.#probeMs;
-    const header = await cluster.readHeader({ timeoutMs }).catch((error: unknown) => {
-      // A snapshot may fill the link. A failure would end a single run, or make a standby take over and start again.
+    const ask = async () => ({
+      knownRevision: this.#current?.follower.revision ?? 0,
+      askedMs: this.#clock.now(),
+      header: await cluster.readHeader(behindTransfers(timeoutMs)),
+    });
+    const isLate = this.#header.isPending;
+    const answer = await this.#header.get(ask, timeoutMs + TIMEOUT_SLACK_MS).catch((error: unknown) => {
+      // The history may keep the member busy. A failure would end a single run, or make a standby take over and start again.
       if (!this.#current?.follower.isReadingHistory) throw error;
     });
-    if (!header) return false;
+    if (!answer) return false;
+    const { header, knownRevision, askedMs } = answer;
+    if (!isLate) this.#headerMs = this.#clock.now() - askedMs;
     this.clusterRevision = header.revision;
     const current = this.#current ?? this.#beginChain(header);
     const { follower, coverage } = current;
@@ -287,7 +301,8 @@ export class Recorder {
     }
     if (!(await follower.reach(header.revision, CATCH_UP_WAIT_MS))) return false;
     this.#isCompared = false;
-    const nowMs = this.#clock.now();
+    // A late header says nothing about the time for which it was under way.
+    const nowMs = isLate ? Math.max(askedMs, coverage.untilMs) : this.#clock.now();
     const isTimely = current.isUninterrupted && askedMs - coverage.untilMs <= intervalMs + LATE_MS;
     const isUnchanged = header.revision === current.coveredRevision && nowMs - coverage.untilMs <= BRIDGED_MS_MAX;
     // A machine that has slept shows as a step too, so the time around one is not claimed.
@@ -323,6 +338,8 @@ export class Recorder {
     this.#stopWork();
     this.#current = undefined;
     this.#lastHash = undefined;
+    this.#header.reset();
+    this.#auth.reset();
     this.#nextReason = reason;
   }
 
@@ -334,7 +351,10 @@ export class Recorder {
     if (options.isCaughtUp && this.#clock.hasStepped) this.#followClock(current);
     // After the end of its history, the cluster's leases say nothing about this chain.
     const asks = follower.ending === undefined && (options.asksLeases || batch.leases.size > 0 || batch.hasDeletions);
-    const leases = asks ? await current.leases.update(batch, { ...options, timeMs }) : undefined;
+    const { cluster, isOnce } = this.#options;
+    // A follower asks its leader about a lease, which takes a new connection.
+    const patienceMs = isOnce ? cluster.timeoutMs : Math.min(cluster.timeoutMs, 3 * this.#headerMs);
+    const leases = asks ? await current.leases.update(batch, { ...options, timeMs, patienceMs }) : undefined;
     if (leases) batch.content.addLeases(leases);
     const hash = this.#hashing.result;
     const checkpoint = hash && hash.revision <= batch.revision && follower.ending === undefined ? hash : undefined;
@@ -376,6 +396,7 @@ export class Recorder {
     await repository.renewDescription().catch(this.#options.warn);
     this.#saving.reset();
     this.#hashing.reset();
+    this.#auth.reset();
     Object.assign(current, { base, wantedBase: undefined, hashed: undefined, auth: undefined });
     this.#baseStartBytes.current = this.#baseStartBytes.saving;
     if (base.reason !== CHANGES_OUTGREW) this.#scheduleMs = base.timeMs;
@@ -400,10 +421,15 @@ export class Recorder {
 
   async #checkAuth(current: Current): Promise<void> {
     const { client } = this.#options.cluster;
-    const seen = { revision: current.follower.revision, timeMs: this.#clock.now() };
-    const text = await readAuth(client, { timeoutMs: this.#probeMs }).catch((error: unknown) =>
-      Promise.reject(this.#failure("cannot check users and roles", error)),
-    );
+    const ask = async () => ({
+      seen: { revision: current.follower.revision, timeMs: this.#clock.now() },
+      text: await readAuth(client, behindTransfers(this.#probeMs)),
+    });
+    const answer = await this.#auth
+      .get(ask, this.#probeMs + TIMEOUT_SLACK_MS)
+      .catch((error: unknown) => Promise.reject(this.#failure("cannot check users and roles", error)));
+    if (!answer) return;
+    const { seen, text } = answer;
     current.auth = { text, readMs: performance.now(), revision: seen.revision };
     const { base } = current;
     if (!base) return;
@@ -463,6 +489,7 @@ export class Recorder {
   }
 
   async #saveLastAuth(current: Current): Promise<void> {
+    this.#auth.reset();
     // If the cluster does not answer, the last round says so.
     await this.#checkAuth(current).catch(() => {});
     const endMs = performance.now() + LAST_BASE_MS_MAX;

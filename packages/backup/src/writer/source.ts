@@ -11,8 +11,10 @@ import { readAhead } from "./read-ahead.ts";
 
 /** The cluster, and what the writer shares with the other commands of etcdctl. */
 export interface Cluster {
-  readonly client: WatchClient & Pick<Client, "call" | "serverStream">;
+  readonly client: WatchClient & Pick<Client, "call" | "serverStream" | "bytesRead">;
   readonly timeoutMs: number;
+  /** Names the cluster of the last chain, which is left only for one that most endpoints belong to, or for a restore. */
+  stayWith(clusterId: string): void;
   /** Returns the current revision, confirmed by the leader. */
   readHeader(options: CallOptions): Promise<ResponseHeader>;
   /** Returns a healthy member that has applied everything committed so far, and its revision. */
@@ -34,6 +36,14 @@ export interface Cluster {
 
 /** A snapshot that delivers nothing for this long is given up. */
 const SILENCE_MS_MAX = 60_000;
+
+/** Returns the options of a short call that may be queued behind a snapshot or many changes, as in a tunnel. */
+export const behindTransfers = (timeoutMs: number, signal?: AbortSignal): CallOptions => ({
+  timeoutMs,
+  signal,
+  timesOutOnSilence: true,
+  waitsBehindOthers: true,
+});
 
 /** Returns a text that changes with every change of users and roles. */
 export async function readAuth(client: Cluster["client"], options: CallOptions): Promise<string> {
@@ -100,9 +110,9 @@ export async function saveBase(
 ): Promise<Base> {
   const { client, timeoutMs } = cluster;
   const stem = baseName(plan.chain, clock.now());
-  const auth = await readAuth(client, { timeoutMs, signal: outer });
+  const auth = await readAuth(client, behindTransfers(timeoutMs, outer));
   const { endpoint, revision: earliestRevision } = await cluster.chooseMember(plan.clusterId, outer);
-  const options = { endpoint, timeoutMs, signal: outer };
+  const options = { ...behindTransfers(timeoutMs, outer), endpoint };
   // A base is worth more than these facts about it.
   const counted = await client.call(KV.methods.range, { ...ALL_KEYS, countOnly: true }, options).catch(() => undefined);
   const alarms = await cluster.readAlarms(options).catch(() => undefined);

@@ -84,6 +84,7 @@ export class FakeCluster {
         };
       },
       isStaleLogin: () => false,
+      bytesRead: 0,
     };
     return {
       client,

@@ -10,7 +10,7 @@ import { ALL_KEYS } from "@etcd-ts/sources";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
 import { quotaBytes } from "../../cluster/quota.ts";
-import type { CommandContext } from "../../context.ts";
+import type { CommandContext, ConnectOptions } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { compressed } from "../snapshot/gzip.ts";
@@ -27,13 +27,13 @@ const LOGIN_PAUSE_MS = 1_000;
 export async function waitForCluster(
   context: CommandContext,
   stop: AbortSignal,
-  warn: (error: unknown) => void,
+  { log, warn }: { log(line: string): void; warn(error: unknown): void },
 ): Promise<OpenCluster | undefined> {
   for (;;) {
     await delay(LOGIN_PAUSE_MS, undefined, { signal: stop }).catch(() => {});
     if (stop.aborted) return undefined;
     try {
-      return await openCluster(context);
+      return await openCluster(context, log);
     } catch (error) {
       if (!isTransient(error)) throw error;
       warn(error);
@@ -42,12 +42,13 @@ export async function waitForCluster(
 }
 
 /** With --user, this logs in, and so fails if the cluster does not answer. */
-export async function openCluster(context: CommandContext): Promise<OpenCluster> {
+export async function openCluster(context: CommandContext, log: (line: string) => void): Promise<OpenCluster> {
   const { flags } = context;
   if (!flags.changed("max-recv-bytes")) {
     flags.setFromEnvironment("max-recv-bytes", String(Math.max(WATCH_BYTES_MAX, flags.number("max-request-bytes"))));
   }
-  const connected = await context.connectFully({ isProbe: true }).catch(async (error: unknown) => {
+  const options: ConnectOptions = { isProbe: true, cluster: "followed", warn: (text) => log(`warning: ${text}`) };
+  const connected = await context.connectFully(options).catch(async (error: unknown) => {
     if (!(error instanceof ExitError) || !isTransient(error)) throw error;
     throw new ExitError(error.exitCode, outageText(error, await context.endpoints()), { cause: error });
   });
@@ -56,6 +57,7 @@ export async function openCluster(context: CommandContext): Promise<OpenCluster>
   return {
     client,
     timeoutMs: connected.timeoutMs,
+    stayWith: (clusterId) => connected.clusterChoice?.assume(BigInt(`0x${clusterId}`)),
     readHeader: (options) => readHeader(client, options),
     chooseMember: (clusterId, signal) => chooseMember(connected, clusterId, signal),
     // Unlike the list of alarms, the status does not go through raft.

@@ -75,9 +75,10 @@ export async function runBackup(context: CommandContext, location: string): Prom
   if (!verification) keys.identityFile = "";
   const figures = newFigures();
   using _metrics = await serveMetrics(flags.string("listen-metrics"), figures);
+  const log = (line: string): void => io.err.write(`${timeText(Date.now())} ${terminalText(line)}\n`);
   // A wrong password must fail before the repository is created, and a wrong repository before any wait.
   let outage: unknown;
-  await using reached = await openCluster(context).catch((error: unknown) => {
+  await using reached = await openCluster(context, log).catch((error: unknown) => {
     if (isOnce || !isTransient(error)) throw error;
     outage = error;
     return undefined;
@@ -95,7 +96,6 @@ export async function runBackup(context: CommandContext, location: string): Prom
   }
   const stop = io.catchInterruption?.() ?? io.catchSignals();
   stop.addEventListener("abort", () => stopping.abort());
-  const log = (line: string): void => io.err.write(`${timeText(Date.now())} ${terminalText(line)}\n`);
   if (repository.recipientWarning) log(`warning: ${repository.recipientWarning}`);
   let logged = { text: "", atMs: 0 };
   const warn = (error: unknown): void => {
@@ -107,7 +107,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
   };
 
   if (!reached) warn(outage);
-  await using awaited = reached ? undefined : await waitForCluster(context, stop, warn);
+  await using awaited = reached ? undefined : await waitForCluster(context, stop, { log, warn });
   const cluster = reached ?? awaited;
   if (!cluster && isStandby) return;
   if (!cluster) throw new ExitError(INTERRUPTED, "stopped before the cluster answered");
