@@ -8,7 +8,7 @@ import { sidesOf, type View, verdictOf } from "./verdict.ts";
 /** A call was not sent, because it could have reached the wrong cluster. The client does not repeat it. */
 export class OtherClusterError extends RpcError {
   constructor(text: string) {
-    super(Code.Unavailable, text);
+    super(Code.Unavailable, `etcdclient: ${text}`);
   }
 }
 
