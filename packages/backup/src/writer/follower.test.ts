@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
 import { Code, EtcdError, type Init, KeyValue, WatchResponse } from "@etcd-ts/client/wire";
 import type { Change, ChangeRequest } from "@etcd-ts/sources";
@@ -180,4 +181,21 @@ it("a follower notices another history in a snapshot as it does in a watch", asy
   await follower.reach(3, 10_000);
   await follower.reach(5000, 10_000);
   expect([follower.revision, follower.ending]).toEqual([2, expect.stringContaining("another history at revision 2")]);
+});
+
+it("a watch without a response is opened again only if no bytes arrive", async () => {
+  const client = { bytesRead: 0, duplex: vi.fn(() => new Promise(() => {})) };
+  const follower = new Follower({ client } as never, { revision: 1, digest: "" });
+  let nowMs = 0;
+  using _clock = vi.spyOn(performance, "now").mockImplementation(() => nowMs);
+  const watchesAfterMinute = async (bytes: number): Promise<number> => {
+    nowMs += 60_000;
+    client.bytesRead += bytes;
+    await follower.reach(2, -1);
+    await nextTurn();
+    return client.duplex.mock.calls.length;
+  };
+  expect([await watchesAfterMinute(0), await watchesAfterMinute(5e6), await watchesAfterMinute(9e3)]).toEqual([
+    1, 1, 2,
+  ]);
 });
