@@ -4,14 +4,32 @@
  */
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
-import { toBytes } from "@etcd-ts/cli";
+import { terminalText, toBytes } from "@etcd-ts/cli";
+
+/** Time between two searches for processes that are ending. */
+export const POLL_MS = 100;
+/** A signal takes about this many ticks of 10 ms to reach its handler. */
+const SIGNAL_TICKS = 1;
 
 interface Process {
   readonly pid: number;
   readonly parentPid: number;
   /** Tells the process from a later one with the same PID. */
   readonly startedAt: number;
+  readonly groupId: number;
+  readonly name: string;
+  /** A stopped process does not act on a signal until it is continued. */
+  readonly isStopped: boolean;
 }
+
+export interface JobProcess extends Omit<Process, "groupId"> {
+  readonly isInToolsGroup: boolean;
+}
+
+export type Tree = Pick<ProcessTree, "rootPid" | "find" | "signal" | "now">;
+
+export const processNames = (processes: readonly JobProcess[]): string =>
+  processes.map(({ pid, name }) => (name === "" ? pid : `${pid} (${terminalText(name)})`)).join(", ");
 
 /** Returns nothing for a process that has ended, or that belongs to another user. */
 function procFile(pid: number | string, name: string): Buffer {
@@ -22,24 +40,40 @@ function procFile(pid: number | string, name: string): Buffer {
   }
 }
 
-function fromProc(): Process[] {
-  const pids = fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name));
-  return pids.flatMap((pid) => {
-    const stat = procFile(pid, "stat").toString();
-    // The fields of proc_pid_stat(5), from the third on. The name before them may contain anything.
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    if (stat === "" || fields[0] === "Z") return [];
-    return { pid: Number(pid), parentPid: Number(fields[1]), startedAt: Number(fields[19]) };
-  });
+function processAt(pid: string): Process[] {
+  const stat = procFile(pid, "stat").toString();
+  // The fields of proc_pid_stat(5), from the third on. The name before them may contain anything.
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  if (stat === "" || fields[0] === "Z") return [];
+  return [
+    {
+      pid: Number(pid),
+      parentPid: Number(fields[1]),
+      startedAt: Number(fields[19]),
+      groupId: Number(fields[2]),
+      name: stat.slice(stat.indexOf("(") + 1, stat.lastIndexOf(")")),
+      isStopped: fields[0] === "T",
+    },
+  ];
 }
 
+const fromProc = (): Process[] =>
+  fs
+    .readdirSync("/proc")
+    .filter((name) => /^\d+$/.test(name))
+    .flatMap(processAt);
+
 export function fromPs(): Process[] {
-  const columns = ["pid=", "ppid=", "stat=", "lstart="].flatMap((column) => ["-o", column]);
+  const columns = ["pid=", "ppid=", "pgid=", "stat=", "lstart=", "ucomm="].flatMap((column) => ["-o", column]);
   const { stdout } = spawnSync("/bin/ps", ["-A", ...columns], { encoding: "utf8", env: { LC_ALL: "C" } });
-  return [...(stdout ?? "").matchAll(/^ *(\d+) +(\d+) +[^Z ]\S* +(.+)$/gm)].map(([, pid, parentPid, start = ""]) => ({
+  const rows = (stdout ?? "").matchAll(/^ *(\d+) +(\d+) +(\d+) +([^Z ])\S* +(.+? \d{4}) +(.*?) *$/gm);
+  return [...rows].map(([, pid, parentPid, groupId, state, start = "", name = ""]) => ({
     pid: Number(pid),
     parentPid: Number(parentPid),
     startedAt: Date.parse(start),
+    groupId: Number(groupId),
+    name,
+    isStopped: state === "T",
   }));
 }
 
@@ -65,10 +99,11 @@ export class ProcessTree {
     this.#list = list;
   }
 
-  /** Returns the PIDs of the processes that are running now, beginning with the command's own. */
-  find(): number[] {
+  /** Returns the processes that are running now, beginning with the command's own. */
+  find(): JobProcess[] {
     const all = this.#list();
-    const ownStart = all.find(({ pid }) => pid === process.pid)?.startedAt ?? 0;
+    const tool = all.find(({ pid }) => pid === process.pid);
+    const ownStart = tool?.startedAt ?? 0;
     const younger = all.filter(({ pid, startedAt }) => pid !== process.pid && startedAt >= ownStart);
 
     const found = new Set(this.rootPid === undefined ? [] : [this.rootPid]);
@@ -79,7 +114,20 @@ export class ProcessTree {
     for (const parent of found) for (const { pid, parentPid } of younger) if (parentPid === parent) found.add(pid);
 
     this.#known = new Map(younger.filter(({ pid }) => found.has(pid)).map(({ pid, startedAt }) => [pid, startedAt]));
-    return [...found];
+    return [...found].map((pid) => {
+      const listed = younger.find((each) => each.pid === pid);
+      if (listed) return { ...listed, isInToolsGroup: listed.groupId === tool?.groupId };
+      // Without a list, only the command is known, as it was started.
+      return { pid, parentPid: process.pid, startedAt: 0, name: "", isStopped: false, isInToolsGroup: true };
+    });
+  }
+
+  /** Returns the `startedAt` of a process that answers the signal which has just arrived; Infinity if that is unknown. */
+  now(): number {
+    const ticks = Math.round(Number.parseFloat(procFile(".", "uptime").toString()) * 100) - SIGNAL_TICKS;
+    const [tool] = processAt(String(process.pid));
+    // Some containers have an uptime of their own, but the host's start times.
+    return tool && ticks >= tool.startedAt ? ticks : Number.POSITIVE_INFINITY;
   }
 
   #isMarked(pid: number): boolean {
@@ -88,11 +136,12 @@ export class ProcessTree {
   }
 
   /** Windows has no signals, so there each one ends the processes at once. */
-  signal(name: NodeJS.Signals, pids: readonly number[] = this.find()): void {
-    for (const pid of pids) {
+  signal(name: NodeJS.Signals, processes: readonly JobProcess[] = this.find()): void {
+    for (const { pid, isStopped } of processes) {
       if (process.platform === "win32") spawnSync("taskkill", ["/T", "/F", "/PID", String(pid)], { stdio: "ignore" });
       try {
         process.kill(pid, name);
+        if (isStopped) process.kill(pid, "SIGCONT");
       } catch {
         // It has ended, or it belongs to another user, in which case `find` goes on reporting it.
       }

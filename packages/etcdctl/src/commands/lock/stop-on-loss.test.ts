@@ -3,7 +3,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import type { ChildEnd, Output } from "@etcd-ts/cli";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { fromPs, ProcessTree } from "./process-tree.ts";
+import { fromPs, type JobProcess, ProcessTree } from "./process-tree.ts";
 import { runWhileHeld, untilRenewed } from "./stop-on-loss.ts";
 
 /** Runs a shell that ends at the first signal, and whose child ends at `endsAt`. The TTL is 100 s. */
@@ -24,7 +24,8 @@ function setUp(endsAt: string) {
     new Promise<ChildEnd>((resolve) => {
       job.end = resolve;
     });
-  const tree = { rootPid: undefined, find: () => job.pids, signal };
+  const find = () => job.pids.map((pid) => ({ pid, name: "sh" }) as JobProcess);
+  const tree = { rootPid: undefined, find, signal, now: () => 0 };
   const start = () => runWhileHeld({ run, err: { write } as unknown as Output }, { words: [], env: {} }, holding, tree);
   return { holding, job, leaseState, loss, start, write };
 }
@@ -48,6 +49,7 @@ it("a late renewal spares the command", async () => {
   await pass(74_000);
   leaseState.expiresAtMs += 70_000;
   await pass(70_000);
+  job.pids = [];
   job.end({ kind: "exited", code: 3 });
   expect([await end, job.sentAtMs]).toEqual([{ kind: "exited", code: 3 }, {}]);
 });
@@ -59,7 +61,7 @@ it("a lock that is gone stops the command at once, and a process that survives i
   loss.abort();
   await pass(10_000);
   expect(job.sentAtMs).toEqual({ SIGTERM: 1000, SIGKILL: 6000 });
-  expect(write).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("without the lock: 7."));
+  expect(write).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("without the lock: 7 (sh)."));
   job.pids = [];
   await pass(1000);
   expect(await end).toMatchObject({ isExpiry: false });
@@ -86,16 +88,17 @@ it.runIf(process.platform === "linux").each(fs.existsSync("/bin/ps") ? [undefine
     const job = start(`${process.pid}`, "orphan=$(sleep 100 >&2 & echo $!); env -i sleep 100 & echo $orphan $!; wait");
     const tree = new ProcessTree({ TREE_KEY: `${process.pid}` }, list);
     tree.rootPid = job.pid;
+    const pids = () => new Set(tree.find().map(({ pid }) => pid));
     onTestFinished(() => void other.kill());
 
     const children = String(await once(job.stdout, "data"))
       .split(" ")
       .map(Number);
-    await expect.poll(() => new Set(tree.find()), { timeout: 60_000 }).toEqual(new Set([job.pid, ...children]));
+    await expect.poll(() => pids(), { timeout: 60_000 }).toEqual(new Set([job.pid, ...children]));
     job.kill();
     await once(job, "exit");
     tree.rootPid = undefined;
-    await expect.poll(() => new Set(tree.find()), { timeout: 60_000 }).toEqual(new Set(children));
+    await expect.poll(() => pids(), { timeout: 60_000 }).toEqual(new Set(children));
     tree.signal("SIGKILL");
     await expect.poll(() => tree.find(), { timeout: 60_000 }).toEqual([]);
   },

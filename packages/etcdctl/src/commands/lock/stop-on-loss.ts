@@ -9,8 +9,8 @@
 import type { Child, ChildEnd, Io } from "@etcd-ts/cli";
 import type { Session } from "@etcd-ts/client";
 import { linkedAbort, sleep } from "@etcd-ts/client/internal";
-import { ProcessTree } from "./process-tree.ts";
-import { SignalRelay } from "./signal-relay.ts";
+import { Cancellation } from "./cancellation.ts";
+import { POLL_MS, ProcessTree, processNames, type Tree } from "./process-tree.ts";
 
 /** Shares of the TTL that are left at each step. */
 const LEFT_AT_START_MIN = 0.5;
@@ -20,15 +20,12 @@ const LEFT_AT_SIGKILL = 0.05;
 const GRACE_AFTER_LOSS_MS = 5_000;
 /** How long SIGKILL may take before the remaining processes are named. */
 const KILL_PATIENCE_MS = 1_000;
-const POLL_MS = 100;
 
 export interface Holding {
   readonly session: Pick<Session, "leaseState" | "ttlSeconds">;
   /** Aborted when the lock is lost. */
   readonly lost: AbortSignal;
 }
-
-type Tree = Pick<ProcessTree, "rootPid" | "find" | "signal">;
 
 export interface Stopped {
   readonly kind: "stopped";
@@ -55,13 +52,7 @@ export async function runWhileHeld(
   holding: Holding,
   tree: Tree = new ProcessTree(child.env),
 ): Promise<ChildEnd | Stopped> {
-  // A server takes SIGHUP as the request to reload, which must not end its workers.
-  using signals = new SignalRelay((name) =>
-    tree.signal(
-      name,
-      tree.find().filter((pid) => name !== "SIGHUP" || pid === tree.rootPid),
-    ),
-  );
+  using cancellation = new Cancellation(tree);
   const over = linkedAbort(holding.lost);
   const onStarted = (pid: number | undefined): void => {
     tree.rootPid = pid;
@@ -69,11 +60,7 @@ export async function runWhileHeld(
   const run = async (): Promise<ChildEnd> => {
     const end = await io.run({ ...child, onStarted });
     tree.rootPid = undefined;
-    if (signals.received.size === 0 || over.signal.aborted) return end;
-
-    // A shell ends at a signal without waiting for its children, and those in the background ignore Ctrl-C.
-    if (!signals.received.has("SIGTERM")) tree.signal("SIGTERM");
-    while (!over.signal.aborted && tree.find().length > 0) await sleep(POLL_MS);
+    await cancellation.finish(end, over.signal);
     return end;
   };
   const ended = run().finally(() => over.abort());
@@ -113,7 +100,7 @@ async function stop(io: Pick<Io, "err">, tree: Tree, holding: Holding): Promise<
     if (waitedMs !== KILL_PATIENCE_MS) continue;
     const causes = "They may belong to another user, or wait for a disk";
     io.err.write(
-      `Warning: these processes cannot be stopped, and may run without the lock: ${left.join(", ")}. ${causes}.\n`,
+      `Warning: these processes cannot be stopped, and may run without the lock: ${processNames(left)}. ${causes}.\n`,
     );
   }
 }

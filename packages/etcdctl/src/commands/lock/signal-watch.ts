@@ -1,0 +1,99 @@
+/**
+ * Catches the signals that would end this process, and finds out whether its whole process group has received them, as
+ * from a terminal, `timeout` or systemd. A process cannot see who else has got a signal, so an idle shell is its witness.
+ */
+import { spawn } from "node:child_process";
+import os from "node:os";
+import { endingSignals } from "@etcd-ts/cli";
+import { sleep } from "@etcd-ts/client/internal";
+
+/** Time for a sender to get from one process to the others. */
+const SENDER_MS = 100;
+const TRAPPED = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
+
+export interface Arrival {
+  readonly name: NodeJS.Signals;
+  /** False if only the witness has received it so far. */
+  readonly isForTool: boolean;
+  readonly isForGroup: boolean;
+  /** By the clock of the constructor. */
+  readonly time: number;
+}
+
+/** Ends the shell, and returns the signal that it has received. */
+type Witness = () => Promise<NodeJS.Signals | "none" | "noShell">;
+
+function startWitness(onSignalled: () => void): Witness {
+  const traps = TRAPPED.map((name) => `trap 'exit ${128 + os.constants.signals[name]}' ${name.slice(3)}; `);
+  const shell = spawn("/bin/sh", ["-c", `${traps.join("")}read line; exit 0`], {
+    stdio: ["pipe", "ignore", "ignore"],
+    env: {},
+  });
+  const testimony: ReturnType<Witness> = new Promise((resolve) => {
+    shell.on("error", () => resolve("noShell"));
+    shell.on("exit", (code, killedBy) => {
+      const name = killedBy ?? TRAPPED.find((each) => 128 + os.constants.signals[each] === code);
+      if (name) onSignalled();
+      resolve(name ?? "none");
+    });
+  });
+  return () => {
+    shell.stdin?.destroy();
+    return testimony;
+  };
+}
+
+export class SignalWatch implements Disposable {
+  readonly #names: readonly NodeJS.Signals[] = process.platform === "win32" ? [] : [...endingSignals(), "SIGQUIT"];
+  readonly #pending = new Set<NodeJS.Signals>();
+  readonly #clock: () => number;
+  readonly #report: (arrival: Arrival) => void;
+  #witness: Witness | undefined;
+  #round: Promise<void> | undefined;
+
+  constructor(clock: () => number, report: (arrival: Arrival) => void) {
+    this.#clock = clock;
+    this.#report = report;
+    for (const name of this.#names) process.on(name, this.#onSignal);
+    if (this.#names.length > 0) this.#replaceWitness();
+  }
+
+  /** Resolves when the signals that are under way have been reported. Node orders them neither with exits nor with each other. */
+  settle(): Promise<void> {
+    this.#round ??= this.#reportSoon(this.#clock());
+    return this.#round;
+  }
+
+  readonly #onSignal = (name: NodeJS.Signals): void => {
+    this.#pending.add(name);
+    void this.settle();
+  };
+
+  /** Its end begins a round too, so that its testimony never counts for a later signal. */
+  #replaceWitness(): void {
+    this.#witness = startWitness(() => void this.settle());
+  }
+
+  async #reportSoon(time: number): Promise<void> {
+    if (!this.#witness) return;
+    await sleep(SENDER_MS);
+    const testimony = await this.#witness?.();
+    if (!this.#witness) return;
+    this.#replaceWitness();
+    this.#round = undefined;
+
+    const witnessed = this.#names.filter((name) => name === testimony);
+    for (const name of new Set([...this.#pending, ...witnessed])) {
+      const isOfKeyboard = name === "SIGINT" || name === "SIGQUIT";
+      const isForGroup = testimony === "noShell" ? isOfKeyboard : witnessed.length > 0;
+      this.#report({ name, isForTool: this.#pending.has(name), isForGroup, time });
+    }
+    this.#pending.clear();
+  }
+
+  [Symbol.dispose](): void {
+    for (const name of this.#names) process.off(name, this.#onSignal);
+    void this.#witness?.();
+    this.#witness = undefined;
+  }
+}
