@@ -1,7 +1,8 @@
 import fs from "node:fs";
 import * as storage from "@etcd-ts/server/storage";
 import { expect, it, vi } from "vitest";
-import { run, temporaryFolder } from "../testing/harness.ts";
+import * as database from "../database.ts";
+import { run, temporaryFolder, writeChanges } from "../testing/harness.ts";
 
 it.each([
   ["shrinks", { fill: 0.3 }, true],
@@ -22,6 +23,16 @@ it.each([
   const after = fs.statSync(file).size;
   expect(out).toMatch(new RegExp(`^current bytes +${before}\\nestimated bytes +${after}\\n`, "m"));
   expect(Math.sign(after - before)).toBe(isReplaced ? -1 : 0);
+});
+
+it("defrag on a terminal mentions the history without reading the database again", async () => {
+  const dataDir = temporaryFolder();
+  fs.mkdirSync(`${dataDir}/member/snap`, { recursive: true });
+  writeChanges(`${dataDir}/member/snap/db`, [["k", "x".repeat(1_100_000)]]);
+  using readRows = vi.spyOn(database, "readRows");
+  const { code, err } = await run(["defrag", "--data-dir", dataDir], {}, [], true);
+  expect([code, readRows.mock.calls.length]).toEqual([0, 0]);
+  expect(err).toContain("keeps the history");
 });
 
 it("defrag --dry-run on a running member advises only another dry run", async () => {

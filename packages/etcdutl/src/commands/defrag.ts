@@ -1,37 +1,21 @@
 import fs from "node:fs";
 import path from "node:path";
-import { ERROR, ExitError, flag, humanBytes, report, sentence, shellCommand } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, report, sentence, shellCommand } from "@etcd-ts/cli";
 import { DataDirLockedError, defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
 import { refuseKeptFolder } from "@etcd-ts/server/tools";
-import { type CommandContext, command } from "../context.ts";
-import { openDatabase, readRows } from "../database.ts";
+import { command } from "../context.ts";
 import { NO_DATABASE } from "../exit.ts";
-import { KeySizes } from "../key-sizes.ts";
 import { doneWithSizes, isJson, printDoneOrPlan } from "../print.ts";
 import { runJob } from "../run-job.ts";
 
-/** Only a database of this size, which has kept this share of it, is searched for history. */
+/** Only a database of this size, which has kept this share of it, gets a remark on its history. */
 const NOTABLE_BYTES = 1_000_000;
 const KEPT_SHARE = 0.9;
 
-/** Says so if the history takes most of the database. */
-async function explainSize(context: CommandContext, file: string, fileBytes: number): Promise<void> {
-  const sizes = new KeySizes();
-  try {
-    using database = openDatabase(file);
-    await readRows(database, {}, (row) => sizes.add(row));
-  } catch {
-    // The defragmentation has succeeded, and etcd may already be changing the file.
-    return;
-  }
-  if (sizes.historyBytes < fileBytes / 2) return;
-
-  const text =
-    `A defragmentation keeps the history, which takes ${humanBytes(sizes.historyBytes)}. To compact it, start the member, ` +
-    "and see `etcdctl space recover --without-alarm --dry-run`. If the cluster cannot start, restore it from a snapshot " +
-    "of the newest data directory, saved with --compact.";
-  report(context.io.err, sentence(text));
-}
+/** Measuring the history would take a second pass over the database, while the member is down. */
+const HISTORY_REMARK =
+  "A defragmentation keeps the history of the keys. Once the member runs again, `etcdctl space recover --without-alarm --dry-run` " +
+  "shows how to compact that. If the cluster cannot start, `etcdutl space` shows what takes the space.";
 
 function adviceFor(error: unknown, dataDir: string, isDryRun: boolean): string | undefined {
   if (error instanceof DataDirLockedError) {
@@ -90,6 +74,5 @@ export const defrag = () =>
         doneWithSizes(result),
       );
       const staysLarge = result.afterBytes >= Math.max(NOTABLE_BYTES, KEPT_SHARE * result.beforeBytes);
-      if (staysLarge && context.io.err.isTerminal && !isJson(context))
-        await explainSize(context, result.path, result.afterBytes);
+      if (staysLarge && context.io.err.isTerminal && !isJson(context)) report(context.io.err, sentence(HISTORY_REMARK));
     });
