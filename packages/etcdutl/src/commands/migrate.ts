@@ -127,7 +127,7 @@ async function migrateToVersion(context: CommandContext, options: Options, versi
 }
 
 function migratedReport(
-  { path, from, to, isChanged, firstRound }: Preparation,
+  { path, from, to, isChanged, firstRound, obstacles }: Preparation,
   { dataDir, isClusterStopped }: Options,
 ): Report {
   const change = from === to ? `Prepared ${dataDir} for etcd ${to}.` : `Migrated ${dataDir} from ${from} to ${to}.`;
@@ -138,8 +138,8 @@ function migratedReport(
     : `Start this member with ${server}.`;
   return [
     sentence(isChanged ? change : `Nothing was changed: ${dataDir} is already at version ${to}.`),
-    // A first round has its own steps.
-    !firstRound && sentence(next),
+    // A first round has its own steps, and nothing is known of a member whose obstacles were not checked.
+    !firstRound && obstacles !== undefined && sentence(next),
   ];
 }
 

@@ -35,6 +35,7 @@ import {
   snapshotStatus,
   verifyDataDir,
 } from "./index.ts";
+import { prepareForVersion } from "./version/migrate.ts";
 import {
   boltContent,
   checkRestored,
@@ -674,6 +675,11 @@ describe("migrateVersion()", () => {
       await expect(migrateVersion(eight)).rejects.toThrow('version "3.8.0" is not supported');
       await migrateVersion({ ...eight, force: true });
       expect(warnings.at(-1)).toBe("forcefully set storage version");
+      // Neither force nor an equal version shows that an unknown etcd would start.
+      for (const force of [true, false]) {
+        expect(await prepareForVersion({ ...eight, force, isDryRun: true })).not.toHaveProperty("obstacles");
+        expect(warnings.at(-1)).toBe("checked only the storage version");
+      }
       expect(await migrateVersion({ ...up, force: true })).toMatchObject({ from: "3.8", to: "3.6" });
       expect(snapshotStatus(file).hash).toBe(upgraded);
     },

@@ -1,5 +1,5 @@
 /** Decides what `migrate --target-version` does. It reads nothing, and neither logs nor writes. */
-import { schemaProblem, type Version, versionText } from "../../members/version.ts";
+import { schemaProblem, unknownVersionIn, type Version, versionText } from "../../members/version.ts";
 import { type FirstRound, findObstacles, firstRoundOf, type Goal, type Obstacle } from "./obstacles.ts";
 import type { MemberState } from "./state.ts";
 
@@ -45,6 +45,10 @@ export function decideMigration(
   if (unsupported !== undefined && !goal.force) return { action: "fail", reason: unsupported };
 
   const withoutPreparing = isAtTarget ? "none" : "setVersion";
+  if (unknownVersionIn(to) !== undefined) {
+    const unchecked = `this release does not know etcd ${to}, nor what would keep it from starting`;
+    return { action: withoutPreparing, unchecked, ...(unsupported !== undefined && { overruled: unsupported }) };
+  }
   // The legacy `backup` of etcd removes the members from the log. Only --force-new-cluster starts such a copy.
   if (state.at && state.membership.members.size === 0)
     return { action: withoutPreparing, unchecked: "the log has no members" };
