@@ -71,6 +71,12 @@ export async function survey(
     .catch(async (error: unknown) => {
       throw isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error);
     });
+  // A gRPC proxy lists only itself, with the ID 0.
+  if (members.some(({ id }) => id === 0n))
+    throw new ExitError(
+      ERROR,
+      "the endpoint is a gRPC proxy, which hides the members: name the members themselves in --endpoints",
+    );
   const askStatus = async (endpoint: string): Promise<StatusResponse> => {
     const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
     // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.

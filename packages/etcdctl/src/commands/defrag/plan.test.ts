@@ -39,6 +39,12 @@ test("defrag --dry-run changes nothing and prints the expected gain", async () =
   expect(JSON.parse(out)).toMatchObject({ dryRun: true, expectedBytes: 1_800_000 });
 });
 
+test("defrag through a gRPC proxy says that it is one", async () => {
+  const MemberList = () => ({ header: header(1), members: [{ id: 0n, name: "proxy", clientUrls: [urls[0]] }] });
+  const { exit, err } = await etcdctl(defrag("--dry-run"), { answers: { ...unevenCluster(), MemberList } });
+  expect([exit, err]).toEqual([1, expect.stringContaining("the endpoint is a gRPC proxy")]);
+});
+
 test("defrag --when stops if a member does not come back", async () => {
   let isGone = false;
   const answers = unevenCluster();
