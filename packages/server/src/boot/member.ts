@@ -146,9 +146,10 @@ async function createServer(
   });
   answerPeers(transport, server, cluster, store);
   // A member that rebuilds its database knows the current members only at the end of its log.
-  const remotes =
-    files.markers.unverified.isSet && booted.consistentIndex === 0 ? booted.lastMembers() : booted.remotes;
-  for (const { id, peerUrls } of remotes) transport.addRemote(id, peerUrls);
+  if (files.markers.unverified.isSet && booted.consistentIndex === 0)
+    for (const { id, peerUrls } of booted.lastMembers()) transport.addRemote(id, peerUrls);
+  // Without streams, each message to a joining member would wait for a request of its own, a round trip each.
+  for (const { id, peerUrls } of booted.remotes) transport.addPeer(id, peerUrls);
   const watching = new AbortController();
   watchLoop(clock, logger, metrics, watching.signal);
   if (config.autoDefragWhen !== "") {

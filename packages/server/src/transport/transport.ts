@@ -104,7 +104,7 @@ export class HttpTransport implements Transport {
 
   /**
    * Adds a remote: a sender that can receive responses although it is not a known member. It may have been added by an
-   * entry that is not applied here yet. A joining member adds the existing members as remotes.
+   * entry that is not applied here yet.
    */
   addRemote(id: bigint, peerUrls: readonly string[]): void {
     if (this.#stopping.signal.aborted || id === 0n || id === this.#deps.identity.memberId) return;
