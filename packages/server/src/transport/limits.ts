@@ -47,6 +47,9 @@ export const PIPELINE_WAITING_MAX = 64;
  */
 export const STREAM_WAITING_BYTES_MAX = 64 * 1024 * 1024;
 
+/** Bytes of a stream that its socket gets at a time. A link that carries this much in each write timeout stays open. */
+export const STREAM_WRITE_BYTES_MAX = 256 * 1024;
+
 /** Maximum size of a message on a stream. */
 export const MESSAGE_BYTES_MAX = 512 * 1024 * 1024;
 

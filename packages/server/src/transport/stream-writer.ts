@@ -5,10 +5,11 @@
 import type { ServerResponse } from "node:http";
 import { hexId } from "../lib/bytes.ts";
 import type { LogFields } from "../lib/log.ts";
-import type { Message } from "../pb/raftpb.ts";
+import { type Message, MessageType } from "../pb/raftpb.ts";
 import { STREAM_LABELS, type StreamEncoder, type StreamType } from "./codec.ts";
 import { STREAM_WAITING_BYTES_MAX } from "./limits.ts";
 import type { Peer } from "./peer.ts";
+import { StreamQueue } from "./stream-queue.ts";
 import type { TransportDeps } from "./types.ts";
 
 type StreamWriterDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "observer" | "sink" | "writeTimeoutMs">;
@@ -16,22 +17,24 @@ type StreamWriterDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "o
 interface Connection {
   readonly response: ServerResponse;
   readonly encoder: StreamEncoder;
-  /** Total bytes that the socket had accepted at its last progress, and the time of that progress. */
-  acceptedBytes: number;
+  readonly queue: StreamQueue;
+  /** The queue's count of writes at its last progress, and the time of that progress. */
+  completedWrites: number;
   progressAtMs: number;
+  /** Where the last append with entries began and ended. */
+  lastAppend: { readonly term: number; readonly index: number; readonly count: number } | undefined;
 }
 
-/** Up to this size, copying the pieces of a message into one buffer is faster than writing them separately. */
-const JOINED_BYTES_MAX = 32 * 1024;
-
-function writePieces(response: ServerResponse, pieces: readonly Uint8Array[], bytes: number): void {
-  if (pieces.length === 1) response.write(pieces[0]);
-  else if (bytes <= JOINED_BYTES_MAX) response.write(Buffer.concat(pieces, bytes));
-  else {
-    response.cork();
-    for (const piece of pieces) response.write(piece);
-    response.uncork();
-  }
+/**
+ * Returns whether an append is needless, because the same entries are still on their way. Raft repeats a probe of up to
+ * 1 MiB at each heartbeat until it is answered, which would fill a slow link with copies.
+ */
+function repeatsAppend(connection: Connection, { type, term, index, entries }: Message): boolean {
+  if (type !== MessageType.MsgApp || entries.length === 0) return false;
+  const { lastAppend, queue } = connection;
+  const isSame = lastAppend?.term === term && lastAppend.index === index && lastAppend.count === entries.length;
+  if (!isSame) connection.lastAppend = { term, index, count: entries.length };
+  return isSame && queue.unsentBytes > 0;
 }
 
 export class StreamWriter {
@@ -55,7 +58,15 @@ export class StreamWriter {
     const { logger, identity, clock } = this.#deps;
     const fields = this.#logFields();
     const previous = this.#connection;
-    const connection: Connection = { response, encoder, acceptedBytes: 0, progressAtMs: clock.monotonicMs() };
+    const queue = new StreamQueue(response);
+    const connection: Connection = {
+      response,
+      encoder,
+      queue,
+      completedWrites: 0,
+      progressAtMs: clock.monotonicMs(),
+      lastAppend: undefined,
+    };
     this.#connection = connection;
     if (previous) {
       previous.response.destroy();
@@ -96,11 +107,11 @@ export class StreamWriter {
     const pieces: Uint8Array[] = [];
     let bytes = 0;
     for (const message of messages) {
-      if (!connection || connection.response.writableLength + bytes > STREAM_WAITING_BYTES_MAX) dropped(message);
-      else bytes += connection.encoder.encode(message, pieces);
+      if (!connection || connection.queue.unsentBytes + bytes > STREAM_WAITING_BYTES_MAX) dropped(message);
+      else if (!repeatsAppend(connection, message)) bytes += connection.encoder.encode(message, pieces);
     }
     if (!connection || bytes === 0) return;
-    writePieces(connection.response, pieces, bytes);
+    connection.queue.push(pieces, bytes);
     this.#deps.observer?.sentBytes(this.#peer.id, bytes);
   }
 
@@ -111,16 +122,15 @@ export class StreamWriter {
     const connection = this.#connection;
     if (!connection) return;
     const { clock, writeTimeoutMs } = this.#deps;
-    const { response } = connection;
-    const acceptedBytes = (response.socket?.bytesWritten ?? 0) - response.writableLength;
-    if (acceptedBytes !== connection.acceptedBytes || response.writableLength === 0) {
-      connection.acceptedBytes = acceptedBytes;
+    const { queue, encoder } = connection;
+    if (queue.completedWrites !== connection.completedWrites || queue.unsentBytes === 0) {
+      connection.completedWrites = queue.completedWrites;
       connection.progressAtMs = clock.monotonicMs();
     } else if (clock.monotonicMs() - connection.progressAtMs > writeTimeoutMs) {
       this.#onLost(connection, "i/o timeout");
       return;
     }
-    response.write(connection.encoder.heartbeat);
+    queue.push([encoder.heartbeat], encoder.heartbeat.length);
   }
 
   close(): void {
