@@ -40,8 +40,8 @@ trap 'disconnect; rm -r "$tmp"; echo "$state" >&2' EXIT
 
 # on INDEX COMMAND [INPUT] runs a command as root on a host. There, $tool is etcdutl.
 on() {
-  local line="PATH=\$PATH:/usr/local/bin; tool=\$(command -v etcdutl-ts || echo etcdutl); $2"
-  "${ssh[@]}" "${hosts[$1]}" "${sudo[$1]} sh -c $(printf %q "$line")" \
+  local line="PATH=\$PATH:/usr/local/bin; tool=\$(command -v etcdutl-ts || echo etcdutl); $2" quote="'\\''"
+  "${ssh[@]}" "${hosts[$1]}" "${sudo[$1]} sh -c '${line//\'/$quote}'" \
     < <([[ ${sudo[$1]} != *-kS* ]] || printf '%s\n' "$password"; cat "${3:-/dev/null}")
 }
 has_unit() { [[ $(on "$1" "systemctl show -p LoadState $2") == *=loaded ]]; }

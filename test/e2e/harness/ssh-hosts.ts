@@ -49,7 +49,8 @@ function writeSshFiles(folder: string): void {
     .map((part) => [`Sshd${part}Path`, path.join(programOf("sshd"), `../../lib/openssh/sshd-${part.toLowerCase()}`)])
     .filter(([, file = ""]) => fs.existsSync(file));
   const files = {
-    passwd: users.map(({ name, id }) => `${name}:x:${id}:${id}::/:/bin/bash`),
+    // Debian's useradd gives a user /bin/sh, which is not Bash.
+    passwd: users.map(({ name, id }) => `${name}:x:${id}:${id}::/:/bin/${name === "operator1" ? "sh" : "bash"}`),
     shadow: users.map(({ name }) => `${name}:${hash}:20000:0:99999:7:::`),
     group: users.map(({ name, id }) => `${name}:x:${id}:`),
     // As on RHEL, sudo's PATH lacks /usr/local/bin.
