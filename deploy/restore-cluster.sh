@@ -76,6 +76,7 @@ on 0 "if [ -e $plan ]; then cp $plan $plan.new && echo Going on with the restore
   else \$tool snapshot restore $work/snapshot --data-dir ${dirs[0]} --replace --print-commands --any-machine$flags \
     >$plan.new 2>$plan.log || { cat $plan.log >&2; false; }; fi" || fail "the dry run has failed on ${hosts[0]}"
 text=$(on 0 "cat $plan.new")
+wal=$(sed -n 's/.* --wal-dir[= ]\([^ ]*\).*/\1/p' <<<"$text")
 on 0 "cat $plan.log" >"$tmp/shown"
 restore="flock $work \$tool snapshot restore ${text##* snapshot restore }" members=$(sed -n 's/^# members: //p' <<<"$text")
 doctor=("$etcdctl" doctor --restored "$(sed -n 's/^# check: .* //p' <<<"$text")")
@@ -108,15 +109,13 @@ done
 for i in $pending; do echo "Stopping $unit on ${hosts[i]}"; on "$i" "systemctl stop $unit"; done
 for i in $pending; do
   echo "Restoring ${hosts[i]}"
-  # The restore takes the owner from the directory, and a new disk belongs to root.
-  on "$i" "user=\$(systemctl show -p User --value $unit); [ -e ${dirs[i]}/member ] || ! id \"\$user\" >/dev/null 2>&1 ||
-    { mkdir -pm 700 ${dirs[i]} && chown \$user: ${dirs[i]}; }"
+  # The restore takes the owner from the directories, and a new disk belongs to root.
+  on "$i" "user=\$(systemctl show -p User --value $unit); id \"\$user\" >/dev/null 2>&1 || exit 0
+    [ ! -d '$wal' ] || chown \$user '$wal'; [ -e ${dirs[i]}/member ] || { mkdir -pm 700 ${dirs[i]} && chown \$user: ${dirs[i]}; }"
   on "$i" "$restore ${own[i]} >$work/log 2>&1 || { cat $work/log >&2; exit 1; }; sed -n '/^The old data is in/s/^/  /p' $work/log"
 done
-for i in "${!hosts[@]}"; do
-  echo "Starting $unit on ${hosts[i]}"
-  on "$i" "systemctl reset-failed $unit 2>/dev/null; systemctl start --no-block $unit"
-done
+echo "Starting $unit on all hosts. The check waits up to two minutes for an answer from each of your endpoints."
+for i in "${!hosts[@]}"; do on "$i" "systemctl reset-failed $unit 2>/dev/null; systemctl start --no-block $unit"; done
 
 # 5. Only the running cluster shows that the restore has worked. Its members get two minutes to join.
 state="The check has not passed. The same command repeats it, and restores no host twice." deadline=$((SECONDS + 120))

@@ -148,4 +148,10 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast`));
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
+
+  it("gives a new disk for the WAL to etcd's user", async () => {
+    await everywhere("systemctl stop etcd; echo ETCD_WAL_DIR=/var/lib/wal >>/run/etcd.env; mkdir /var/lib/wal");
+    await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast -- --wal-dir /var/lib/wal`));
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+  });
 });
