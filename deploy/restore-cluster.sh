@@ -5,6 +5,7 @@
 #
 #   HOST         the host of each voting member, as for ssh. Log in as root, or as a user with sudo.
 #                HOST:/DIR gives it another data directory, and MEMBER=HOST names its member.
+#                The old data of the first host gives the members, so list a new or reinstalled host last.
 #   --stop UNIT  a unit that is stopped before etcd, and is not started again, such as patroni
 #   --unit UNIT  etcd's unit (default: etcd)
 #   FLAGS        further flags of `etcdutl snapshot restore`, such as --wal-dir or --initial-cluster
@@ -55,7 +56,7 @@ for i in "${!hosts[@]}"; do
   sudo[i]=$("${ssh[@]}" -n "$host" 'if [ $(id -u) = 0 ]; then echo; elif sudo -kn true 2>/dev/null; then echo sudo -n
     else echo sudo -kS --prompt=; fi' | tail -n 1) ||
     fail "cannot log in to $host. Repeat this command when it answers. If it is lost, keep etcd from starting there,
-       and list only the other hosts, followed by: -- --initial-cluster NAME=PEER_URL,..."
+       take it out of your endpoints, and list only the other hosts, followed by: -- --initial-cluster NAME=PEER_URL,..."
   [[ ${sudo[i]} != *-kS* || $password ]] || { IFS= read -rsp 'Password for sudo: ' password; echo; }
   on "$i" "\$tool snapshot restore --help | grep -q any-machine" || fail "root cannot run a current etcdutl-ts on $host"
   has_unit "$i" "$unit" || fail "$host has no unit $unit, or it is masked. Name etcd's unit with --unit"
@@ -66,6 +67,7 @@ for each in $clients; do [[ ${stops[*]} == *" $each "* ]] || fail "no host has t
 # 2. Every host gets the snapshot. One dry run gives the plan. Once confirmed, it stays on the first host for a second run.
 work=/var/lib/etcd-restore sum=$(cksum <"$snapshot")
 plan=$work/plan-$(cksum <<<"$sum$flags" | cut -d' ' -f1)
+where='Correct the arguments of this script, and do not run etcdutl yourself: see --help.'
 has_copy="[ \"\$(cat $work/snapshot 2>/dev/null | cksum)\" = '$sum' ]"
 for i in "${!hosts[@]}"; do
   on "$i" "$has_copy" || on "$i" "mkdir -pm 700 $work && rm -f $work/snapshot && cat >$work/snapshot && $has_copy" "$snapshot" ||
@@ -74,29 +76,27 @@ done
 state+=" The snapshot's copies are in $work."
 on 0 "if [ -e $plan ]; then cp $plan $plan.new && echo Going on with the restore of \$(date -r $plan). To begin anew, delete ${hosts[0]}:$plan
   else \$tool snapshot restore $work/snapshot --data-dir ${dirs[0]} --replace --print-commands --any-machine$flags \
-    >$plan.new 2>$plan.log || { cat $plan.log >&2; false; }; fi" || fail "the dry run has failed on ${hosts[0]}"
+    >$plan.new 2>$plan.log || { cat $plan.log >&2; false; }; fi" || fail "the dry run has failed on ${hosts[0]}. $where"
 text=$(on 0 "cat $plan.new")
 wal=$(sed -n 's/.* --wal-dir[= ]\([^ ]*\).*/\1/p' <<<"$text")
-on 0 "cat $plan.log" >"$tmp/shown"
 restore="flock $work \$tool snapshot restore ${text##* snapshot restore }" members=$(sed -n 's/^# members: //p' <<<"$text")
 doctor=("$etcdctl" doctor --restored "$(sed -n 's/^# check: .* //p' <<<"$text")")
-sed -n '/^# The members/q; s/^# //p' <<<"$text" | cat - "$tmp/shown"
+sed -n '/^# The members/q; s/^# //p' <<<"$text"; on 0 "cat $plan.log" | tee "$tmp/shown"
 
 # 3. Every host passes its own dry run, which finds its member. Together they have the members of the plan.
-pending='' found=''
+pending='' found='' hint="List one host for each member, and a reinstalled host last. For other members, add: -- --initial-cluster NAME=PEER_URL,..."
 for i in "${!hosts[@]}"; do
   verdict=$(on "$i" "$restore ${own[i]} --dry-run" 2>"$tmp/log" | tail -n 1) || { cat "$tmp/log" >&2; false; } ||
-    fail "the dry run has failed on ${hosts[i]}. To correct its directory or its member, see --help"
+    fail "the dry run has failed on ${hosts[i]}. $where"$'\n'"The plan has the members $members. $hint"
   [[ $verdict == *'is restored already' ]] || pending+=" $i"
   found+=" $(cut -d' ' -f2 <<<"$verdict")"
   printf '\n%s: %s\n' "${hosts[i]}" "$verdict"
   grep -vxFf "$tmp/shown" "$tmp/log" || true
-  on "$i" "systemctl is-enabled --quiet $unit || echo Warning: $unit is not enabled, so it will not start after a reboot.
+  on "$i" "systemctl is-enabled --quiet $unit || echo Warning: $unit is not enabled. Run systemctl enable $unit afterwards, or a reboot loses this member.
     for each in ${stops[i]}; do echo \$each is \$(systemctl is-active \$each), and will be left stopped.; done"
 done
 [[ $(xargs -n 1 <<<"$found" | sort) == "$(xargs -n 1 <<<"$members" | sort)" ]] ||
-  fail "the plan has the members $members, but the hosts have$found. List one host for each member.
-       For other members, add: -- --initial-cluster NAME=PEER_URL,..."
+  fail "the plan has the members $members, but the hosts have$found."$'\n'"$hint"
 printf '\nGo on? A member that is replaced loses all writes since the snapshot. [y/N] '
 read -r answer && [[ $answer == [yY]* ]] || exit 1
 
@@ -118,7 +118,8 @@ echo "Starting $unit on all hosts. The check waits up to two minutes for an answ
 for i in "${!hosts[@]}"; do on "$i" "systemctl reset-failed $unit 2>/dev/null; systemctl start --no-block $unit"; done
 
 # 5. Only the running cluster shows that the restore has worked. Its members get two minutes to join.
-state="The check has not passed. The same command repeats it, and restores no host twice." deadline=$((SECONDS + 120))
+state="The check has not passed. It needs only the restored members' endpoints, and root's login if authentication is on.
+The same command repeats it, and restores no host twice.${clients:+ Still stopped:$clients}" deadline=$((SECONDS + 120))
 until [[ $SECONDS -gt $deadline || $("${doctor[@]}" --interval 1s -w json 2>&1 </dev/null) != *'"not known yet"'* ]]; do sleep 1; done
 echo && "${doctor[@]}" || exit
 state="Restart the clients that log in or watch keys.${clients:+ Still stopped:$clients}"

@@ -10,6 +10,7 @@ import { hasSshHosts, type SshHosts, SUDO_PASSWORD, startSshHosts } from "../har
 const SCRIPT = path.join(repoRoot, "deploy/restore-cluster.sh");
 const PAGE = "docs/operating/restore-cluster.md";
 const ALL = "10.0.0.1 10.0.0.2 10.0.0.3";
+const TWO = "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380";
 
 it.skipIf(spawnSync("shellcheck", ["--version"]).status !== 0)("the restore's script passes ShellCheck", async () => {
   expect(await runFile("shellcheck", [SCRIPT])).toMatchObject({ code: 0, stdout: "" });
@@ -69,11 +70,12 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     fs.writeFileSync(`${site.folder}/cut.db.gz`, whole.subarray(0, whole.length - 20));
     const usual = "backup.db.gz /var/lib/etcd";
     const refusals = [
-      [`${usual} 10.0.0.1 10.0.0.2 10.0.0.4`, /cannot log in to 10.0.0.4.*--initial-cluster/s],
+      [`${usual} 10.0.0.1 10.0.0.2 10.0.0.4`, /cannot log in to 10.0.0.4.*your endpoints.*--initial-cluster/s],
       [`--unit etcd-member ${usual} ${ALL}`, /has no unit etcd-member/],
       [`--stop patrony ${usual} ${ALL}`, /no host has the unit patrony/],
       [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1/],
       [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\./],
+      [`${usual} ${ALL} -- --initial-cluster ${TWO}`, /failed on 10.0.0.3.*members a b\..*reinstalled host last/s],
       [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\./],
     ] as const;
     for (const [words, error] of refusals)
