@@ -27,6 +27,7 @@ beforeAll(async () => {
   member = await Member.start({ bin: realBin ?? ourBin, dataDir: `${folder.path}/data` });
   client = await connect({ endpoints: member.endpoint });
   fs.writeFileSync(`${folder.path}/step.sh`, STEP);
+  fs.writeFileSync(`${folder.path}/clean-up.sh`, "sleep 0.2 && echo yes >cleaning && sleep 0.5 && echo done >cleaned");
 });
 
 afterAll(async () => {
@@ -127,6 +128,23 @@ describe.runIf(hasScript && process.platform === "linux")("lock --stop-on-loss",
     await job.terminal.answer("", "\x03");
     await job.untilFree();
     expect([runs(job.step), job.textOf("signals")]).toEqual([false, expect.stringMatching(/^INT/)]);
+  });
+
+  it("a lost terminal reaches a step with its own group, for which a shell with a trap waits", async () => {
+    const job = await start("trap 'exit 1' HUP; timeout 1h sh ../step.sh; :");
+    send("SIGHUP", -job.tool);
+    await job.untilFree();
+    expect([runs(job.step), job.textOf("signals")]).toEqual([false, expect.stringMatching(/^HUP/)]);
+  });
+
+  it("a clean-up with its own group is spared, even if it begins long before the tool gets its turn", async () => {
+    const job = await start(`trap 'timeout 1h sh ../clean-up.sh; exit 1' TERM; echo $$ >step; sleep 999 & wait`);
+    send("SIGSTOP", job.tool);
+    send("SIGTERM", -job.tool);
+    await until("the clean-up runs", () => job.textOf("cleaning") || undefined);
+    send("SIGCONT", job.tool, statOf(job.tool).parent);
+    await job.untilFree();
+    expect(job.textOf("cleaned")).toBe("done\n");
   });
 
   it("the first kill after a hangup under nohup ends the job", async () => {

@@ -10,21 +10,26 @@ import { type Arrival, SignalWatch } from "./signal-watch.ts";
 
 /** A command that one of these has ended was cancelled too, even if the signal went to it alone. */
 const CANCELLING: readonly string[] = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGKILL"];
-/** How long the processes may take after SIGTERM before they are named. */
+/** How long the processes may take after SIGTERM before they are named, and how long a doubtful one is spared. */
 const PATIENCE_MS = 5_000;
+/** On a busy machine, a clean-up can begin this many ticks of 10 ms before the signal is noticed. */
+const LAG_TICKS = 4;
+/** A supervisor that signals each process misses those that are newer than its list, which may be this old. */
+const LISTING_TICKS = 100;
 
 export class Cancellation implements Disposable {
   readonly #tree: Tree;
   readonly #signals: SignalWatch;
   /** The PIDs that have had SIGTERM. */
   readonly #terminated = new Set<number>();
+  readonly #timers: NodeJS.Timeout[] = [];
   #isCancelled = false;
   #reminder: NodeJS.Timeout | undefined;
 
   constructor(tree: Tree) {
     this.#tree = tree;
     this.#signals = new SignalWatch(
-      () => tree.now(),
+      (uptime) => tree.now(uptime),
       (arrival) => this.#passOn(arrival),
     );
   }
@@ -44,18 +49,33 @@ export class Cancellation implements Disposable {
 
   #passOn({ name, isForTool, isForGroup, time }: Arrival): void {
     this.#isCancelled = true;
-    // What the job has started since it got the signal is its clean-up.
-    const meant = this.#tree.find().filter(({ startedAt }) => !isForGroup || startedAt < time);
-    const hasIt = ({ isInToolsGroup }: JobProcess): boolean => isForGroup && isInToolsGroup;
-    if (name === "SIGTERM") this.#noteTerminated(meant.filter(hasIt));
-    if (!isForTool) return;
+    const all = this.#tree.find();
+    const isCommand = ({ pid }: JobProcess): boolean => pid === this.#tree.rootPid;
+    if (!isForGroup) {
+      // A server takes SIGHUP as the request to reload, which must not end its workers.
+      this.#send(name, name === "SIGHUP" ? all.filter(isCommand) : all);
+      return;
+    }
 
-    // A server takes SIGHUP as the request to reload, which must not end its workers.
-    const receivers = name === "SIGHUP" ? meant.filter(({ pid }) => pid === this.#tree.rootPid) : meant;
-    this.#send(
-      name,
-      receivers.filter((each) => !hasIt(each)),
-    );
+    const isOlder = (each: JobProcess, ticks: number): boolean => isCommand(each) || each.startedAt < time - ticks;
+    // What the job has started since it got the signal is its clean-up.
+    const meant = all.filter((each) => isOlder(each, 0));
+    const inside = meant.filter(({ isInToolsGroup }) => isInToolsGroup);
+    const outside = meant.filter(({ isInToolsGroup }) => !isInToolsGroup);
+    if (name === "SIGTERM") this.#noteTerminated(inside);
+    if (!isForTool) return;
+    const steps = outside.filter((each) => isOlder(each, LAG_TICKS));
+    this.#send(name, steps);
+
+    // The youngest processes get the benefit of the doubt, but not for ever.
+    const mayBeMissed = inside.filter((each) => name === "SIGTERM" && !isOlder(each, LISTING_TICKS));
+    const mayBeCleanUp = new Set(outside.filter((each) => !steps.includes(each)).map(({ pid }) => pid));
+    const endDoubt = (): void => {
+      for (const { pid } of mayBeMissed) this.#terminated.delete(pid);
+      const remaining = this.#tree.find().filter(({ pid }) => mayBeCleanUp.has(pid));
+      this.#tree.signal(name, remaining);
+    };
+    this.#timers.push(setTimeout(endDoubt, PATIENCE_MS));
   }
 
   /** Returns the processes that have not had SIGTERM, and that are not the clean-up of one that has. */
@@ -86,6 +106,6 @@ export class Cancellation implements Disposable {
 
   [Symbol.dispose](): void {
     this.#signals[Symbol.dispose]();
-    clearTimeout(this.#reminder);
+    for (const timer of [this.#reminder, ...this.#timers]) clearTimeout(timer);
   }
 }

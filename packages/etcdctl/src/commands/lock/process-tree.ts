@@ -122,9 +122,9 @@ export class ProcessTree {
     });
   }
 
-  /** Returns the `startedAt` of a process that answers the signal which has just arrived; Infinity if that is unknown. */
-  now(): number {
-    const ticks = Math.round(Number.parseFloat(procFile(".", "uptime").toString()) * 100) - SIGNAL_TICKS;
+  /** Returns the `startedAt` of a process that answers a signal which was noticed at `uptime`; Infinity if that is unknown. */
+  now(uptime = procFile(".", "uptime").toString()): number {
+    const ticks = Math.round(Number.parseFloat(uptime) * 100) - SIGNAL_TICKS;
     const [tool] = processAt(String(process.pid));
     // Some containers have an uptime of their own, but the host's start times.
     return tool && ticks >= tool.startedAt ? ticks : Number.POSITIVE_INFINITY;

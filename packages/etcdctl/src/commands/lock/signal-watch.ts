@@ -20,21 +20,27 @@ export interface Arrival {
   readonly time: number;
 }
 
-/** Ends the shell, and returns the signal that it has received. */
-type Witness = () => Promise<NodeJS.Signals | "none" | "noShell">;
+/** Ends the shell, and returns the signal that it has received, with the text of /proc/uptime at that moment. */
+type Witness = () => Promise<{ signal: NodeJS.Signals | "none" | "noShell"; uptime: string }>;
+type Clock = (uptime?: string) => number;
 
 function startWitness(onSignalled: () => void): Witness {
-  const traps = TRAPPED.map((name) => `trap 'exit ${128 + os.constants.signals[name]}' ${name.slice(3)}; `);
+  const note = "read uptime </proc/uptime; echo $uptime";
+  const traps = TRAPPED.map((name) => `trap '${note}; exit ${128 + os.constants.signals[name]}' ${name.slice(3)}; `);
   const shell = spawn("/bin/sh", ["-c", `${traps.join("")}read line; exit 0`], {
-    stdio: ["pipe", "ignore", "ignore"],
+    stdio: ["pipe", "pipe", "ignore"],
     env: {},
   });
+  let uptime = "";
+  shell.stdout?.on("data", (text) => {
+    uptime += text;
+  });
   const testimony: ReturnType<Witness> = new Promise((resolve) => {
-    shell.on("error", () => resolve("noShell"));
-    shell.on("exit", (code, killedBy) => {
+    shell.on("error", () => resolve({ signal: "noShell", uptime }));
+    shell.on("close", (code, killedBy) => {
       const name = killedBy ?? TRAPPED.find((each) => 128 + os.constants.signals[each] === code);
       if (name) onSignalled();
-      resolve(name ?? "none");
+      resolve({ signal: name ?? "none", uptime });
     });
   });
   return () => {
@@ -46,12 +52,12 @@ function startWitness(onSignalled: () => void): Witness {
 export class SignalWatch implements Disposable {
   readonly #names: readonly NodeJS.Signals[] = process.platform === "win32" ? [] : [...endingSignals(), "SIGQUIT"];
   readonly #pending = new Set<NodeJS.Signals>();
-  readonly #clock: () => number;
+  readonly #clock: Clock;
   readonly #report: (arrival: Arrival) => void;
   #witness: Witness | undefined;
   #round: Promise<void> | undefined;
 
-  constructor(clock: () => number, report: (arrival: Arrival) => void) {
+  constructor(clock: Clock, report: (arrival: Arrival) => void) {
     this.#clock = clock;
     this.#report = report;
     for (const name of this.#names) process.on(name, this.#onSignal);
@@ -74,18 +80,20 @@ export class SignalWatch implements Disposable {
     this.#witness = startWitness(() => void this.settle());
   }
 
-  async #reportSoon(time: number): Promise<void> {
+  async #reportSoon(noticedAt: number): Promise<void> {
     if (!this.#witness) return;
     await sleep(SENDER_MS);
     const testimony = await this.#witness?.();
-    if (!this.#witness) return;
+    if (!testimony || !this.#witness) return;
     this.#replaceWitness();
     this.#round = undefined;
 
-    const witnessed = this.#names.filter((name) => name === testimony);
+    // On a busy machine, the job may begin its clean-up long before this process gets its turn. The shell is quicker.
+    const time = Math.min(noticedAt, this.#clock(testimony.uptime));
+    const witnessed = this.#names.filter((name) => name === testimony.signal);
     for (const name of new Set([...this.#pending, ...witnessed])) {
       const isOfKeyboard = name === "SIGINT" || name === "SIGQUIT";
-      const isForGroup = testimony === "noShell" ? isOfKeyboard : witnessed.length > 0;
+      const isForGroup = testimony.signal === "noShell" ? isOfKeyboard : witnessed.length > 0;
       this.#report({ name, isForTool: this.#pending.has(name), isForGroup, time });
     }
     this.#pending.clear();
