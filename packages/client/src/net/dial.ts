@@ -13,6 +13,8 @@ export interface DialOptions {
   readonly localAddress?: string | undefined;
   /** Gives up an attempt; has no effect on a connection that has been returned. */
   readonly signal?: AbortSignal | undefined;
+  /** Called after each step that the other side has answered: TCP, the proxy's tunnel, and TLS. */
+  readonly onStep?: (() => void) | undefined;
 }
 
 type Target = TcpAddress & Pick<Endpoint, "path">;
@@ -37,7 +39,7 @@ export function connectDirectly({ host, port, path }: Target, { tls, alpn, local
 }
 
 /** Waits for a step of an attempt. Destroys the socket if the step fails or the signal is aborted. */
-async function step(socket: Socket, done: Promise<unknown>, signal: AbortSignal | undefined): Promise<void> {
+async function step(socket: Socket, done: Promise<unknown>, { signal, onStep }: DialOptions): Promise<void> {
   const abort = () => socket.destroy(signal?.reason as Error);
   // An error that comes before the next owner listens must not end the process.
   socket.on("error", () => {});
@@ -45,6 +47,7 @@ async function step(socket: Socket, done: Promise<unknown>, signal: AbortSignal 
   signal?.addEventListener("abort", abort);
   try {
     await done;
+    onStep?.();
   } catch (error) {
     socket.destroy();
     throw error;
@@ -58,13 +61,14 @@ export async function establish(
   socket: Socket,
   target: Target,
   proxy: HttpProxy | undefined,
-  { tls, alpn, signal }: DialOptions,
+  options: DialOptions,
 ): Promise<Socket> {
+  const { tls, alpn } = options;
   try {
-    if (proxy) await step(socket, openTunnel(socket, proxy, target), signal);
+    if (proxy) await step(socket, openTunnel(socket, proxy, target), options);
     if (!tls) return socket;
     const secure = tls.connect({ socket, host: target.host, ALPNProtocols: alpn });
-    await step(secure, once(secure, "secureConnect"), signal);
+    await step(secure, once(secure, "secureConnect"), options);
     return secure;
   } catch (error) {
     socket.destroy();
@@ -77,6 +81,6 @@ export async function dial(target: Target, options: DialOptions = {}): Promise<S
   const proxy = proxyOf(target);
   const socket = connectDirectly(proxy ?? target, { localAddress: options.localAddress });
   // The tunnel's error names the proxy, also if it cannot be reached.
-  if (!proxy) await step(socket, once(socket, "connect"), options.signal);
+  if (!proxy) await step(socket, once(socket, "connect"), options);
   return establish(socket, target, proxy, options);
 }

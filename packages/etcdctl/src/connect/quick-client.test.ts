@@ -315,3 +315,21 @@ test("a timeout beyond the range of a timer does not end the call at once", asyn
   expect(await quick.call(KV.methods.range, {}, { timeoutMs: 2 ** 32 })).toMatchObject({ count: 1 });
   expect(timers.mock.calls.filter(([, ms = 0]) => ms >= 2 ** 31)).toEqual([]);
 });
+
+test("QuickClient keeps its attempt on one endpoint while it tries the next", async () => {
+  await using server = await serve((_, __, stream) => answer(stream, RangeResponse.encode({ count: 1 })));
+  const sockets: net.Socket[] = [];
+  // The first connection is passed on once the second has come, which stays silent.
+  const relay = net.createServer((socket) => {
+    if (sockets.push(socket.on("error", () => {})) !== 2) return;
+    const far = net.connect(Number(server.endpoint.split(":")[1]), "127.0.0.1").on("error", () => {});
+    sockets[0]?.pipe(far).pipe(sockets[0]);
+  });
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+  const address = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
+  // The distance keeps a busy machine from handing the call over.
+  await using quick = client([address, `http://${address}`], { roundTripMs: 30_000 }).quick;
+  expect(await quick.call(KV.methods.range, {})).toMatchObject({ count: 1 });
+  expect(sockets).toHaveLength(2);
+  relay.close();
+});

@@ -2,18 +2,16 @@
 // so this client uses node:http2 directly. It loads the full client and hands the call over only in unusual cases: no
 // endpoint responds, authentication fails, or a call that is safe to retry has lost its member. Both clients
 // follow `retryPolicy`.
-import { once } from "node:events";
-import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
+import { type ClientHttp2Session, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, MethodOf } from "@etcd-ts/client";
 import { NOT_CONNECTED, onSilence, REFUSED_STREAM } from "@etcd-ts/client/internal";
-import { CLIENT_WINDOW_BYTES, ClientTls, dial, parseEndpoint } from "@etcd-ts/client/net";
+import { ClientTls, parseEndpoint } from "@etcd-ts/client/net";
 import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { DEADLINE_TEXT } from "../errors.ts";
+import { Attempt, HEAD_START_MS } from "./attempt.ts";
 import { isWellFormed } from "./endpoint-form.ts";
 
-/** Timeout for TCP, TLS and HTTP/2 settings; after it the next endpoint is tried. */
-const CONNECT_TIMEOUT_MS = 500;
 /** Larger requests go to the full client, which enforces etcd's size limit. */
 const QUICK_REQUEST_BYTES_MAX = 1 << 20;
 /** A read that has no response after this time makes the client probe its member, which has the same time to answer. */
@@ -38,7 +36,7 @@ function isTcp(endpoint: string): boolean {
 
 /** Thrown when the full client has to make the call. */
 class Handover extends Error {}
-/** Thrown if the endpoint did not respond, has no leader or is a learner; the request had no effect. */
+/** Thrown if the endpoint has lost its connection, has no leader or is a learner; the request had no effect. */
 class TryNext extends Error {}
 
 /** The outcome of one request; `message` is set if the code is OK. */
@@ -58,12 +56,14 @@ interface Call {
 export interface QuickOptions extends ClientOptions {
   /** Called with the reason when a connection attempt fails; the full client then tries again. */
   readonly onDialFailed?: ((message: string) => void) | undefined;
+  /** The round trip to the endpoints, if the caller has measured it. */
+  readonly roundTripMs?: number | undefined;
 }
 
 export class QuickClient implements CallClient {
   readonly #options: QuickOptions;
   readonly #openFully: () => Promise<Client>;
-  readonly #sessions = new Map<string, Promise<ClientHttp2Session>>();
+  readonly #attempts = new Map<string, Attempt>();
   /** Endpoints in the order in which they are tried; starts at a random one to distribute the load. */
   #order: readonly string[];
   readonly #tls: ClientTls;
@@ -114,20 +114,17 @@ export class QuickClient implements CallClient {
   /** Tries one endpoint after the other until one responds. */
   async #callAny(call: Call, remaining: () => CallOptions): Promise<Uint8Array> {
     const { endpoint, requireLeader } = remaining();
-    const endpoints = endpoint === undefined ? this.#order : [endpoint];
-    for (const [i, target] of endpoints.entries()) {
+    const untried = endpoint === undefined ? [...this.#order] : [endpoint];
+    while (untried.length > 0) {
+      const { target, session } = await this.#takeConnected(untried);
       try {
-        const session = await this.#session(target);
         await this.#login(session, call.hasChoice);
-        const asksForLeader = requireLeader ?? retryPolicy.asksForLeader(call, i === endpoints.length - 1);
+        const asksForLeader = requireLeader ?? retryPolicy.asksForLeader(call, untried.length === 0);
         const reply = await this.#send(session, call, { ...remaining(), requireLeader: asksForLeader });
         return reply.message ?? this.#fail(reply, call, target, asksForLeader);
       } catch (error) {
         if (!(error instanceof TryNext)) throw error;
-        this.#order = [
-          ...this.#order.filter((other) => other !== target),
-          ...this.#order.filter((one) => one === target),
-        ];
+        this.#putLast(target);
       }
     }
     throw new Handover();
@@ -254,62 +251,80 @@ export class QuickClient implements CallClient {
     });
   }
 
-  /** Returns an open connection to an endpoint. @throws TryNext */
-  #session(endpoint: string): Promise<ClientHttp2Session> {
-    const known = this.#sessions.get(endpoint);
-    if (known) return known;
-    const opening = Promise.resolve(endpoint).then((text) => this.#open(text));
-    this.#sessions.set(endpoint, opening);
-    return opening;
+  #putLast(target: string): void {
+    this.#order = [...this.#order.filter((other) => other !== target), ...this.#order.filter((one) => one === target)];
   }
 
-  async #open(text: string): Promise<ClientHttp2Session> {
-    const { tls: tlsOptions, onDialFailed } = this.#options;
+  /**
+   * Returns the first of the endpoints to have a connection, and removes it from the list, with those that have failed or stalled.
+   * Each endpoint has a head start on the next, and its attempt goes on after that.
+   * @throws Handover once all have failed or stalled
+   */
+  async #takeConnected(untried: string[]): Promise<{ readonly target: string; readonly session: ClientHttp2Session }> {
+    const begun: { readonly target: string; readonly attempt: Attempt }[] = [];
+    for (;;) {
+      const open = begun.filter(({ attempt }) => !attempt.hasFailed);
+      const first = open.find(({ attempt }) => attempt.session);
+      if (first?.attempt.session) {
+        for (const { target } of begun.slice(0, begun.indexOf(first))) this.#putLast(target);
+        const waiting = open.filter((each) => each !== first && each.attempt.stallsAtMs > performance.now());
+        untried.push(...waiting.map(({ target }) => target));
+        return { target: first.target, session: first.attempt.session };
+      }
+
+      const latest = begun.at(-1)?.attempt;
+      const nextAtMs = latest && !latest.hasFailed ? latest.startMs + HEAD_START_MS : 0;
+      const stallsAtMs = Math.max(0, ...open.map(({ attempt }) => attempt.stallsAtMs));
+      const waitMs = (untried.length > 0 ? nextAtMs : stallsAtMs) - performance.now();
+      if (waitMs > 0) {
+        await firstWithin(
+          waitMs,
+          open.map(({ attempt }) => attempt.ended),
+        );
+        continue;
+      }
+
+      const target = untried.shift();
+      if (target === undefined) throw new Handover();
+      begun.push({ target, attempt: this.#attempts.get(target) ?? this.#begin(target) });
+    }
+  }
+
+  /** @throws Handover if the certificates are unusable, which the full client reports */
+  #begin(text: string): Attempt {
+    const { tls: tlsOptions, onDialFailed, roundTripMs = 0 } = this.#options;
+    const onError = ({ message }: Error): void => onDialFailed?.(message);
     const endpoint = parseEndpoint(text, tlsOptions !== undefined);
-    const timeout = new AbortController();
-    const { signal } = timeout;
-    let timer: NodeJS.Timeout | undefined;
-    let session: ClientHttp2Session | undefined;
-    const fail = (error: unknown): void => {
-      if (!signal.aborted) onDialFailed?.((error as Error).message);
-      this.#sessions.delete(text);
-      session?.destroy();
-    };
+    const tls = endpoint.isTls ? this.#tls : undefined;
     try {
-      const tls = endpoint.isTls ? this.#tls : undefined;
       // Loading the system's CAs takes time that is not the endpoint's.
       tls?.current();
-      timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
-      const socket = await dial(endpoint, { tls, alpn: ["h2"], signal });
-      session = connect(`${tls ? "https" : "http"}://${endpoint.authority}`, {
-        createConnection: () => socket,
-        settings: { enablePush: false, initialWindowSize: CLIENT_WINDOW_BYTES },
-        // In megabytes. The default of 10 is less than the window.
-        maxSessionMemory: 2 ** 12,
-      });
-      session.on("error", fail);
-      for (const event of ["goaway", "close"]) session.on(event, () => this.#sessions.delete(text));
-      // Only the settings frame proves that the server speaks HTTP/2.
-      await once(session, "remoteSettings", { signal });
-      session.setLocalWindowSize(CLIENT_WINDOW_BYTES);
-      return session;
     } catch (error) {
-      fail(error);
-      throw new TryNext();
-    } finally {
-      clearTimeout(timer);
+      onError(error as Error);
+      throw new Handover();
     }
+
+    const onEnd = (): void => void (this.#attempts.get(text) === attempt && this.#attempts.delete(text));
+    const attempt = new Attempt(endpoint, { tls, roundTripMs, onError, onEnd });
+    this.#attempts.set(text, attempt);
+    return attempt;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const opening of this.#sessions.values()) {
-      const session = await opening.catch(() => undefined);
-      // Deferred, because destroying a session is slow and the process usually exits first.
-      setImmediate(() => session?.destroy());
-    }
+    for (const attempt of this.#attempts.values()) attempt.close();
     const full = await this.#full?.catch(() => undefined);
     await full?.[Symbol.asyncDispose]();
   }
+}
+
+/** Waits for the first of some events, or for a time. */
+function firstWithin(waitMs: number, events: readonly Promise<void>[]): Promise<void> {
+  let timer: NodeJS.Timeout;
+  const timeout = new Promise<void>((resolve) => {
+    // What has arrived while this process was busy is read before the immediate runs.
+    timer = setTimeout(() => setImmediate(resolve), waitMs);
+  });
+  return Promise.race([timeout, ...events]).finally(() => clearTimeout(timer));
 }
 
 /** errors.ts recognises this error by its name, like those of the client library. */

@@ -24,3 +24,22 @@ test.for([
   server.close();
   expect(findings).toMatchObject([{ step: "time-out", silence }]);
 });
+
+test("diagnoseAll() finds no fault with a member whose every answer takes 600 ms", { tags: ["slow"] }, async () => {
+  const member = http2.createServer().listen(0, "127.0.0.1");
+  member.on("stream", (stream) => {
+    const status = { "grpc-status": "7", "grpc-message": "etcdserver: permission denied" };
+    stream.on("error", () => {}).respond({ "content-type": "application/grpc", ...status }, { endStream: true });
+  });
+  const link = net.createServer((near) => {
+    const far = net.connect((member.address() as net.AddressInfo).port, "127.0.0.1").on("error", () => {});
+    near
+      .on("error", () => {})
+      .on("close", () => far.destroy())
+      .pipe(far);
+    far.on("data", (bytes) => setTimeout(() => near.write(bytes), 600));
+  });
+  onTestFinished(() => void [link.close(), member.close()]);
+  await Promise.all([once(member, "listening"), once(link.listen(0, "127.0.0.1"), "listening")]);
+  expect(await diagnoseAll([`127.0.0.1:${(link.address() as net.AddressInfo).port}`], undefined)).toEqual([undefined]);
+});

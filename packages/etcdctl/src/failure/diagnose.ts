@@ -32,6 +32,8 @@ export interface Finding {
 export type Silence = "busy" | "not serving" | "other service";
 
 const STEP_TIMEOUT_MS = 1_000;
+/** A call on a new connection takes these: TCP, TLS, the settings of HTTP/2, and the call itself. */
+const CALL_ROUND_TRIPS = 4;
 const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
 const SILENCES: Readonly<Record<Silence, Explanation>> = {
@@ -54,9 +56,9 @@ export const addressOf = (endpoint: string, options: TlsOptions | undefined): En
 
 export interface DiagnoseOptions {
   readonly tls: TlsOptions | undefined;
-  readonly hasLeader: (endpoint: string) => Promise<boolean>;
+  readonly hasLeader: (endpoint: string, roundTripMs: number) => Promise<boolean>;
   /** Explains why a member has no leader. */
-  readonly explainQuorum: (endpoint: string) => Promise<Explanation>;
+  readonly explainQuorum: (endpoint: string, roundTripMs: number) => Promise<Explanation>;
 }
 
 type Explanation = Pick<Finding, "problem" | "advice">;
@@ -67,34 +69,39 @@ export async function diagnoseAll(
   options: TlsOptions | undefined,
 ): Promise<readonly (Finding | undefined)[]> {
   const ask = async <Request, Response>(
-    endpoint: string,
+    { endpoint, roundTripMs }: { readonly endpoint: string; readonly roundTripMs: number },
     method: MethodOf<Request, Response>,
     request: Request,
     requireLeader = false,
   ): Promise<Response> => {
     const noAnswer = () => Promise.reject(new Error("no answer"));
-    await using client = new QuickClient({ endpoints: [endpoint], tls: options }, noAnswer);
-    return await client.call(method, request, { timeoutMs: STEP_TIMEOUT_MS, requireLeader });
+    await using client = new QuickClient({ endpoints: [endpoint], tls: options, roundTripMs }, noAnswer);
+    const timeoutMs = STEP_TIMEOUT_MS + CALL_ROUND_TRIPS * roundTripMs;
+    return await client.call(method, request, { timeoutMs, requireLeader });
   };
-  const hasLeader = async (endpoint: string): Promise<boolean> => {
+  const hasLeader = async (endpoint: string, roundTripMs: number): Promise<boolean> => {
     try {
-      return (await ask(endpoint, Maintenance.methods.status, {})).leader !== 0n;
+      return (await ask({ endpoint, roundTripMs }, Maintenance.methods.status, {})).leader !== 0n;
     } catch (error) {
       if (!isAnswer(error)) throw error;
       // The member refuses an anonymous call. If asked to, it checks for a leader before it checks the user.
-      return ask(endpoint, Maintenance.methods.status, {}, true).then(() => true, isAnswer);
+      return ask({ endpoint, roundTripMs }, Maintenance.methods.status, {}, true).then(() => true, isAnswer);
     }
   };
-  const explainQuorum = async (endpoint: string): Promise<Explanation> => {
-    const list = await ask(endpoint, Cluster.methods.memberList, { linearizable: false }).catch((error: unknown) => {
-      if (!isAnswer(error)) throw error;
-    });
+  const explainQuorum = async (endpoint: string, roundTripMs: number): Promise<Explanation> => {
+    const list = await ask({ endpoint, roundTripMs }, Cluster.methods.memberList, { linearizable: false }).catch(
+      (error: unknown) => {
+        if (!isAnswer(error)) throw error;
+      },
+    );
     if (!list) return { problem: "nobody can log in without one", advice: "start the members that are down" };
     const voters = list.members.filter(({ isLearner }) => !isLearner);
     const probes = voters.map(async (voter) => {
       const { name } = voter;
       const clientUrls = directUrls(voter, list.members);
-      const status = Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {})));
+      const status = Promise.any(
+        clientUrls.map((url) => ask({ endpoint: url, roundTripMs }, Maintenance.methods.status, {})),
+      );
       return {
         name: name || clientUrls[0] || "a member that never started",
         answers: await status.then(
@@ -148,20 +155,28 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   let socket: net.Socket;
   let isProxied = true;
   let reply: Reply;
+  /** The longest step that was answered. Behind a tunnel, TCP alone does not show the distance. */
+  let roundTripMs = 0;
+  const timed = async <T>(step: Promise<T>): Promise<T> => {
+    const startMs = performance.now();
+    const result = await step;
+    if (result !== "none") roundTripMs = Math.max(roundTripMs, performance.now() - startMs);
+    return result;
+  };
   try {
     isProxied = proxyOf(where) !== undefined;
     if (path === undefined && !isProxied) {
       const problem = await nameProblem(host);
       if (problem) return found("dns", `${host}: ${problem}`, "check the name in --endpoints, or use an IP address");
     }
-    socket = await connectTo(where);
+    socket = await timed(connectTo(where));
   } catch (error) {
     return found("tcp", reason(error), isProxied ? `check HTTPS_PROXY, or add ${host} to NO_PROXY` : tcpAdvice(error));
   }
   try {
     if (isTls) {
       try {
-        const secure = await handshake(socket, host, clientTlsOf(options.tls));
+        const secure = await timed(handshake(socket, host, clientTlsOf(options.tls)));
         reply = await greetingOf(secure);
         if (reply === "none") reply = await replyToPreface(secure);
         else if (reply === "closed") return await orRepair(refused("closes the connection"));
@@ -177,7 +192,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
           : { ...found("tls", reason(error), tlsAdvice(error)), isMisconfigured: reason(error) !== "no answer" };
       }
     } else {
-      reply = await replyToPreface(socket);
+      reply = await timed(replyToPreface(socket));
       if (reply === "closed")
         return (await succeeds(serverCertificate(endpoint, undefined)))
           ? misfit("the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
@@ -187,8 +202,8 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     socket.destroy();
   }
   try {
-    if (await options.hasLeader(endpoint)) return undefined;
-    const { problem, advice } = await options.explainQuorum(endpoint);
+    if (await options.hasLeader(endpoint, roundTripMs)) return undefined;
+    const { problem, advice } = await options.explainQuorum(endpoint, roundTripMs);
     return found("no leader", problem, advice);
   } catch {
     const finding = silent(reply === "settings" ? "busy" : reply === "none" ? "not serving" : "other service");
