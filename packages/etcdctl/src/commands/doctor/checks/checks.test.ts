@@ -89,6 +89,15 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
     "problem: reads (b): answers after 150 ms, even without contacting other members: it is busy, or the network to it is slow",
   ],
   [
+    "members that are all equally far away",
+    {
+      a: { calls: [{ statusMs: 200, readMs: 201 }] },
+      b: { calls: [{ statusMs: 230, readMs: 231 }] },
+      c: { calls: [{ statusMs: 210, readMs: 211 }] },
+    },
+    "notice: reads: no member answers in less than 200 ms, so this machine is probably far from the cluster",
+  ],
+  [
     "reads that wait for the leader",
     { b: { calls: [{ statusMs: 2, readMs: 302 }] } },
     "problem: reads (b): a linearizable read takes 302 ms, of which 300 ms are spent waiting for the leader and a quorum",

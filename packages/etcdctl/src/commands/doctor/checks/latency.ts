@@ -87,8 +87,26 @@ export function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, int
 /** etcd logs reads that take longer than this. */
 const SLOW_READ_MS = 100;
 
+/** No link on earth or through a satellite explains a longer round trip. */
+const DISTANCE_MS_MAX = 1_000;
+
 /** Finds members that answer slowly, and reads that wait for the leader. */
-export const checkReads = ({ members }: Examination): readonly Finding[] =>
+export function checkReads({ members }: Examination): readonly Finding[] {
+  // Distance delays every call, so it is at most the time of the fastest one.
+  const distanceMs = Math.min(DISTANCE_MS_MAX, ...members.flatMap(({ calls }) => calls.map((each) => each.statusMs)));
+  const findings = slowReads(members, distanceMs);
+  const isFar = members.some(({ calls }) => {
+    const statusMs = medianOf(calls.map((each) => each.statusMs));
+    return statusMs >= SLOW_READ_MS && statusMs - distanceMs < SLOW_READ_MS;
+  });
+  if (!isFar) return findings;
+
+  const text = `no member answers in less than ${formatMs(distanceMs)}, so this machine is probably far from the cluster`;
+  const source = "the fastest call from this machine";
+  return [...findings, { step: "reads", severity: "notice", text, source, next: "etcdctl endpoint health --cluster" }];
+}
+
+const slowReads = (members: Examination["members"], distanceMs: number): readonly Finding[] =>
   members.flatMap(({ name, calls, readError }): Finding[] => {
     const finding = { step: "reads", severity: "problem", member: name } as const;
     if (readError !== undefined) {
@@ -98,7 +116,7 @@ export const checkReads = ({ members }: Examination): readonly Finding[] =>
     const statusMs = medianOf(calls.map((each) => each.statusMs));
     const readMs = medianOf(calls.map((each) => each.readMs));
     const source = `median of ${calls.length} calls from this machine`;
-    if (statusMs >= SLOW_READ_MS) {
+    if (statusMs - distanceMs >= SLOW_READ_MS) {
       const text = `answers after ${formatMs(statusMs)}, even without contacting other members: it is busy, or the network to it is slow`;
       return [{ ...finding, text, source, next: "top -b -n 1 | head -15", nextOn: name }];
     }
