@@ -13,7 +13,13 @@ export async function httpGet(
     tls,
     timeoutMs,
     signal,
-  }: { readonly tls: TlsOptions | undefined; readonly timeoutMs: number; readonly signal?: AbortSignal },
+    headers,
+  }: {
+    readonly tls: TlsOptions | undefined;
+    readonly timeoutMs: number;
+    readonly signal?: AbortSignal;
+    readonly headers?: Readonly<Record<string, string>>;
+  },
 ): Promise<IncomingMessage> {
   const socket = await dial(endpoint, {
     tls: endpoint.isTls ? clientTlsOf(tls) : undefined,
@@ -21,7 +27,7 @@ export async function httpGet(
   });
   socket.setTimeout(timerMs(timeoutMs), () => socket.destroy(new Error("timeout")));
   return new Promise((resolve, reject) => {
-    const options = { path, headers: { Host: endpoint.authority }, createConnection: () => socket, signal };
+    const options = { path, headers: { Host: endpoint.authority, ...headers }, createConnection: () => socket, signal };
     get(options, resolve).on("error", reject);
   });
 }

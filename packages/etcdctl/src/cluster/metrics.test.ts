@@ -1,5 +1,9 @@
+import { once } from "node:events";
+import http from "node:http";
+import type { AddressInfo } from "node:net";
+import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { Metrics } from "./metrics.ts";
+import { fetchPage, Metrics } from "./metrics.ts";
 
 const page = `# HELP a_seconds A histogram.
 # TYPE a_seconds histogram
@@ -31,4 +35,13 @@ test("Metrics reads values, labels and histograms of a page", () => {
   });
   expect(metrics.durations("a_seconds", { op: "y" })).toMatchObject({ count: 3, seconds: 0.5 });
   expect(metrics.durations("a_seconds", { op: "z" })).toBeUndefined();
+});
+
+test("fetchPage() asks for gzip, and unpacks the page", async () => {
+  const server = http.createServer(({ headers }, response) => {
+    response.setHeader("Content-Encoding", "gzip").end(gzipSync(`asked for ${headers["accept-encoding"]}`));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`;
+  expect(await fetchPage(url, undefined).finally(() => server.close())).toMatchObject({ text: "asked for gzip" });
 });

@@ -111,6 +111,9 @@ export async function readMetric(name: string, endpoint: string, tls: TlsOptions
   return value;
 }
 
+/** Of a compressed page, once it is unpacked. etcd's metrics take 200 kB. */
+const PAGE_BYTES_MAX = 64 * 2 ** 20;
+
 export interface Page {
   readonly status: number;
   readonly text: string;
@@ -123,15 +126,16 @@ export class NoHttpError extends Error {}
 
 export async function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 30_000): Promise<Page> {
   const [, endpoint = url, path = "/"] = /^(.*?)(\/debug\/vars|\/v2\/members|\/[^/]*)$/.exec(url) ?? [];
-  const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, { tls, timeoutMs }).catch(
-    (error: unknown) => {
-      const { code, message } = error as NodeJS.ErrnoException;
-      // With TLS, gRPC closes a connection that has not chosen HTTP/2.
-      if (code === "ECONNRESET") throw new NoHttpError(message, { cause: error });
-      if (code !== "HPE_INVALID_CONSTANT") throw error;
-      throw new NoHttpError("the port does not serve HTTP pages", { cause: error });
-    },
-  );
-  const chunks = await response.setEncoding("utf8").toArray();
-  return { status: response.statusCode ?? 0, text: chunks.join(""), date: response.headers.date };
+  const options = { tls, timeoutMs, headers: { "Accept-Encoding": "gzip" } };
+  const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, options).catch((error: unknown) => {
+    const { code, message } = error as NodeJS.ErrnoException;
+    // With TLS, gRPC closes a connection that has not chosen HTTP/2.
+    if (code === "ECONNRESET") throw new NoHttpError(message, { cause: error });
+    if (code !== "HPE_INVALID_CONSTANT") throw error;
+    throw new NoHttpError("the port does not serve HTTP pages", { cause: error });
+  });
+  const body = Buffer.concat(await response.toArray());
+  const isPacked = response.headers["content-encoding"] === "gzip";
+  const page = isPacked ? (await import("node:zlib")).gunzipSync(body, { maxOutputLength: PAGE_BYTES_MAX }) : body;
+  return { status: response.statusCode ?? 0, text: page.toString("utf8"), date: response.headers.date };
 }
