@@ -87,7 +87,9 @@ export function selectedChanges(source: Source, filter: HistoryFilter, to: numbe
   if (!isKeyHistory(filter))
     return rangeHistory(source, { ...changeRequestOf(filter), to, withPrevious: !filter.isDeletionsOnly });
   const searchesChanges = source.about.kind === "repository";
-  return withPreviousStates(keyHistory(source, filter.key, { to, isWhole: filter.isWhole, searchesChanges }));
+  // One more change shows that there are older ones, and needs its previous state.
+  const expected = source.about.kind === "cluster" ? filter.limit + 2 : 0;
+  return withPreviousStates(keyHistory(source, filter.key, { to, isWhole: filter.isWhole, searchesChanges, expected }));
 }
 
 /** Returns the lines about changes that are missing after a part of a backup, if it is within the filter's times. */

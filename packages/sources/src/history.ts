@@ -2,7 +2,8 @@
 import { Spool } from "@etcd-ts/cli";
 import { Event, EventType } from "@etcd-ts/client/wire";
 import { withoutValue } from "./sorted-keys.ts";
-import { type Change, type ChangeRequest, CompactedError, onlyKey, type Source } from "./source.ts";
+import { type Change, type ChangeRequest, CompactedError, onlyKey, type Source, type StoredKey } from "./source.ts";
+import { EarlierVersions } from "./versions.ts";
 
 /**
  * Revisions that are searched first, and the growth of each further window. Most searches end at a recent change. With
@@ -92,6 +93,8 @@ export interface KeyHistoryOptions {
    * spares a repository its base snapshots.
    */
   readonly searchesChanges?: boolean;
+  /** The most changes that the caller takes. Up to that many are read ahead, several at once. */
+  readonly expected?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -108,7 +111,7 @@ export async function* keyHistory(source: Source, key: Uint8Array, options: KeyH
       revision = change.revision - 1;
     }
     if (searchesChanges) revision ||= (await source.revisions()).last;
-    for (;;) {
+    for (let left = options.expected ?? 0; ; left--) {
       const read = await source.read({ ...onlyKey(key), revision, limit: 1, keysOnly: false });
       const [stored] = read.kvs;
       let change: Change | undefined = stored && { revision: stored.modRevision, key, stored };
@@ -121,6 +124,14 @@ export async function* keyHistory(source: Source, key: Uint8Array, options: KeyH
       if (!change) return;
       yield change;
       revision = change.revision - 1;
+
+      const versions = new EarlierVersions(source);
+      for (let newer: StoredKey | undefined = change.stored; newer && newer.version > 1; ) {
+        newer = await versions.before(newer, --left);
+        if (!newer) break;
+        yield { revision: newer.modRevision, key, stored: newer };
+        revision = newer.modRevision - 1;
+      }
     }
   } catch (error) {
     if (!(error instanceof CompactedError)) throw error;

@@ -43,7 +43,13 @@ export function historyCalls(shown: Shown, { opened }: Comparison) {
     const { first, last } = await source.revisions();
     const from = isWhole ? first : Math.max(first, last - (await shown.recentRevisions()));
     const states: Change[] = [];
-    for await (const state of keyHistory(from > first ? since(source, from) : source, key, { to: 0, isWhole, signal }))
+    const expected = source.about.kind === "cluster" ? limit + 1 : 0;
+    for await (const state of keyHistory(from > first ? since(source, from) : source, key, {
+      to: 0,
+      isWhole,
+      expected,
+      signal,
+    }))
       if (states.push(state) > limit) break;
     const changes = [];
     for (const [i, state] of states.slice(0, limit).entries()) {
