@@ -1,5 +1,6 @@
 // Traces each deleted object to the deletion that a user has asked for: that of its namespace, its definition, its owner
 // or its Helm release, or else its own. It is the routine work of a controller only if something shows that.
+import { mapBounded } from "@etcd-ts/cli";
 import { hasRole } from "../churn/index.ts";
 import { clusterPlace, keyOf, namespaceKey } from "../keys.ts";
 import { groupBy } from "../rescue/stored.ts";
@@ -25,6 +26,8 @@ type Listed = Pick<DeletedObject, "createRevision" | "object">;
 export interface Lookups {
   /** The revision that stands for all deletions after the source's end. */
   readonly undated: number;
+  /** The most calls of `stateAt` that may be under way. */
+  readonly readsAtOnce: number;
   /** Returns an object at a revision; undefined if it did not exist, or the source begins later. */
   stateAt(
     key: string,
@@ -68,6 +71,7 @@ export class Causes<T extends DeletedObject> {
   readonly #byUid: Map<string, T[]>;
   readonly #records: Map<string | undefined, T[]>;
   readonly #traced = new Map<T, Cause<T> | undefined>();
+  readonly #starts = new Map<T, number>();
   readonly #releases: Cause<T>[] = [];
   readonly #found: Cause<T>[] = [];
 
@@ -82,6 +86,12 @@ export class Causes<T extends DeletedObject> {
   /** @param all in the order of their revisions */
   static async find<T extends DeletedObject>(all: readonly T[], lookups: Lookups): Promise<Cause<T>[]> {
     const causes = new Causes(all, lookups);
+    // Each of these needs its start, which takes a read for every write since it was marked.
+    const roots = all.filter(
+      (each) =>
+        isMarked(each.object) && each.object.ownerUids.length === 0 && !causes.#containersOf(each).some(Boolean),
+    );
+    await mapBounded(roots, lookups.readsAtOnce, (each) => causes.#startOf(each));
     for (const each of all) await causes.#findRelease(each);
     for (const each of all) (await causes.#trace(each))?.members.push(each);
     return causes.#found.sort((a, b) => a.start - b.start);
@@ -92,7 +102,7 @@ export class Causes<T extends DeletedObject> {
     const { place, kind, release, isUninstalling } = deleted.object;
     if (!helmRecordOf(place) || (kind !== "" && !isUninstalling)) return;
     if (isUninstalling) {
-      this.#releases.push(this.#add("release", deleted, await startOf(deleted, this.#lookups)));
+      this.#releases.push(this.#add("release", deleted, await this.#startOf(deleted)));
       return;
     }
     // An encrypted record is known by its order alone.
@@ -123,13 +133,25 @@ export class Causes<T extends DeletedObject> {
     return cause;
   }
 
-  async #causeOf(deleted: T): Promise<Cause<T> | undefined> {
-    const { place, ownerUids, isTransient, isHook, isRunning, kind, claim } = deleted.object;
-    const { prefix, resource, namespace } = place;
-    const containers = [
+  async #startOf(deleted: T): Promise<number> {
+    const start = this.#starts.get(deleted) ?? (await startOf(deleted, this.#lookups));
+    this.#starts.set(deleted, start);
+    return start;
+  }
+
+  /** Returns the namespace and the definition of an object, if they were deleted with it or later. */
+  #containersOf(deleted: T): (T | undefined)[] {
+    const { prefix, resource, namespace } = deleted.object.place;
+    return [
       namespace !== "" && namespaceKey(prefix, namespace),
       resource.includes(".") && keyOf(clusterPlace(prefix, "customresourcedefinitions", resource)),
     ].map((key) => (key ? this.#byKey.get(key)?.find(({ revision }) => revision >= deleted.revision) : undefined));
+  }
+
+  async #causeOf(deleted: T): Promise<Cause<T> | undefined> {
+    const { place, ownerUids, isTransient, isHook, isRunning, kind, claim } = deleted.object;
+    const { resource, namespace } = place;
+    const containers = this.#containersOf(deleted);
     // Endpoints have no owner, but go with their Service. A volume may go with its claim.
     const hasFollowedClaim = claim && (claim.takesDisk || deleted.revision === this.#lookups.undated);
     const owners = [
@@ -146,10 +168,10 @@ export class Causes<T extends DeletedObject> {
       // A deletion in the foreground removes the owner last.
       isOwnerGone ||=
         parent.revision <= deleted.revision ||
-        (!hasRole(place, "scaled") && (await startOf(parent, this.#lookups)) <= deleted.revision);
+        (!hasRole(place, "scaled") && (await this.#startOf(parent)) <= deleted.revision);
     }
     if (ownerUids.length > 0 && !hasRole(place, "disk") && (isOwnerGone || hasRole(place, "scaled"))) return undefined;
-    const begun = await startOf(deleted, this.#lookups);
+    const begun = await this.#startOf(deleted);
     const isRecord = helmRecordOf(place) !== undefined;
     const release = this.#releases.find(({ root, start }) => {
       const isOwn =

@@ -32,6 +32,15 @@ async function ownerOf(
   return undefined;
 }
 
+/** Reads the existing owners of all objects in a few requests, so that the checks need not ask for each. */
+export async function readOwners({ cluster, puts, deletes }: Outcome): Promise<void> {
+  const keys: string[] = [];
+  for (const { place, owners } of puts.values()) {
+    for (const reference of owners) keys.push(...((await cluster.ownerKeys(place, reference)) ?? []));
+  }
+  await cluster.objects(keys.filter((key) => !puts.has(key) && !deletes.has(key)));
+}
+
 /**
  * Takes the missing Pods and other scaled objects out that a living owner has replaced, or no longer wants. A ReplicaSet
  * would keep old Pods that claim to be ready, and delete those that run.

@@ -12,7 +12,15 @@ import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
 import { namedKeys } from "./named.ts";
 import { type Edit, Outcome, orExclude, type ReadSource } from "./outcome.ts";
-import { dropOrphans, dropReplaced, dropWithoutClaims, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
+import {
+  dropOrphans,
+  dropReplaced,
+  dropWithoutClaims,
+  missingOwners,
+  ownersEdit,
+  readOwners,
+  stagesOf,
+} from "./owners.ts";
 import { scopeOf } from "./moment.ts";
 import { type Selection, withContents } from "./select.ts";
 import { reserveForServices } from "./services.ts";
@@ -82,6 +90,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   const planned = new Set([...outcome.puts.keys(), ...outcome.deletes]);
   const excluded = await exclude(outcome, options);
   const takenBack = await takeBack(outcome);
+  await readOwners(outcome);
   await dropReplaced(outcome, selection, options.sourceRevision ?? 0);
   if (selection) await dropWithoutClaims(outcome, selection);
   let isDelayed = false;

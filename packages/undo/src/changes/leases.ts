@@ -1,8 +1,9 @@
 // Applies --ended-leases to keys whose lease has expired or was revoked.
-import { hex16, keyCountText } from "@etcd-ts/cli";
+import { hex16, keyCountText, mapBounded } from "@etcd-ts/cli";
 import { Lease } from "@etcd-ts/client/wire";
 import { kindOf } from "@etcd-ts/sources";
 import type { Caller } from "../connection.ts";
+import { LEASE_CALLS_MAX } from "../limits.ts";
 import type { WantedValue } from "./wanted.ts";
 
 /** Maximum number of ended leases that a message lists. */
@@ -12,10 +13,17 @@ const LEASES_LISTED_MAX = 5;
 export const hasEnded = async ({ client, timeoutMs }: Caller, id: bigint): Promise<boolean> =>
   id !== 0n && (await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })).ttl < 0;
 
+const forEachLease = (ids: readonly bigint[], call: (id: bigint) => Promise<unknown>): Promise<unknown> =>
+  mapBounded(
+    [...new Set(ids)].filter((id) => id !== 0n),
+    LEASE_CALLS_MAX,
+    call,
+  );
+
 export class Leases {
   readonly #connected: Caller;
   readonly #choice: string;
-  readonly #isLive = new Map<bigint, boolean>();
+  readonly #isLive = new Map<bigint, Promise<boolean>>();
   /** Times to live of the leases that may be granted again. */
   readonly #ttls = new Map<bigint, number>();
   readonly #ended = new Set<bigint>();
@@ -27,12 +35,30 @@ export class Leases {
   }
 
   /** Asks for each lease by itself, because listing all needs permission for their keys. */
-  async isLive(id: bigint): Promise<boolean> {
-    const known = this.#isLive.get(id);
-    if (known !== undefined) return known;
-    const isLive = !(await hasEnded(this.#connected, id));
+  isLive(id: bigint): Promise<boolean> {
+    return (
+      this.#isLive.get(id) ??
+      this.#note(
+        id,
+        hasEnded(this.#connected, id).then((isOver) => !isOver),
+      )
+    );
+  }
+
+  /** Shares a call among all who ask, unless it fails. */
+  #note(id: bigint, isLive: Promise<boolean>): Promise<boolean> {
     this.#isLive.set(id, isLive);
+    isLive.catch(() => this.#isLive.get(id) === isLive && this.forget(id));
     return isLive;
+  }
+
+  /** Asks for several leases at once, so that `isLive` and `choose` need not wait for each. */
+  async askAhead(states: readonly Omit<WantedValue, "value">[]): Promise<void> {
+    const asked = states.filter(({ grantedTtl }) => this.#choice !== "grant" || grantedTtl === undefined);
+    await forEachLease(
+      asked.map(({ lease }) => lease),
+      (id) => this.isLive(id),
+    );
   }
 
   /** Makes the next question about this lease go to the cluster. */
@@ -50,17 +76,29 @@ export class Leases {
     return this.#choice === "detach" ? 0n : undefined;
   }
 
-  /** Like `choose`, right before the write: grants the lease again if that was chosen. */
-  async prepare(id: bigint): Promise<bigint | undefined> {
+  /** Like `choose` for the lease of each key, right before the write: grants a lease again if that was chosen. */
+  async prepare(ids: readonly bigint[]): Promise<(bigint | undefined)[]> {
+    await forEachLease(ids, (id) => this.#grantIfEnded(id));
+    const chosen: (bigint | undefined)[] = [];
+    for (const lease of ids) chosen.push(await this.choose({ lease }));
+    return chosen;
+  }
+
+  async #grantIfEnded(id: bigint): Promise<void> {
     const ttl = this.#ttls.get(id);
-    if (ttl === undefined) return this.choose({ lease: id });
-    if (await this.isLive(id)) return id;
+    const asked = this.isLive(id);
+    if ((await asked) || ttl === undefined) return;
+    // Another write may have begun to grant it meanwhile.
+    if (this.#isLive.get(id) !== asked) return this.#grantIfEnded(id);
+
     const { client, timeoutMs } = this.#connected;
-    await client.call(Lease.methods.leaseGrant, { id, ttl }, { timeoutMs }).catch((error: unknown) => {
+    const granted = client.call(Lease.methods.leaseGrant, { id, ttl }, { timeoutMs }).catch((error: unknown) => {
       if (kindOf(error) !== "LeaseExist") throw error;
     });
-    this.#isLive.set(id, true);
-    return id;
+    await this.#note(
+      id,
+      granted.then(() => true),
+    );
   }
 
   /** Returns a line that lists the ended leases found since the last call; empty if there are none. */

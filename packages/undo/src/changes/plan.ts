@@ -151,13 +151,18 @@ export async function* differences(
       if (now) return now.modRevision > unchangedSince && !(earlier && isSameState(before, now));
       return before !== undefined && (before.lease === 0n || (await leases.isLive(before.lease)));
     };
-    for (const [i, { key, state }] of group.entries()) {
-      onKey(key);
-      const prevKv = stored[i];
+    const differing = [...group.entries()].filter(([i, { key, state }]) => {
       const content = (each: WantedValue | undefined): WantedValue | undefined =>
         each && wanted.contentOf ? { ...each, value: wanted.contentOf(key, each.value) } : each;
-      if ((prevKv && keepsExisting && !wanted.replaces?.(key)) || isSameState(content(prevKv), content(state)))
-        continue;
+      const isKept = stored[i] !== undefined && keepsExisting && !wanted.replaces?.(key);
+      return !isKept && !isSameState(content(stored[i]), content(state));
+    });
+    for (const key of keys) onKey(key);
+    const deleted = differing.flatMap(([i]) => (stored[i] ? [] : (earlier?.[i] ?? [])));
+    await leases.askAhead([...differing.flatMap(([, { state }]) => state ?? []), ...deleted]);
+
+    for (const [i, { key, state }] of differing) {
+      const prevKv = stored[i];
       const lease = state ? await leases.choose(state) : 0n;
       if (lease === undefined || (state && isSameState(prevKv, { ...state, lease }))) continue;
       const type = state ? EventType.Put : EventType.Delete;

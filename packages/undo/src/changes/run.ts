@@ -194,6 +194,7 @@ export class Run implements Disposable {
       rate: new Rate(rate),
       patienceMs: this.#connection.timeoutMs,
       ignoresUpdates: this.#wanted.ignoresUpdates ?? false,
+      isOrdered: this.#wanted.isOrdered ?? false,
       onProgress: (changed) => onProgress?.(`Changed ${changed} of ${keyCountText(plan.size)}`),
       onConflict: (key) => {
         this.#skip(key);

@@ -23,7 +23,9 @@ export class Transactions {
   async send(request: Init<TxnRequest>): Promise<TxnResponse> {
     const { client, timeoutMs } = this.#connected;
     try {
-      return await client.call(KV.methods.txn, request, { timeoutMs });
+      // The values of one response may take minutes on a slow link.
+      const isRead = request.success?.every((each) => each.request?.kind === "requestRange");
+      return await client.call(KV.methods.txn, request, { timeoutMs, timesOutOnSilence: isRead });
     } catch (error) {
       if (kindOf(error) === "TooManyOps") this.#operationsMax = Math.ceil((request.success?.length ?? 1) / 2);
       throw error;

@@ -30,6 +30,8 @@ export interface WantedState {
   replaces?(key: Uint8Array): boolean;
   /** A key is changed even if others update it meanwhile, unless they delete it and create it again. */
   readonly ignoresUpdates?: boolean;
+  /** Each change must be made before the next one is sent, even if it needs a revision to itself. */
+  readonly isOrdered?: boolean;
   /** Returns the form in which a value is compared and shown, if that is not the stored one. */
   readonly contentOf?: ((key: Uint8Array, value: Uint8Array) => Uint8Array) | undefined;
   /**

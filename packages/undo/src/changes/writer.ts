@@ -1,11 +1,12 @@
 // Carries out a plan. Each transaction succeeds only if its keys are still as the plan found them, so it overwrites no
 // other client's change, and can be sent again if its result is unknown.
 import { setTimeout as delay } from "node:timers/promises";
-import { keyText, type Rate } from "@etcd-ts/cli";
+import { keyText, mapBounded, type Rate } from "@etcd-ts/cli";
 import type { Edit } from "@etcd-ts/kubernetes";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
 import { isTooLarge, isTransient, kindOf } from "@etcd-ts/sources";
+import { KEY_CALLS_MAX } from "../limits.ts";
 import type { Leases } from "./leases.ts";
 import { type Change, isDelete, isSameState, type Plan, requestBytes } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
@@ -36,19 +37,38 @@ export interface WriterOptions {
   readonly signal: AbortSignal;
   /** See `WantedState.ignoresUpdates`. */
   readonly ignoresUpdates: boolean;
+  /** See `WantedState.isOrdered`. */
+  readonly isOrdered: boolean;
   /** Called for a key that another client has changed. */
   readonly onConflict: (key: Uint8Array) => void;
   readonly onProgress: (changed: number) => void;
+}
+
+/** Changes that share a transaction, unless that turns out to be too large. */
+interface Batch {
+  /** Those that are neither written nor skipped. */
+  pending: readonly Change[];
+  /** Keys of requests without an answer. */
+  readonly unconfirmed: Set<Uint8Array>;
+}
+
+/** Returns the changes of each key together. A plan has them next to each other. */
+function byKey(changes: readonly Change[]): Change[][] {
+  const groups: Change[][] = [];
+  for (const change of changes) {
+    const last = groups.at(-1);
+    if (last?.[0] && Buffer.compare(last[0].kv.key, change.kv.key) === 0) last.push(change);
+    else groups.push([change]);
+  }
+  return groups;
 }
 
 export class Writer {
   readonly #options: WriterOptions;
   #arrangement: Plan["arrangement"];
   #requestBytesMax = REQUEST_BYTES_MAX;
-  /** The changes that are neither written nor skipped, of those taken from the plan. */
-  #pending: readonly Change[] = [];
-  /** Keys of requests without an answer. */
-  readonly #unconfirmed = new Set<Uint8Array>();
+  /** Those that are under way, or have failed. */
+  readonly #batches = new Set<Batch>();
   readonly counts = { put: 0, deleted: 0 };
   /** Number of changes that are written or skipped. */
   settled = 0;
@@ -62,7 +82,8 @@ export class Writer {
 
   /** Number of keys that may or may not have been written. */
   get unconfirmed(): number {
-    return this.#pending.filter(({ kv }) => this.#unconfirmed.has(kv.key)).length;
+    return [...this.#batches].flatMap(({ pending, unconfirmed }) => pending.filter(({ kv }) => unconfirmed.has(kv.key)))
+      .length;
   }
 
   async write(plan: Plan): Promise<void> {
@@ -78,8 +99,8 @@ export class Writer {
       const isFull =
         batch.length >= Math.min(transactions.operationsMax, rate.stepKeys) ||
         bytes + requestBytes(change) > this.#requestBytesMax;
-      if (batch.length > 0 && (isFull || wasAlone || isAlone || pauseMs > 0)) {
-        await this.#settle(batch);
+      if (batch.length > 0 && (isFull || wasAlone !== isAlone || pauseMs > 0)) {
+        await (wasAlone ? this.#settleEach(batch) : this.#settle(batch));
         batch = [];
         bytes = 0;
       }
@@ -88,10 +109,10 @@ export class Writer {
       bytes += requestBytes(change);
       wasAlone = isAlone;
     }
-    await this.#settle(batch);
+    await (wasAlone ? this.#settleEach(batch) : this.#settle(batch));
     // What the edits refer to is the last stage.
     if (plan.size > 0 && arrangement?.after.length) await delay(arrangement.pauseMs, undefined, { signal });
-    for (const edit of arrangement?.after ?? []) await this.#edit(edit);
+    await mapBounded(arrangement?.after ?? [], KEY_CALLS_MAX, (edit) => this.#edit(edit));
   }
 
   /** Reads, changes and writes a key, until no other client has written it in between. */
@@ -114,77 +135,87 @@ export class Writer {
     throw new Error(`${keyText(key)} could not be written within --command-timeout`);
   }
 
+  /** Gives each change a transaction of its own. Those of different keys in one stage do not depend on each other. */
+  async #settleEach(changes: readonly Change[]): Promise<void> {
+    await mapBounded(byKey(changes), this.#options.isOrdered ? 1 : KEY_CALLS_MAX, async (ofKey) => {
+      for (const change of ofKey) await this.#settle([change]);
+    });
+  }
+
   /** Writes or skips each change, in as many attempts as it takes. */
-  async #settle(batch: readonly Change[]): Promise<void> {
+  async #settle(changes: readonly Change[]): Promise<void> {
     const { leases, rate, signal, patienceMs, onProgress } = this.#options;
-    await rate.wait(batch.length, signal);
-    this.#pending = batch;
-    this.#unconfirmed.clear();
+    await rate.wait(changes.length, signal);
+    const batch: Batch = { pending: changes, unconfirmed: new Set() };
+    this.#batches.add(batch);
     const deadlineMs = performance.now() + patienceMs;
-    let keysMax = batch.length;
+    let keysMax = changes.length;
     let leaseRetries = 0;
-    while (this.#pending.length > 0) {
+    while (batch.pending.length > 0) {
       signal.throwIfAborted();
-      const part = this.#pending.slice(0, keysMax);
+      const part = batch.pending.slice(0, keysMax);
       try {
-        await this.#attempt(part.length);
+        await this.#attempt(batch, part.length);
       } catch (error) {
         if (part.length > 1 && (kindOf(error) === "TooManyOps" || isTooLarge(error))) {
           keysMax = Math.ceil(part.length / 2);
           if (isTooLarge(error)) this.#requestBytesMax = part.reduce((sum, each) => sum + requestBytes(each), 0) / 2;
-        } else if (kindOf(error) === "LeaseNotFound" && leaseRetries++ < LEASE_RETRIES_MAX + batch.length) {
+        } else if (kindOf(error) === "LeaseNotFound" && leaseRetries++ < LEASE_RETRIES_MAX + changes.length) {
           for (const { kv } of part) leases.forget(kv.lease);
         } else if (mayPass(error) && performance.now() < deadlineMs) {
           await delay(RETRY_PAUSE_MS, undefined, { signal });
         } else throw error;
       }
     }
+    this.#batches.delete(batch);
     onProgress(this.counts.put + this.counts.deleted);
   }
 
   /** Sends the first `count` pending changes in one transaction. */
-  async #attempt(count: number): Promise<void> {
-    const part = await this.#withLeases(count);
+  async #attempt(batch: Batch, count: number): Promise<void> {
+    const part = await this.#withLeases(batch, count);
     if (part.length === 0) return;
-    const sent = part.map(({ kv }) => kv.key).filter((key) => !this.#unconfirmed.has(key));
+    const sent = part.map(({ kv }) => kv.key).filter((key) => !batch.unconfirmed.has(key));
     const confirm = (): void => {
-      for (const key of sent) this.#unconfirmed.delete(key);
+      for (const key of sent) batch.unconfirmed.delete(key);
     };
-    for (const key of sent) this.#unconfirmed.add(key);
+    for (const key of sent) batch.unconfirmed.add(key);
     const { succeeded, header } = await this.#options.transactions.send(writeRequest(part)).catch((error: unknown) => {
       if (kindOf(error) !== undefined && !isTransient(error) && kindOf(error) !== "NoSpace") confirm();
       throw error;
     });
     confirm();
-    if (!succeeded) return this.#sortOut(part);
+    if (!succeeded) return this.#sortOut(batch, part);
     for (const change of part) this.#count(change);
-    this.lastRevision = header?.revision ?? 0;
+    this.lastRevision = Math.max(this.lastRevision, header?.revision ?? 0);
     this.revisions++;
-    this.#replace(part.length, []);
+    this.#replace(batch, part.length, []);
   }
 
   /** Applies --ended-leases to the first `count` pending changes, and returns those that remain. */
-  async #withLeases(count: number): Promise<readonly Change[]> {
+  async #withLeases(batch: Batch, count: number): Promise<readonly Change[]> {
+    const part = batch.pending.slice(0, count);
+    const chosen = await this.#options.leases.prepare(part.map(({ kv }) => kv.lease));
     const kept: Change[] = [];
-    for (const change of this.#pending.slice(0, count)) {
-      const lease = change.kv.lease === 0n ? 0n : await this.#options.leases.prepare(change.kv.lease);
+    for (const [i, change] of part.entries()) {
+      const lease = chosen[i];
       if (lease === change.kv.lease) kept.push(change);
       else if (lease !== undefined) kept.push({ ...change, kv: { ...change.kv, lease } });
     }
-    this.#replace(count, kept);
+    this.#replace(batch, count, kept);
     return kept;
   }
 
   /** Finds out which keys of a failed transaction have changed, and keeps the others pending. */
-  async #sortOut(part: readonly Change[]): Promise<void> {
+  async #sortOut(batch: Batch, part: readonly Change[]): Promise<void> {
     const { transactions, leases, onConflict, ignoresUpdates } = this.#options;
     const keys = part.map(({ kv }) => kv.key);
     const stored = await transactions.read(keys, 0);
     const expired = new Set<bigint>();
-    for (const id of new Set(part.map(({ prevKv }, i) => (stored[i] ? 0n : (prevKv?.lease ?? 0n))))) {
-      leases.forget(id);
-      if (id !== 0n && !(await leases.isLive(id))) expired.add(id);
-    }
+    const gone = part.flatMap(({ prevKv }, i) => (!stored[i] && prevKv?.lease ? prevKv : []));
+    for (const { lease } of gone) leases.forget(lease);
+    await leases.askAhead(gone);
+    for (const { lease } of gone) if (!(await leases.isLive(lease))) expired.add(lease);
     const kept: Change[] = [];
     for (const [i, change] of part.entries()) {
       const { kv, prevKv } = change;
@@ -192,7 +223,7 @@ export class Writer {
       if (now?.modRevision === prevKv?.modRevision) kept.push(change);
       else if (isSameState(now, isDelete(change) ? undefined : kv)) {
         // Either a request without an answer has written it, or another client has made the same change.
-        if (this.#unconfirmed.has(kv.key)) this.#count(change);
+        if (batch.unconfirmed.has(kv.key)) this.#count(change);
         this.lastRevision = Math.max(this.lastRevision, now?.modRevision ?? 0);
       } else if (!now && expired.has(prevKv?.lease ?? 0n)) kept.push({ ...change, prevKv: undefined });
       else if (now && ignoresUpdates && now.createRevision === prevKv?.createRevision) {
@@ -200,7 +231,7 @@ export class Writer {
         kept.push({ ...change, kv: { ...kv, value }, prevKv: now });
       } else onConflict(kv.key);
     }
-    this.#replace(part.length, kept);
+    this.#replace(batch, part.length, kept);
   }
 
   #count(change: Change): void {
@@ -208,8 +239,8 @@ export class Writer {
   }
 
   /** Replaces the first `count` pending changes; those that are not kept are settled. */
-  #replace(count: number, kept: readonly Change[]): void {
-    this.#pending = [...kept, ...this.#pending.slice(count)];
+  #replace(batch: Batch, count: number, kept: readonly Change[]): void {
+    batch.pending = [...kept, ...batch.pending.slice(count)];
     this.settled += count - kept.length;
   }
 }

@@ -1,5 +1,5 @@
 // Searches one part of a source: scans its history, compares its end with what came after, and groups the deletions.
-import { fromBytes, toBytes } from "@etcd-ts/cli";
+import { fromBytes, mapBounded, toBytes } from "@etcd-ts/cli";
 import { type DeletedObject, type Lookups, ObjectReader } from "@etcd-ts/kubernetes";
 import {
   CompactedError,
@@ -17,6 +17,8 @@ import {
   type StoredKey,
   UnreadableError,
 } from "@etcd-ts/sources";
+import { inGroups } from "../changes/wanted.ts";
+import { KEY_CALLS_MAX, readsAtOnce } from "../limits.ts";
 import { changesSince, compare, type LiveCluster } from "./comparison.ts";
 import { type Deletion, type Draft, entryOf } from "./entry.ts";
 import { withoutExcused } from "./excused.ts";
@@ -215,6 +217,7 @@ function lookupsOf({ source, request: { span }, first, last, undated, objects }:
 
   return {
     undated,
+    readsAtOnce: readsAtOnce(source),
     async stateAt(key, revision) {
       const state = revision > last ? now : { keys: source, revision };
       const stored = revision < first ? undefined : await readWithin(span, state, key);
@@ -245,10 +248,15 @@ async function settleUpdated(
   listed: Iterable<Deleted>,
   current: State,
 ): Promise<void> {
-  for (const { key, state, hasSubstitute, isUpdated, object, recreatedRevision = 0 } of listed) {
-    if (state !== "replaced" || hasSubstitute || object || recreatedRevision <= last || !isUpdated) continue;
-    const stored = await readKey(current.keys, toBytes(key), recreatedRevision).catch(ifKept);
-    if (stored) await recorder.add({ revision: undated, key: stored.key, stored });
+  const updated = [...listed].filter(
+    ({ state, hasSubstitute, isUpdated, object, recreatedRevision = 0 }) =>
+      state === "replaced" && !hasSubstitute && !object && recreatedRevision > last && isUpdated,
+  );
+  for await (const group of inGroups(updated)) {
+    const states = await mapBounded(group, KEY_CALLS_MAX, ({ key, recreatedRevision = 0 }) =>
+      readKey(current.keys, toBytes(key), recreatedRevision).catch(ifKept),
+    );
+    for (const stored of states) if (stored) await recorder.add({ revision: undated, key: stored.key, stored });
   }
 }
 

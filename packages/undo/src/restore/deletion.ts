@@ -1,9 +1,10 @@
 // `revert --deletion`: the keys of entries of `deletions`, each as it was before its accident touched it.
-import { ERROR, ExitError, fromBytes, keyText } from "@etcd-ts/cli";
+import { ERROR, ExitError, fromBytes, keyText, mapBounded } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, groupBy, listText, scopeOf, select } from "@etcd-ts/kubernetes";
 import type { KeySpan, Revisions, Source } from "@etcd-ts/sources";
 import type { HeldState, WantedKey } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
+import { readsAtOnce } from "../limits.ts";
 import { liveCluster } from "../losses/comparison.ts";
 import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
 import { findDeletions } from "../losses/find.ts";
@@ -80,12 +81,14 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
     for (const { part, keys: own } of chosen) {
       const fresh = own.filter(({ key, disk }) => disk !== "destroyed" && !names.has(fromBytes(key)));
       for (const each of fresh) names.set(fromBytes(each.key), each);
-      for (const [revision, same] of groupBy(fresh, ({ stateRevision }) => stateRevision)) {
+      const groups = [...groupBy(fresh, ({ stateRevision }) => stateRevision)];
+      const states = await mapBounded(groups, readsAtOnce(part), ([revision, same]) => {
         const listed = same.map(({ key }) => key);
         // The source begins after their deletion has begun.
         const unmarksWith = same.some((each) => each.revision <= revision) ? encryption : undefined;
-        for (const each of await statesOf(part, listed, revision, { spool, unmarksWith })) keys.push(each);
-      }
+        return statesOf(part, listed, revision, { spool, unmarksWith });
+      });
+      for (const each of states.flat()) keys.push(each);
     }
     if (keys.length === 0) throw new ExitError(ERROR, "that deletion has no key that can be restored");
     const isChosen = (entry: Deletion): boolean =>

@@ -148,6 +148,7 @@ export async function withoutRescue(
     id: `undo ${cluster.prefix} ${namespace} ${ranges.map((range) => range.join("-")).join(",")}`,
     readableKey: toBytes(`${cluster.prefix}/`),
     ignoresUpdates: true,
+    isOrdered: true,
     groups: () => inGroups(keys),
     undoText: async () => "To bring the objects back, run the first command again.\n",
   };

@@ -1,7 +1,7 @@
 // Deletes the keys that a preview has shown under a prefix, with the engine of `revert`. Keys that other clients have
 // written since are spared.
 import { randomUUID } from "node:crypto";
-import { keyCountText, keyText } from "@etcd-ts/cli";
+import { keyCountText, keyText, mapBounded } from "@etcd-ts/cli";
 import { isKubernetes } from "@etcd-ts/kubernetes";
 import { leasedKeys } from "@etcd-ts/sources";
 import {
@@ -14,6 +14,7 @@ import {
   withChecks,
 } from "@etcd-ts/undo";
 import { prefixRange } from "../../args/keys.ts";
+import { CALLS_AT_ONCE_MAX } from "../../limits.ts";
 import { KUBERNETES_WARNING } from "./key-edits.ts";
 import { keyOf } from "./names.ts";
 import type { Undoable } from "./undo-log.ts";
@@ -87,9 +88,11 @@ async function countUnrestored(connected: Connection, saved: SavedKeys) {
       group.map(({ key }) => key),
       0,
     );
+    const leases = new Set(group.flatMap(({ state }, at) => (stored[at] ? [] : (state?.lease ?? []))));
+    const unknown = [...leases].filter((lease) => !ended.has(lease));
+    await mapBounded(unknown, CALLS_AT_ONCE_MAX, async (lease) => ended.set(lease, await hasEnded(connected, lease)));
     for (const [at, { state: { lease = 0n, value = Uint8Array.of() } = {} }] of group.entries()) {
       const now = stored[at];
-      if (!now && !ended.has(lease)) ended.set(lease, await hasEnded(connected, lease));
       if (!now && ended.get(lease)) counts.expired++;
       // A controller updates its objects at once.
       if (now && !isKubernetes(now) && Buffer.compare(now.value, value) !== 0) counts.replaced++;
