@@ -53,6 +53,10 @@ const SERVER_ROWS = [
   "restart-10m",
   "shell-get",
   "shell-npm-get",
+  "far-get",
+  "far-snapshot",
+  "far-revert",
+  "far-import",
 ];
 const LATENCY_ROWS = [
   "everyday-p50",
