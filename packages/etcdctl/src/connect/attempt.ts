@@ -10,6 +10,8 @@ interface AttemptOptions {
   readonly tls: ClientTls | undefined;
   /** The round trip to the endpoint, if it has been measured. */
   readonly roundTripMs: number;
+  /** How long TCP's handshake may take, if that is longer than the head start. */
+  readonly handshakeMs: number;
   readonly onError: (error: Error) => void;
   /** Called when the attempt has failed, or its session takes no further call. */
   readonly onEnd: () => void;
@@ -20,6 +22,8 @@ export class Attempt {
   /** The longest of the steps so far: TCP, a proxy's tunnel, and TLS. Each takes about one round trip. */
   #stepMs: number;
   #progressAtMs = performance.now();
+  /** 0 once TCP has connected. */
+  #handshakeMs: number;
   #opening: ClientHttp2Session | undefined;
   readonly startMs = performance.now();
   /** Resolves once `session` or `hasFailed` is set. */
@@ -29,18 +33,20 @@ export class Attempt {
 
   constructor(endpoint: Endpoint, options: AttemptOptions) {
     this.#stepMs = options.roundTripMs;
+    this.#handshakeMs = options.handshakeMs;
     this.ended = this.#open(endpoint, options);
   }
 
   /** The time from which distance no longer explains the endpoint's silence. */
   get stallsAtMs(): number {
-    return this.#progressAtMs + Math.max(HEAD_START_MS, 2 * this.#stepMs);
+    return this.#progressAtMs + Math.max(HEAD_START_MS, 2 * this.#stepMs, this.#handshakeMs);
   }
 
   #noteStep(): void {
     const nowMs = performance.now();
     this.#stepMs = Math.max(this.#stepMs, nowMs - this.#progressAtMs);
     this.#progressAtMs = nowMs;
+    this.#handshakeMs = 0;
   }
 
   async #open(endpoint: Endpoint, { tls, onError, onEnd }: AttemptOptions): Promise<void> {

@@ -170,7 +170,7 @@ export function makeContext(
     const onDialFailed = (message: string): void => {
       dialError = message;
     };
-    return new QuickClient({ ...given, onDialFailed }, () =>
+    return new QuickClient({ ...given, onDialFailed, sharesTimeout: io.handOver === undefined }, () =>
       connectOptions?.isOptional && dialError
         ? Promise.reject(new Error(dialError))
         : openFully(options, connectOptions),

@@ -12,6 +12,8 @@ import { DEADLINE_TEXT } from "../errors.ts";
 import { Attempt, HEAD_START_MS } from "./attempt.ts";
 import { isWellFormed } from "./endpoint-form.ts";
 
+/** The longest wait for the first packet of an only endpoint. */
+const HANDSHAKE_MS_MAX = 2_000;
 /** Larger requests go to the full client, which enforces etcd's size limit. */
 const QUICK_REQUEST_BYTES_MAX = 1 << 20;
 /** A read that has no response after this time makes the client probe its member, which has the same time to answer. */
@@ -58,6 +60,8 @@ export interface QuickOptions extends ClientOptions {
   readonly onDialFailed?: ((message: string) => void) | undefined;
   /** The round trip to the endpoints, if the caller has measured it. */
   readonly roundTripMs?: number | undefined;
+  /** Whether the full client gets only the time that is left of a call, and does not start its timeout anew. */
+  readonly sharesTimeout?: boolean | undefined;
 }
 
 export class QuickClient implements CallClient {
@@ -113,10 +117,10 @@ export class QuickClient implements CallClient {
 
   /** Tries one endpoint after the other until one responds. */
   async #callAny(call: Call, remaining: () => CallOptions): Promise<Uint8Array> {
-    const { endpoint, requireLeader } = remaining();
+    const { endpoint, requireLeader, timeoutMs } = remaining();
     const untried = endpoint === undefined ? [...this.#order] : [endpoint];
     while (untried.length > 0) {
-      const { target, session } = await this.#takeConnected(untried);
+      const { target, session } = await this.#takeConnected(untried, this.#handshakeMs(timeoutMs));
       try {
         await this.#login(session, call.hasChoice);
         const asksForLeader = requireLeader ?? retryPolicy.asksForLeader(call, untried.length === 0);
@@ -251,6 +255,15 @@ export class QuickClient implements CallClient {
     });
   }
 
+  /**
+   * Until its first packet, a distant member looks like one that is down. Returns the time to wait for it that delays no
+   * failure. A login has a timeout of its own, and one of several endpoints can wait while the others are tried.
+   */
+  #handshakeMs(timeoutMs = Number.POSITIVE_INFINITY): number {
+    const { sharesTimeout, endpoints, username } = this.#options;
+    return sharesTimeout && endpoints.length === 1 && !username ? Math.min(HANDSHAKE_MS_MAX, timeoutMs / 2) : 0;
+  }
+
   #putLast(target: string): void {
     this.#order = [...this.#order.filter((other) => other !== target), ...this.#order.filter((one) => one === target)];
   }
@@ -260,7 +273,10 @@ export class QuickClient implements CallClient {
    * Each endpoint has a head start on the next, and its attempt goes on after that.
    * @throws Handover once all have failed or stalled
    */
-  async #takeConnected(untried: string[]): Promise<{ readonly target: string; readonly session: ClientHttp2Session }> {
+  async #takeConnected(
+    untried: string[],
+    handshakeMs: number,
+  ): Promise<{ readonly target: string; readonly session: ClientHttp2Session }> {
     const begun: { readonly target: string; readonly attempt: Attempt }[] = [];
     for (;;) {
       const open = begun.filter(({ attempt }) => !attempt.hasFailed);
@@ -286,12 +302,12 @@ export class QuickClient implements CallClient {
 
       const target = untried.shift();
       if (target === undefined) throw new Handover();
-      begun.push({ target, attempt: this.#attempts.get(target) ?? this.#begin(target) });
+      begun.push({ target, attempt: this.#attempts.get(target) ?? this.#begin(target, handshakeMs) });
     }
   }
 
   /** @throws Handover if the certificates are unusable, which the full client reports */
-  #begin(text: string): Attempt {
+  #begin(text: string, handshakeMs: number): Attempt {
     const { tls: tlsOptions, onDialFailed, roundTripMs = 0 } = this.#options;
     const onError = ({ message }: Error): void => onDialFailed?.(message);
     const endpoint = parseEndpoint(text, tlsOptions !== undefined);
@@ -305,7 +321,7 @@ export class QuickClient implements CallClient {
     }
 
     const onEnd = (): void => void (this.#attempts.get(text) === attempt && this.#attempts.delete(text));
-    const attempt = new Attempt(endpoint, { tls, roundTripMs, onError, onEnd });
+    const attempt = new Attempt(endpoint, { tls, roundTripMs, handshakeMs, onError, onEnd });
     this.#attempts.set(text, attempt);
     return attempt;
   }
