@@ -64,7 +64,13 @@ export class SeenHistory {
     const change = isOtherCluster ? undefined : this.#lastChange;
     if (!isOtherCluster && !change && (header?.revision ?? 0) >= seenRevision) return;
     const read = async (key: Uint8Array, revision: number) => {
-      const limited = { ...options, timeoutMs: HISTORY_CHECK_TIMEOUT_MS };
+      // The answer waits behind the events that the watch has missed.
+      const limited = {
+        ...options,
+        timeoutMs: HISTORY_CHECK_TIMEOUT_MS,
+        timesOutOnSilence: true,
+        waitsBehindOthers: true,
+      };
       return client.call(KV.methods.range, { key, revision }, limited).catch((error: unknown) => {
         if (hasKind(error, "Compacted")) return undefined;
         throw hasKind(error, "FutureRevision") ? new EtcdError("Restored") : error;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { keyHistory } from "./history.ts";
-import { CompactedError, type KeyRequest, type Source } from "./source.ts";
+import { CompactedError, type Source } from "./source.ts";
 
 const key = Buffer.from("k");
 const COUNT = 300;
@@ -10,7 +10,7 @@ async function historyOf(gapOf: (n: number) => number, { compacted = 0, limit = 
   let last = 1;
   const revisions = Array.from({ length: COUNT }, (_, n) => (last += gapOf(n)));
   let reads = 0;
-  const read = async ({ revision: asked }: KeyRequest) => {
+  const read = async ({ revision: asked }: { revision: number }) => {
     reads++;
     const revision = asked || last;
     if (revision < compacted) throw new CompactedError("compacted");

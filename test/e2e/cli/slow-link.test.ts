@@ -80,6 +80,12 @@ it("a backup waits for the answers that are queued behind its snapshot", { tags:
   expect([code, stderr]).toEqual([0, expect.not.stringContaining("warning")]);
 });
 
+it("snapshot save waits for the leader's name behind the snapshot", { tags: ["slow"] }, async () => {
+  const args = [`--endpoints=${await slowLink(undefined, 7_000)}`, "snapshot", "save", `${folder.path}/saved.db`];
+  const { code, stderr } = await run("etcdctl", args);
+  expect([code, stderr]).toEqual([0, expect.not.stringContaining('"warn"')]);
+});
+
 it("a backup whose bytes stop fails", { tags: ["slow"] }, async () => {
   const { code, stderr } = await ctl(
     await slowLink(1),

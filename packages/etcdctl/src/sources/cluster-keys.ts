@@ -45,7 +45,8 @@ export interface ClusterKeysOptions extends MemberOptions {
 export function memberKeys({ client, timeoutMs }: Connection, options: MemberOptions = {}): ClusterKeys {
   const { serializable = false, throttledBy, signal } = options;
   const reader = throttledBy ? throttled(client, throttledBy) : client;
-  const callOptions = { timeoutMs, timesOutOnSilence: true, ...(signal && { signal }) };
+  // Several reads may be under way.
+  const callOptions = { timeoutMs, timesOutOnSilence: true, waitsBehindOthers: true, ...(signal && { signal }) };
   let firstHeader: ResponseHeader | undefined;
   return {
     get header() {

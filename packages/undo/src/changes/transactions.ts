@@ -25,7 +25,11 @@ export class Transactions {
     try {
       // The values of one response may take minutes on a slow link.
       const isRead = request.success?.every((each) => each.request?.kind === "requestRange");
-      return await client.call(KV.methods.txn, request, { timeoutMs, timesOutOnSilence: isRead });
+      return await client.call(KV.methods.txn, request, {
+        timeoutMs,
+        timesOutOnSilence: isRead,
+        waitsBehindOthers: isRead,
+      });
     } catch (error) {
       if (kindOf(error) === "TooManyOps") this.#operationsMax = Math.ceil((request.success?.length ?? 1) / 2);
       throw error;

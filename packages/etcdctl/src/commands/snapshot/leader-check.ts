@@ -22,9 +22,13 @@ export interface LeaderCheck {
 /** Waits for an election only if the save depends on it. @throws Error if the member does not tell */
 async function hasLeader(client: Connected["client"], { isRequired, limitMs, signal }: LeaderCheck): Promise<boolean> {
   const endMs = performance.now() + (isRequired ? CHECK_TIMEOUT_MS : 0);
-  const timeoutMs = isRequired || !limitMs ? CHECK_TIMEOUT_MS : Math.min(CHECK_TIMEOUT_MS, limitMs * LIMIT_SHARE_MAX);
+  // The answer waits behind all of the snapshot that the link holds.
+  const limits =
+    isRequired || !limitMs
+      ? { timeoutMs: CHECK_TIMEOUT_MS, timesOutOnSilence: true, waitsBehindOthers: true }
+      : { timeoutMs: Math.min(CHECK_TIMEOUT_MS, limitMs * LIMIT_SHARE_MAX) };
   for (;;) {
-    const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, signal });
+    const status = await client.call(Maintenance.methods.status, {}, { ...limits, signal });
     if (status.leader !== 0n && status.isLearner) throw new Error("a learner does not notice the loss of its leader");
     if (status.leader !== 0n) return true;
     if (performance.now() >= endMs) return false;
