@@ -1,30 +1,39 @@
 // A question whose answer may take longer than a round can wait, because it is queued behind other data. The round goes
-// on to store what has arrived and to refresh the lock, and a later round takes the answer.
+// on to store what has arrived and to refresh the lock, and a later round takes the answer. Each round also asks anew,
+// because a proxy may have passed the open question to a frozen member.
 import { timerMs } from "@etcd-ts/client/internal";
 
+interface Question<T> {
+  readonly answer: Promise<T>;
+  readonly ending: AbortController;
+}
+
 export class LateAnswer<T> {
-  #pending: Promise<T> | undefined;
+  #earlier: Question<T> | undefined;
 
-  /** Whether the next answer is that to an earlier question. */
-  get isPending(): boolean {
-    return this.#pending !== undefined;
-  }
-
-  /** Asks, unless an earlier question is still open. Returns undefined after `waitMs`; throws what `ask` throws. */
-  async get(ask: () => Promise<T>, waitMs: number): Promise<T | undefined> {
-    const pending = this.#pending ?? ask();
-    this.#pending = undefined;
+  /** Returns the first answer, to this question or an earlier one; undefined after `waitMs`. Throws what `ask` throws. */
+  async get(ask: (signal: AbortSignal) => Promise<T>, waitMs: number): Promise<T | undefined> {
+    const ending = new AbortController();
+    const fresh = { answer: ask(ending.signal), ending };
+    const oldest = this.#earlier ?? fresh;
+    this.#earlier = undefined;
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<undefined>((resolve) => {
       timer = setTimeout(() => resolve(undefined), timerMs(waitMs));
     });
-    const answer = await Promise.race([pending, late]).finally(() => clearTimeout(timer));
-    if (answer === undefined) this.#pending = pending;
-    return answer;
+    try {
+      const answer = await Promise.race([oldest.answer, fresh.answer, late]);
+      if (answer === undefined) this.#earlier = oldest;
+      return answer;
+    } finally {
+      clearTimeout(timer);
+      for (const question of [oldest, fresh]) if (question !== this.#earlier) question.ending.abort();
+    }
   }
 
-  /** Drops the answer to an open question. */
+  /** Ends an open question. */
   reset(): void {
-    this.#pending = undefined;
+    this.#earlier?.ending.abort();
+    this.#earlier = undefined;
   }
 }

@@ -274,18 +274,19 @@ export class Recorder {
   async #follow(): Promise<boolean> {
     const { cluster, intervalMs } = this.#options;
     const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : this.#probeMs;
-    const ask = async () => ({
+    const ask = async (signal: AbortSignal) => ({
       knownRevision: this.#current?.follower.revision ?? 0,
       askedMs: this.#clock.now(),
-      header: await cluster.readHeader(behindTransfers(timeoutMs)),
+      header: await cluster.readHeader(behindTransfers(timeoutMs, signal)),
     });
-    const isLate = this.#header.isPending;
+    const startMs = this.#clock.now();
     const answer = await this.#header.get(ask, timeoutMs + TIMEOUT_SLACK_MS).catch((error: unknown) => {
       // The history may keep the member busy. A failure would end a single run, or make a standby take over and start again.
       if (!this.#current?.follower.isReadingHistory) throw error;
     });
     if (!answer) return false;
     const { header, knownRevision, askedMs } = answer;
+    const isLate = askedMs < startMs;
     if (!isLate) this.#headerMs = this.#clock.now() - askedMs;
     this.clusterRevision = header.revision;
     const current = this.#current ?? this.#beginChain(header);
@@ -421,9 +422,9 @@ export class Recorder {
 
   async #checkAuth(current: Current): Promise<void> {
     const { client } = this.#options.cluster;
-    const ask = async () => ({
+    const ask = async (signal: AbortSignal) => ({
       seen: { revision: current.follower.revision, timeMs: this.#clock.now() },
-      text: await readAuth(client, behindTransfers(this.#probeMs)),
+      text: await readAuth(client, behindTransfers(this.#probeMs, signal)),
     });
     const answer = await this.#auth
       .get(ask, this.#probeMs + TIMEOUT_SLACK_MS)
