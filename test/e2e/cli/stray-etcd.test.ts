@@ -81,6 +81,17 @@ describe("beside an empty etcd at a member's address", () => {
     expect([code, stderr]).toEqual([1, expect.stringContaining("a member of another cluster")]);
   });
 
+  it("endpoint health --voters does not vouch for the stray", { tags: ["slow"] }, async () => {
+    const down = [stray.endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    for (const [given, reason] of [
+      [endpoints, "another cluster answers there"],
+      [down, "the only cluster that answers is empty"],
+    ] as const) {
+      const { code, stderr } = await ctl(given, "--command-timeout=2s", "endpoint", "health", "--voters");
+      expect([code, stderr]).toEqual([1, expect.stringContaining(reason)]);
+    }
+  });
+
   it("a job does not take the stray for the cluster while the members are down", async () => {
     const down = [stray.endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
     const { code, stderr } = await ctl(down, "--command-timeout=2s", "import", exportFile(1));

@@ -12,7 +12,7 @@ import {
 } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type MemberListResponse } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
-import { type CommandContext, command } from "../context.ts";
+import { type CommandContext, type ConnectOptions, command } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../cluster/members.ts";
@@ -66,7 +66,7 @@ interface Identity {
 /** Starts one check for each voter. One that has never started has no client URL, but counts towards the quorum. */
 async function checkVoters(context: CommandContext): Promise<Promise<Health>[]> {
   if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
-  const { header, members } = await listMembers(context);
+  const { header, members } = await listMembers(context, { cluster: "one" });
   const voters = members.filter(({ isLearner }) => !isLearner);
   return voters.map(async (voter) => {
     const identity = { clusterId: header?.clusterId, memberId: voter.id };
@@ -185,8 +185,8 @@ export async function chosenEndpoints(context: CommandContext): Promise<readonly
   return urls;
 }
 
-async function listMembers(context: CommandContext): Promise<MemberListResponse> {
-  await using connected = await context.connect();
+async function listMembers(context: CommandContext, options?: ConnectOptions): Promise<MemberListResponse> {
+  await using connected = await context.connect(options);
   const { client, timeoutMs } = connected;
   try {
     return await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
