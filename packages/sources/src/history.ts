@@ -127,7 +127,8 @@ export async function* keyHistory(source: Source, key: Uint8Array, options: KeyH
 
       const versions = new EarlierVersions(source);
       for (let newer: StoredKey | undefined = change.stored; newer && newer.version > 1; ) {
-        newer = await versions.before(newer, --left);
+        left -= 1;
+        newer = await versions.before(newer, left);
         if (!newer) break;
         yield { revision: newer.modRevision, key, stored: newer };
         revision = newer.modRevision - 1;

@@ -13,7 +13,7 @@ export interface DialOptions {
   readonly localAddress?: string | undefined;
   /** Gives up an attempt; has no effect on a connection that has been returned. */
   readonly signal?: AbortSignal | undefined;
-  /** Called after each step that the other side has answered: TCP, the proxy's tunnel, and TLS. */
+  /** Called after each step that the other side has answered: TCP, the proxy's tunnel, and TLS. @internal */
   readonly onStep?: (() => void) | undefined;
 }
 
