@@ -22,6 +22,7 @@ export interface Recorded {
 }
 
 export interface FakeOptions {
+  readonly now?: () => number;
   readonly answers?: Answers;
   /** Responses of each watch. */
   readonly watch?: (request: WatchInit) => AsyncIterable<WatchResponse> | Iterable<WatchResponse>;
@@ -134,7 +135,7 @@ export function fakeIo(
     openScreen: () => {
       throw new Error("the test has no screen");
     },
-    now: () => (clock += 1.5),
+    now: options.now ?? (() => (clock += 1.5)),
     timestamp: () => "2026-01-02T03:04:05.123456Z",
   };
 }

@@ -269,3 +269,21 @@ test.each([
   const env = { ETCDCTL_WRITE_OUT: format };
   expect((await etcdctl([`--endpoints=${urls[0]}`, "doctor", "--interval=10ms"], { answers, env })).out).toMatch(start);
 });
+
+test.each([
+  ["busy has a problem", { stepMs: 0, statusMs: 300 }, 1, "answers after 300 ms"],
+  ["far away gets a notice", { stepMs: 300, statusMs: 0 }, 0, "no member answers in less than 300 ms"],
+])("an only member that is %s", async (_, { stepMs, statusMs }, exit, text) => {
+  let nowMs = 0;
+  const slow: Answers = {
+    ...answers,
+    MemberList: () => ({ members: [{ id: 1n, name: "m1", clientUrls: [urls[0]], peerUrls: [] }] }),
+    Status: (request, options) => {
+      nowMs += statusMs;
+      return answers.Status?.(request, options);
+    },
+  };
+  const words = [`--endpoints=${urls[0]}`, "doctor", "--interval=10ms"];
+  const outcome = await etcdctl(words, { answers: slow, now: () => (nowMs += stepMs) });
+  expect(outcome).toMatchObject({ exit, out: expect.stringContaining(text) });
+});

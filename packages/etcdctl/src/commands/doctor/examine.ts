@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { hexId, shellCommand } from "@etcd-ts/cli";
 import { sleep } from "@etcd-ts/client/internal";
-import { endpointKey } from "@etcd-ts/client/net";
+import { dial, endpointKey } from "@etcd-ts/client/net";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
@@ -16,6 +16,7 @@ import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { answeredByText, askForStatus, otherMemberIn } from "../../cluster/own-answer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
+import { SLOW_READ_MS } from "./checks/latency.ts";
 import { compareMembers } from "./compare.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
 import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
@@ -26,6 +27,8 @@ import { uncheckedLinks } from "./checks/network.ts";
 
 /** Number of timed reads between the two samples. */
 const READS = 5;
+/** No link on earth or through a satellite explains a longer round trip. */
+const HANDSHAKE_MS_MAX = 1_000;
 
 /** State of a member at one time. */
 interface Sample {
@@ -71,7 +74,7 @@ export async function examine(
     .map(([id, url]) => `metrics at ${url}: their server, ${id}, is not in the member list`);
   // The first endpoint that answers stands for the cluster if none lists its members.
   const expected = targets[0]?.clusterId ?? runs.find((run) => run.after.status)?.after.status?.header?.clusterId;
-  const members = runs.map(({ target, before, after, cause, calls, readError }): MemberMeasurements => {
+  const members = runs.map(({ target, before, after, cause, calls, handshakeMs, readError }): MemberMeasurements => {
     const { name, member, endpoint } = target;
     const identity = { name, id: member?.id, isLearner: member?.isLearner ?? false, endpoint };
     const peerUrls = member?.peerUrls ?? [];
@@ -114,6 +117,7 @@ export async function examine(
       metrics,
       servesOnlyGrpc,
       calls,
+      handshakeMs,
       readError,
       clock: commonRange(before.clock, after.clock),
     };
@@ -188,10 +192,21 @@ async function measure(context: CommandContext, connected: Connected, found: Tar
   const cause = endpoint === undefined || after.status ? undefined : await causeAt(connected, endpoint);
   // It answers again.
   if (wasSilent && (!cause || cause.step === "no leader")) after = await sample();
+  const isSlow = endpoint !== undefined && after.status && calls.some(({ statusMs }) => statusMs >= SLOW_READ_MS);
+  const handshakeMs = isSlow ? await timeHandshake(context, connected, endpoint) : undefined;
   let { ownClusterId } = target;
   if (endpoint !== undefined && !after.status && !cause && context.flags.string("user") !== "")
     ownClusterId ??= await clusterBehindLogin(context, endpoint);
-  return { target: { ...target, ownClusterId }, before, after, cause, calls, readError, intervalMs };
+  return { target: { ...target, ownClusterId }, before, after, cause, calls, handshakeMs, readError, intervalMs };
+}
+
+/** Returns 0 if the endpoint takes no connection, so that distance excuses nothing. */
+async function timeHandshake({ io }: CommandContext, { tls }: Connected, endpoint: string): Promise<number> {
+  const startMs = io.now();
+  const signal = AbortSignal.timeout(HANDSHAKE_MS_MAX);
+  const socket = await dial(addressOf(endpoint, tls), { signal }).catch(() => undefined);
+  socket?.destroy();
+  return socket ? io.now() - startMs : 0;
 }
 
 async function causeAt(connected: Connected, endpoint: string): Promise<Outage | undefined> {

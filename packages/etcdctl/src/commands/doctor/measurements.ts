@@ -84,6 +84,8 @@ export interface MemberMeasurements {
   /** Undefined if its metrics could not be read. */
   readonly metrics: Samples<Metrics> | undefined;
   readonly calls: readonly CallTimes[];
+  /** Time of TCP's handshake, which the kernel answers however busy the member is. Measured only after a slow call. */
+  readonly handshakeMs?: number | undefined;
   /** Error of a linearizable read. */
   readonly readError: string | undefined;
   /** How far its clock is ahead of this machine's; undefined if its response contains no time. */

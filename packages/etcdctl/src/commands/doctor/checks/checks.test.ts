@@ -16,6 +16,13 @@ test("a healthy cluster has no findings", () => {
   expect(found(examined())).toEqual([]);
 });
 
+test("members that are all slow, but near, have a problem", () => {
+  const busy = { calls: [{ statusMs: 300, readMs: 301 }], handshakeMs: 1 };
+  expect(found(examined({ a: busy, b: busy, c: busy }))).toEqual(
+    ["a", "b", "c"].map((name) => expect.stringContaining(`problem: reads (${name}): answers after 300 ms`)),
+  );
+});
+
 const WAL = "etcd_disk_wal_fsync_duration_seconds";
 
 test.each([
@@ -91,9 +98,9 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
   [
     "members that are all equally far away",
     {
-      a: { calls: [{ statusMs: 200, readMs: 201 }] },
-      b: { calls: [{ statusMs: 230, readMs: 231 }] },
-      c: { calls: [{ statusMs: 210, readMs: 211 }] },
+      a: { calls: [{ statusMs: 200, readMs: 201 }], handshakeMs: 200 },
+      b: { calls: [{ statusMs: 230, readMs: 231 }], handshakeMs: 229 },
+      c: { calls: [{ statusMs: 210, readMs: 211 }], handshakeMs: 209 },
     },
     "notice: reads: no member answers in less than 200 ms, so this machine is probably far from the cluster",
   ],

@@ -85,15 +85,14 @@ export function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, int
 }
 
 /** etcd logs reads that take longer than this. */
-const SLOW_READ_MS = 100;
-
-/** No link on earth or through a satellite explains a longer round trip. */
-const DISTANCE_MS_MAX = 1_000;
+export const SLOW_READ_MS = 100;
 
 /** Finds members that answer slowly, and reads that wait for the leader. */
 export function checkReads({ members }: Examination): readonly Finding[] {
-  // Distance delays every call, so it is at most the time of the fastest one.
-  const distanceMs = Math.min(DISTANCE_MS_MAX, ...members.flatMap(({ calls }) => calls.map((each) => each.statusMs)));
+  // Distance delays every call, and also the handshake. A busy member delays only the calls.
+  const distanceMs = Math.min(
+    ...members.flatMap(({ calls, handshakeMs }) => [...calls.map((each) => each.statusMs), handshakeMs ?? []].flat()),
+  );
   const findings = slowReads(members, distanceMs);
   const isFar = members.some(({ calls }) => {
     const statusMs = medianOf(calls.map((each) => each.statusMs));
@@ -102,7 +101,7 @@ export function checkReads({ members }: Examination): readonly Finding[] {
   if (!isFar) return findings;
 
   const text = `no member answers in less than ${formatMs(distanceMs)}, so this machine is probably far from the cluster`;
-  const source = "the fastest call from this machine";
+  const source = "the fastest TCP handshake from this machine";
   return [...findings, { step: "reads", severity: "notice", text, source, next: "etcdctl endpoint health --cluster" }];
 }
 
