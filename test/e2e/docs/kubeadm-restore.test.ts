@@ -81,7 +81,7 @@ it.each([
   ["/var/lib/etcd", "/on-host"],
   ["/var/lib/etcd/restored", "/on-host/restored"],
   ["/var/lib/etcd-from-backup", "/other"],
-])("the line for kubeadm finds --data-dir=%s in %s", async (dataDir, expected) => {
+])("the command for kubeadm finds --data-dir=%s in %s", async (dataDir, expected) => {
   const stdin = `spec:
   containers:
   - command:
@@ -105,8 +105,8 @@ it.each([
     hostPath:
       path: /other
 `;
-  const line = plan.split("\n")[0]!.replace("/etc/kubernetes/manifests/etcd.yaml", "");
-  expect((await runFile("/bin/sh", ["-c", `${line}; echo $DATA`], { stdin })).stdout).toBe(`${expected}\n`);
+  const command = plan.split(/\n *etcdutl/)[0]!.replace("/etc/kubernetes/manifests/etcd.yaml", "");
+  expect((await runFile("/bin/sh", ["-c", `${command}; echo $DATA`], { stdin })).stdout).toBe(`${expected}\n`);
 });
 
 it.skipIf(!realBin || !hasKubernetes || process.getuid?.() !== 0)(
