@@ -26,7 +26,7 @@ const NEEDED: Record<string, string[]> = {
   // A former primary would take over with the restored leader key.
   "restore-cluster.md": ["etcdctl del --prefix /service/SCOPE/"],
   // The step before it saves the history.
-  "space.md": [`etcdctl compaction "$(etcdctl endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
+  "loopback.md": [`etcdctl compaction "$(etcdctl endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf &&", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };
@@ -131,6 +131,6 @@ it.each([
   expect(before?.split(/^##+ /m).at(-1)).toContain("restore-cluster.md#leader-keys-and-locks-come-back");
 });
 
-it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
+it.each(["moving.md", "loopback.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
 });

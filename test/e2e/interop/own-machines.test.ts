@@ -8,8 +8,7 @@ import { hasMachines, type Machine, startMachines } from "../harness/machines.ts
 import { Member, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const LOCAL = "https://127.0.0.1:2379";
-const DEFRAGMENT = { page: "docs/operating/defragment.md" };
-const SPACE = { page: "docs/operating/space.md" };
+const PAGE = { page: "docs/operating/loopback.md" };
 const LEADS = 'etcdctl-ts endpoint status | grep -q "B, true"';
 const LARGE_PUT = "head -c 500000 /dev/zero | tr '\\0' x | etcdctl-ts put large";
 
@@ -54,9 +53,9 @@ async function startSite(bin: string, advertised: (machine: Machine) => string =
       followAdvice(advice, { enter, env, cwd: home, ...options });
     const sh = (line: string, exitCode = 0): Promise<string> => follow([line], { exitCodes: [exitCode] });
     const job = (exitCode: number): Promise<string> =>
-      follow(DEFRAGMENT, { only: / lock /, values: { "200MiB": "500KiB" }, exitCodes: [exitCode] });
+      follow(PAGE, { only: / lock /, values: { "200MiB": "500KiB" }, exitCodes: [exitCode] });
     const values = { [LOCAL]: `${LOCAL} --cacert ${authority.caFile} --cert ${certFile} --key ${keyFile}` };
-    await follow(DEFRAGMENT, { only: /context add local/, values });
+    await follow(PAGE, { only: /context add local/, values });
     await sh("etcdctl-ts context use local");
     await until("the member serves", () => sh("etcdctl-ts put needed yes"));
     return { member, follow, sh, job };
@@ -69,7 +68,7 @@ async function startSite(bin: string, advertised: (machine: Machine) => string =
     leader: () => Promise.any(nodes.map((node) => node.sh(LEADS).then(() => node))),
     async fragment(): Promise<void> {
       await first.sh(`for i in 1 2 3; do ${LARGE_PUT}; done; etcdctl-ts put large small`);
-      await first.follow(SPACE, { only: /compaction/ });
+      await first.follow(PAGE, { only: /compaction/ });
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await Promise.all(nodes.map(({ member }) => member.kill()));
@@ -123,10 +122,10 @@ describe.skipIf(!hasMachines || !realBin)("members in network namespaces", () =>
       const refusal = await first.follow(await first.job(1), { only: /space recover/, exitCodes: [1] });
       expect(refusal).toContain("(m1) runs");
 
-      const steps = source === "manual" ? SPACE : refusal;
+      const steps = source === "manual" ? PAGE : refusal;
       await first.follow(steps, { only: /before-recover|compaction/ });
       for (const { follow } of nodes)
-        expect(await follow(steps, { only: /defrag/ })).toContain("There is room here now");
+        expect(await follow(steps, { only: /size > 0/ })).toContain("There is room here now");
       await first.follow(steps, { only: /disarm/ });
       for (const { sh } of nodes) expect(await sh(`${LARGE_PUT} && etcdctl-ts get needed`)).toBe("OK\nneeded\nyes\n");
     }
