@@ -60,7 +60,8 @@ describe.skipIf(!realBin)("a stock member", () => {
     await must("etcdutl", ["snapshot", "restore", file, "--data-dir", slot.dataDir, "--replace"]);
     await cluster.restart(slot);
     expect((await must("etcdctl", [at, "get", "--prefix", "key", "--keys-only"])).match(/key/g)).toHaveLength(15);
-    expect(await mentions()).toEqual([false, false, false]);
+    // etcdutl remarks on any file that stays large, because measuring its history would prolong the member's stop.
+    expect(await mentions()).toEqual([false, false, true]);
   });
 
   it.skipIf(!hasSmallDisks)("is defragmented although its disk has no room for the copy", async () => {
