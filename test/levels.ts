@@ -6,6 +6,7 @@ export const QUICK_E2E: readonly string[] = [
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
   "test/e2e/cli/{durable-save,printed-flags}.test.ts",
   "test/e2e/harness/environment.test.ts",
+  "test/e2e/salvage/intact.test.ts",
 ];
 
 /** These walk the heap, or fork hundreds of times. That is slow in a large shared process. */

@@ -84,7 +84,8 @@ export async function withFile<T>(
 ): Promise<T> {
   const { logger } = context;
   const { walDir, s3Endpoint, torn } = options;
-  const check = (file: string): Promise<void> => checkForTear(context, file, { source, walDir, s3Endpoint, torn });
+  const check = (file: string, hasLog = false): Promise<void> =>
+    checkForTear(context, file, { source, walDir, s3Endpoint, torn, hasLog });
   const log = options.takesDataDir ? { walDir } : undefined;
   if (!isPlainSource(source)) {
     if (walDir !== undefined) throw badArgs(`--wal-dir requires a data directory: unpack ${sourceName(source)} first`);
@@ -103,7 +104,7 @@ export async function withFile<T>(
           { path: sourceName(source) },
         );
       }
-      await check(file);
+      await check(file, isOfMember && !lacksLog);
       return use(file);
     });
   }

@@ -44,11 +44,15 @@ export async function dryRun(
   return found;
 }
 
-/** Turns a suspicion into a loss if `salvage` confirms it, and otherwise drops it. */
+/** Turns a suspicion into a loss if `salvage` confirms it, and drops it if `salvage` refutes it. */
 function settled(verified: Verified, found: Salvaged | undefined): Verified {
   const suspect = verified.findings.find(isSuspect);
   if (!suspect || !found) return verified;
   const findings = verified.findings.filter((finding) => finding !== suspect);
+  if (found.isTreeInDoubt) {
+    const consequence = "it cannot be judged whether keys are missing: `etcdutl salvage` names them";
+    findings.push({ ...suspect, kind: "undecided", consequence });
+  }
   if (!found.isTreeStale) return { ...verified, findings };
   const problem = `${suspect.problem}, because a page has the content of an earlier time`;
   const consequence = `etcd would start with keys missing or outdated: ${found.hasOtherVoters ? "replace the member" : "do not start it"}`;

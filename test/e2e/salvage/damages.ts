@@ -184,6 +184,19 @@ export function commitNothing(target: Target): void {
   });
 }
 
+/** Gives the older meta page the later root, as a slow copy can. */
+export function swapRoots(target: Target): void {
+  change(databaseOf(target), () => {
+    // The last commit of an aged member may have no writes, and then both roots lead to the same keys.
+    const bytes = Buffer.from(target.aged.images.at(-2) as Buffer);
+    const [a, b] = [0, PAGE_BYTES].map((meta) => bytes.readUInt32LE(meta + 32) * PAGE_BYTES) as [number, number];
+    const before = Buffer.from(bytes);
+    before.copy(bytes, a + 8, b + 8, b + PAGE_BYTES);
+    before.copy(bytes, b + 8, a + 8, a + PAGE_BYTES);
+    return bytes;
+  });
+}
+
 export function eraseRoot(target: Target): void {
   change(databaseOf(target), (bytes) => {
     const at = rootOfKeys(bytes) * PAGE_BYTES;

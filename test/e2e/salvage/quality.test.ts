@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { expect, it } from "vitest";
 import { temporaryFolder } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
-import { commitNothing, eraseRoot } from "./damages.ts";
+import { commitNothing, eraseRoot, makeRootStale, swapRoots } from "./damages.ts";
 import { SITUATIONS, type Situation, scoreOf } from "./quality.ts";
 import { salvageDamaged } from "./salvage-damaged.ts";
 import { storedMember } from "./stored-member.ts";
@@ -28,4 +28,10 @@ it("salvage loses nothing if both meta pages lead to a lost root, and an earlier
   const result = await salvageDamaged(aged, [commitNothing, eraseRoot], new Random(1));
   expect(result?.found).toMatchObject({ isComplete: true, database: { root: "search" } });
   expect(result?.state).toEqual(aged.states.get(aged.revision));
+});
+
+it("salvage calls the tree that etcd would open stale, although the other meta page leads to all keys", async () => {
+  using folder = temporaryFolder("quality");
+  const result = await salvageDamaged(await storedMember(folder.path), [swapRoots, makeRootStale], new Random(1));
+  expect(result?.found).toMatchObject({ isComplete: true, isTreeStale: true, database: { root: "older" } });
 });

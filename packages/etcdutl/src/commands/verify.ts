@@ -6,9 +6,11 @@ import {
   flag,
   openColors,
   readerFlags,
+  report,
   sentence,
   sentenceEndingIn,
   shellCommand,
+  warning,
 } from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
 import { TruncatedFileError } from "@etcd-ts/server/tools";
@@ -156,5 +158,8 @@ export const verify = () =>
         colors,
         note: `${uncheckedNote(context, source, found)}${HASH_NOTE}`,
       });
+      const undecided = findings.find(({ kind }) => kind === "undecided");
+      if (undecided)
+        report(io.err, warning(`it cannot be judged whether ${undecided.path} has all keys: ${undecided.problem}.`));
       if (verdict !== "clean") throw exitSilently(verdict === "repairable" ? REPAIRABLE : LOST, verdict);
     });

@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import { gzipSync } from "node:zlib";
-import { BoltWriter, encodeKeyValue, revisionKey } from "@etcd-ts/server/storage";
+import { BoltWriter, encodeKeyValue, revisionKey, tombstoneKey } from "@etcd-ts/server/storage";
 import { findTear } from "@etcd-ts/server/tools";
 import { expect, it } from "vitest";
 import { type Row, run, temporaryFolder, writeRows } from "../testing/harness.ts";
@@ -13,6 +13,11 @@ function put(
 ): Row {
   const fields = { createRevision: version > 1 ? 2 : main, modRevision: main, version, lease: 0n };
   return [revisionKey(main, sub), encodeKeyValue({ ...fields, key: Buffer.from(key), value: Buffer.alloc(1100, "v") })];
+}
+
+function deletion(main: number, key: string): Row {
+  const fields = { createRevision: 0, modRevision: 0, version: 0, lease: 0n };
+  return [tombstoneKey(main, 0), encodeKeyValue({ ...fields, key: Buffer.from(key), value: Buffer.of() })];
 }
 
 interface Copy {
@@ -55,7 +60,10 @@ const WITH_GAP: Copy = { rows: [put(8), put(9)] };
 it.each<[string, Copy]>([
   ["gaps below the compaction", { rows: [put(3), put(9, { key: "key3.0", version: 2 })], compacted: 8 }],
   ["a revision bump", { rows: [put(2), [revisionKey(900, 0), new Uint8Array(0)], put(901)] }],
-  ["deleted keys in free pages", { ...TAIL, loose: [[put(2)]] }],
+  [
+    "keys in free pages, and their deletion",
+    { ...TAIL, loose: [[put(2)], [put(4, { key: "key2.0" }), deletion(5, "key2.0")]] },
+  ],
   ["the newer free pages of a snapshot", { ...TAIL, loose: TWO_COMMITS }],
 ])("findTear() accepts %s", (_, copy) => {
   expect(findTear(writeCopy(copy))).toBeUndefined();
@@ -150,6 +158,24 @@ it("a member is sound after the restore of a salvage that has lost the creation 
 it("verify says so if a copy cannot be judged", async () => {
   const file = writeCopy({ ...TAIL, loose: [[put(2)], [put(10)]] });
   expect((await run(["verify", file])).out).toMatch(/cannot be judged.*salvage/);
+});
+
+it("keys in free pages cause a warning without the WAL, none beside it, and never come back", async () => {
+  const file = writeCopy({ ...TAIL, loose: [[put(2)]] });
+  const dir = `${file}.etcd`;
+  const warned = { code: 0, err: expect.stringContaining("Warning: it cannot be judged") };
+  expect(await run(["verify", file])).toMatchObject(warned);
+  expect(await run(["snapshot", "restore", file, `--data-dir=${dir}`, "--skip-hash-check"])).toMatchObject(warned);
+  const { code, out } = await run(["salvage", file, "--dry-run", "-w", "json"]);
+  expect({ code, ...JSON.parse(out) }).toMatchObject({
+    code: 20,
+    keys: 2,
+    doubtfulKeys: [{ key: "key2.0", doubt: "missing" }],
+  });
+
+  fs.copyFileSync(file, `${dir}/member/snap/db`);
+  const saved = await run(["snapshot", "save", `${file}.db`, `--data-dir=${dir}`]);
+  expect(saved).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
 });
 
 it("a restore reports a damaged root before it asks for the members", async () => {

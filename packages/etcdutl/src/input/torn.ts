@@ -14,6 +14,8 @@ export interface TearOptions {
   readonly source: string;
   readonly walDir?: string | undefined;
   readonly s3Endpoint?: string | undefined;
+  /** Whether the database comes from an archive that also has its WAL. */
+  readonly hasLog?: boolean | undefined;
   /**
    * What it leads to if rows are certainly missing. A doubt is always a warning. `caller`: the command checks itself.
    * `warnIfCopied`, the default, saves the pass over a file that etcd itself has written.
@@ -32,11 +34,6 @@ function lacksChecksums(file: string): boolean {
   }
 }
 
-/** The times alone would also pass a parallel copy, or one that has overwritten an earlier copy. */
-const isWrittenByEtcd = (database: string, walDir: string | undefined): boolean =>
-  isOriginal(fileTimesOf({ database, walDir: walDir || path.join(database, "..", "..", "wal") })) &&
-  hasTwoCommits(database);
-
 const textOf = (name: string, { kind, problem }: Tear): string =>
   ({
     incomplete: `${name} is damaged: ${problem}. A copy of a running member is torn like this, and can lack any key.`,
@@ -47,8 +44,12 @@ const textOf = (name: string, { kind, problem }: Tear): string =>
 export async function checkForTear({ io }: Tool, file: string, options: TearOptions): Promise<void> {
   const { source, walDir, s3Endpoint, torn = "warnIfCopied" } = options;
   if (torn === "caller" || !lacksChecksums(file)) return;
-  if (torn === "warnIfCopied" && isWrittenByEtcd(file, walDir)) return;
-  const tear = await withProgress(io, (onProgress) => findTear(file, onProgress));
+  const times = fileTimesOf({ database: file, walDir: walDir || path.join(file, "..", "..", "wal") });
+  // The times alone would also pass a parallel copy, or one that has overwritten an earlier copy.
+  if (torn === "warnIfCopied" && isOriginal(times) && hasTwoCommits(file)) return;
+
+  const log = options.hasLog || times.segments.length > 0 ? {} : undefined;
+  const tear = await withProgress(io, (onProgress) => findTear(file, { log, onProgress }));
   if (!tear) return;
 
   const text = `${textOf(sourceName(source), tear)} To get a snapshot from all of its pages, run:`;

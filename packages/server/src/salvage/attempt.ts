@@ -1,15 +1,16 @@
 /** Rebuilds the state from one tree and the log, and collects the doubts about the result. */
+import type { TreeFlaw } from "../storage/internal.ts";
 import type { Base } from "./base.ts";
 import { appliedOf, type Candidate, compactRevisionOf } from "./candidate.ts";
 import { crossCheck } from "./cross-check.ts";
 import { appendSpan, Doubts } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
-import { type History, readHistory } from "./history.ts";
+import { type History, readHistory, type Trust } from "./history.ts";
 import { Leases } from "./leases.ts";
 import { type Replayed, replay } from "./replay.ts";
 import { UNSURE } from "./rows.ts";
 import { Scratch, type Tables } from "./scratch.ts";
-import { contradictionOf } from "./stale-tree.ts";
+import { hasRightEnd, judgeTree, loggedRevision } from "./stale-tree.ts";
 import { substitute } from "./substitutes.ts";
 import type { Match } from "./timeline.ts";
 import { confirm, doubtEnd, doubtRows, doubtTree } from "./verdict.ts";
@@ -23,35 +24,57 @@ export interface Attempt extends AsyncDisposable {
   /** The history up to this revision is incomplete. */
   readonly incompleteUpTo: number;
   /** Why the tree was not trusted where it looks whole. */
-  readonly contradiction?: string;
+  readonly flaw?: TreeFlaw | undefined;
 }
 
 const NO_TABLES: Tables = new Map();
 const RULE_TABLES = ["auth", "authUsers", "authRoles"];
 
 export async function attempt(evidence: Evidence, candidate: Candidate): Promise<Attempt> {
-  const first = await attemptWith(evidence, candidate, false);
-  const contradiction = await contradictionOf(first).catch(async (error: unknown) => {
-    await first[Symbol.asyncDispose]();
+  let kept = await attemptWith(evidence, candidate, "usual");
+  let flaw: TreeFlaw | undefined;
+  try {
+    if (mayRestOnGuess(kept)) {
+      const intact = await attemptWith(evidence, candidate, "full");
+      const holds = intact.base.doubts.isEmpty && hasRightEnd(intact) !== false;
+      await (holds ? kept : intact)[Symbol.asyncDispose]();
+      if (holds) kept = intact;
+    }
+    flaw = judgeTree(kept);
+  } catch (error) {
+    await kept[Symbol.asyncDispose]();
     throw error;
-  });
-  if (contradiction === undefined) return first;
-  await first[Symbol.asyncDispose]();
-  const second = await attemptWith(evidence, candidate, true);
-  second.base.doubts.reasons.add("the database has stale pages that look valid, so rows may be missing anywhere");
-  return { ...second, contradiction };
+  }
+  if (!flaw?.isShown) return { ...kept, flaw };
+
+  await kept[Symbol.asyncDispose]();
+  const filled = await attemptWith(evidence, candidate, "none");
+  filled.base.doubts.reasons.add("the database has stale pages that look valid, so rows may be missing anywhere");
+  return { ...filled, flaw };
 }
 
-async function attemptWith(evidence: Evidence, candidate: Candidate, isDistrusted: boolean): Promise<Attempt> {
+/** Returns whether the log has changed or questioned a tree without visible damage, and may have done so by mistake. */
+function mayRestOnGuess(result: Attempt): boolean {
+  const { history, doubts, revision, evidence } = result.base;
+  const { rows, order, holes, timeline, treeHead } = history;
+  if (!result.candidate.tree || holes.length > 0 || evidence.lastIndex === 0) return false;
+  if (!doubts.isEmpty) return true;
+  const isFirm = revision >= timeline.firmFrom && result.replayed.guessed.size === 0;
+  if (timeline.matches.length === 0 || isFirm) return false;
+  return loggedRevision(result) !== treeHead || order.some((row) => rows.has(row, UNSURE));
+}
+
+async function attemptWith(evidence: Evidence, candidate: Candidate, trust: Trust): Promise<Attempt> {
   const { database, tree, isLogAlone } = candidate;
   const tables = tree?.tables ?? NO_TABLES;
   const isUnknown = !tree && !isLogAlone;
   const compactRevision = isUnknown ? Number.POSITIVE_INFINITY : compactRevisionOf(tables);
   const tablesIndex = appliedOf({ tables }).index;
-  const history = await readHistory(evidence, { database, tree, compactRevision, isDistrusted });
+  const history = await readHistory(evidence, { database, tree, compactRevision, trust });
   markUnlogged(evidence, history);
   const plan = { evidence, candidate, history, tablesIndex, compactRevision };
-  const match = isLogAlone ? { index: 0, revision: 1 } : chooseMatch(plan);
+  const ofEtcd = { index: tablesIndex, revision: history.treeHead };
+  const match = isLogAlone ? { index: 0, revision: 1 } : trust === "full" ? ofEtcd : chooseMatch(plan);
   let objections = new Doubts();
   if (match) {
     const exact = await run(plan, match, new Doubts());

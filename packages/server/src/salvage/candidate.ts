@@ -1,7 +1,7 @@
 /** A starting point for rebuilding the state, and what its tables say about it. */
-import { appliedOf, type DatabaseRemains, type LogRemains, type Tree } from "../storage/internal.ts";
+import { appliedOf, type DatabaseRemains, type LogRemains, type Remains, type Tree } from "../storage/internal.ts";
 
-export { appliedOf, compactRevisionOf, finishedCompactionOf } from "../storage/internal.ts";
+export { appliedOf, compactRevisionOf } from "../storage/internal.ts";
 
 export interface Candidate {
   readonly database: DatabaseRemains | undefined;
@@ -15,8 +15,14 @@ export interface Candidate {
 export const isJustRestored = (tree: Tree, log: LogRemains): boolean =>
   log.isRestored && log.termOf(log.lastIndex) === 1 && appliedOf(tree).index === log.lastIndex;
 
-/** Returns the trees of the meta pages. After etcd's restore, the older one still has the index of the old cluster. */
-export function treesOf({ trees }: DatabaseRemains, log: LogRemains): readonly Tree[] {
-  const [first] = trees;
-  return first?.origin === "newest" && isJustRestored(first, log) ? [first] : [...new Set(trees)];
+/**
+ * Returns the trees of the meta pages. After etcd's restore, the older one still has the index of the old cluster. It
+ * stays like that for ever in a database that was converted before its first commit.
+ */
+export function metaTreesOf({ databases, log }: Remains): { database: DatabaseRemains; tree: Tree }[] {
+  return databases.flatMap((database, i) => {
+    const [first] = database.trees;
+    const hasOnlyOne = first?.origin === "newest" && (i > 0 || isJustRestored(first, log));
+    return (hasOnlyOne ? [first] : [...new Set(database.trees)]).map((tree) => ({ database, tree }));
+  });
 }

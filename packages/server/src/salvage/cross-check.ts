@@ -19,7 +19,7 @@ import { countBetween } from "./requests.ts";
 import { TOMBSTONE, UNSURE } from "./rows.ts";
 import type { Span } from "./timeline.ts";
 
-/** A write that the database lacks. `possible` ones count only within a hole. */
+/** A write that the database lacks. Transactions also fail, so a `likely` one counts only beside damage, and a `possible` one within a hole. */
 interface Finding {
   certainty: "certain" | "likely" | "possible";
   /** Position of the entry in the log, and of the write in the entry. */
@@ -60,23 +60,10 @@ export async function crossCheck(base: Base, leases: ReadonlySet<bigint>): Promi
   return check.finish();
 }
 
-/** Returns the last index whose deletions may have left no row. Those after the last compaction have their tombstones. */
-function lastTracelessIndex({ holes, history, evidence, compactRevision, keysIndex }: Base): number {
-  if (holes.length > 0) return keysIndex;
-  const [, uncompacted] = history.timeline.around(compactRevision);
-  if (uncompacted) return Math.min(keysIndex, uncompacted.index);
-
-  const asked = evidence.requests.compactions.get(compactRevision);
-  // A request for a future revision is in the log too, although it was refused.
-  const mayBeReached = asked !== undefined && history.timeline.revisionsOf(asked).to >= compactRevision;
-  return mayBeReached ? Math.min(keysIndex, asked) : keysIndex;
-}
-
 class CrossCheck {
   readonly #base: Base;
   readonly #leases: ReadonlySet<bigint>;
   readonly #isClosed: Uint8Array;
-  readonly #tracelessUpTo: number;
   readonly #findings = new Map<number, Finding>();
   /** For each position in the sorted keys, a later one before which all keys are closed; 0 for none. */
   #skips: Uint32Array | undefined;
@@ -85,7 +72,6 @@ class CrossCheck {
     this.#base = base;
     this.#leases = leases;
     this.#isClosed = new Uint8Array(base.newest.length);
-    this.#tracelessUpTo = lastTracelessIndex(base);
   }
 
   #writesAt(at: number): { request: InternalRaftRequest; writes: Write[] } | undefined {
@@ -204,9 +190,10 @@ class CrossCheck {
       if (evidence.requests.puts.has(rows.digest(row))) return false;
       // The row is in no entry: it is older than the log, from a lost entry, or damaged.
       const isSameSize = put?.value.length === readKeyValue(rows.value(row)).value.length;
-      const isTorn = isSameSize && this.#hasHappened(step, write, keyId) !== false;
-      if (isTorn && !this.#findings.has(keyId)) {
-        this.#findings.set(keyId, { certainty: "likely", at, ordinal, revisions, seen: undefined, isTorn });
+      const outcome = isSameSize && this.#hasHappened(step, write, keyId);
+      if (outcome !== false && !this.#findings.has(keyId)) {
+        const certainty = outcome ? "certain" : "likely";
+        this.#findings.set(keyId, { certainty, at, ordinal, revisions, seen: undefined, isTorn: true });
       }
       return true;
     }
@@ -275,8 +262,9 @@ class CrossCheck {
     const known = this.#findings.get(keyId);
     const seen = seenRevisionOf(write);
     const finding = { at, ordinal, revisions, seen, hasHappened: outcome === true };
-    // A lost entry may have deleted the key again.
-    const isUnbroken = isLive || evidence.remains.log.isUnbroken(index, this.#tracelessUpTo);
+    // A lost entry may have deleted the key again, but without a trace only in a hole or before the compaction.
+    const leavesTrace = this.#base.holes.length === 0 && revisions.from >= this.#base.compactRevision;
+    const isUnbroken = isLive || leavesTrace || evidence.remains.log.isUnbroken(index, this.#base.keysIndex);
     if (outcome === true && isUnbroken) {
       const certainty = evidence.remains.log.isUnbroken(index - 1, index) ? "certain" : "likely";
       this.#findings.set(keyId, { ...(known?.certainty === "likely" ? known : finding), certainty });
@@ -305,7 +293,9 @@ class CrossCheck {
       const { certainty, revisions, isTorn } = finding;
       const row = newest[keyId] as number;
       const isInHole = overlaps(holes, revisions) || tornKeys.has(keyId);
-      if (certainty === "possible" && !isInHole) continue;
+      const isBesideDamage = history.holes.length > 0 || (isTorn && rows.has(row, UNSURE));
+      const counts = certainty === "certain" || isInHole || (certainty === "likely" && isBesideDamage);
+      if (!counts) continue;
       const write = this.#writesAt(finding.at)?.writes[finding.ordinal] as Write;
       // Most transactions succeed.
       const isGuessed = isInHole && (certainty === "likely" || write.branch?.isSuccess !== false);

@@ -9,6 +9,8 @@ export class Doubts {
   readonly reasons = new Set<string>();
   /** By key ID. */
   readonly keys = new Map<number, KeyDoubt>();
+  /** Keys of free pages that may or may not have been deleted. They have no weight, or a result that revives them would win. */
+  readonly unreachedKeys: number[] = [];
   /** Revisions whose rows may be missing, ascending. */
   readonly revisions: Span[] = [];
   /** Indexes of the log that were needed and are lost, ascending. */
@@ -23,6 +25,10 @@ export class Doubts {
     if (!this.keys.has(keyId)) this.keys.set(keyId, doubt);
     this.reasons.add(reason);
     this.#reasonsOfKeys.add(reason);
+  }
+
+  get namedKeys(): Map<number, KeyDoubt> {
+    return new Map([...this.unreachedKeys.map((keyId) => [keyId, "missing"] as const), ...this.keys]);
   }
 
   /** Whether each reason comes with the keys that it concerns. */

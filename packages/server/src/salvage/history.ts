@@ -1,5 +1,6 @@
 /** Puts the history of the keys together from the leaves of one tree, and from the loose leaves that it does not reach. */
 import type { DatabaseRemains, RowSink, Tree } from "../storage/internal.ts";
+import { appliedOf } from "./candidate.ts";
 import { chooseRows } from "./choose-rows.ts";
 import { appendSpan } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
@@ -27,14 +28,19 @@ export interface History extends Judged {
   readonly problems: readonly string[];
 }
 
+/**
+ * - `full`: the tree is taken as etcd would take it, and only firm matches with the log can speak against it.
+ * - `none`: it is known to lack rows where it looks whole. Any two of its leaves may then have a hole between them.
+ */
+export type Trust = "full" | "usual" | "none";
+
 export interface HistorySource {
   readonly database: DatabaseRemains | undefined;
   /** Without a tree, all leaves are loose. */
   readonly tree: Tree | undefined;
   /** Rows up to this revision may have been removed. */
   readonly compactRevision: number;
-  /** Whether the tree is known to lack rows where it looks whole. Any two of its leaves may then have a hole between them. */
-  readonly isDistrusted: boolean;
+  readonly trust: Trust;
 }
 
 /** The rows of the tree are those up to `treeCount`. `holesBefore` has the rows that follow damage. */
@@ -45,8 +51,8 @@ interface Found {
   readonly problems: Set<string>;
 }
 
-async function findRows({ keys, pace, remains }: Evidence, source: HistorySource): Promise<Found> {
-  const { database, tree, isDistrusted } = source;
+async function findRows({ keys, pace, remains, requests }: Evidence, source: HistorySource): Promise<Found> {
+  const { database, tree, trust } = source;
   const rows = new Rows(keys, database);
   const holesBefore = new Set<number>(tree ? [] : [0]);
   const problems = new Set<string>();
@@ -54,11 +60,13 @@ async function findRows({ keys, pace, remains }: Evidence, source: HistorySource
   const isHashed = remains.hasRightHash === true && database === remains.databases[0];
   let origin = 0;
   let follows = 0;
+  let revisionMax = Number.POSITIVE_INFINITY;
   const sink: RowSink = {
     row(cursor, position, isSuspect) {
       const row = rows.addFound(cursor, position, origin | follows | (isSuspect && !isHashed ? UNSURE : 0));
       if (row === undefined) return sink.damage("a row of the keys is invalid");
-      if (row > 0 && rows.compare(row - 1, row) >= 0 && (follows || !origin)) {
+      const isOutOfOrder = row > 0 && rows.compare(row - 1, row) >= 0 && (follows || !origin);
+      if (isOutOfOrder || rows.mainOf(row) > revisionMax) {
         rows.count--;
         return sink.damage("a row of the keys is out of order");
       }
@@ -85,9 +93,12 @@ async function findRows({ keys, pace, remains }: Evidence, source: HistorySource
   const treeCount = rows.count;
   origin = LOOSE;
   // While a member sends a snapshot, it goes on writing to the free pages, which then have rows of a later time.
+  // etcd's restore keeps them. They are not this member's own as long as it has written nothing.
+  const isAsRestored = trust === "full" && remains.log.isRestored && requests.puts.size === 0;
+  if (isAsRestored) revisionMax = Math.max(treeCount > 0 ? rows.mainOf(treeCount - 1) : 1, source.compactRevision);
   if (!isHashed || holesBefore.size > 0) await run(database.scan(sink, accepted));
   origin = LOOSE | STRAY;
-  const isTreeWhole = holesBefore.size === 0 && !isDistrusted && (isHashed || tree?.origin === "newest");
+  const isTreeWhole = holesBefore.size === 0 && trust !== "none" && (isHashed || tree?.origin === "newest");
   if (database.strays && !isTreeWhole) await run(database.strays(sink, rows.positions()));
   return { rows, treeCount, holesBefore, problems };
 }
@@ -106,16 +117,18 @@ function splitLeavesAtStarts(rows: Rows, { requests, remains }: Evidence): void 
 
 export async function readHistory(evidence: Evidence, source: HistorySource): Promise<History> {
   const { rows, treeCount, holesBefore: afterDamage, problems } = await findRows(evidence, source);
-  const { compactRevision, isDistrusted, tree } = source;
+  const { compactRevision, trust, tree } = source;
+  const isDistrusted = trust === "none";
   const { requests, keys } = evidence;
   const { log } = evidence.remains;
   if (isDistrusted) splitLeavesAtStarts(rows, evidence);
   const sorted = Array.from({ length: rows.count }, (_, row) => row).sort((a, b) => rows.compare(a, b));
   const found = { rows, treeCount, sorted };
-  const timeline = new Timeline(rows, sorted, requests, log.isFromEmpty);
   const lastOfTree = treeCount > 0 ? rows.mainOf(treeCount - 1) : 1;
   const lastFound = sorted.length > 0 ? rows.mainOf(sorted.at(-1) as number) : 1;
   const treeHead = Math.max(lastOfTree, tree ? compactRevision : 0);
+  const head = { index: tree ? appliedOf(tree).index : 0, revision: treeHead };
+  const timeline = new Timeline(rows, sorted, requests, { log, head, isFirmOnly: trust === "full" });
   const isLogged = (row: number): boolean => rows.isPut(row) && requests.puts.has(rows.digest(row));
   const deletes = requests.deletionTest(keys);
   const isDeleted = (row: number): boolean => deletes(rows.keyIdOf(row), keys.leaseOf(rows.lease[row] as number));

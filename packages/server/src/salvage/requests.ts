@@ -5,7 +5,7 @@ import { type KeyRange, keyRange } from "../mvcc/index.ts";
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../pb/raftpb.ts";
 import type { Attributes } from "../storage/index.ts";
-import { type LogRemains, requestOf, seenRevisionOf, v2ChangeOf, writesOf } from "../storage/internal.ts";
+import { type LogRemains, requestOf, seenRevisionOf, v2ChangeOf, type Write, writesOf } from "../storage/internal.ts";
 import { digestOf, type Keys, sumOfPut } from "./keys.ts";
 import type { Pace } from "./pace.ts";
 import type { Rows } from "./rows.ts";
@@ -55,8 +55,9 @@ export class Requests {
   readonly #deletedKeys = new Set<number>();
   readonly #deletedRanges = new Map<string, KeyRange>();
   readonly revocations: number[] = [];
-  /** The index of the last entry that asks for a compaction, by the revision that it names. */
-  readonly compactions = new Map<number, number>();
+  /** The entries whose puts may well have failed, although the database had their values. */
+  readonly #fallible: number[] = [];
+  #isAlarmed = false;
   readonly authChanges: number[] = [];
   readonly authDisables: number[] = [];
   readonly alarmChanges: number[] = [];
@@ -113,7 +114,6 @@ export class Requests {
       this.leaseEvents.get(lease)?.push({ index, ttl: leaseGrant?.ttl });
     }
     if (leaseRevoke) this.revocations.push(index);
-    if (request.compaction) this.compactions.set(request.compaction.revision, index);
     if (changesAuth(request)) this.authChanges.push(index);
     const { authUserAdd, authUserDelete, authRoleAdd, authRoleDelete } = request;
     const [user, role] = [(authUserAdd ?? authUserDelete)?.name, authRoleAdd?.name ?? authRoleDelete?.role];
@@ -123,13 +123,24 @@ export class Requests {
       this.nameEvents.push({ index, table: user ? "authUsers" : "authRoles", name, isAdded, by });
     }
     if (request.authDisable) this.authDisables.push(index);
-    if (changesAlarm(request)) this.alarmChanges.push(index);
+    if (changesAlarm(request)) {
+      this.alarmChanges.push(index);
+      this.#isAlarmed = request.alarm?.action === AlarmAction.Activate;
+    }
+    const isFallible = (write: Write): boolean =>
+      write.put !== undefined &&
+      (this.#isAlarmed || write.put.lease !== 0n || (compares.length > 0 && !seenRevisionOf(write)));
+    if (writes.some(isFallible)) this.#fallible.push(index);
     if (v2) this.v2Requests.push(index);
     const change = v2 && v2ChangeOf(v2);
     if (change?.kind === "attributes") this.attributes.set(change.memberId, change.attributes);
     if (clusterMemberAttrSet?.memberAttributes) {
       this.attributes.set(clusterMemberAttrSet.memberId, clusterMemberAttrSet.memberAttributes);
     }
+  }
+
+  mayHaveFailed(index: number): boolean {
+    return countBetween(this.#fallible, index - 1, index) > 0;
   }
 
   /** Returns whether a row is a put that no entry can have made. */

@@ -6,6 +6,7 @@ import {
   keyValueLength,
   mainOfRevisionKey,
   REVISION_BYTES,
+  type Revision,
   readKeyValue,
   revisionKey,
   subOfRevisionKey,
@@ -127,6 +128,10 @@ export class Rows {
 
   mainOf(row: number): number {
     return this.main[row] as number;
+  }
+
+  revisionOf(row: number): Revision {
+    return { main: this.mainOf(row), sub: this.sub[row] as number };
   }
 
   keyIdOf(row: number): number {

@@ -13,12 +13,13 @@ import {
   jobOf,
   type Remains,
   requireSnapshotPath,
+  type TreeFlaw,
   v2KeysOf,
   v2KeysText,
   writeSnapshot,
 } from "../storage/internal.ts";
 import { type Attempt, attempt } from "./attempt.ts";
-import { appliedOf, type Candidate, treesOf } from "./candidate.ts";
+import { appliedOf, type Candidate, metaTreesOf } from "./candidate.ts";
 import { contentOf } from "./content.ts";
 import type { KeyDoubt } from "./doubts.ts";
 import type { Evidence } from "./evidence.ts";
@@ -27,7 +28,7 @@ import { findMembers } from "./members.ts";
 import { Pace } from "./pace.ts";
 import { Requests } from "./requests.ts";
 import { LOOSE, UNSURE } from "./rows.ts";
-import { lacksLastWrites } from "./stale-tree.ts";
+import { hasRightEnd, lacksLastWrites } from "./stale-tree.ts";
 import type { Span } from "./timeline.ts";
 
 /** The type that statfs reports for a file system in user space. */
@@ -47,7 +48,7 @@ export interface SalvageOptions extends JobOptions {
 }
 
 export interface Salvaged {
-  /** Whether the result is provably all that the files held. If not, `doubts` says why. */
+  /** Whether nothing in the files shows a loss. Otherwise, `doubts` says why. */
   readonly isComplete: boolean;
   /** Undefined if the source is a file of no member. */
   readonly files: Remains["files"];
@@ -59,8 +60,10 @@ export interface Salvaged {
   readonly damage: readonly string[];
   /** Files that do not continue the history of the database, such as those that an earlier copy has left. */
   readonly unusedFiles: readonly string[];
-  /** Whether the other evidence contradicts the newest tree. */
+  /** Whether the other evidence contradicts the tree that etcd would open. */
   readonly isTreeStale: boolean;
+  /** Whether the files cannot decide if that tree has all keys. */
+  readonly isTreeInDoubt: boolean;
   readonly doubts: readonly string[];
   /** Whether the only doubt is that the last entries may not have been committed. */
   readonly isOnlyUncommitted: boolean;
@@ -131,12 +134,12 @@ async function salvageRemains(
   { source, output }: SalvageOptions,
   { job, folder, staging }: { readonly job: Job; readonly staging: string; readonly folder: string },
 ): Promise<Salvaged> {
-  const { log, databases } = remains;
+  const { log } = remains;
   const [keys, pace] = [new Keys(), new Pace(job)];
   const requests = await Requests.read(log, keys, pace);
   const { members, member, isRemoved, state } = findMembers(remains, requests);
   const hasOtherVoters = members.some((other) => other !== member && !other.isLearner);
-  const applied = databases.flatMap((database) => treesOf(database, log).map((tree) => appliedOf(tree).index));
+  const applied = metaTreesOf(remains).map(({ tree }) => appliedOf(tree).index);
   // A member stores its commit index late, so it may have acknowledged any entry of its log.
   const { lastIndex } = log;
   const knownIndex = Math.max(log.commit, remains.snapIndex, ...applied);
@@ -176,13 +179,14 @@ async function salvageRemains(
     replayed: firstReplayed <= lastIndex ? { from: firstReplayed, to: lastIndex } : undefined,
     damage: [...new Set([...remains.problems, ...best.damage, ...log.problems])],
     unusedFiles: remains.unusedFiles,
-    isTreeStale: best.isTreeStale,
+    isTreeStale: best.ofOpened?.isShown === true,
+    isTreeInDoubt: best.ofOpened?.isShown === false,
     doubts: [...doubts.reasons],
     isLossKnown,
     ...sizesOf(best),
     lostRevisions: doubts.revisions,
     lostEntries: doubts.entries,
-    doubtfulKeys: [...doubts.keys]
+    doubtfulKeys: [...doubts.namedKeys]
       .map(([keyId, doubt]) => ({ key: keys.keyOf(keyId), doubt }))
       .sort((a, b) => compareBytes(a.key, b.key)),
     revision: content.revision,
@@ -209,8 +213,9 @@ function sizesOf({ candidate: { database }, base }: Attempt): Pick<Salvaged, "da
   return { databaseBytes: sizeBytes + cutBytes, unreadableBytes };
 }
 
-function* candidatesOf({ databases, log }: Remains): Generator<Candidate> {
-  const candidates = databases.flatMap((database) => treesOf(database, log).map((tree) => ({ database, tree })));
+function* candidatesOf(remains: Remains): Generator<Candidate> {
+  const { databases, log } = remains;
+  const candidates = metaTreesOf(remains);
   // The root of the newest meta page may be a stale one.
   yield* candidates.sort((a, b) => appliedOf(b.tree).index - appliedOf(a.tree).index);
   const [database] = databases;
@@ -245,23 +250,33 @@ async function earlierWholeAttempt(evidence: Evidence): Promise<Attempt | undefi
   return undefined;
 }
 
+interface Best extends Attempt, Pick<Salvaged, "damage"> {
+  /** What speaks against the tree that etcd would open, which need not be that of this attempt. */
+  readonly ofOpened: Pick<TreeFlaw, "isShown"> | undefined;
+}
+
 /** Returns the first attempt without doubts, or else the one with the fewest. */
-async function bestAttempt(evidence: Evidence): Promise<Attempt & Pick<Salvaged, "damage" | "isTreeStale">> {
+async function bestAttempt(evidence: Evidence): Promise<Best> {
   const { remains } = evidence;
   const [own] = remains.databases;
   const damage = own?.problems.map((problem) => `${own.path}: ${problem}`) ?? [];
-  let isTreeStale = false;
+  let untried = own?.trees[0];
+  let ofOpened: Best["ofOpened"];
   let best: Attempt | undefined;
   try {
     for (const candidate of candidatesOf(remains)) {
       const next = await attempt(evidence, candidate);
-      if (!best) isTreeStale = next.contradiction !== undefined || lacksLastWrites(next);
+      if (untried && candidate.tree === untried) {
+        untried = undefined;
+        ofOpened = hasRightEnd(next) === false ? { isShown: true } : next.flaw;
+      }
       if (!best) damage.push(...damageOf(next));
-      else if (damage.length === 0 && next.base.doubts.isEmpty) damage.push(`${own?.path}: it contradicts the log`);
+      else if (damage.length === 0 && next.base.doubts.isEmpty && !best.base.doubts.isEmpty)
+        damage.push(`${own?.path}: it contradicts the log`);
       const isBetter = !best || next.base.doubts.weight < best.base.doubts.weight;
       await (isBetter ? best : next)?.[Symbol.asyncDispose]();
       if (isBetter) best = next;
-      if (next.base.doubts.isEmpty) break;
+      if (best?.base.doubts.isEmpty && !untried) break;
     }
     const hasLostPages = best && !best.base.doubts.isEmpty && best.base.history.holes.length > 0;
     const earlier = hasLostPages && (await earlierWholeAttempt(evidence));
@@ -273,16 +288,16 @@ async function bestAttempt(evidence: Evidence): Promise<Attempt & Pick<Salvaged,
     await best?.[Symbol.asyncDispose]();
     throw error;
   }
-  return { ...(best as Attempt), damage, isTreeStale };
+  return { ...(best as Attempt), damage, ofOpened };
 }
 
 function damageOf(result: Attempt): string[] {
-  const { base, contradiction } = result;
+  const { base, flaw } = result;
   const { database, tree } = result.candidate;
   const { snapIndex, log } = base.evidence.remains;
   const { tablesIndex } = base;
   const problems = [...base.history.problems.slice(0, PAGE_PROBLEMS_MAX), ...(tree?.damagedTables.values() ?? [])];
-  if (contradiction !== undefined) problems.push(contradiction);
+  if (flaw?.isShown) problems.push(flaw.problem);
   if (problems.length === 0 && lacksLastWrites(result)) problems.push("its tree lacks the last writes");
   const { rows, order } = base.history;
   const unsure = order.filter((row) => rows.has(row, UNSURE) && !rows.has(row, LOOSE)).length;

@@ -1,10 +1,14 @@
 /**
  * Relates revisions to log entries. No file records this. But a row whose key and value are in just one entry was
  * written by that entry, and between two such matches each entry makes at most one revision.
+ *
+ * A row that is older than the log can match by coincidence: a client has tried to create its key again, or has repeated
+ * its value. Such a match has too low a revision. So once a row is known to be younger than the log, all later ones are firm.
  */
 import { countUpTo } from "../lib/sort.ts";
+import type { LogRemains } from "../storage/internal.ts";
 import type { Requests } from "./requests.ts";
-import type { Rows } from "./rows.ts";
+import { LOOSE, type Rows } from "./rows.ts";
 
 /** The entry at `index` has made `revision`, which has a put with `digest`. */
 export interface Match {
@@ -38,16 +42,39 @@ function longestAscending(matches: readonly Match[]): Match[] {
   return result.reverse();
 }
 
+export interface TimelineOptions {
+  readonly log: LogRemains;
+  /** The index and the revision that the tree claims. */
+  readonly head: Pick<Match, "index" | "revision">;
+  /** Leaves out the matches that may be coincidences. */
+  readonly isFirmOnly: boolean;
+}
+
+/**
+ * Returns the last match but one if the tree ends with the writes that follow its index, as a page of a later commit does.
+ * After a restore that proves nothing, because clients then repeat their last writes.
+ */
+function laterEnd(matches: readonly Match[], requests: Requests, { log, head }: TimelineOptions): Match | undefined {
+  const [first, last] = matches.slice(-2);
+  if (!first || !last || log.isRestored) return undefined;
+  const reachesEnd = first.revision + requests.revisionsMax(first.index, log.lastIndex) >= head.revision;
+  return head.index < first.index && first.index < last.index && reachesEnd ? first : undefined;
+}
+
 export class Timeline {
   readonly matches: readonly Match[];
+  /** No match from this revision on is a coincidence. */
+  readonly firmFrom: number;
   readonly #requests: Requests;
   readonly #indexes: readonly number[];
   readonly #revisions: readonly number[];
 
   /** @param order all rows by revision */
-  constructor(rows: Rows, order: readonly number[], requests: Requests, isFromEmpty: boolean) {
+  constructor(rows: Rows, order: readonly number[], requests: Requests, options: TimelineOptions) {
+    const { log, head, isFirmOnly } = options;
+    const { isFromEmpty } = log;
     this.#requests = requests;
-    const found: Match[] = [];
+    const found: (Match & { readonly isFirm: boolean })[] = [];
     const repeated = new Set<number>();
     const revisionOfEntry = new Map<number, number>();
     for (const row of order) {
@@ -56,10 +83,16 @@ export class Timeline {
       if (index <= 0 || requests.inheriting.has(rows.keyIdOf(row))) continue;
       if ((revisionOfEntry.get(index) ?? revision) !== revision) repeated.add(index);
       revisionOfEntry.set(index, revision);
-      if (found.at(-1)?.revision !== revision) found.push({ index, revision, digest });
+      // If the entry has succeeded, the tree has its own row too, or a compaction has removed the older one.
+      const isOwnRow = index <= head.index && !rows.has(row, LOOSE) && !requests.mayHaveFailed(index);
+      const isFirm = isOwnRow || revision > head.revision;
+      if (found.at(-1)?.revision !== revision) found.push({ index, revision, digest, isFirm });
     }
+    const single = found.filter(({ index }) => !repeated.has(index));
+    const firm = single.find(({ isFirm }) => isFirm) ?? laterEnd(single, requests, options);
+    this.firmFrom = isFromEmpty ? 0 : (firm?.revision ?? Number.POSITIVE_INFINITY);
     const kept: Match[] = [];
-    const ascending = longestAscending(found.filter(({ index }) => !repeated.has(index)));
+    const ascending = longestAscending(single.filter(({ revision }) => !isFirmOnly || revision >= this.firmFrom));
     for (const match of [...(isFromEmpty ? [EMPTY] : []), ...ascending].reverse()) {
       const next = kept.at(-1);
       if (!next || next.revision - match.revision <= requests.revisionsMax(match.index, next.index)) kept.push(match);

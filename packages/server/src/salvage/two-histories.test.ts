@@ -2,6 +2,8 @@ import fs from "node:fs";
 import path from "node:path";
 import {
   CompactionRequest,
+  Compare,
+  CompareTarget,
   DeleteRangeRequest,
   LeaseRevokeRequest,
   PutRequest,
@@ -235,10 +237,32 @@ it("salvage() does not blame missing keys on entries that were lost after the co
 it.each([
   ["before a deletion and its compaction", {}],
   ["after a refused compaction of the same revision", { 21: compaction(21) }],
-])("salvage() revives no key of a free page if the WAL was copied %s", async (_, later) => {
+])("salvage() only names the keys of a free page if the WAL was copied %s", async (_, later) => {
   const source = await memberWithLooseLeaf(25, false, 21);
   writeLog(source, { bounds: [2, 22] }, putsThen(later));
-  expect(await salvage({ source })).toMatchObject({ keys: 9, isComplete: true, isTreeStale: false });
+  const found = await salvage({ source });
+  expect(found).toMatchObject({ keys: 9, isComplete: false, isTreeStale: false, isTreeInDoubt: true });
+  expect(found.doubtfulKeys.map(({ doubt }) => doubt)).toEqual(Array(10).fill("missing"));
+});
+
+function putIfAt(value: number, put: ReturnType<typeof putAt>): Partial<InternalRaftRequest> {
+  const targetUnion = { kind: "modRevision", value } as const;
+  const compare = [Compare.create({ key: put.key, target: CompareTarget.Mod, targetUnion })];
+  return {
+    txn: TxnRequest.create({ compare, success: [{ request: { kind: "requestPut", value: PutRequest.create(put) } }] }),
+  };
+}
+
+it.each([
+  ["lost an election for a key whose lease has ended since", putIfAt(0, putAt(1, "leader"))],
+  ["lost an election to a name of the same length", putIfAt(0, { ...putAt(15, LONG), value: Buffer.of(2) })],
+  ["tried to create a key with the value that it has", putIfAt(0, putAt(15, LONG))],
+  ["tried to change a key that was deleted long ago", putIfAt(5, putAt(5, LONG))],
+])("salvage() has no doubt about an intact member whose client has %s", async (_, failed) => {
+  const source = await memberWithLooseLeaf(23, false, 21);
+  const leaseRevoke = LeaseRevokeRequest.create({ id: 7n });
+  writeLog(source, { bounds: [21, 24] }, putsThen({ 21: failed, 22: { leaseRevoke }, 23: compaction(21) }));
+  expect(await salvage({ source })).toMatchObject({ keys: 9, revision: 21, doubts: [], damage: [] });
 });
 
 const RESTORED = { snapIndex: 1, snapTerm: 1 };

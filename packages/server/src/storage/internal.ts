@@ -55,6 +55,7 @@ export {
 export { PlacedRows, type PlaceList, positionOfRow } from "./bolt/placed-rows.ts";
 export { isTombstoneRow, mainOfRow, subOfRow } from "./schema/revision.ts";
 export { appliedOf, compactRevisionOf, finishedCompactionOf } from "./remains/tree-facts.ts";
+export { flawOf, isOutside, type TreeFlaw } from "./remains/whole-tree.ts";
 export { findTear, hasTwoCommits, type Tear } from "./offline/torn-copy.ts";
 export { type Access, accessOf } from "./offline/access-facts.ts";
 export { closedBelowText } from "./data-dir/below.ts";

@@ -173,6 +173,7 @@ export function reportJson({ found, output, steps }: Outcome): object {
   const {
     isComplete,
     isTreeStale,
+    isTreeInDoubt,
     isOnlyUncommitted,
     files,
     database,

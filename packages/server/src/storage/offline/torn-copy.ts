@@ -12,10 +12,11 @@ import type { JobOptions } from "../convert/job.ts";
 import { isAboutDamage, openStore } from "../convert/store.ts";
 import type { RowCursor } from "../pages/rows.ts";
 import { openBoltRemains } from "../remains/bolt.ts";
-import { appliedOf, compactRevisionOf, finishedCompactionOf } from "../remains/tree-facts.ts";
-import type { DatabaseRemains, RowSink, Tree } from "../remains/types.ts";
+import { appliedOf, compactRevisionOf } from "../remains/tree-facts.ts";
+import type { RowSink, Tree } from "../remains/types.ts";
+import { fit, flawOf, isOutside, type TreeCase } from "../remains/whole-tree.ts";
 import { readKeyValue } from "../schema/key-value.ts";
-import { isTombstoneRow, mainOfRow, REVISION_BYTES, type Revision, SEPARATOR, subOfRow } from "../schema/revision.ts";
+import { compareRevisions, isTombstoneRow, type Revision, revisionOfRow } from "../schema/revision.ts";
 import { BloomFilter } from "./bloom-filter.ts";
 import { FILE_BYTES_PER_FILTER_BYTE, UserKey } from "./current-rows.ts";
 
@@ -31,23 +32,8 @@ export interface Tear {
 
 /** The buckets beside `key` that a restore keeps, and that outgrow the root page. */
 const LARGE_TABLES = ["lease", "authUsers", "authRoles"];
-/** A restore by etcd's own tool leaves a few roots of the old cluster, whose indexes are higher. */
-const LATER_ROOTS_MAX = 16;
-
-const isRevisionRow = (row: RowCursor): boolean =>
-  (row.keyEnd - row.keyAt === REVISION_BYTES || isTombstoneRow(row)) && row.keyIn[row.keyAt + 8] === SEPARATOR;
-
-/** Returns undefined if the row has no valid revision. */
-function revisionOf(row: RowCursor): Revision | undefined {
-  try {
-    return isRevisionRow(row) ? { main: mainOfRow(row), sub: subOfRow(row) } : undefined;
-  } catch (error) {
-    if (isMalformed(error)) return undefined;
-    throw error;
-  }
-}
-
-const compare = (a: Revision, b: Revision): number => a.main - b.main || a.sub - b.sub;
+/** Bounds the memory. A few orphans are enough to judge a tree. */
+const UNKNOWN_KEYS_MAX = 50_000;
 
 /** Checks that the rows of a tree are a whole history since its compaction. */
 class TreeRows implements RowSink {
@@ -71,8 +57,12 @@ class TreeRows implements RowSink {
     return Math.max(this.last.main, this.compactRevision);
   }
 
+  get ends(): TreeCase["ends"] {
+    return this.first && [this.first, this.last];
+  }
+
   row(row: RowCursor, _position: number | undefined, isSuspect: boolean): void {
-    const at = revisionOf(row);
+    const at = revisionOfRow(row);
     if (!at || !this.#key.read(row)) {
       this.damage("a row of the keys is invalid");
       return;
@@ -98,8 +88,9 @@ class TreeRows implements RowSink {
     return sub === expectedSub ? undefined : `a part of revision ${main} is missing`;
   }
 
-  lacksKeyOf(row: RowCursor): boolean {
-    return this.#key.read(row) && !this.#keys.mayHave(this.#key.hash);
+  /** Returns the hash of a row's key, unless the tree may have that key. */
+  unknownKeyOf(row: RowCursor): number | undefined {
+    return this.#key.read(row) && !this.#keys.mayHave(this.#key.hash) ? this.#key.hash : undefined;
   }
 
   endLeaf(): void {}
@@ -120,12 +111,15 @@ function createsKey(row: RowCursor): boolean {
 
 /** Compares the leaves that a tree does not reach with that tree. */
 class LooseRows implements RowSink {
-  /** Whether there are unknown keys beyond the ends of the tree. They were deleted, or the tree is only a branch. */
-  hasKeysOutside = false;
-  /** For each leaf with rows that are newer than the tree, the first and the last of those. */
-  readonly newer: { readonly first: Revision; last: Revision }[] = [];
+  /** The highest revision after that of the tree; 0 if there is none. */
+  newest = 0;
+  /** Whether those rows are of several commits. One commit writes each row once. */
+  isOfSeveralCommits = false;
+  readonly #firstNewerRows = new Set<string>();
+  #isLeafNewer = false;
+  /** The last row of each key that lies beyond the ends of the tree, and that the tree lacks. */
+  readonly #lastRows = new Map<number, Revision & { readonly isPut: boolean }>();
   readonly #tree: TreeRows;
-  #ofLeaf: LooseRows["newer"][number] | undefined;
 
   constructor(tree: TreeRows) {
     this.#tree = tree;
@@ -133,80 +127,35 @@ class LooseRows implements RowSink {
 
   row(row: RowCursor): void {
     const tree = this.#tree;
-    const at = revisionOf(row);
-    if (!at) return;
-    const isAfter = compare(at, tree.last) > 0;
-    if (isAfter && at.main > tree.compactRevision) this.#addNewer(at);
-    else if (isAfter || compare(at, tree.first ?? at) < 0) this.hasKeysOutside ||= tree.lacksKeyOf(row);
+    const at = revisionOfRow(row);
+    if (at && at.main > tree.revision) this.#addNewer(at);
+    if (!at || at.main > tree.compactRevision) return;
+
+    const isPut = !isTombstoneRow(row) && row.valueEnd > row.valueAt;
+    const key = isPut && !isOutside(at, tree.ends) ? undefined : tree.unknownKeyOf(row);
+    if (key === undefined) return;
+    const known = this.#lastRows.get(key);
+    if (known ? compareRevisions(known, at) < 0 : this.#lastRows.size < UNKNOWN_KEYS_MAX * (isPut ? 2 : 1))
+      this.#lastRows.set(key, { main: at.main, sub: at.sub, isPut });
   }
 
-  #addNewer(at: Revision): void {
-    if (!this.#ofLeaf) {
-      this.#ofLeaf = { first: at, last: at };
-      this.newer.push(this.#ofLeaf);
-    }
-    this.#ofLeaf.last = at;
+  #addNewer({ main, sub }: Revision): void {
+    this.newest = Math.max(this.newest, main);
+    if (this.#isLeafNewer) return;
+    this.#isLeafNewer = true;
+    this.isOfSeveralCommits ||= this.#firstNewerRows.has(`${main}.${sub}`);
+    this.#firstNewerRows.add(`${main}.${sub}`);
   }
 
-  /** One commit writes each row once. */
-  get areOfSeveralCommits(): boolean {
-    const leaves = this.newer.toSorted((a, b) => compare(a.first, b.first));
-    return leaves.some(({ last }, i) => {
-      const next = leaves[i + 1];
-      return next !== undefined && compare(next.first, last) <= 0;
-    });
+  get orphans(): Revision[] {
+    return [...this.#lastRows.values()].filter(({ isPut }) => isPut).sort(compareRevisions);
   }
 
   endLeaf(): void {
-    this.#ofLeaf = undefined;
+    this.#isLeafNewer = false;
   }
 
   damage(): void {}
-}
-
-/** Returns whether one tree can be the predecessor of another. It reads only the first leaves of each. */
-function leadsTo({ earlier, later }: Readonly<Record<"earlier" | "later", Tree>>): boolean {
-  const startOf = (tree: Tree): TreeRows => {
-    const rows = new TreeRows(tree, 0);
-    tree.walk(rows).next();
-    return rows;
-  };
-  const before = startOf(earlier);
-  const after = startOf(later);
-  if ([before, after].some(({ problem, uncreatedKey }) => problem ?? uncreatedKey)) return false;
-  // Only a compaction removes the first row.
-  if (!before.first || finishedCompactionOf(earlier.tables) < after.compactRevision) return true;
-  return after.first !== undefined && compare(before.first, after.first) === 0;
-}
-
-/** Judges a tree without a flaw of its own by the other pages of its file. */
-function judge(database: DatabaseRemains, tree: Tree, rows: TreeRows, loose: LooseRows): Tear | undefined {
-  const [, older] = database.trees;
-  const hasPredecessor = older !== undefined && leadsTo({ earlier: older, later: tree });
-  if (hasPredecessor && loose.newer.length === 0) return undefined;
-
-  if (!hasPredecessor && loose.areOfSeveralCommits) {
-    const newest = loose.newer.reduce((highest, { last }) => Math.max(highest, last.main), 0);
-    return {
-      kind: "mixed",
-      problem: `its root leads to revision ${rows.revision}, but other pages go on to revision ${newest}`,
-    };
-  }
-
-  // An unfinished commit overwrites the predecessor, but leaves a root of its own.
-  const isSuccessor = (later: Tree): boolean =>
-    appliedOf(later).index > appliedOf(tree).index && leadsTo({ earlier: tree, later });
-  const isConfirmed =
-    hasPredecessor || database.searchTrees(Number.POSITIVE_INFINITY, LATER_ROOTS_MAX).some(isSuccessor);
-  const written = "it was written to after its last commit";
-  if (loose.hasKeysOutside)
-    return {
-      kind: isConfirmed ? "unknown" : "mixed",
-      problem: `${written}, and has keys that its root does not reach`,
-    };
-  if (rows.hasSuspectValue && !hasPredecessor)
-    return { kind: "unknown", problem: `${written}, and a value looks overwritten` };
-  return isConfirmed || loose.newer.length === 0 ? undefined : { kind: "unknown", problem: written };
 }
 
 function rootProblemOf(file: string): string | undefined {
@@ -219,16 +168,21 @@ function rootProblemOf(file: string): string | undefined {
   }
 }
 
-/** Reads only the first leaves. The commits that tear a copy soon reuse the pages of its older tree. */
+/** Reads only the ends of the trees. The commits that tear a copy soon reuse the pages of its older tree. */
 export function hasTwoCommits(file: string): boolean {
   if (rootProblemOf(file) !== undefined) return false;
   using database = openBoltRemains(file);
   const [later, earlier] = database?.trees ?? [];
-  return later !== undefined && earlier !== undefined && leadsTo({ earlier, later });
+  return later !== undefined && earlier !== undefined && fit(earlier, later);
+}
+
+export interface TearOptions extends Pick<JobOptions, "onProgress"> {
+  /** Set if the database has its WAL. That is taken to end with the database, unless its last index is given. */
+  readonly log?: { readonly lastIndex?: number } | undefined;
 }
 
 /** Returns undefined if nothing speaks against a bbolt file. Reads each page once, and keeps a few bits for each key. */
-export function findTear(file: string, onProgress?: JobOptions["onProgress"]): Tear | undefined {
+export function findTear(file: string, { log, onProgress }: TearOptions = {}): Tear | undefined {
   const rootProblem = rootProblemOf(file);
   if (rootProblem !== undefined) return { kind: "incomplete", problem: rootProblem };
   using database = openBoltRemains(file);
@@ -251,7 +205,22 @@ export function findTear(file: string, onProgress?: JobOptions["onProgress"]): T
 
   const loose = new LooseRows(rows);
   finish(database.scan(loose, reached));
-  const hasUnreachedRows = loose.hasKeysOutside || loose.newer.length > 0;
+  const { orphans, newest } = loose;
+  const hasUnreachedRows = orphans.length > 0 || newest > 0;
   if (rows.uncreatedKey !== undefined && hasUnreachedRows) return { kind: "incomplete", problem: rows.uncreatedKey };
-  return judge(database, tree, rows, loose);
+
+  const [, older] = database.trees;
+  const hasPrevious = older !== undefined && fit(older, tree);
+  if (!hasPrevious && loose.isOfSeveralCommits)
+    return {
+      kind: "mixed",
+      problem: `its root leads to revision ${rows.revision}, but other pages go on to revision ${newest}`,
+    };
+
+  // The WAL is not replayed here, so it is no witness for a file that was written to after its last commit.
+  const lastIndex = log && newest === 0 ? (log.lastIndex ?? appliedOf(tree).index) : undefined;
+  const flaw = flawOf({ database, tree, ends: rows.ends, orphans, lastIndex });
+  if (flaw) return { kind: flaw.isShown ? "mixed" : "unknown", problem: flaw.problem };
+  if (hasPrevious || (newest === 0 && !rows.hasSuspectValue)) return undefined;
+  return { kind: "unknown", problem: "it was written to after its last commit" };
 }

@@ -17,7 +17,14 @@ import { BoltPages, hasNumber, PageSet, type Root, validMetas } from "../bolt/pa
 import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { compareRanges, PageFile, viewOf } from "../pages/page-file.ts";
 import { RowCursor } from "../pages/rows.ts";
-import { REVISION_BYTES, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
+import {
+  compareRevisions,
+  REVISION_BYTES,
+  type Revision,
+  revisionKey,
+  revisionOfRow,
+  TOMBSTONE_REVISION_BYTES,
+} from "../schema/revision.ts";
 import { endOfLease, isSplitTombstone, LEASE_BYTES_MAX, looksTorn, nextRowPlace, SECTOR_BYTES } from "./row-bytes.ts";
 import { readTables } from "./tables.ts";
 import {
@@ -34,6 +41,7 @@ const SAMPLED_PAGES_MAX = 4096;
 /** The search for rows reads this much at a time. Its reads overlap by the longest key that it finds anywhere. */
 const SEARCH_BYTES = 1000 * 1024;
 const SEARCH_OVERLAP_BYTES = 8 * 1024;
+const SKIPPED = { flags: 0, keyBytes: 0 };
 
 /** A leaf in memory. `number` is 0 for an inline bucket. */
 type Leaf = Pick<LeafWalk, "buffer" | "at" | "bytes" | "count" | "number">;
@@ -145,6 +153,8 @@ class BoltRemains implements DatabaseRemains {
   readonly pageBytes: number;
   readonly cutBytes: number;
   erasedBytes = 0;
+  /** The pages that list buckets. A {@link scan} notes them, so that a search needs no pass of its own. */
+  #rootPages: readonly number[] | undefined;
 
   constructor(path: string, pages: BoltPages, metas: readonly Meta[]) {
     this.path = path;
@@ -184,7 +194,30 @@ class BoltRemains implements DatabaseRemains {
     const keys = roots.get("key");
     if (keys === undefined || !roots.has("meta")) return `page ${number}: it does not list the buckets of etcd`;
     const tables = readTables(only ? [only] : roots.keys(), (name, sink) => this.#walk(roots.get(name) as Root, sink));
-    return { origin, ...tables, walk: (sink: RowSink) => this.#walk(keys, sink) };
+    return {
+      origin,
+      ...tables,
+      walk: (sink: RowSink) => this.#walk(keys, sink),
+      rowNear: (revision: Revision) => this.#rowNear(keys, revision),
+    };
+  }
+
+  #rowNear(root: Root, from: Revision): Revision | undefined {
+    const walk = new LeafWalk(this.#pages, root, { isStrict: true, start: revisionKey(from.main, from.sub) });
+    let near: Revision | undefined = { main: 0, sub: 0 };
+    try {
+      while (walk.next()) {
+        if (leafProblem(walk) !== undefined) return undefined;
+        for (const rows = new LeafRows(walk); rows.next(); ) {
+          near = revisionOfRow(rows);
+          if (!near || compareRevisions(near, from) >= 0) return near;
+        }
+      }
+      return near;
+    } catch (error) {
+      if (error instanceof BoltError) return undefined;
+      throw error;
+    }
   }
 
   *#walk(root: Root, sink: RowSink): Generator<void, PageFilter> {
@@ -244,9 +277,12 @@ class BoltRemains implements DatabaseRemains {
   *scan(sink: RowSink, skipped: PageFilter): Generator<void> {
     const pages = this.#pages;
     const zeros = Buffer.alloc(this.pageBytes);
+    const rootPages: number[] = [];
     for (let number = 0, zeroBytes = 0; number < pages.meta.highWater; number++) {
       if (number % SLICE_PAGES === 0) yield;
-      const keyBytes = skipped.has(number) ? 0 : this.#firstElement(number)?.keyBytes;
+      const element = skipped.has(number) ? SKIPPED : this.#firstElement(number);
+      if (element?.flags === ELEMENT_IS_BUCKET) rootPages.push(number);
+      const keyBytes = element?.keyBytes;
       if (keyBytes !== undefined) this.erasedBytes = zeroBytes;
       else if (this.read(number * zeros.length, zeros.length).equals(zeros)) zeroBytes += zeros.length;
       if (keyBytes !== REVISION_BYTES && keyBytes !== TOMBSTONE_REVISION_BYTES) continue;
@@ -265,6 +301,7 @@ class BoltRemains implements DatabaseRemains {
       for (const rows = new LeafRows(leaf); rows.next() && rows.valueEnd <= end; ) this.#emit(leaf, rows, end, sink);
       sink.endLeaf();
     }
+    this.#rootPages = rootPages;
   }
 
   /** Returns the three offsets of each unknown row that no other row begins in. */
@@ -303,9 +340,9 @@ class BoltRemains implements DatabaseRemains {
     }
   }
 
-  searchTrees(indexMax: number, countMax = SEARCHED_TREES_MAX): Tree[] {
+  searchTrees(indexMax: number, countMax = SEARCHED_TREES_MAX, only?: "meta"): Tree[] {
     const found: { readonly number: number; readonly index: number }[] = [];
-    for (let number = 2; number < this.#pages.meta.highWater; number++) {
+    for (const number of this.#rootPages ?? Array(this.#pages.meta.highWater).keys()) {
       if (this.#firstElement(number)?.flags !== ELEMENT_IS_BUCKET) continue;
       const tree = this.#treeAt(number, "search", "meta");
       if (typeof tree !== "string" && tree.consistentIndex <= indexMax)
@@ -314,7 +351,7 @@ class BoltRemains implements DatabaseRemains {
     return found
       .sort((a, b) => b.index - a.index)
       .slice(0, countMax)
-      .map(({ number }) => this.#treeAt(number, "search"))
+      .map(({ number }) => this.#treeAt(number, "search", only))
       .filter((tree) => typeof tree !== "string");
   }
 

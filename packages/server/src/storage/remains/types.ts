@@ -1,5 +1,6 @@
 /** What can still be read of a damaged database, in either format. No method throws because of damage. */
 import type { Row, RowCursor } from "../pages/rows.ts";
+import type { Revision } from "../schema/revision.ts";
 
 /** Receives the rows of the bucket `key`, leaf by leaf. They have not been decoded, and may be anything. */
 export interface RowSink {
@@ -24,6 +25,12 @@ export interface Tree {
   readonly damagedTables: ReadonlyMap<string, string>;
   /** Reads the bucket `key` in order. Returns the pages that it has accepted. */
   walk(sink: RowSink): Generator<void, PageFilter>;
+  /**
+   * Returns the first row at or after a revision, or else the last one; revision 0 if it has none, and undefined
+   * if a page on the way is damaged.
+   * Only bbolt's trees are compared in this way. One of LMDB has the number of its rows, which {@link walk} checks.
+   */
+  rowNear?(revision: Revision): Revision | undefined;
 }
 
 export interface PageFilter {
@@ -43,8 +50,11 @@ export interface DatabaseRemains extends Disposable {
   readonly problems: readonly string[];
   /** The trees of the meta pages that have a readable root, the newest first. In a snapshot, both are the same. */
   readonly trees: readonly Tree[];
-  /** Searches all pages for roots. Returns the newest few whose consistent index is at most `indexMax`. */
-  searchTrees(indexMax: number, countMax?: number): Tree[];
+  /**
+   * Searches all pages for roots. Returns the newest few whose consistent index is at most `indexMax`.
+   * @param only the one bucket that the caller needs in `tables`
+   */
+  searchTrees(indexMax: number, countMax?: number, only?: "meta"): Tree[];
   /** Reads every leaf that is not in `skipped`. Such a page is free, so it has rows of an unknown earlier time. */
   scan(sink: RowSink, skipped: PageFilter): Generator<void>;
   /**

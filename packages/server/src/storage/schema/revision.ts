@@ -2,7 +2,7 @@
  * Keys of the `key` table, in etcd's encoding: main as 8 bytes big endian, `_`, sub as 8 bytes big endian; a deletion
  * (tombstone) has a trailing `t`. So the table is in chronological order.
  */
-import { MalformedError } from "../../pb/malformed.ts";
+import { isMalformed, MalformedError } from "../../pb/malformed.ts";
 import type { RowCursor } from "../pages/rows.ts";
 
 /** Revision of one change: the main revision of the transaction, and the position of the change in it, from 0. */
@@ -67,6 +67,8 @@ export function tombstoneKey(main: number, sub: number): Buffer {
   return key;
 }
 
+export const compareRevisions = (a: Revision, b: Revision): number => a.main - b.main || a.sub - b.sub;
+
 export function isTombstoneKey(key: Uint8Array): boolean {
   return key.length === TOMBSTONE_REVISION_BYTES && key[REVISION_BYTES] === TOMBSTONE;
 }
@@ -90,3 +92,16 @@ export const mainOfRow = (row: RowCursor): number =>
 /** Like {@link subOfRevisionKey} for the row of a cursor. */
 export const subOfRow = (row: RowCursor): number =>
   row.keyEnd - row.keyAt < REVISION_BYTES ? subOfRevisionKey(row.key) : readCounter(row.keyIn, row.keyAt + 9);
+
+/** Returns undefined if the key of a row is no valid revision. */
+export function revisionOfRow(row: RowCursor): Revision | undefined {
+  const hasLength = row.keyEnd - row.keyAt === REVISION_BYTES || isTombstoneRow(row);
+  try {
+    return hasLength && row.keyIn[row.keyAt + 8] === SEPARATOR
+      ? { main: mainOfRow(row), sub: subOfRow(row) }
+      : undefined;
+  } catch (error) {
+    if (isMalformed(error)) return undefined;
+    throw error;
+  }
+}

@@ -62,7 +62,7 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
   const verify = kind === "lmdb" ? verifyLmdbFile : verifyBoltFile;
   const content = await verify(file, onFile, (bytes) => progress("verifying", bytes, size));
   const mayBeTorn = kind === "bbolt" && !hasHash && report.verdict !== "lost";
-  if (mayBeTorn) reportTear(findTear(file, options.onProgress), onFile);
+  if (mayBeTorn) reportTear(findTear(file, { onProgress: options.onProgress }), onFile);
   return verifiedOf(report, { database: file, backend: kind, size }, content, undefined);
 }
 
@@ -70,7 +70,7 @@ function reportTear(tear: Tear | undefined, report: FileReport): void {
   if (!tear || report.doubts(tear.problem)) return;
   const rescue = "`etcdutl salvage` reads all of its pages";
   if (tear.kind === "unknown")
-    report.note(tear.problem, `without its WAL, it cannot be judged whether keys are missing: ${rescue}`);
+    report.note(tear.problem, `without its WAL, it cannot be judged whether keys are missing: ${rescue}`, "undecided");
   else
     report.lost(
       tear.problem,

@@ -6,7 +6,6 @@ import { hasAllRowsOf } from "../../convert/compare-copies.ts";
 import { describeKeptCopy, keptCopiesIn } from "../../convert/leftovers.ts";
 import { indexOfDatabase } from "../../convert/member-dir.ts";
 import { V3_5, versionIn, versionText } from "../../members/version.ts";
-import { hasLostFirstRow } from "./first-row.ts";
 import { missingLastPut } from "./last-write.ts";
 import { LOST, RESTORE_OR_REMOVE } from "./report.ts";
 import { hasMembersInLog, membersAt, type ReadMember, receivedDatabase } from "./read-member.ts";
@@ -136,9 +135,7 @@ function checkLastWrites({ backend, database, index, log, report, onDatabase }: 
   const isComparable = backend === "bbolt" && report.verdict !== "lost" && log?.lastApplied.at(-1)?.index === index;
   if (!isComparable) return;
   const missing = missingLastPut(database, log.lastApplied);
-  if (missing === undefined && !hasLostFirstRow(database)) return;
-  const what = missing === undefined ? "the first rows of its previous commit" : `the write of entry ${missing}`;
-  onDatabase.note(`it lacks ${what}`, MAY_BE_STALE, "suspect");
+  if (missing !== undefined) onDatabase.note(`it lacks the write of entry ${missing}`, MAY_BE_STALE, "suspect");
 }
 
 /** etcd applies the WAL to whichever tree it finds, so newer pages do no harm unless that tree is stale. */

@@ -86,7 +86,10 @@ export async function readMember(options: JobOptions & MemberDirs): Promise<Read
     table,
     content,
     index: content?.facts.consistentIndex ?? 0,
-    tear: backend === "bbolt" && !report.isLost(database) ? findTear(database, options.onProgress) : undefined,
+    tear:
+      backend === "bbolt" && !report.isLost(database)
+        ? findTear(database, { log, onProgress: options.onProgress })
+        : undefined,
     newer: backend && newerUnusedDatabase(paths, backend),
     log,
     snap,

@@ -7,7 +7,7 @@
 export type Severity = "note" | "repairable" | "lost";
 export type Verdict = "clean" | "repairable" | "lost";
 
-type FindingKind = "rebuildable" | "suspect" | "owner";
+type FindingKind = "rebuildable" | "suspect" | "undecided" | "owner";
 
 export interface Finding {
   readonly severity: Severity;
@@ -18,7 +18,7 @@ export interface Finding {
   readonly consequence: string;
   /**
    * `rebuildable`: the member can rebuild the damaged file from its log. `suspect`: only `salvage` can tell. `owner`:
-   * `chown` repairs it. @internal
+   * `chown` repairs it. `undecided`: keys may be missing, but the files cannot tell. @internal
    */
   readonly kind?: FindingKind;
   /** The command with which `consequence` ends. @internal */
