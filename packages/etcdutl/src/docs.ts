@@ -11,7 +11,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 | exit code | when |
 | --- | --- |
-| 0 | success; \`verify\`: clean; \`salvage\`: the snapshot has all that the files held |
+| 0 | success; \`verify\`: clean; \`salvage\`: the files show no loss |
 | 1 | an error, or an unknown or missing flag; nothing was changed, unless the message says otherwise |
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |

@@ -99,6 +99,14 @@ export const CORRECTIONS: readonly Correction[] = [
     reason: "the printed steps left an empty cluster beside the files of k3s, and the report hid the size of the loss",
     allows: ["output"],
   },
+  ...["0.4.0", "0.5.0", "0.10.0"].map(
+    (release): Correction => ({
+      release,
+      lines: /^etcdutl salvage s\.db --dry-run/,
+      reason: "after the word Complete, the report claimed more than the files can show",
+      allows: ["output"],
+    }),
+  ),
   {
     release: "0.5.0",
     lines: /^etcdutl snapshot restore s\.db --data-dir=a --replace --initial-cluster-token=new/,

@@ -75,7 +75,7 @@ export const salvage = () =>
     .description(
       "Reads what is left of the database and the log of a stopped member, or of a damaged snapshot, and writes a snapshot\n" +
         "that any etcd can restore. It never changes its source. It prints what is damaged, and the commands to run next.\n" +
-        "Exits with 0 if the snapshot has all that the files held. Exits with 20 if it has written a snapshot but something\n" +
+        "Exits with 0 if the files show no loss. Exits with 20 if it has written a snapshot but something\n" +
         "is in doubt, and says what it knows about the loss. Exits with 1, and writes nothing, on any other failure.",
     )
     .examples("etcdutl salvage /var/lib/etcd --output salvaged.db", "etcdutl salvage damaged.db --dry-run -w json")

@@ -155,14 +155,16 @@ function resultReport({ found, output }: Outcome, colors: Colors): Report {
 
 export function salvageReport(outcome: Outcome, colors: Colors): Report {
   const { found, steps } = outcome;
-  const { damage, isComplete } = found;
+  const { damage, isComplete, revision } = found;
+  const limit = isComplete ? ` The files show no write after revision ${revision}.` : "";
+  const complete = `Complete: consistent as of revision ${revision}. No page or WAL entry shows a later write or a lost key.`;
   const unread = found.files?.otherSources ?? [];
   const paragraphs = [
-    (!isComplete || damage.length > 0) && sentence(lossSentence(found)),
+    (!isComplete || damage.length > 0) && sentence(`${lossSentence(found)}${limit}`),
     damage.length > 0 && section("Damage:", listed(damage)),
     resultReport(outcome, colors),
     unread.length > 0 && titledTable("Not read. If one of these has your keys, salvage it by name:", unread),
-    isComplete ? sentence("Complete: this is all that the files held.", { paint: colors.good }) : doubtsReport(found),
+    isComplete ? sentence(complete, { paint: colors.good }) : doubtsReport(found),
     steps.betterWays.length > 0 && betterWaysReport(found, steps),
     nextReport(steps),
   ];
