@@ -33,7 +33,7 @@ export interface Tear {
 /** The buckets beside `key` that a restore keeps, and that outgrow the root page. */
 const LARGE_TABLES = ["lease", "authUsers", "authRoles"];
 /** Bounds the memory. A few orphans are enough to judge a tree. */
-const UNKNOWN_KEYS_MAX = 50_000;
+const ORPHANS_MAX = 100_000;
 
 /** Checks that the rows of a tree are a whole history since its compaction. */
 class TreeRows implements RowSink {
@@ -45,12 +45,13 @@ class TreeRows implements RowSink {
   last: Revision = { main: 1, sub: 0 };
   hasSuspectValue = false;
   readonly compactRevision: number;
-  readonly #keys: BloomFilter;
+  /** Those of the tree. {@link LooseRows} adds the deleted ones. */
+  readonly knownKeys: BloomFilter;
   readonly #key = new UserKey();
 
   constructor(tree: Tree, fileBytes: number) {
     this.compactRevision = compactRevisionOf(tree.tables);
-    this.#keys = new BloomFilter(fileBytes / FILE_BYTES_PER_FILTER_BYTE);
+    this.knownKeys = new BloomFilter(fileBytes / FILE_BYTES_PER_FILTER_BYTE);
   }
 
   get revision(): number {
@@ -67,7 +68,7 @@ class TreeRows implements RowSink {
       this.damage("a row of the keys is invalid");
       return;
     }
-    const isFirstOfKey = this.#keys.add(this.#key.hash);
+    const isFirstOfKey = this.knownKeys.add(this.#key.hash);
     const isBump = row.valueAt === row.valueEnd;
     if (at.main > this.compactRevision && !isBump) {
       this.problem ??= this.#gapBefore(at);
@@ -86,11 +87,6 @@ class TreeRows implements RowSink {
     if (main > next) return `the revisions ${next} to ${main - 1} are missing`;
     const expectedSub = main === next ? 0 : this.last.sub + 1;
     return sub === expectedSub ? undefined : `a part of revision ${main} is missing`;
-  }
-
-  /** Returns the hash of a row's key, unless the tree may have that key. */
-  unknownKeyOf(row: RowCursor): number | undefined {
-    return this.#key.read(row) && !this.#keys.mayHave(this.#key.hash) ? this.#key.hash : undefined;
   }
 
   endLeaf(): void {}
@@ -117,9 +113,10 @@ class LooseRows implements RowSink {
   isOfSeveralCommits = false;
   readonly #firstNewerRows = new Set<string>();
   #isLeafNewer = false;
-  /** The last row of each key that lies beyond the ends of the tree, and that the tree lacks. */
-  readonly #lastRows = new Map<number, Revision & { readonly isPut: boolean }>();
+  /** A row beyond the ends of the tree for each key that the tree lacks, and that no page deletes. */
+  readonly orphans = new Map<number, Revision>();
   readonly #tree: TreeRows;
+  readonly #key = new UserKey();
 
   constructor(tree: TreeRows) {
     this.#tree = tree;
@@ -129,14 +126,17 @@ class LooseRows implements RowSink {
     const tree = this.#tree;
     const at = revisionOfRow(row);
     if (at && at.main > tree.revision) this.#addNewer(at);
-    if (!at || at.main > tree.compactRevision) return;
+    if (!at || at.main > tree.compactRevision || row.valueAt === row.valueEnd) return;
 
-    const isPut = !isTombstoneRow(row) && row.valueEnd > row.valueAt;
-    const key = isPut && !isOutside(at, tree.ends) ? undefined : tree.unknownKeyOf(row);
-    if (key === undefined) return;
-    const known = this.#lastRows.get(key);
-    if (known ? compareRevisions(known, at) < 0 : this.#lastRows.size < UNKNOWN_KEYS_MAX * (isPut ? 2 : 1))
-      this.#lastRows.set(key, { main: at.main, sub: at.sub, isPut });
+    const isDeletion = isTombstoneRow(row);
+    if (!(isDeletion || isOutside(at, tree.ends)) || !this.#key.read(row)) return;
+    const { hash } = this.#key;
+    if (isDeletion) {
+      tree.knownKeys.add(hash);
+      this.orphans.delete(hash);
+    } else if (!tree.knownKeys.mayHave(hash) && this.orphans.size < ORPHANS_MAX) {
+      if (at.main > (this.orphans.get(hash)?.main ?? 0)) this.orphans.set(hash, at);
+    }
   }
 
   #addNewer({ main, sub }: Revision): void {
@@ -145,10 +145,6 @@ class LooseRows implements RowSink {
     this.#isLeafNewer = true;
     this.isOfSeveralCommits ||= this.#firstNewerRows.has(`${main}.${sub}`);
     this.#firstNewerRows.add(`${main}.${sub}`);
-  }
-
-  get orphans(): Revision[] {
-    return [...this.#lastRows.values()].filter(({ isPut }) => isPut).sort(compareRevisions);
   }
 
   endLeaf(): void {
@@ -205,7 +201,8 @@ export function findTear(file: string, { log, onProgress }: TearOptions = {}): T
 
   const loose = new LooseRows(rows);
   finish(database.scan(loose, reached));
-  const { orphans, newest } = loose;
+  const { newest } = loose;
+  const orphans = [...loose.orphans.values()].sort(compareRevisions);
   const hasUnreachedRows = orphans.length > 0 || newest > 0;
   if (rows.uncreatedKey !== undefined && hasUnreachedRows) return { kind: "incomplete", problem: rows.uncreatedKey };
 
