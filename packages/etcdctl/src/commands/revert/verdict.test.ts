@@ -1,4 +1,3 @@
-// @module-tag slow
 import { expect, test, vi } from "vitest";
 import { DEFINITION, Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
 
@@ -93,6 +92,24 @@ test("revert --object exits with 1 if the object has other content, until --repl
   expect((await cluster.revert(...words, "--replace=deployments/web")).exit).toBe(0);
   cluster.write({ "deployments/shop/web": object("Deployment", "web", { status: { replicas: 1 } }) });
   expect((await cluster.revert(...words)).exit).toBe(0);
+});
+
+test.each([
+  { event: "updated", isNew: false, exit: 0 },
+  { event: "created again", isNew: true, exit: 1 },
+])("--replace overwrites only the object that it has compared: $event meanwhile", async ({ isNew, exit }) => {
+  const key = "deployments/shop/web";
+  const theirs = object("Deployment", "web", { metadata: isNew ? { uid: "new" } : {}, spec: { replicas: 5 } });
+  const cluster = new Kubernetes().write({ [key]: object("Deployment", "web", { spec: { replicas: 0 } }) });
+  cluster.store.beforeWrite = () => {
+    cluster.store.beforeWrite = () => {};
+    if (isNew) cluster.remove(/deployments/);
+    cluster.write({ [key]: theirs });
+  };
+
+  const outcome = await cluster.revert("--namespace=shop", "--object=deploy/web", "--rev=2", "--replace=deploy/web");
+  expect(JSON.parse(`${cluster.value(key)}`)).toMatchObject(JSON.parse(`${isNew ? theirs : SHOP[key]}`));
+  expect([outcome.exit, cluster.value(key) === theirs]).toEqual([exit, isNew]);
 });
 
 test("revert --namespace of an emptied namespace exits with 1 and the command that restores its objects", async () => {
