@@ -47,6 +47,17 @@ describe("lease", () => {
     expect(seen).toEqual([2, 2]);
   });
 
+  it("keepAlive() asks a member without a leader to refuse its stream, so that the lease does not expire there", async () => {
+    const { client, fake } = await pair();
+    const asked: (string | undefined)[] = [];
+    fake.onStream(Lease.methods.leaseKeepAlive, (stream) => {
+      asked.push(stream.metadata.get("hasleader"));
+      stream.onRequest(({ id }) => stream.send({ id, ttl: 0 }));
+    });
+    await client.lease.keepAlive(5n)[Symbol.asyncIterator]().next();
+    expect(asked).toEqual(["true"]);
+  });
+
   it("leases share a stream; an expired lease does not affect the others", async () => {
     const { client, fake } = await pair();
     let streams = 0;

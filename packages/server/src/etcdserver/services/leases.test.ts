@@ -12,12 +12,12 @@ function setUp(
   isLeader: boolean,
   outcomes: readonly { readonly kind: string; readonly ttlSeconds?: number }[],
   longWrite?: Promise<void>,
-  { isLagging = false } = {},
+  { isLagging = false, access = { isEnabled: false, auth: {} } } = {},
 ) {
   const proposed: unknown[] = [];
   const renewals = [...outcomes];
   const deps = {
-    access: { isEnabled: false, auth: {} },
+    access,
     headers,
     leadership: {
       isLocal: isLeader,
@@ -73,6 +73,19 @@ it("keepAlive() renews a known lease at once while the leader's disk is behind",
   const waiting = [renew(3n), renew(5n)];
   await new Promise(setImmediate);
   expect(await Promise.race([...waiting, renew(4n)])).toMatchObject({ id: 4n, ttl: 5 });
+});
+
+it("keepAlive() checks the permission for keys that are attached while it waits for a pending grant", async () => {
+  let hasForeignKey = false;
+  const checkLease = () => {
+    if (hasForeignKey) throw new EtcdError("PermissionDenied");
+  };
+  const applied = new Promise(setImmediate).then(() => {
+    hasForeignKey = true;
+  });
+  const access = { isEnabled: true, auth: { store: { checkLease } }, requireUser() {} };
+  const { leases } = setUp(true, [{ kind: "renewed", ttlSeconds: 5 }], applied, { access });
+  await expect(leases.keepAlive(3n, {})).rejects.toMatchObject({ kind: "PermissionDenied" });
 });
 
 it("timeToLive() through a follower has the follower's header", async () => {
