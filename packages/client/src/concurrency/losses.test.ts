@@ -152,6 +152,21 @@ describe.each(Object.entries({ lock, election }))("%s", (_name, contend) => {
     expect(model.keys()).toHaveLength(1);
   });
 
+  it.each([
+    ["is sent again if its key is still there", false, 2],
+    ["is not sent again if it has taken effect", true, 1],
+  ])("a release that times out %s", async (_, hasTakenEffect, expectedWrites) => {
+    const { owner, release } = await held();
+    let writes = 0;
+    model.before = (path) => {
+      if (path !== KV.methods.txn.path || ++writes > 1) return;
+      if (hasTakenEffect) deleteKey(owner);
+      throw new EtcdError("Timeout");
+    };
+    await Promise.all([release(), pass(TTL_MS / 2)]);
+    expect([model.keys(), writes]).toEqual([[], expectedWrites]);
+  });
+
   it("a waiter goes on waiting if the one before it leaves, and fails if its own key has been replaced", async () => {
     const first = await held();
     const second = contend(await open());
