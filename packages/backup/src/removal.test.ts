@@ -120,6 +120,15 @@ it("a second prune keeps the markers that tell a pruned gap and the end of a cha
   expect(names).toContain(end);
 });
 
+it("the marker of a gap stays while the description of the base before it cannot be read", async () => {
+  const timeline = new Timeline(NOON_MS).days(12);
+  await left(timeline, { counts: { weekly: 2 } });
+  const names = [...timeline.objects.keys()];
+  timeline.refusals.set(baseAt(timeline, 0).name, "archived");
+  await left(timeline, { counts: { weekly: 2 } });
+  expect([...timeline.objects.keys()]).toEqual(names);
+});
+
 it("the base before one that the store refuses to hand out stays", async () => {
   const timeline = new Timeline(NOON_MS).days(3);
   timeline.refusals.set(baseAt(timeline, 2).snapshot.name, "refused");
