@@ -1,5 +1,6 @@
 // The states of a cluster in which a planned defragmentation must block no member.
 import { afterEach, expect, test, vi } from "vitest";
+import { FILE_METRIC } from "../cluster/disk.ts";
 import { MemberMetrics } from "../cluster/member-metrics.ts";
 import { Metrics } from "../cluster/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
@@ -36,6 +37,28 @@ test.each(['grpc_server_started_total{grpc_method="Snapshot"} 1', "etcd_network_
     await expectRefusal(fakeCluster(), "is still sending a snapshot");
   },
 );
+
+const DISK_FULL = "no space left on device";
+
+test.each([
+  ["defrag --cluster --when=size>0", "etcd-ts", DISK_FULL, [1]],
+  ["space recover", "etcd", DISK_FULL, [1]],
+  ["space recover", "etcd-ts", "input/output error", [1]],
+  ["space recover", "etcd-ts", DISK_FULL, [1, 2, 0]],
+])("if %s fails on a member of %s with '%s', it tries only the members %j", async (line, server, reason, tried) => {
+  const page = server === "etcd-ts" ? `${FILE_METRIC} 1000000\n` : "";
+  vi.spyOn(MemberMetrics.prototype, "read").mockResolvedValue(new Metrics(page));
+  const healthy = fakeCluster();
+  const Defragment: Answers[string] = (request, options) => {
+    if (options.endpoint === urls[1]) throw new Error(reason);
+    return healthy["Defragment"]?.(request, options);
+  };
+
+  const { exit, out, err, calls } = await etcdctl(line.split(" "), { answers: { ...healthy, Defragment } });
+  expect(changes(calls).filter((call) => call !== "Compact")).toEqual(tried.map((i) => `Defragment ${i}`));
+  expect([exit, err]).toEqual([1, expect.stringContaining(tried.length > 1 ? "free space on its disk" : reason)]);
+  expect(out + err).not.toContain(`${urls[1]}: defragmented`);
+});
 
 test("defrag --when notices a voter that has failed while the next one was compacting", async () => {
   let nowMs = 0;
