@@ -1,5 +1,7 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { run, temporaryFolder, writeChanges } from "../../testing/harness.ts";
 
 const HERE = "http://127.0.0.1";
@@ -18,6 +20,19 @@ async function planned(urlOfA: string, urlOfB: string) {
     return { out, restore: (...flags: string[]) => run([...words, ...flags]) };
   };
   return { dir: `${folder}/d`, start, plan, ...(await plan()) };
+}
+
+/** Starts a process that has a member's database and WAL open, by which the tools recognize a running etcd. */
+function holdOpen(dataDir: string): void {
+  const walDir = `${dataDir}/member/wal`;
+  const segment = fs.readdirSync(walDir).find((name) => name.endsWith(".wal"));
+  const files = [`${dataDir}/member/snap/db`, `${walDir}/${segment}`].map((file) => fs.openSync(file, "r+"));
+  const child = spawn("cat", { stdio: ["pipe", "ignore", "ignore", ...files] });
+  for (const file of files) fs.closeSync(file);
+  onTestFinished(async () => {
+    child.stdin?.end();
+    await once(child, "exit");
+  });
 }
 
 it("--any-machine restores the member that has this machine's address, and prints the same check as its plan", async () => {
@@ -56,6 +71,22 @@ it("--any-machine restores again if only the WAL is its result", async () => {
   fs.rmSync(`${dir}/member/snap/db`);
   expect((await restore("--dry-run")).out).toContain("will be replaced");
 });
+
+it.runIf(process.platform === "linux")(
+  "--any-machine --dry-run refuses a directory that the running etcd does not use",
+  async () => {
+    // Other tests see the process too, so no other member has these ports.
+    const { restore, dir } = await planned(`${FAR}:731`, `${HERE}:732`);
+    await restore();
+    const used = `${temporaryFolder()}/used`;
+    fs.renameSync(dir, used);
+    holdOpen(used);
+
+    const err = expect.stringContaining("the running etcd uses other directories");
+    expect(await restore("--dry-run")).toMatchObject({ code: 1, err });
+    expect(fs.existsSync(dir)).toBe(false);
+  },
+);
 
 it.each([["--replace"], ["--all", "--print-commands"]])("--any-machine is refused with %s", async (...flags) => {
   const { start } = await planned(`${FAR}:1`, `${HERE}:2`);
