@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import { utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { silentLogger } from "../lib/log.ts";
 import { SeededRandom } from "../lib/random.ts";
-import { type Entry, type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
+import { type Entry, type Message, MessageType, MessageTypeInfo, Snapshot } from "../pb/raftpb.ts";
 import { newMessage } from "./messages.ts";
 import { Raft } from "./raft.ts";
 import { RawNode } from "./raw-node.ts";
@@ -309,6 +309,18 @@ describe("5.3 Log replication", () => {
     }
   });
 
+  test("a follower commits no entry beyond those that an append has matched, which may be a deposed leader's", () => {
+    const member = new Member(1n, THREE, { log: [1, 1, 1], term: 1 });
+    const [response] = member.receive(MsgApp, 2n, 2, { logTerm: 1, index: 1, commit: 3 });
+    expect([member.core.log.committed, member.applied.length, response?.index]).toEqual([1, 1, 1]);
+  });
+
+  test("a follower that has lost acknowledged entries stops when the leader commits them", () => {
+    const member = new Member(1n, THREE, { log: [1], term: 1 });
+    expect(() => member.receive(MsgHeartbeat, 2n, 1, { commit: 2 })).toThrow("corrupted, truncated, or lost");
+    expect(member.core.log.committed).toBe(0);
+  });
+
   test("a follower without the preceding entry rejects an append, with a hint where the logs may agree", () => {
     const cases: [logTerm: number, index: number, rejected: boolean, hint: number][] = [
       [0, 0, false, 0],
@@ -561,6 +573,18 @@ describe("7 Log compaction", () => {
     expect(texts(follower.take())).toEqual(["MsgAppResp 2->1 term 1"]);
     expect(follower.applied).toEqual(["", "x"]);
   });
+
+  test.each([
+    ["has compacted", 1, 2],
+    ["has not committed yet", 3, 3],
+  ])("a snapshot of entries that a follower %s neither removes nor confirms its later ones", (_, index, committed) => {
+    const member = new Member(1n, THREE, { log: [1, 1, 1, 1], term: 1, commit: 2 });
+    member.take();
+    member.storage.compact(2);
+    const snapshot = Snapshot.create({ metadata: { index, term: 1, confState: { voters: THREE } } });
+    expect(member.receive(MsgSnap, 2n, 2, { snapshot })).toMatchObject([{ type: MsgAppResp, index: committed }]);
+    expect([member.core.log.committed, member.core.log.lastIndex()]).toEqual([committed, 4]);
+  });
 });
 
 describe("8 Client interaction", () => {
@@ -631,6 +655,10 @@ describe("skipRepeatedAcks", () => {
     expect(acks(member.receive(MsgApp, 2n, 1, commit))).toEqual([]);
     expect(member.core.log.committed).toBe(1);
     expect(acks(member.receive(MsgApp, 2n, 1, commit))).toEqual([1]);
+  });
+
+  test("a follower acknowledges new entries that come with a new commit index", () => {
+    expect(acks(follower(true).receive(MsgApp, 2n, 1, { ...commit, entries: [entry(1, 2)] }))).toEqual([2]);
   });
 
   test("a follower answers a new leader, and always without the option", () => {
