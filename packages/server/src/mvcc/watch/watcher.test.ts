@@ -1,6 +1,11 @@
 import { DeleteRangeRequest, PutRequest } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
-import { CATCH_UP_EVENTS_MIN } from "../limits.ts";
+import {
+  CATCH_UP_EVENTS_MIN,
+  CATCH_UP_SLICE_BYTES,
+  CATCH_UP_SLICES_PER_TURN,
+  COLLECTED_EVENTS_MAX,
+} from "../limits.ts";
 import { Harness } from "../testing/harness.ts";
 import type { WatchStream } from "./stream.ts";
 import type { WatcherState } from "./watcher.ts";
@@ -66,9 +71,9 @@ class Setting {
     this.stream = harness.store.watch.newStream();
   }
 
-  put(key: Uint8Array): void {
+  put(key: Uint8Array, value?: Uint8Array): void {
     const { store } = this.harness;
-    this.harness.write((tx) => store.put(tx, PutRequest.create({ key })));
+    this.harness.write((tx) => store.put(tx, PutRequest.create({ key, value })));
   }
 
   /** Fills the outbox with responses for another watcher of the stream. */
@@ -234,7 +239,77 @@ describe("a watcher's states", () => {
     store.watch.catchUpSlice(0);
     setting.put(KEY);
     await harness.write((tx) => store.compact(tx, store.currentRevision)).done;
-    while (setting.stateOf(setting.id) !== "gone") store.watch.catchUpSlice(0);
+    while (setting.stateOf(setting.id) === "unsynced") store.watch.catchUpSlice(0);
     expect(setting.stream.take()).toMatchObject({ compactRevision: store.currentRevision, events: [] });
+  });
+});
+
+describe("catching up", () => {
+  const WHOLE_SLICE = Buffer.alloc(CATCH_UP_SLICE_BYTES);
+
+  function takeRevisions(stream: WatchStream): number[] {
+    const revisions: number[] = [];
+    for (let response = stream.take(); response; response = stream.take())
+      for (const { modRevision } of response.events) revisions.push(modRevision);
+    return revisions;
+  }
+
+  it("a watcher that starts behind a running sweep misses no event", async () => {
+    await using harness = await Harness.open();
+    const early = new Setting(harness);
+    const late = new Setting(harness);
+    early.put(KEY, WHOLE_SLICE);
+    early.put(KEY);
+    for (const { stream } of [early, late]) {
+      stream.create({ key: KEY, rangeEnd: undefined, startRevision: 2 });
+      harness.store.watch.catchUpSlice();
+    }
+    // The sweep goes on before it starts again, so that newcomers cannot hold it back.
+    expect(takeRevisions(early.stream)).toEqual([2, 3]);
+    harness.clock.advance(1);
+    expect(takeRevisions(late.stream)).toEqual([2, 3]);
+  });
+
+  it("a history that takes several turns arrives without a further write", async () => {
+    await using harness = await Harness.open();
+    const setting = new Setting(harness);
+    for (let i = 0; i < CATCH_UP_SLICES_PER_TURN; i++) setting.put(OTHER, WHOLE_SLICE);
+    setting.put(KEY);
+    setting.stream.create({ key: KEY, rangeEnd: undefined, startRevision: 2 });
+    harness.clock.advance(10);
+    expect(takeRevisions(setting.stream)).toEqual([harness.store.currentRevision]);
+  });
+
+  it("watchers that a crowded slice leaves out get all of their events later", async () => {
+    await using harness = await Harness.open();
+    const { store } = harness;
+    const setting = new Setting(harness);
+    const keys = 500;
+    for (let i = 0; i < keys; i++) setting.put(Buffer.from(`k${i}`));
+    const all = { key: KEY, rangeEnd: Buffer.from("l") };
+    harness.apply((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
+    const streams = Array.from({ length: COLLECTED_EVENTS_MAX / keys + 10 }, () => store.watch.newStream());
+    for (const stream of streams) stream.create({ ...all, startRevision: store.currentRevision });
+
+    store.watch.catchUpSlice();
+    expect(store.watch.stats.slowWatchers).toBeGreaterThan(0);
+    store.watch.catchUpSlice();
+    expect(streams.map((stream) => takeRevisions(stream).length)).toEqual(streams.map(() => keys));
+  });
+
+  it("an idle watcher gets the only event that a snapshot skips, although all before it is compacted", async () => {
+    await using leader = await Harness.open();
+    await using follower = await Harness.open();
+    const ahead = new Setting(leader);
+    const behind = new Setting(follower);
+    behind.stream.create({ key: KEY, rangeEnd: undefined });
+    for (const setting of [ahead, behind]) setting.put(OTHER);
+    ahead.put(KEY);
+    await ahead.on("compaction");
+
+    await follower.store.reload(leader.backend);
+    follower.store.watch.catchUpSlice();
+    expect(takeRevisions(behind.stream)).toEqual([3]);
+    await follower.store.reload(follower.backend);
   });
 });
