@@ -113,6 +113,34 @@ test("a key that expires before it is written does not count as changed by anoth
   expect([(await revert(store)).exit, store.values]).toEqual([0, { "/p/a": "old" }]);
 });
 
+test("a key that another client deletes stays deleted if its lease is still alive", async () => {
+  const store = new Store();
+  store.write({ "/p/a": "old" });
+  store.leases.add(7n);
+  store.write({ "/p/a": "new" }, 7n);
+  atWrite(store, 1, () => store.write({ "/p/a": undefined }));
+  expect([(await revert(store)).exit, store.values]).toEqual([1, {}]);
+});
+
+test("a key that another client restores meanwhile does not count as written", async () => {
+  const store = deleted(keysOf(3));
+  atWrite(store, 1, () => store.write(keysOf(1)));
+  expect(await revert(store)).toMatchObject({ exit: 0, out: "2 keys put, 0 keys deleted\n" });
+});
+
+// etcd applies the write that exceeds its quota, and still answers with the error.
+test.each([
+  ["NoSpace", true],
+  ["PermissionDenied", false],
+] as const)("after the error %s, a run says that its keys may have been written: %s", async (kind, isInDoubt) => {
+  const store = deleted(keysOf(3));
+  atWrite(store, 1, () => {
+    throw new EtcdError(kind);
+  });
+  const { exit, err } = await revert(store);
+  expect([exit, err.includes("may have been written")]).toEqual([1, isInDoubt]);
+});
+
 test("a write whose response is lost is counted once", async () => {
   const store = deleted(keysOf(200));
   store.afterWrite = () => {

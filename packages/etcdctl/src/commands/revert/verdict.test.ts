@@ -1,3 +1,4 @@
+import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, test, vi } from "vitest";
 import { DEFINITION, Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
 
@@ -11,6 +12,12 @@ const CLAIM = "persistentvolumeclaims/shop/data";
 const DELETE = { persistentVolumeReclaimPolicy: "Delete" };
 const RETAIN = `kubectl patch pv disk -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`;
 const markedClaim = object("PersistentVolumeClaim", "data", { ...terminating, spec: { volumeName: "disk" } });
+
+const once = (action: () => void): (() => void) => vi.fn().mockImplementationOnce(action);
+
+function timeOut(): never {
+  throw new EtcdError("Timeout");
+}
 
 test("a terminating claim or namespace gets the command that saves its disk, before any advice to wait", async () => {
   const cluster = new Kubernetes({ "persistentvolumes/disk": volume("data", DELETE) }).write({ [CLAIM]: markedClaim });
@@ -101,15 +108,42 @@ test.each([
   const key = "deployments/shop/web";
   const theirs = object("Deployment", "web", { metadata: isNew ? { uid: "new" } : {}, spec: { replicas: 5 } });
   const cluster = new Kubernetes().write({ [key]: object("Deployment", "web", { spec: { replicas: 0 } }) });
-  cluster.store.beforeWrite = () => {
-    cluster.store.beforeWrite = () => {};
+  cluster.store.beforeWrite = once(() => {
     if (isNew) cluster.remove(/deployments/);
     cluster.write({ [key]: theirs });
-  };
+  });
 
   const outcome = await cluster.revert("--namespace=shop", "--object=deploy/web", "--rev=2", "--replace=deploy/web");
   expect(JSON.parse(`${cluster.value(key)}`)).toMatchObject(JSON.parse(`${isNew ? theirs : SHOP[key]}`));
   expect([outcome.exit, cluster.value(key) === theirs]).toEqual([exit, isNew]);
+});
+
+test("--replace writes the old claim only once the new one is deleted, even if that takes two attempts", async () => {
+  const newClaim = object("PersistentVolumeClaim", "data", { metadata: { uid: "new" } });
+  const cluster = new Kubernetes().remove(/claims/).write({ [CLAIM]: newClaim });
+  cluster.store.beforeWrite = once(timeOut);
+  const { exit } = await cluster.revert("--namespace=shop", "--object=pvc/data", "--rev=2", "--replace=pvc/data");
+  expect([exit, cluster.value(CLAIM)]).toEqual([0, SHOP[CLAIM]]);
+});
+
+test("a Service's node port is reserved after a timeout, beside one that another Service takes meanwhile", async () => {
+  const ports = (...bitmap: number[]) =>
+    object("RangeAllocation", "", { range: "30000-32767", data: Buffer.from(bitmap).toString("base64") });
+  const cluster = new Kubernetes().deleteShop();
+  cluster.store.beforeWrite = vi
+    .fn()
+    .mockImplementationOnce(timeOut)
+    .mockImplementationOnce(() => cluster.write({ "ranges/servicenodeports": ports(0b11) }));
+  expect((await cluster.revert("--namespace=shop")).exit).toBe(0);
+  expect(cluster.value("ranges/servicenodeports")).toBe(ports(0b10, 0b11));
+});
+
+test("--undo covers a write whose response was lost", async () => {
+  const cluster = new Kubernetes().remove(/deployments/);
+  cluster.store.afterWrite = once(timeOut);
+  const { err } = await cluster.revert("--namespace=shop", "--object=deploy/web");
+  const [undo = ""] = /--undo=\S+/.exec(err) ?? [];
+  expect((await cluster.revert("--namespace=shop", undo)).out).toBe("0 keys put, 1 key deleted\n");
 });
 
 test("revert --namespace of an emptied namespace exits with 1 and the command that restores its objects", async () => {
