@@ -9,7 +9,6 @@ import { DerReader } from "./der.ts";
 import { alternativeNamesOf, NameTag } from "./extensions.ts";
 import { KNOWN_INTERMEDIATES_MAX, PRESENTED_INTERMEDIATES_MAX, UNVERIFIED_BYTES_PER_HOUR } from "./limits.ts";
 import { pemBlocks } from "./pem.ts";
-import { secureContextOf } from "./secure-context.ts";
 import { systemAuthorities } from "./system-authorities.ts";
 
 const HOUR_MS = 3_600_000;
@@ -59,9 +58,6 @@ function parseAll(ders: readonly Buffer[]): Certificate[] {
 }
 
 export class Trust {
-  /** For the server, which reaches this module only through its published names. @internal */
-  static readonly secureContextOf: typeof secureContextOf = secureContextOf;
-
   /** Must be part of the secure context of the sockets that are verified. */
   readonly contextOptions: SecureContextOptions & { readonly allowPartialTrustChain: true };
   readonly #pems: readonly (string | Buffer)[];

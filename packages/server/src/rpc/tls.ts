@@ -4,7 +4,7 @@
  * in it and refuse certificates on a CRL. A resumed session passes the same checks as a new one.
  */
 import type { Socket } from "node:net";
-import { type PeerCertificate, type SecureContext, type SecureContextOptions, TLSSocket } from "node:tls";
+import { type PeerCertificate, type SecureContextOptions, TLSSocket } from "node:tls";
 import {
   alternativeNames,
   Certificate,
@@ -12,6 +12,7 @@ import {
   cacheLast,
   followFile,
   isCertificateFor,
+  secureContextOf,
   type TlsFile,
   Trust,
 } from "@etcd-ts/client/net";
@@ -23,11 +24,6 @@ import { Revocations } from "./crl.ts";
 import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
 import { remoteAddressOf, type TlsAcceptor } from "./listener.ts";
 import { createRecordSplitter, PacedSocket } from "./paced-socket.ts";
-
-/** The client's published types, against which this package is compiled, leave this internal function out. */
-const { secureContextOf } = Trust as unknown as {
-  secureContextOf(options: SecureContextOptions): SecureContext;
-};
 
 export interface TlsListenSettings {
   readonly certFile: string;
