@@ -59,6 +59,7 @@ class Member {
     while (this.raw.hasReady()) {
       const ready = this.raw.ready();
       if (ready.hardState) this.storage.setHardState(ready.hardState);
+      if (ready.snapshot) this.storage.applySnapshot(ready.snapshot);
       this.storage.append(ready.entries);
       this.sent.push(...ready.messages, ...ready.messagesAfterAppend);
       this.applied.push(...ready.committedEntries.map(({ data }) => utf8Text(data ?? new Uint8Array())));
