@@ -33,8 +33,13 @@ export const WHOLLY_SLOW: readonly string[] = filesWith(/@module-tag slow\b/);
 const ISOLATED = isQuickOnWindows ? [] : [...MOCKING, ...HEAP_BOUND_UNIT, ...WHOLLY_SLOW];
 /** These fork and collect garbage often. Both cost less in a process that has not loaded the other packages. */
 const STORAGE = ["packages/{etcdutl/src,server/src/storage}/**/*.test.ts"];
+/** Their large buffers cause many full collections, which take less processor time in one go and on one thread. */
+const STORAGE_NODE_FLAGS = ["--no-incremental-marking", "--single-threaded-gc"];
+/** These run a command hundreds of times, with an injected fault at each step. */
+const FAULT_WALKS = "packages/server/src/storage/offline/{faults,faults.other-commands}.test.ts";
 
 const SETUP = ["./test/seed.ts", "./test/keep-logs.ts"];
+const IN_MEMORY = "./test/in-memory.ts";
 const TAGS = [{ name: "slow", description: "Left out of `npm test` unless it has --all." }];
 
 /** Each project would transform the same sources again. scripts/test.mjs names a folder in which they share the results. */
@@ -56,18 +61,17 @@ export const project = (test: TestUserConfig): TestProjectInlineConfiguration =>
 });
 
 /** Importing the sources anew for each file takes longer than most files' tests. */
-const sharingProcesses = (
-  name: string,
-  include: readonly string[],
-  exclude: readonly string[] = [],
-): TestProjectInlineConfiguration =>
+const sharingProcesses = ({
+  exclude = [],
+  setupFiles = [],
+  ...test
+}: TestUserConfig & { setupFiles?: string[] }): TestProjectInlineConfiguration =>
   project({
-    name,
-    include: [...include],
     exclude: [...defaultExclude, ...ISOLATED, ...LONG_UNIT, ...exclude],
     isolate: false,
-    setupFiles: [...SETUP, "./test/shared-process.ts"],
+    setupFiles: [...SETUP, "./test/shared-process.ts", ...setupFiles],
     testTimeout: 120_000,
+    ...test,
   });
 
 export default defineConfig({
@@ -80,13 +84,28 @@ export default defineConfig({
     // The quick tests start few programs and often wait for the disk, so they have room for one more.
     maxWorkers: Math.min(os.availableParallelism() + (level === "quick" ? 1 : 0), 8),
     projects: [
-      sharingProcesses("unit", isQuickOnWindows ? WINDOWS_UNIT : UNIT, STORAGE),
-      sharingProcesses("storage-unit", isQuickOnWindows ? [] : STORAGE),
+      sharingProcesses({ name: "unit", include: [...(isQuickOnWindows ? WINDOWS_UNIT : UNIT)], exclude: STORAGE }),
+      sharingProcesses({
+        name: "storage-unit",
+        include: isQuickOnWindows ? [] : STORAGE,
+        exclude: [FAULT_WALKS],
+        execArgv: STORAGE_NODE_FLAGS,
+        // The other levels run the same tests on a real file system.
+        setupFiles: level === "quick" ? [IN_MEMORY] : [],
+      }),
+      project({
+        name: "fault-unit",
+        include: isQuickOnWindows ? [] : [FAULT_WALKS],
+        exclude: [...defaultExclude, ...(level === "quick" ? WHOLLY_SLOW : [])],
+        execArgv: STORAGE_NODE_FLAGS,
+        setupFiles: [...SETUP, IN_MEMORY],
+        testTimeout: 120_000,
+      }),
       // Projects run in the order of their names, so the shortest files come last and no worker idles.
       project({
         name: "isolated-unit",
         include: level === "long" ? [...LONG_UNIT] : [...ISOLATED, ...(level ? [] : LONG_UNIT)],
-        exclude: [...defaultExclude, ...(level === "quick" ? WHOLLY_SLOW : [])],
+        exclude: [...defaultExclude, FAULT_WALKS, ...(level === "quick" ? WHOLLY_SLOW : [])],
         testTimeout: 120_000,
       }),
       project({

@@ -30,7 +30,10 @@ const TASKS = {
     needsBuild: true,
     forwards: true,
   },
-  unit: { lines: ["vitest run --project=unit --project=storage-unit --project=isolated-unit"], forwards: true },
+  unit: {
+    lines: ["vitest run --project=unit --project=storage-unit --project=fault-unit --project=isolated-unit"],
+    forwards: true,
+  },
   e2e: { lines: ["vitest run --project=e2e --project=conformance"], forwards: true },
 };
 

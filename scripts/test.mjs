@@ -139,7 +139,7 @@ process.env.ETCD_TS_LEVEL = level;
 process.env.ETCD_TS_MODULE_CACHE = temporaryFolder("modules");
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests(
-  ...(options.long ? [] : ["unit", "storage-unit"]),
+  ...(options.long ? [] : ["unit", "storage-unit", "fault-unit"]),
   "isolated-unit",
   "e2e",
   ...(level === "quick" ? [] : ["conformance"]),

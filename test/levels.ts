@@ -9,10 +9,8 @@ export const QUICK_E2E: readonly string[] = [
   "test/e2e/salvage/intact.test.ts",
 ];
 
-/** These walk the heap, or fork hundreds of times. That is slow in a large shared process. */
-export const HEAP_BOUND_UNIT: readonly string[] = [
-  "packages/server/src/{api/http/pprof,storage/offline/faults}.test.ts",
-];
+/** These walk the heap, which is slow in a large shared process. */
+export const HEAP_BOUND_UNIT: readonly string[] = ["packages/server/src/api/http/pprof.test.ts"];
 
 /** Only `--long` runs these, and those of {@link LONG_E2E}. */
 export const LONG_UNIT: readonly string[] = [
