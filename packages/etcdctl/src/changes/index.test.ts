@@ -150,6 +150,17 @@ test("a write whose response is lost is counted once", async () => {
   expect(await revert(store)).toMatchObject({ exit: 0, out: "200 keys put, 0 keys deleted\n" });
 });
 
+test("the printed command undoes a last write whose response was lost", async () => {
+  const store = deleted(keysOf(129));
+  atWrite(store, 2, () => {
+    store.write({ "/p/1128": "value 128" });
+    throw new EtcdError("Timeout");
+  });
+  const [, command = ""] = /: etcdctl (\S+ revert .*)/.exec((await revert(store)).err) ?? [];
+  expect(command).toContain(`--unchanged-since=${store.revision}`);
+  expect([(await etcdctl(command.split(" "), { answers: store.answers })).exit, store.values]).toEqual([0, {}]);
+});
+
 test("a run that fails says what is written, what is left, and how to undo it", async () => {
   const store = deleted(keysOf(300));
   atWrite(store, 2, () => {

@@ -12,6 +12,8 @@ const CLAIM = "persistentvolumeclaims/shop/data";
 const DELETE = { persistentVolumeReclaimPolicy: "Delete" };
 const RETAIN = `kubectl patch pv disk -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`;
 const markedClaim = object("PersistentVolumeClaim", "data", { ...terminating, spec: { volumeName: "disk" } });
+const ports = (...bitmap: number[]) =>
+  object("RangeAllocation", "", { range: "30000-32767", data: Buffer.from(bitmap).toString("base64") });
 
 const once = (action: () => void): (() => void) => vi.fn().mockImplementationOnce(action);
 
@@ -127,8 +129,6 @@ test("--replace writes the old claim only once the new one is deleted, even if t
 });
 
 test("a Service's node port is reserved after a timeout, beside one that another Service takes meanwhile", async () => {
-  const ports = (...bitmap: number[]) =>
-    object("RangeAllocation", "", { range: "30000-32767", data: Buffer.from(bitmap).toString("base64") });
   const cluster = new Kubernetes().deleteShop();
   cluster.store.beforeWrite = vi
     .fn()
@@ -138,12 +138,10 @@ test("a Service's node port is reserved after a timeout, beside one that another
   expect(cluster.value("ranges/servicenodeports")).toBe(ports(0b10, 0b11));
 });
 
-test("--undo covers a write whose response was lost", async () => {
-  const cluster = new Kubernetes().remove(/deployments/);
-  cluster.store.afterWrite = once(timeOut);
-  const { err } = await cluster.revert("--namespace=shop", "--object=deploy/web");
-  const [undo = ""] = /--undo=\S+/.exec(err) ?? [];
-  expect((await cluster.revert("--namespace=shop", undo)).out).toBe("0 keys put, 1 key deleted\n");
+test("the record of node ports stays as it is if a Service's port is still reserved", async () => {
+  const cluster = new Kubernetes({ "ranges/servicenodeports": ports(0b10, 0b11) }).deleteShop();
+  expect((await cluster.revert("--namespace=shop")).exit).toBe(0);
+  expect(cluster.value("ranges/servicenodeports")).toBe(ports(0b10, 0b11));
 });
 
 test("revert --namespace of an emptied namespace exits with 1 and the command that restores its objects", async () => {
