@@ -178,6 +178,11 @@ it("keys in free pages cause a warning without the WAL, none beside it, and neve
   expect(saved).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
 });
 
+it("salvage names the keys in the free pages of a database whose keys were all deleted", async () => {
+  const file = writeCopy({ rows: [], compacted: 8, loose: [[put(2)]] });
+  expect(await run(["salvage", file, "--dry-run"])).toMatchObject({ code: 20, out: expect.stringContaining("key2.0") });
+});
+
 it("a restore reports a damaged root before it asks for the members", async () => {
   const file = writeCopy(TAIL);
   fs.writeFileSync(file, fs.readFileSync(file).fill(0, 2 * PAGE_BYTES));

@@ -37,6 +37,7 @@ export async function attempt(evidence: Evidence, candidate: Candidate): Promise
     if (mayRestOnGuess(kept)) {
       const intact = await attemptWith(evidence, candidate, "full");
       const holds = intact.base.doubts.isEmpty && hasRightEnd(intact) !== false;
+      if (holds) keepDamagedValues(kept.base, intact.base.doubts);
       await (holds ? kept : intact)[Symbol.asyncDispose]();
       if (holds) kept = intact;
     }
@@ -59,9 +60,19 @@ function mayRestOnGuess(result: Attempt): boolean {
   const { rows, order, holes, timeline, treeHead } = history;
   if (!result.candidate.tree || holes.length > 0 || evidence.lastIndex === 0) return false;
   if (!doubts.isEmpty) return true;
-  const isFirm = revision >= timeline.firmFrom && result.replayed.guessed.size === 0;
-  if (timeline.matches.length === 0 || isFirm) return false;
-  return loggedRevision(result) !== treeHead || order.some((row) => rows.has(row, UNSURE));
+  if (timeline.matches.length === 0) return false;
+  // A wrong guess about a refusal leads to too high a revision, and a wrong match to too low a one.
+  const logged = loggedRevision(result);
+  if (result.replayed.guessed.size > 0 && logged !== treeHead) return true;
+  return revision < timeline.firmFrom && (logged < treeHead || order.some((row) => rows.has(row, UNSURE)));
+}
+
+/** Keeps the doubt about each current value that differs from its entry, although all writes around it are in the tree. */
+function keepDamagedValues({ history: { rows, order, timeline } }: Base, doubts: Doubts): void {
+  for (const [keyId, row] of rows.newestOfEachKey(order).entries()) {
+    if (row >= 0 && rows.has(row, UNSURE) && timeline.isDenseAt(rows.mainOf(row)))
+      doubts.addKey(keyId, "damaged", "some values differ from those of the log, whose writes may have failed");
+  }
 }
 
 async function attemptWith(evidence: Evidence, candidate: Candidate, trust: Trust): Promise<Attempt> {

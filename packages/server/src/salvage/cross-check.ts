@@ -19,7 +19,7 @@ import { countBetween } from "./requests.ts";
 import { TOMBSTONE, UNSURE } from "./rows.ts";
 import type { Span } from "./timeline.ts";
 
-/** A write that the database lacks. Transactions also fail, so a `likely` one counts only beside damage, and a `possible` one within a hole. */
+/** A write that the database lacks. Transactions also fail, so a `likely` one needs a second sign, and a `possible` one a hole. */
 interface Finding {
   certainty: "certain" | "likely" | "possible";
   /** Position of the entry in the log, and of the write in the entry. */
@@ -294,7 +294,8 @@ class CrossCheck {
       const row = newest[keyId] as number;
       const isInHole = overlaps(holes, revisions) || tornKeys.has(keyId);
       const isBesideDamage = history.holes.length > 0 || (isTorn && rows.has(row, UNSURE));
-      const counts = certainty === "certain" || isInHole || (certainty === "likely" && isBesideDamage);
+      const isSupported = isBesideDamage || history.timeline.isDenseAt(revisions.from);
+      const counts = certainty === "certain" || isInHole || (certainty === "likely" && isSupported);
       if (!counts) continue;
       const write = this.#writesAt(finding.at)?.writes[finding.ordinal] as Write;
       // Most transactions succeed.

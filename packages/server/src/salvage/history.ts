@@ -94,8 +94,10 @@ async function findRows({ keys, pace, remains, requests }: Evidence, source: His
   origin = LOOSE;
   // While a member sends a snapshot, it goes on writing to the free pages, which then have rows of a later time.
   // etcd's restore keeps them. They are not this member's own as long as it has written nothing.
-  const isAsRestored = trust === "full" && remains.log.isRestored && requests.puts.size === 0;
-  if (isAsRestored) revisionMax = Math.max(treeCount > 0 ? rows.mainOf(treeCount - 1) : 1, source.compactRevision);
+  const { log } = remains;
+  const hasWrittenNothing = requests.puts.size === 0 && tree !== undefined && appliedOf(tree).index <= log.lastIndex;
+  if (trust === "full" && log.isRestored && hasWrittenNothing)
+    revisionMax = Math.max(treeCount > 0 ? rows.mainOf(treeCount - 1) : 1, source.compactRevision);
   if (!isHashed || holesBefore.size > 0) await run(database.scan(sink, accepted));
   origin = LOOSE | STRAY;
   const isTreeWhole = holesBefore.size === 0 && trust !== "none" && (isHashed || tree?.origin === "newest");

@@ -153,7 +153,7 @@ async function salvageRemains(
       others.length > 0 ? `if one of these has your keys, salvage it by name: ${others.join(", ")}` : CURE_OF_EMPTY;
     throw new OfflineError(`${source} has never had data: ${cure}`);
   }
-  if (content.keys === 0 && !doubts.isEmpty) {
+  if (content.keys === 0 && !doubts.isEmpty && doubts.unreachedKeys.length === 0) {
     // It names the cause if it knows one, such as a transfer in text mode.
     if (!remains.files) identifyDatabase(source, { acceptsDamagedHash: true });
     throw new OfflineError(`no key of ${source} can be read${remains.logDoubt ? `: ${remains.logDoubt}` : ""}`);

@@ -121,6 +121,13 @@ export class Timeline {
     ];
   }
 
+  /** Returns whether the matches around a revision are so far apart that each write between them must have made one. */
+  isDenseAt(revision: number): boolean {
+    const [before, after] = this.around(revision);
+    if (!before || !after || before === after) return false;
+    return after.revision - before.revision === this.#requests.revisionsMax(before.index, after.index);
+  }
+
   /** Returns the revisions of which the entry has made one, if it has changed a key. */
   revisionsOf(index: number): Span {
     const count = countUpTo(this.#indexes, index);

@@ -61,7 +61,7 @@ function writeSnap(dir: string, { index, term, voter }: { index: number; term: n
 /** Returns a member without a WAL, whose database has the keys of the entries 2 to 20. */
 async function member(
   historyOf = (_main: number) => "new",
-  { index = 20, compacted = 0, endsWithDeletion = false } = {},
+  { index = 20, compacted = 0, endsWithDeletion = false, lost = 0 } = {},
 ): Promise<string> {
   const dir = temporaryFolder();
   for (const name of ["snap", "wal"]) fs.mkdirSync(`${dir}/member/${name}`, { recursive: true });
@@ -86,6 +86,7 @@ async function member(
     const empty = { value: Buffer.of(), createRevision: 0, modRevision: 0, version: 0, lease: 0n };
     buckets["key"]!.push([tombstoneKey(21, 0), encodeKeyValue({ ...putAt(19, historyOf(19)), ...empty })]);
   }
+  if (lost) buckets["key"]!.splice(lost - 2, 1);
   if (compacted) buckets["meta"]!.splice(1, 0, [Buffer.from("finishedCompactRev"), revisionKey(compacted, 0)]);
   const file = await systemFiles.open(`${dir}/member/snap/db`, "create");
   await writeBolt({ rows: (bucket) => buckets[bucket] ?? [] }, file);
@@ -156,14 +157,19 @@ it.each([
 
 const LONG = "k".repeat(330);
 
-/** Returns a compacted member whose tree is only the second of its two leaves, with the revisions 12 to 20. */
-async function memberWithLooseLeaf(index: number, endsWithDeletion = false, compacted = 12): Promise<string> {
+/** Returns a compacted member whose tree is only the leaf with the revision `kept`. The second of its two leaves has 12 to 20. */
+async function memberWithLooseLeaf(
+  index: number,
+  endsWithDeletion = false,
+  compacted = 12,
+  kept = 20,
+): Promise<string> {
   const dir = await member(() => LONG, { index, compacted, endsWithDeletion });
   const file = `${dir}/member/snap/db`;
   const bytes = fs.readFileSync(file);
-  const lastLeaf = Math.floor(bytes.indexOf(`${LONG}/20`) / 4096);
+  const leaf = Math.floor(bytes.indexOf(`${LONG}/${kept}`) / 4096);
   const bucket = bytes.indexOf("key", Number(bytes.readBigUInt64LE(32)) * 4096);
-  bytes.writeBigUInt64LE(BigInt(lastLeaf), bucket + "key".length);
+  bytes.writeBigUInt64LE(BigInt(leaf), bucket + "key".length);
   fs.writeFileSync(file, bytes);
   return dir;
 }
@@ -265,7 +271,39 @@ it.each([
   expect(await salvage({ source })).toMatchObject({ keys: 9, revision: 21, doubts: [], damage: [] });
 });
 
+const creationsUpTo = (last: number) => (at: number) =>
+  at <= last ? putIfAt(0, putAt(at, "new")) : { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) };
+
+it("salvage() takes the last creations from the WAL if the tree lacks them, although a lease has ended", async () => {
+  const source = await member(undefined, { index: 24 });
+  writeLog(source, {}, creationsUpTo(23));
+  expect(await salvage({ source })).toMatchObject({ keys: 22, isComplete: true, isTreeStale: true });
+});
+
+it("salvage() names a key whose row is not that of its creation, between other creations", async () => {
+  const source = await member();
+  writeLog(source, { bounds: [10, 22] }, (at) =>
+    at === 15 ? putIfAt(0, { ...putAt(at, "new"), value: Buffer.of(2) }) : creationsUpTo(20)(at),
+  );
+  expect(await salvage({ source })).toMatchObject({ isComplete: false, doubtfulKeys: [{ doubt: "damaged" }] });
+});
+
+it("salvage() notices a lost creation whose revision the writes around it leave free", async () => {
+  const source = await member(undefined, { index: 21, compacted: 20, lost: 15 });
+  writeLog(source, { bounds: [10, 22] }, (at) =>
+    at === 10 ? { put: PutRequest.create(putAt(at, "new")) } : creationsUpTo(20)(at),
+  );
+  expect(await salvage({ source })).toMatchObject({ isComplete: false, isTreeStale: true });
+});
+
 const RESTORED = { snapIndex: 1, snapTerm: 1 };
+
+it("salvage() takes later rows from free pages if the WAL of a restored member was copied before its first put", async () => {
+  const source = await memberWithLooseLeaf(20, false, 0, 2);
+  writeLog(source, { sequence: 0, bounds: [1, 4], ...RESTORED }, () => ({}));
+  expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false });
+});
+
 const oldPut = (main: number) => ({ put: PutRequest.create(putAt(main, "old")) });
 const oldCreation = (main: number) => ({
   txn: TxnRequest.create({ success: [{ request: { kind: "requestPut", value: oldPut(main).put } }] }),

@@ -32,8 +32,8 @@ export interface Tear {
 
 /** The buckets beside `key` that a restore keeps, and that outgrow the root page. */
 const LARGE_TABLES = ["lease", "authUsers", "authRoles"];
-/** Bounds the memory. A few orphans are enough to judge a tree. */
-const ORPHANS_MAX = 100_000;
+/** A few orphans are enough to judge a tree. Beyond this number, only the first row of each leaf is considered. */
+const ORPHANS_ENOUGH = 1000;
 
 /** Checks that the rows of a tree are a whole history since its compaction. */
 class TreeRows implements RowSink {
@@ -113,13 +113,16 @@ class LooseRows implements RowSink {
   isOfSeveralCommits = false;
   readonly #firstNewerRows = new Set<string>();
   #isLeafNewer = false;
+  #isFirstOfLeaf = true;
   /** A row beyond the ends of the tree for each key that the tree lacks, and that no page deletes. */
   readonly orphans = new Map<number, Revision>();
   readonly #tree: TreeRows;
+  readonly #ends: TreeCase["ends"];
   readonly #key = new UserKey();
 
   constructor(tree: TreeRows) {
     this.#tree = tree;
+    this.#ends = tree.ends;
   }
 
   row(row: RowCursor): void {
@@ -129,13 +132,15 @@ class LooseRows implements RowSink {
     if (!at || at.main > tree.compactRevision || row.valueAt === row.valueEnd) return;
 
     const isDeletion = isTombstoneRow(row);
-    if (!(isDeletion || isOutside(at, tree.ends)) || !this.#key.read(row)) return;
+    const isWanted = this.orphans.size < ORPHANS_ENOUGH || this.#isFirstOfLeaf;
+    this.#isFirstOfLeaf = false;
+    if (!(isDeletion || (isWanted && isOutside(at, this.#ends))) || !this.#key.read(row)) return;
     const { hash } = this.#key;
     if (isDeletion) {
       tree.knownKeys.add(hash);
       this.orphans.delete(hash);
-    } else if (!tree.knownKeys.mayHave(hash) && this.orphans.size < ORPHANS_MAX) {
-      if (at.main > (this.orphans.get(hash)?.main ?? 0)) this.orphans.set(hash, at);
+    } else if (!tree.knownKeys.mayHave(hash) && at.main > (this.orphans.get(hash)?.main ?? 0)) {
+      this.orphans.set(hash, at);
     }
   }
 
@@ -149,6 +154,7 @@ class LooseRows implements RowSink {
 
   endLeaf(): void {
     this.#isLeafNewer = false;
+    this.#isFirstOfLeaf = true;
   }
 
   damage(): void {}

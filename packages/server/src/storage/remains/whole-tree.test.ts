@@ -64,3 +64,11 @@ it.each<[string, string, Files]>([
   });
   expect(flaw ? (flaw.isShown ? "partial" : "undecided") : "whole").toBe(expected);
 });
+
+it("flawOf() lets the newest tree vouch for the older one, which has the higher index after etcd's restore", () => {
+  const tree: Tree = { ...root(900, [7, 12]), origin: "older" };
+  const trees: readonly Tree[] = [root(1, [7, 12]), tree];
+  const database = { trees, searchTrees: (_: number) => trees.toReversed() } as DatabaseRemains;
+  const flaw = flawOf({ database, tree, ends: [rowAt(7), rowAt(12)], orphans: [rowAt(3)], lastIndex: undefined });
+  expect(flaw).toMatchObject({ isShown: false });
+});

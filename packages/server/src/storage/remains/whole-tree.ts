@@ -80,7 +80,8 @@ export function flawOf({ database, tree, ends, orphans, hasRightEnd, lastIndex }
 
   // A root with the same end may lead to the same wrong page. It counts only if a stop or a kill would have left it.
   const isNewest = tree.origin === "newest";
-  const neighbours = isNewest ? [database.trees[1], roots.findLast((other) => compareAges(other, tree) > 0)] : [];
+  const next = roots.findLast((other) => compareAges(other, tree) > 0);
+  const neighbours = { newest: [database.trees[1], next], older: database.trees.slice(0, -1), search: [] }[tree.origin];
   const agrees = (other: Tree | undefined): boolean =>
     other !== undefined && fit(other, tree) && !hasAnyOf(other, orphans);
   const hasWitness =
