@@ -6,7 +6,7 @@
 //     --archive DIR    also measure the programs of an unpacked archive, which has its own Node
 //     --only REGEX     rows whose name or title matches (see --list)
 //     --rounds N       measurements of each row per server, alternating (default 3)
-//     --seconds N      length of one measurement (default 5)
+//     --seconds N      length of one measurement (default 5); the latency under everyday load takes 12 times as long
 //     --quick          one round of 2 s, with a tenth of the keys in each fixture (never reduced below 10,000)
 //     --dir DIR        parent of the data dirs; choose the disk to be measured (default: the temporary folder)
 //     --fixtures DIR   keep the filled data dirs there and reuse them
@@ -206,6 +206,10 @@ for (const [name, row] of wanted) {
   process.stderr.write(
     `${row.title}: ${each.join(" | ")}${ratio === undefined ? "" : ` | ${ratio.toFixed(2)}x`}${isMet === false ? "  (goal not met)" : ""}\n`,
   );
+  for (const [kind, list] of Object.entries(runs)) {
+    const counts = list.map((run) => run.collections?.join("+")).filter(Boolean);
+    if (counts.length > 0) process.stderr.write(`  full collections of each member, ${kind}: ${counts.join(" ")}\n`);
+  }
   write();
 }
 const met = Object.values(summaries).filter((row) => row.isMet !== undefined);

@@ -19,7 +19,7 @@ import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { followerCalls } from "./calls.mjs";
 import { Connection, framed } from "./connection.mjs";
-import { objectTraffic, probes } from "./latency.mjs";
+import { objectFill, objectLists, objectTraffic, probes } from "./latency.mjs";
 import { failover, leaderAmong } from "./leader.mjs";
 import { Latencies, measured, startCostWindow, WARM_UP_SECONDS } from "./measure.mjs";
 import {
@@ -513,6 +513,8 @@ export const jobs = {
   snapshot,
   failover,
   followerCalls,
+  objectFill,
+  objectLists,
   objectTraffic,
   probes,
 };

@@ -4,6 +4,7 @@
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { framed } from "./connection.mjs";
+import { leaderAmong } from "./leader.mjs";
 import { Latencies } from "./measure.mjs";
 import { leaseGrant, leaseKeepAlive, paths, put, range, txnOfPuts, watchCreate } from "./messages.mjs";
 import { call, connect, open } from "./node-client.mjs";
@@ -38,24 +39,55 @@ async function timeCalls(perSecond, seconds, send) {
   return { latencyMs: latencies.summary() };
 }
 
+const largeValue = filler(LARGE.bytes);
+
+/** @type {(i: number) => { key: string, value: Buffer }} */
+const objectOf = (i) => ({
+  key: keyName(PREFIX, i),
+  value: i % LARGE.every === 0 ? largeValue : largeValue.subarray(0, OBJECT_BYTES[i % OBJECT_BYTES.length]),
+});
+
+/** @type {(clients: Client[], n: number) => Client} */
+const clientOf = (clients, n) => /** @type {Client} */ (clients[n % clients.length]);
+
 /**
- * Stores objects of mixed sizes, and watches them on each member. Then reads and updates them in turn, through all members.
- * @param {{ endpoints: Endpoint[], keys: number, perSecond: number, warmUpSeconds: number, seconds: number }} job
+ * Stores objects of mixed sizes through all members.
+ * @param {{ endpoints: Endpoint[], keys: number }} job
+ */
+export async function objectFill({ endpoints, keys }) {
+  const clients = endpoints.map(connect);
+  const filling = Array.from({ length: FILLING_CLIENTS }, async (_, first) => {
+    const client = clientOf(clients, first);
+    for (let i = first; i < keys; i += FILLING_CLIENTS) await call(client, paths.txn, txnOfPuts([objectOf(i)]));
+  });
+  await Promise.all(filling);
+  return {};
+}
+
+/**
+ * Lists all objects in one call to the leader, at a fixed rate.
+ * @param {{ endpoints: Endpoint[], delaySeconds: number, perSecond: number, seconds: number }} job
  * @returns {Promise<Timed>}
+ */
+export async function objectLists({ endpoints, delaySeconds, perSecond, seconds }) {
+  const client = connect(/** @type {Endpoint} */ (endpoints.at(await leaderAmong(endpoints))));
+  const request = framed(range({ key: PREFIX, rangeEnd: prefixEnd(PREFIX) }));
+  await sleep(delaySeconds * 1000);
+
+  return timeCalls(perSecond, seconds, async () => {
+    const stream = open(client, paths.range).end(request).resume();
+    const [trailers] = await Promise.race([once(stream, "trailers"), once(stream, "close")]);
+    if (trailers?.["grpc-status"] !== "0") throw new Error("a list has failed");
+  });
+}
+
+/**
+ * Watches the objects on each member, and reads and updates them in turn, through all members.
+ * @param {{ endpoints: Endpoint[], keys: number, perSecond: number, warmUpSeconds: number, seconds: number }} job
+ * @returns {Promise<Timed & { fromMs: number, toMs: number }>}
  */
 export async function objectTraffic({ endpoints, keys, perSecond, warmUpSeconds, seconds }) {
   const clients = endpoints.map(connect);
-  const clientOf = (/** @type {number} */ n) => /** @type {Client} */ (clients[n % clients.length]);
-  const bytes = filler(LARGE.bytes);
-  const objectOf = (/** @type {number} */ i) => ({
-    key: keyName(PREFIX, i),
-    value: i % LARGE.every === 0 ? bytes : bytes.subarray(0, OBJECT_BYTES[i % OBJECT_BYTES.length]),
-  });
-
-  const filling = Array.from({ length: FILLING_CLIENTS }, async (_, first) => {
-    for (let i = first; i < keys; i += FILLING_CLIENTS) await call(clientOf(i), paths.txn, txnOfPuts([objectOf(i)]));
-  });
-  await Promise.all(filling);
   for (const client of clients) {
     const watch = open(client, paths.watch);
     watch.write(framed(watchCreate({ key: PREFIX, rangeEnd: prefixEnd(PREFIX), prevKv: true })));
@@ -64,11 +96,13 @@ export async function objectTraffic({ endpoints, keys, perSecond, warmUpSeconds,
 
   const send = (/** @type {number} */ n) => {
     const object = objectOf(((n >> 1) * KEY_STRIDE) % keys);
-    if (n % 2 === 0) return call(clientOf(n), paths.range, range({ key: object.key }));
-    return call(clientOf(n), paths.txn, txnOfPuts([object]));
+    if (n % 2 === 0) return call(clientOf(clients, n), paths.range, range({ key: object.key }));
+    return call(clientOf(clients, n), paths.txn, txnOfPuts([object]));
   };
   await timeCalls(perSecond, warmUpSeconds, send);
-  return timeCalls(perSecond, seconds, send);
+  const fromMs = Date.now();
+  const { latencyMs } = await timeCalls(perSecond, seconds, send);
+  return { latencyMs, fromMs, toMs: Date.now() };
 }
 
 /**

@@ -4,10 +4,13 @@ import fs from "node:fs";
 import path from "node:path";
 import { importBundled } from "../../scripts/bundled.mjs";
 import { leaderAmong } from "../generator/leader.mjs";
+import { recordCollections } from "./collections.mjs";
 import { memoryOf } from "./servers.mjs";
 import { sharedRun } from "./shared-run.mjs";
 
 /** @typedef {import("../generator/latency.mjs").Timed} Timed */
+/** @typedef {import("./collections.mjs").Period} Period */
+/** @typedef {Timed & { collections: number[], memory: object }} Everyday */
 /**
  * @template Found
  * @typedef {{ cluster: import("./servers.mjs").Cluster, quick: boolean, seconds: number, generate: (job: object) => Promise<Found> }} Run
@@ -16,25 +19,45 @@ import { sharedRun } from "./shared-run.mjs";
 const THREE = { members: 3, hasTls: true, hasPeerTls: true, startsItself: true, unit: " ms", better: "less" };
 const SYNC_DELAY_MS = 100;
 const WARM_UP_SECONDS = 2;
+/** Everyday load runs this many times as long as other rows, because its p99 rests on only one call in each second. */
+const EVERYDAY_STRETCH = 12;
+const LISTS_PER_SECOND = 0.1;
 
 /** @type {Promise<typeof import("../../test/e2e/power/mount.ts")> | undefined} */
 let imported;
 /** A file system slows both servers alike, whichever system calls they sync with. */
 const mounts = () => (imported ??= importBundled("test/e2e/power/mount.ts"));
 
-const everydayRun = sharedRun(async (/** @type {Run<Timed>} */ { cluster, quick, generate }) => {
+const everydayRun = sharedRun(async (/** @type {Run<Timed & Period>} */ { cluster, quick, seconds, generate }) => {
+  const collectionsIn = recordCollections(cluster);
+  const keys = quick ? 3000 : 30_000;
   await cluster.start();
-  const size = quick ? { keys: 3000, seconds: 4 } : { keys: 30_000, seconds: 20 };
-  return { calls: await generate({ kind: "objectTraffic", perSecond: 100, warmUpSeconds: 5, ...size }) };
+  await generate({ kind: "objectFill", keys });
+
+  /** @type {(length: { warmUpSeconds: number, seconds: number }) => Promise<Everyday>} */
+  const traffic = async (length) => {
+    const found = await generate({ kind: "objectTraffic", keys, perSecond: 100, ...length });
+    return { latencyMs: found.latencyMs, collections: collectionsIn(found), memory: memoryOf(cluster.pids) };
+  };
+  const aloneSeconds = seconds * (quick ? 2 : EVERYDAY_STRETCH);
+  const alone = await traffic({ warmUpSeconds: 5, seconds: aloneSeconds });
+
+  // The lists have a process of their own, so that receiving them does not delay the timed calls.
+  const listSeconds = aloneSeconds / 3;
+  const [beside, lists] = await Promise.all([
+    traffic({ warmUpSeconds: 1, seconds: listSeconds }),
+    generate({ kind: "objectLists", delaySeconds: 1.5, perSecond: LISTS_PER_SECOND, seconds: listSeconds }),
+  ]);
+  return { alone, beside, lists: { ...beside, latencyMs: lists.latencyMs } };
 });
 
-/** @type {(quantile: "p50" | "p99") => object} */
-const everydayRow = (quantile) => ({
+/** @type {(part: string, quantile: "p50" | "p99", what: string) => object} */
+const everydayRow = (part, quantile, what) => ({
   ...THREE,
-  title: `three members with TLS and objects of mixed sizes: ${quantile} of 100 calls a second`,
+  title: `three members with TLS and objects of mixed sizes: ${quantile} of ${what}`,
   // As kubeadm sets it.
   flags: ["--snapshot-count=10000"],
-  run: everydayRun("calls"),
+  run: everydayRun(part),
   figure: (/** @type {Timed} */ { latencyMs }) => latencyMs[quantile],
 });
 
@@ -85,8 +108,10 @@ const slowDiskRows = (layout, whose) =>
   ]);
 
 export const latencyRows = {
-  "everyday-p50": everydayRow("p50"),
-  "everyday-p99": everydayRow("p99"),
+  "everyday-p50": everydayRow("alone", "p50", "100 calls a second"),
+  "everyday-p99": everydayRow("alone", "p99", "100 calls a second"),
+  "everyday-list-p99": everydayRow("beside", "p99", "those calls beside lists of everything"),
+  "everyday-list-time": everydayRow("lists", "p50", "those lists"),
   ...Object.fromEntries([
     ...slowDiskRows("leader", "the leader"),
     ...slowDiskRows("follower", "the called follower"),

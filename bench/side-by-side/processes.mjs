@@ -15,8 +15,8 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exi
 let active;
 const isPaused = (kind) => active !== undefined && kind !== active;
 
-export function start(kind, program, args, output) {
-  const child = spawn(program, args, { stdio: ["ignore", output, output] });
+export function start(kind, program, args, output, env = process.env) {
+  const child = spawn(program, args, { stdio: ["ignore", output, output], env });
   running.set(child, kind);
   if (isPaused(kind)) child.kill("SIGSTOP");
   child.once("close", () => running.delete(child));

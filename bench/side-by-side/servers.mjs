@@ -53,6 +53,7 @@ export class Cluster {
     this.tls = hasTls ? makeCertificate(dir) : undefined;
     this.peerTls = hasPeerTls ? (this.tls ?? makeCertificate(dir)) : undefined;
     this.flags = flags;
+    this.env = process.env;
     this.members = [];
   }
 
@@ -109,6 +110,7 @@ export class Cluster {
         ...(this.kind.flags ?? []),
       ],
       log,
+      this.env,
     );
     fs.closeSync(log);
     return { child, port, peerUrl, ended: once(child, "close") };
