@@ -181,3 +181,12 @@ describe("the msgapp stream", () => {
     expect(Buffer.concat(pieces).length).toBeGreaterThan(8);
   });
 });
+
+it("each entry that arrives in several chunks gets memory of its own size, which later chunks leave alone", () => {
+  const entries = ["a", "b", "c"].map((letter, i) => entry(0, i + 1, letter.repeat(40_000)));
+  const bytes = encodeAll(new MsgAppEncoder(), [app({ entries })]);
+  const [message] = decodeAll(new MsgAppDecoder(LOCAL, REMOTE), bytes, [16_384]);
+
+  expect(message?.entries.map(({ data }) => data?.buffer.byteLength)).toEqual([40_010, 40_010, 40_010]);
+  expect(encodeAll(new MsgAppEncoder(), [message as Message]).equals(bytes)).toBe(true);
+});

@@ -111,86 +111,95 @@ export class MsgAppEncoder implements StreamEncoder {
 }
 
 /**
- * Received bytes that are not decoded yet. Views returned by {@link view} stay valid, because their memory is never
- * written again.
+ * Cuts the chunks of a stream into fields. A field inside one chunk is a view of it, and any other is copied once, into
+ * memory of its own size. Fields stay valid, because their memory is never written again.
  */
-class ReceiveBuffer {
-  #buffer: Buffer = Buffer.alloc(0);
-  #start = 0;
-  #end = 0;
-  /** Whether this class has allocated the buffer and may append to it. A chunk from the socket must not change. */
-  #isOwn = false;
+class FieldReader {
+  #chunk: Buffer = Buffer.alloc(0);
+  #at = 0;
+  /** The field that began in an earlier chunk. */
+  #partial: Buffer | undefined;
+  #filledBytes = 0;
+  /** The length that {@link sized} has read, until its field is complete. */
+  #length: number | undefined;
 
-  get length(): number {
-    return this.#end - this.#start;
+  /** The previous chunk must have been read to its end. */
+  continueWith(chunk: Uint8Array): void {
+    this.#chunk = asBuffer(chunk);
+    this.#at = 0;
   }
 
-  /** `expected` is the known size of the incomplete frame. */
-  append(chunk: Uint8Array, expected: number): void {
-    const have = this.length;
-    if (have === 0) {
-      this.#buffer = asBuffer(chunk);
-      this.#start = 0;
-      this.#end = chunk.length;
-      this.#isOwn = false;
-      return;
+  byte(): number | undefined {
+    return this.#at < this.#chunk.length ? this.#chunk[this.#at++] : undefined;
+  }
+
+  /** Returns undefined if the chunk ends first. The caller must then ask the next chunk for the same field. */
+  bytes(length: number): Buffer | undefined {
+    if (this.#isInChunk(length)) {
+      this.#at += length;
+      return this.#chunk.subarray(this.#at - length, this.#at);
     }
-    if (!this.#isOwn || this.#end + chunk.length > this.#buffer.length) {
-      const grown = Buffer.allocUnsafeSlow(Math.max(expected, 2 * (have + chunk.length)));
-      grown.set(this.#buffer.subarray(this.#start, this.#end), 0);
-      this.#buffer = grown;
-      this.#start = 0;
-      this.#end = have;
-      this.#isOwn = true;
+    if (this.#at === this.#chunk.length) return undefined;
+
+    const field = this.#partial ?? Buffer.allocUnsafeSlow(length);
+    const copiedBytes = this.#chunk.copy(field, this.#filledBytes, this.#at);
+    this.#at += copiedBytes;
+    this.#filledBytes += copiedBytes;
+    this.#partial = field;
+    if (this.#filledBytes < length) return undefined;
+
+    this.#partial = undefined;
+    this.#filledBytes = 0;
+    return field;
+  }
+
+  /** Like {@link bytes}. Throws for numbers of 2^53 and above. */
+  uint64(): number | undefined {
+    if (this.#isInChunk(LENGTH_BYTES)) {
+      this.#at += LENGTH_BYTES;
+      return uint64At(this.#chunk, this.#at - LENGTH_BYTES);
     }
-    this.#buffer.set(chunk, this.#end);
-    this.#end += chunk.length;
+    const field = this.bytes(LENGTH_BYTES);
+    return field && uint64At(field, 0);
   }
 
-  byteAt(offset: number): number {
-    return this.#buffer[this.#start + offset] as number;
+  #isInChunk(length: number): boolean {
+    return !this.#partial && this.#at + length <= this.#chunk.length;
   }
 
-  /** Throws for numbers of 2^53 and above. */
-  uint64At(offset: number): number {
-    const high = this.#buffer.readUInt32BE(this.#start + offset);
-    if (high > 0x001f_ffff) throw new CodecError("number out of range");
-    const low = this.#buffer.readUInt32BE(this.#start + offset + 4);
-    return high === 0 ? low : high * 2 ** 32 + low;
-  }
+  /** Like {@link bytes}, for a field that follows its length. `earlierBytes` count towards the limit of a message. */
+  sized(earlierBytes = 0): Buffer | undefined {
+    this.#length ??= this.uint64();
+    if (this.#length === undefined) return undefined;
+    checkLength(earlierBytes + this.#length, MESSAGE_BYTES_MAX);
 
-  view(offset: number, length: number): Buffer {
-    return this.#buffer.subarray(this.#start + offset, this.#start + offset + length);
-  }
-
-  consume(length: number): void {
-    this.#start += length;
+    const field = this.bytes(this.#length);
+    if (field) this.#length = undefined;
+    return field;
   }
 }
 
-function checkedLength(length: number, max: number): number {
+function uint64At(bytes: Buffer, at: number): number {
+  const high = bytes.readUInt32BE(at);
+  if (high > 0x001f_ffff) throw new CodecError("number out of range");
+  const low = bytes.readUInt32BE(at + 4);
+  return high === 0 ? low : high * 2 ** 32 + low;
+}
+
+function checkLength(length: number, max: number): void {
   if (length > max) throw new CodecError(`error limit exceeded: message of ${length} bytes, at most ${max}`);
-  return length;
 }
 
 /** Stateful; use one per connection. */
 export class MessageDecoder {
-  readonly #received = new ReceiveBuffer();
-  #expected = LENGTH_BYTES;
+  readonly #fields = new FieldReader();
 
   /** Calls `emit` for each complete message, except link heartbeats. Throws on malformed input. */
   push(chunk: Uint8Array, emit: (message: Message, bytes: number) => void): void {
-    const received = this.#received;
-    received.append(chunk, this.#expected);
-    for (;;) {
-      this.#expected = LENGTH_BYTES;
-      if (received.length < LENGTH_BYTES) return;
-      const length = checkedLength(received.uint64At(0), MESSAGE_BYTES_MAX);
-      this.#expected = LENGTH_BYTES + length;
-      if (received.length < this.#expected) return;
-      const message = Message.decode(received.view(LENGTH_BYTES, length));
-      received.consume(LENGTH_BYTES + length);
-      if (!isLinkHeartbeat(message)) emit(message, length);
+    this.#fields.continueWith(chunk);
+    for (let body = this.#fields.sized(); body; body = this.#fields.sized()) {
+      const message = Message.decode(body);
+      if (!isLinkHeartbeat(message)) emit(message, body.length);
     }
   }
 }
@@ -202,13 +211,14 @@ export class MessageDecoder {
 export class MsgAppDecoder {
   readonly #local: bigint;
   readonly #remote: bigint;
-  readonly #received = new ReceiveBuffer();
+  readonly #fields = new FieldReader();
   #term = 0;
   #index = 0;
-  /** Progress in an incomplete frame of type 1: offset of the next entry's length, and number of entries left. */
-  #scanned = 0;
-  #entriesLeft = 0;
-  #expected = 1;
+  /** What has been read of the current frame. */
+  #frameType: number | undefined;
+  #frameBytes = 0;
+  #entryCount: number | undefined;
+  #entries: Entry[] = [];
 
   constructor(local: bigint, remote: bigint) {
     this.#local = local;
@@ -216,68 +226,48 @@ export class MsgAppDecoder {
   }
 
   push(chunk: Uint8Array, emit: (message: Message, bytes: number) => void): void {
-    const received = this.#received;
-    received.append(chunk, this.#expected);
+    this.#fields.continueWith(chunk);
     for (;;) {
-      const length = this.#frameLength();
-      if (length === undefined) return;
-      const frameType = received.byteAt(0);
-      if (frameType === FRAME_ENTRIES) emit(this.#entriesMessage(), length);
-      else if (frameType === FRAME_MESSAGE) {
-        const message = Message.decode(received.view(1 + LENGTH_BYTES, length - 1 - LENGTH_BYTES));
-        this.#term = message.term;
-        this.#index = message.entries.at(-1)?.index ?? message.index;
-        emit(message, length);
+      this.#frameType ??= this.#fields.byte();
+      if (this.#frameType === undefined) return;
+      if (this.#frameType !== FRAME_HEARTBEAT) {
+        const message = this.#readFrame(this.#frameType);
+        if (!message) return;
+        emit(message, 1 + this.#frameBytes);
       }
-      received.consume(length);
-      this.#scanned = 0;
-      this.#expected = 1;
+      this.#frameType = undefined;
+      this.#frameBytes = 0;
     }
   }
 
-  /** Returns the length of the first frame, or undefined if it is incomplete. */
-  #frameLength(): number | undefined {
-    const received = this.#received;
-    if (received.length === 0) return undefined;
-    switch (received.byteAt(0)) {
-      case FRAME_HEARTBEAT:
-        return 1;
-      case FRAME_MESSAGE: {
-        if (received.length < 1 + LENGTH_BYTES) return undefined;
-        const total = 1 + LENGTH_BYTES + checkedLength(received.uint64At(1), MESSAGE_BYTES_MAX);
-        this.#expected = total;
-        return received.length < total ? undefined : total;
-      }
-      case FRAME_ENTRIES: {
-        if (this.#scanned === 0) {
-          if (received.length < 1 + LENGTH_BYTES) return undefined;
-          this.#entriesLeft = received.uint64At(1);
-          this.#scanned = 1 + LENGTH_BYTES;
-        }
-        for (; this.#entriesLeft > 0; this.#entriesLeft--) {
-          if (received.length < this.#scanned + LENGTH_BYTES) return undefined;
-          const end = this.#scanned + LENGTH_BYTES + received.uint64At(this.#scanned);
-          this.#expected = checkedLength(end, MESSAGE_BYTES_MAX);
-          if (received.length < end) return undefined;
-          this.#scanned = end;
-        }
-        return received.length < this.#scanned + LENGTH_BYTES ? undefined : this.#scanned + LENGTH_BYTES;
-      }
-      default:
-        throw new CodecError(`failed to parse type ${received.byteAt(0)} in msgappv2 stream`);
-    }
+  /** Returns undefined while the frame is incomplete. */
+  #readFrame(type: number): Message | undefined {
+    if (type === FRAME_ENTRIES) return this.#readEntries();
+    if (type !== FRAME_MESSAGE) throw new CodecError(`failed to parse type ${type} in msgappv2 stream`);
+    const body = this.#fields.sized();
+    if (!body) return undefined;
+
+    const message = Message.decode(body);
+    this.#frameBytes = LENGTH_BYTES + body.length;
+    this.#term = message.term;
+    this.#index = message.entries.at(-1)?.index ?? message.index;
+    return message;
   }
 
-  #entriesMessage(): Message {
-    const received = this.#received;
-    const count = received.uint64At(1);
-    const entries: Entry[] = [];
-    let at = 1 + LENGTH_BYTES;
-    for (let i = 0; i < count; i++) {
-      const length = received.uint64At(at);
-      entries.push(Entry.decode(received.view(at + LENGTH_BYTES, length)));
-      at += LENGTH_BYTES + length;
+  #readEntries(): Message | undefined {
+    this.#entryCount ??= this.#fields.uint64();
+    if (this.#entryCount === undefined) return undefined;
+
+    const entries = this.#entries;
+    while (entries.length < this.#entryCount) {
+      const body = this.#fields.sized(this.#frameBytes);
+      if (!body) return undefined;
+      entries.push(Entry.decode(body));
+      this.#frameBytes += LENGTH_BYTES + body.length;
     }
+    const commit = this.#fields.uint64();
+    if (commit === undefined) return undefined;
+
     const message = Message.create({
       type: MessageType.MsgApp,
       from: this.#remote,
@@ -286,9 +276,12 @@ export class MsgAppDecoder {
       logTerm: this.#term,
       index: this.#index,
       entries,
-      commit: received.uint64At(at),
+      commit,
     });
-    this.#index += count;
+    this.#index += entries.length;
+    this.#frameBytes += 2 * LENGTH_BYTES;
+    this.#entryCount = undefined;
+    this.#entries = [];
     return message;
   }
 }
