@@ -4,6 +4,7 @@
  */
 import { gunzipSync } from "node:zlib";
 import { Code } from "@etcd-ts/client/wire";
+import { keepBytes } from "../../lib/bytes.ts";
 import { RepeatedFields, type ServerStream } from "../http2/index.ts";
 import { StatusError } from "../status.ts";
 import { STATUS_TEXT_CHARS_MAX } from "../limits.ts";
@@ -72,10 +73,10 @@ export class PartialMessage {
     this.messageBytes = messageBytes;
   }
 
-  /** Copies bytes up to the end of the prefix or, once the length is known, of the message. Returns their count. */
+  /** Takes bytes up to the end of the prefix or, once the length is known, of the message. Returns their count. */
   add(bytes: Buffer): number {
     const end = PREFIX_BYTES + (this.messageBytes ?? 0);
-    const part = Buffer.from(bytes.subarray(0, end - this.byteLength));
+    const part = keepBytes(bytes.subarray(0, end - this.byteLength));
     this.#parts.push(part);
     this.pieces++;
     this.byteLength += part.length;

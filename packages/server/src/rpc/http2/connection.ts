@@ -7,6 +7,7 @@
  */
 import type { Duplex } from "node:stream";
 import { backlog, INPUT_SLICE_MS, inputGate } from "../../lib/scheduling/backlog.ts";
+import { keepBytes } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/scheduling/memory-budget.ts";
 import { AbuseGuard } from "./abuse.ts";
@@ -206,8 +207,8 @@ export class ServerConnection {
       this.#fail(error);
       return;
     }
-    // Copy the incomplete frame, so that it does not pin the whole chunk in memory.
-    if (at < bytes.length) this.#pending = at === 0 ? bytes : Buffer.from(bytes.subarray(at));
+    // The incomplete frame must not pin the whole chunk in memory.
+    if (at < bytes.length) this.#pending = at === 0 ? bytes : keepBytes(bytes.subarray(at));
   }
 
   #fail(error: unknown): void {
