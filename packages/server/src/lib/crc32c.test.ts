@@ -16,6 +16,23 @@ test("crc32c() gives the same sums if there is no address space for WebAssembly"
   expect(Memory).toHaveBeenCalled();
 });
 
+test("crc32c() uses vector instructions, and gives the same sums on a CPU without them", async () => {
+  const bytes = Uint8Array.from({ length: 60_000 }, (_, i) => (i * i + (i >> 7)) & 0xff);
+  const expected = crc32c(bytes);
+  const real = Reflect.get(globalThis, "WebAssembly");
+  const Module = vi.fn(function Module(code: Uint8Array) {
+    const compiled = new real.Module(code);
+    if (Buffer.from(code).includes("fd51", 0, "hex")) throw new Error("Wasm SIMD unsupported");
+    return compiled;
+  });
+  vi.stubGlobal("WebAssembly", { Module, Memory: real.Memory, Instance: real.Instance });
+  onTestFinished(() => void vi.unstubAllGlobals());
+  vi.resetModules();
+
+  expect((await import("./crc32c.ts")).crc32c(bytes)).toBe(expected);
+  expect(Module.mock.results).toMatchObject([{ value: { message: "Wasm SIMD unsupported" } }, { type: "return" }]);
+});
+
 test("joinCrc32c() gives the checksum of two inputs in a row", () => {
   const bytes = Uint8Array.from({ length: 70_000 }, (_, i) => (i * i + (i >> 7)) & 0xff);
   for (const at of [0, 1, 17, 4096, 69_999, 70_000]) {

@@ -64,20 +64,25 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
 /** Multiplies two polynomials modulo the CRC's. The highest bit stands for 1. */
 function multiply(a: number, b: number): number {
   let product = 0;
-  for (let rest = a, term = b; rest !== 0; rest <<= 1) {
-    if (rest & 0x80000000) product ^= term;
-    term = term & 1 ? (term >>> 1) ^ POLYNOMIAL : term >>> 1;
+  for (let rest = a | 0, term = b | 0; rest !== 0; rest <<= 1) {
+    // Masks instead of branches, which the CPU could not predict.
+    product ^= term & (rest >> 31);
+    term = (term >>> 1) ^ (POLYNOMIAL & -(term & 1));
   }
   return product;
+}
+
+/** The factors for 1, 2, 4 and so on bytes. Each byte multiplies the checksum before it by x^8. */
+const BYTE_POWERS = new Int32Array(53);
+for (let bit = 0, power = 0x00800000; bit < BYTE_POWERS.length; bit++, power = multiply(power, power)) {
+  BYTE_POWERS[bit] = power;
 }
 
 /** Returns the checksum of two inputs in a row, from the checksum of each and the length of the second. */
 export function joinCrc32c(first: number, second: { readonly crc: number; readonly bytes: number }): number {
   let shifted = first;
-  // Each byte multiplies the checksum before it by x^8.
-  for (let rest = second.bytes, power = 0x00800000; rest > 0; rest = Math.floor(rest / 2)) {
-    if (rest % 2 === 1) shifted = multiply(shifted, power);
-    power = multiply(power, power);
+  for (let rest = second.bytes, bit = 0; rest > 0; rest = Math.floor(rest / 2), bit++) {
+    if (rest & 1) shifted = multiply(shifted, BYTE_POWERS[bit] as number);
   }
   return (shifted ^ second.crc) >>> 0;
 }
@@ -184,8 +189,17 @@ function plainMemory(length: number): CrcMemory {
   };
 }
 
+function compile(): WebAssembly.Module {
+  try {
+    return new WebAssembly.Module(program(true));
+  } catch {
+    // V8 has no vector instructions without SSE4.1, which some virtual machines hide.
+    return new WebAssembly.Module(program(false));
+  }
+}
+
 export function crcMemory(bytes: number): CrcMemory {
-  module ??= new WebAssembly.Module(program());
+  module ??= compile();
   const pages = Math.ceil((TABLES_BYTES + bytes) / WASM_PAGE_BYTES);
   let memory: WebAssembly.Memory;
   try {
@@ -208,6 +222,14 @@ export function crcMemory(bytes: number): CrcMemory {
   };
 }
 
+/** Load, store and XOR, for 16 bytes and for 8. */
+const VECTOR_OPCODES = [
+  [0xfd, 0x00],
+  [0xfd, 0x0b],
+  [0xfd, 0x51],
+] as const;
+const LONG_OPCODES = [[0x29], [0x37], [0x85]] as const;
+
 /**
  * Returns a WebAssembly module with three functions. "c": (at, length, crc) -> crc, on imported memory that begins with
  * the sixteen tables.
@@ -221,7 +243,7 @@ export function crcMemory(bytes: number): CrcMemory {
  *
  * "f": (to, from, length) is {@link CrcMemory.fold}, for a positive multiple of 16 bytes.
  */
-function program(): Uint8Array<ArrayBuffer> {
+function program(hasVectors: boolean): Uint8Array<ArrayBuffer> {
   const [at, length, crc, word, sum] = [0, 1, 2, 3, 4];
   const [get, set, tee] = [(n: number) => [0x20, n], (n: number) => [0x21, n], (n: number) => [0x22, n]];
   const constant = (n: number): number[] => {
@@ -280,15 +302,17 @@ function program(): Uint8Array<ArrayBuffer> {
   ];
   const move = [0, ...get(0), ...get(1), ...get(2), ...[0xfc, 10, 0, 0], ...end];
   const [to, from, left] = [0, 1, 2];
-  const [loadLong, storeLong] = [(n: number) => [0x29, 0, ...unsigned(n)], (n: number) => [0x37, 0, n]];
-  const xorLong = [0x85];
-  const foldLong = (offset: number): number[] => [
-    ...[...get(to), ...get(to), ...loadLong(offset)],
-    ...FOLD_DISTANCES.flatMap((distance) => [...get(from), ...loadLong(REST_BYTES - distance + offset), ...xorLong]),
-    ...storeLong(offset),
+  const [load, store, xorWide] = hasVectors ? VECTOR_OPCODES : LONG_OPCODES;
+  const foldAt = (offset: number): number[] => [
+    ...[...get(to), ...get(to), ...load, 0, offset],
+    ...FOLD_DISTANCES.flatMap((distance) => [
+      ...[...get(from), ...load, 0, ...unsigned(REST_BYTES - distance + offset)],
+      ...xorWide,
+    ]),
+    ...[...store, 0, offset],
   ];
   const fold = [
-    ...[0, ...loop, ...foldLong(0), ...foldLong(8)],
+    ...[0, ...loop, ...(hasVectors ? [0] : [0, 8]).flatMap(foldAt)],
     ...[to, from].flatMap((local) => [...get(local), ...constant(16), ...add, ...set(local)]),
     ...[...get(left), ...constant(16), ...subtract, ...tee(left), ...branchIf, 0, ...end, ...end],
   ];
