@@ -24,3 +24,13 @@ it("a slice of a compaction reads more rows only after more writes than it could
   });
   expect(rows).toEqual([500, 500, 800, 1000]);
 });
+
+it("a slice of a compaction reads more bytes after several writes, up to a limit", () => {
+  let changes = 0;
+  const pace = new CompactionPace(new VirtualClock(), () => ({ changes, reads: 0 }));
+  const kibibytes = [0, 1, 2, 100].map((written) => {
+    changes += written;
+    return pace.next(0).bytesMax / 1024;
+  });
+  expect(kibibytes).toEqual([256, 256, 512, 1024]);
+});

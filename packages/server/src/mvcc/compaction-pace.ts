@@ -1,6 +1,6 @@
 /** Sizes the slices of a compaction. Short slices delay requests less, and long ones take less CPU time. */
 import type { Clock } from "../lib/clock.ts";
-import { SCAN_SLICE_ROWS } from "./limits.ts";
+import { SCAN_SLICE_BYTES, SCAN_SLICE_ROWS } from "./limits.ts";
 
 /** Rows that a slice removes on a quiet member. A write waits for several slices. */
 const SLICE_REMOVALS = 16;
@@ -15,6 +15,8 @@ const IDLE_AFTER_START_MS = 250;
 const IDLE_AFTER_REQUEST_MS = 2000;
 /** Limit for the rows that a slice reads, however much was written before it. */
 const SLICE_ROWS_MAX = 2 * SCAN_SLICE_ROWS;
+/** The same for its bytes, which grow with the changes so that writers of large values do not outrun the compaction. */
+const SLICE_BYTES_MAX = 4 * SCAN_SLICE_BYTES;
 
 /** Counters that only grow. */
 export interface Activity {
@@ -24,6 +26,7 @@ export interface Activity {
 
 export interface SliceBounds {
   readonly rowsMax: number;
+  readonly bytesMax: number;
   readonly removalsMax: number;
 }
 
@@ -51,9 +54,10 @@ export class CompactionPace {
     this.#seen = now;
     this.#isFirst = false;
     const rowsMax = Math.min(SLICE_ROWS_MAX, Math.max(SCAN_SLICE_ROWS, changes));
-    if (nowMs >= this.#idleFromMs) return { rowsMax, removalsMax: rowsMax };
+    const bytesMax = Math.min(SLICE_BYTES_MAX, Math.max(1, changes) * SCAN_SLICE_BYTES);
+    if (nowMs >= this.#idleFromMs) return { rowsMax, bytesMax, removalsMax: rowsMax };
     // Writes lengthen the pause too. Longer slices would delay each of them several times.
     const removals = changes > 0 ? changes * REMOVALS_PER_CHANGE : (pausedMs - USUAL_PAUSE_MS) * REMOVALS_PER_MS;
-    return { rowsMax, removalsMax: Math.max(SLICE_REMOVALS, removals) };
+    return { rowsMax, bytesMax, removalsMax: Math.max(SLICE_REMOVALS, removals) };
   }
 }

@@ -36,7 +36,7 @@ import type { SliceBounds } from "./compaction-pace.ts";
 import { type Hashes, hasKeysAtRevision, RowSums } from "./hash.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
-import { COMPACTION_COMMIT_ROWS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS, weightOfRow } from "./limits.ts";
+import { COMPACTION_COMMIT_ROWS, SCAN_SLICE_ROWS, weightOfRow } from "./limits.ts";
 import { RevisionMarks } from "./revision-marks.ts";
 
 /** The usual size of a page; only for estimates. */
@@ -167,23 +167,28 @@ export class CompactionWalk {
   }
 
   /** Walks one slice. */
-  step({ rowsMax, removalsMax }: SliceBounds): void {
+  step({ rowsMax, bytesMax, removalsMax }: SliceBounds): void {
     const old: OldRow[] = [];
     let rows = 0;
     let bytes = 0;
+    let isFull = false;
     this.isDone = true;
     const range = { start: this.#start, end: revisionKey(this.#request.revision + 1, 0), allocate: this.#allocate };
     this.#backend.scan("key", range, (key, value, sum) => {
+      // The slice ends at a row that it has read, because the backend then knows that no row is hidden before it.
+      if (isFull) {
+        this.#start = key;
+        this.isDone = false;
+        return false;
+      }
       const pastRow = this.#visit(key, value, sum);
       if (pastRow) {
         old.push({ historyRow: key, pastRow });
         this.#budget.remove();
       } else this.#budget.keep(key.length + value.length);
       bytes += value.length;
-      if (++rows < rowsMax && bytes < SCAN_SLICE_BYTES && old.length < removalsMax && !this.needsCommit) return true;
-      this.#start = keyAfter(key);
-      this.isDone = false;
-      return false;
+      isFull = ++rows >= rowsMax || bytes >= bytesMax || old.length >= removalsMax || this.needsCommit;
+      return true;
     });
     if (old.length > 0) this.#backend.write((tx) => this.#remove(tx, old));
     this.removed += old.length;

@@ -94,6 +94,8 @@ interface Run {
 
 /** Small rows are summed in pieces of this size, because the checksum of a long input costs much less per byte. */
 const PIECE_BYTES = 32 * 1024;
+/** Above this size, joining the checksum of a row costs less than copying the row into a piece. */
+const LARGE_ROW_BYTES = 4096;
 
 /** Sums up rows in runs, because only the end shows which row without a key is the newest. */
 export class RowSums {
@@ -119,8 +121,9 @@ export class RowSums {
     }
     const bytes = key.length + value.length;
     run.bytes += bytes;
-    if (this.#pieceBytes + bytes > PIECE_BYTES) this.#sumPiece();
-    if (bytes > PIECE_BYTES)
+    const isLarge = bytes > LARGE_ROW_BYTES;
+    if (isLarge || this.#pieceBytes + bytes > PIECE_BYTES) this.#sumPiece();
+    if (isLarge)
       run.crc = sum === undefined ? crc32c(value, crc32c(key, run.crc)) : joinCrc32c(run.crc, { crc: sum, bytes });
     else {
       this.#piece.set(key, this.#pieceBytes);

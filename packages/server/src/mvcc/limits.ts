@@ -6,7 +6,7 @@ import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 export const SCAN_SLICE_ROWS = 500;
 
 /** Bytes after which such a slice ends; its last row may exceed the limit. Ours. */
-export const SCAN_SLICE_BYTES = 1024 * 1024;
+export const SCAN_SLICE_BYTES = 256 * 1024;
 
 /** Number of stored hashes of finished compactions. */
 export const COMPACTION_HASHES_MAX = 10;
@@ -15,7 +15,7 @@ export const COMPACTION_HASHES_MAX = 10;
 export const READ_SLICE_KEYS = 192;
 
 /** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
-export const READ_SLICE_BYTES = 1024 * 1024;
+export const READ_SLICE_BYTES = 128 * 1024;
 
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 2048;

@@ -81,7 +81,7 @@ export class StoreState {
    * Starts tracking changes for a listing of `keysMax` keys, which can then use the cached blocks. Returns `undefined`
    * for few keys, and while the keys are still being counted.
    */
-  trackBlocks(keysMax: number): Omit<BlockSource, "revision"> | undefined {
+  trackBlocks(keysMax: number): Omit<BlockSource, "revision" | "lookahead"> | undefined {
     if (keysMax < this.limits.countBlockKeys / 2 || !this.counts.track(this.changedRevision)) return undefined;
     this.#sweep ??= this.#clock.after(PAIR_CACHE_IDLE_MS, () => this.#sweepPairs(), { unref: true });
     return { reader: this.reader, counts: this.counts, nowMs: this.#clock.monotonicMs() };

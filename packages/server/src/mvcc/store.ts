@@ -405,8 +405,8 @@ export class MvccStore {
       signal.throwIfAborted();
       const startMs = this.#clock.monotonicMs();
       failpoint("compactAfterAcquiredBatchTxLock");
-      const { rowsMax, removalsMax } = pace.next(pausedMs);
-      walk.step({ rowsMax, removalsMax: Math.min(removalsMax, batchEnd - walk.removed) });
+      const { rowsMax, bytesMax, removalsMax } = pace.next(pausedMs);
+      walk.step({ rowsMax, bytesMax, removalsMax: Math.min(removalsMax, batchEnd - walk.removed) });
       this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
       if (walk.isDone) break;
       failpoint("compactBeforeCommitBatch");

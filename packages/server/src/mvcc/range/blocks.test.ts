@@ -12,6 +12,7 @@ import { LongKeys } from "../long-keys.ts";
 import { Harness } from "../testing/harness.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody } from "./body.ts";
+import { Lookahead } from "./lookahead.ts";
 import { type BlockPairs, PairCache, PairWriter } from "./pair-cache.ts";
 
 const keyOf = (n: number): string => (n % 17 === 16 ? `k${"x".repeat(1950)}${n}` : `k${String(n).padStart(2, "0")}`);
@@ -197,6 +198,7 @@ it("splits a block of large pairs, and then serves all of it from the cache", as
       counts,
       revision: store.currentRevision,
       nowMs: 0,
+      lookahead: new Lookahead(),
     };
     expect(listBlocks(source, range, bounds, body)).toEqual({ keys: 200, next: undefined });
     return Buffer.concat(body.take());

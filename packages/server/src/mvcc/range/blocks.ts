@@ -14,6 +14,7 @@ import type { IndexReader } from "../index-reader.ts";
 import { type KeyRange, keyAfter } from "../key-range.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX } from "../limits.ts";
 import type { PairBody } from "./body.ts";
+import type { Lookahead } from "./lookahead.ts";
 import { type BlockPairs, PairWriter, patchPairs } from "./pair-cache.ts";
 import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored } from "./pairs.ts";
 
@@ -31,6 +32,7 @@ export interface BlockSource {
   /** Revision to read; must not be compacted. */
   readonly revision: number;
   readonly nowMs: number;
+  readonly lookahead: Lookahead;
 }
 
 export interface BlockBounds {
@@ -45,7 +47,8 @@ export interface BlockBounds {
 /** Adds the first part of an interval, within the limits. `range` must not be a single key. */
 export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBounds, body: PairBody): ListProgress {
   const addedEnd = body.byteLength + bounds.addedBytesMax;
-  const point = { revision: source.revision, subEnd: Number.POSITIVE_INFINITY };
+  const { reader, revision, lookahead } = source;
+  const old = { reader, revision, lookahead, subEnd: Number.POSITIVE_INFINITY };
   let start = range.start;
   let keys = 0;
   let readKeys = 0;
@@ -67,7 +70,8 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     const isLast = end === undefined || (range.end !== undefined && compareBytes(range.end, end) <= 0);
     const part: KeyRange = { start, end: isLast ? range.end : end, isSingle: false };
     const keysMax = bounds.keysMax - keys;
-    const shouldCache = isCacheValid || isWorthCaching(block, range, part, isLast, keysMax);
+    const isInside = body.pairs === 0 && isLast && key !== block.start;
+    const shouldCache = isCacheValid || isWorthCaching(block, isInside, keysMax);
     let pairs = isCacheValid ? cached : undefined;
     if (cached && !isCacheValid && shouldCache) {
       pairs = patchBlock(source, block, cached);
@@ -87,11 +91,10 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     else {
       const before = body.byteLength;
       const readKeysLeft = Math.max(1, bounds.read.keysMax - readKeys);
-      const max = { keysMax: Math.min(keysMax, readKeysLeft), bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
+      const bytesMax = Math.min(PAIR_CACHE_BLOCK_BYTES_MAX, bounds.read.bytesMax - readBytes);
+      const max = { keysMax: Math.min(keysMax, readKeysLeft), bytesMax };
       step =
-        block.changedAt <= source.revision
-          ? listLive(source.reader, part, max, body)
-          : listOld(source.reader, part, point, max, body);
+        block.changedAt <= source.revision ? listLive(source.reader, part, max, body) : listOld(old, part, max, body);
       readKeys += Math.max(1, step.keys, Math.floor((step.rows ?? 0) / SCANNED_ROWS_PER_READ));
       readBytes += body.byteLength - before;
     }
@@ -102,12 +105,9 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
   }
 }
 
-/** Returns false if `keysMax` is less than half the block's keys, or if the range starts and ends inside the block. */
-function isWorthCaching(block: Block, range: KeyRange, part: KeyRange, isLast: boolean, keysMax: number): boolean {
-  if (keysMax * 2 < block.keys) return false;
-  const isFirst = compareBytes(part.start, range.start) === 0;
-  if (!isFirst) return true;
-  return !isLast || keyString(range.start) === block.start;
+/** Returns false if `keysMax` is less than half the block's keys, or if the whole read starts and ends inside the block. */
+function isWorthCaching(block: Block, isInside: boolean, keysMax: number): boolean {
+  return keysMax * 2 >= block.keys && !isInside;
 }
 
 /** Adds those of a block's pairs that are in `part`, up to `keysMax`. */

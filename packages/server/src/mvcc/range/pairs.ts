@@ -17,6 +17,7 @@ import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { COUNT_BLOCK_KEYS, READ_SLICE_BYTES } from "../limits.ts";
 import type { Slices } from "../../lib/scheduling/slices.ts";
+import type { Lookahead } from "./lookahead.ts";
 import type { ReadView } from "./read-view.ts";
 
 /** Limits of one slice. The pair that exceeds a limit is still read. */
@@ -85,23 +86,41 @@ export function listLive(reader: IndexReader, range: KeyRange, bounds: Bounds, s
   return { keys, next };
 }
 
-/** Adds the pairs of a range as of a point in history. */
-export function listOld(
-  reader: IndexReader,
+/** A point in history, as one read sees it. */
+export interface OldState extends PointInTime {
+  readonly reader: IndexReader;
+  readonly lookahead: Lookahead;
+}
+
+/** Visits the stored pairs of one slice. If `visit` returns false, `next` is that pair's key. */
+function visitOld(
+  state: OldState,
   range: KeyRange,
-  at: PointInTime,
   bounds: Bounds,
-  sink: PairSink,
+  visit: (stored: Uint8Array, userKey: Uint8Array, revision: Revision) => boolean,
 ): ListProgress {
-  const endBytes = sink.byteLength + bounds.bytesMax;
-  const { found, next, rows } = readAt(reader, range, at, bounds.keysMax);
+  const { reader, lookahead } = state;
+  const { found, next, rows } = readAt(reader, range, state, lookahead.keysFor(bounds));
+
   let keys = 0;
+  let bytes = 0;
   for (const { userKey, revision } of found) {
-    if (keys === bounds.keysMax || sink.byteLength >= endBytes) return { keys, next: userKey, rows };
+    if (keys === bounds.keysMax || bytes >= bounds.bytesMax) break;
+    const stored = loadKeyValue(reader, revision);
+    if (!visit(stored, userKey, revision)) break;
     keys++;
-    sink.add(loadKeyValue(reader, revision));
+    bytes += stored.length;
   }
-  return { keys, next, rows };
+  lookahead.record({ keys, bytes });
+  return { keys, next: found[keys]?.userKey ?? next, rows };
+}
+
+/** Adds the pairs of a range as of a point in history. */
+export function listOld(state: OldState, range: KeyRange, bounds: Bounds, sink: PairSink): ListProgress {
+  return visitOld(state, range, bounds, (stored) => {
+    sink.add(stored);
+    return true;
+  });
 }
 
 /**
@@ -127,20 +146,10 @@ export function visitPairs(
     });
     return { keys, next };
   }
-  let readBytes = 0;
-  const { found, next } = readAt(reader, range, view, keysMax);
-  for (const { userKey, revision } of found) {
-    if (readBytes >= READ_SLICE_BYTES) return { keys, next: userKey };
-    const { main, sub } = revision;
-    const stored = loadKeyValue(reader, revision);
-    readBytes += stored.length;
+  return visitOld(view, range, { keysMax, bytesMax: READ_SLICE_BYTES }, (stored, userKey, { main, sub }) => {
     const { createRevision, version, lease } = readKeyValue(stored);
-    if (!visit(userKey, { main, sub, createRevision, version, lease })) {
-      return { keys, next: userKey };
-    }
-    keys++;
-  }
-  return { keys, next };
+    return visit(userKey, { main, sub, createRevision, version, lease });
+  });
 }
 
 /** Encodes a KeyValue without its value. */

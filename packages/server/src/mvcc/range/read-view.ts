@@ -8,6 +8,7 @@ import type { PointInTime } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import type { StoreState } from "../state.ts";
 import type { BlockSource } from "./blocks.ts";
+import { Lookahead } from "./lookahead.ts";
 
 /** Throws Compacted or FutureRevision if a revision cannot be read. */
 export function checkRevision({ currentRevision, compactRevision }: StoreState, revision: number): void {
@@ -18,6 +19,7 @@ export function checkRevision({ currentRevision, compactRevision }: StoreState, 
 export class ReadView implements PointInTime {
   readonly revision: number;
   readonly subEnd: number;
+  readonly lookahead = new Lookahead();
   readonly #state: StoreState;
   readonly #generation: number;
   /** {@link StoreState.changes} when this was the newest state; `undefined` for an older revision. */
@@ -85,6 +87,6 @@ export class ReadView implements PointInTime {
     this.check();
     if (this.subEnd !== Number.POSITIVE_INFINITY) return undefined;
     const blocks = this.#state.trackBlocks(keysMax);
-    return blocks && { ...blocks, revision: this.revision };
+    return blocks && { ...blocks, revision: this.revision, lookahead: this.lookahead };
   }
 }

@@ -145,7 +145,7 @@ class InKeyOrder implements Selection {
       const blockBounds = { keysMax: left, read: { keysMax, bytesMax }, addedBytesMax };
       step = listBlocks(blocks, range, blockBounds, body);
     } else if (view.isNewest) step = listLive(view.reader, range, bounds, body);
-    else step = listOld(view.reader, range, view, bounds, body);
+    else step = listOld(view, range, bounds, body);
     this.#added += step.keys;
     this.#isTruncated = step.next !== undefined && this.#added === this.#limit;
     return step;

@@ -85,6 +85,18 @@ test("a key that is damaged after its neighbourhood was verified does not look a
   expect(() => backend.has("live", utf8Bytes("name-300"))).toThrow(DamageError);
 });
 
+test("a scan that goes on at the row which it read last notices damage of that row in the meantime", async () => {
+  await using backend = await damaged("live", "name-300", "name-300");
+  const scanFrom = (start: string): void =>
+    backend.scan("live", { start: utf8Bytes(start), limit: 3, allocate: Buffer.alloc }, () => {});
+  scanFrom("name-298");
+
+  const descriptor = fs.openSync(backend.path, "r+");
+  fs.writeSync(descriptor, "name-2~0", fs.readFileSync(backend.path).indexOf("name-300value"));
+  fs.closeSync(descriptor);
+  expect(() => scanFrom("name-300")).toThrow(DamageError);
+});
+
 test("a range fails if its last key is damaged so that it lies beyond the end", async () => {
   await using backend = await damaged("live", "name-300value", "name-30:value");
   expect(() => listed(backend, "name-29", "name-301")).toThrow(DamageError);

@@ -76,6 +76,8 @@ export class CheckedStore {
   readonly #fail: (detail: string) => never;
   /** The gaps that were verified last, for repeated ranges, and for keys that are written in order. */
   #gaps: Gap[] = [];
+  /** The last two rows of a scan of large values, so that its next slice need not read both again to start there. */
+  #scannedGap: Gap | undefined;
   /** lmdb reads the request whenever `#range` is iterated. A new range would cost more than the search itself. */
   readonly #request: CursorRequest;
   #range: Iterable<Row> | undefined;
@@ -120,6 +122,7 @@ export class CheckedStore {
     if (gap && (!expected || isBeyond(expected))) return NO_ROWS;
     // The cursor has no end, so the row that ends the range is verified like the others.
     const rows = this.#cursor(from, reverse);
+    let previous: Uint8Array | undefined;
     const checked: Rows = {
       sum: undefined,
       next: () => {
@@ -127,6 +130,10 @@ export class CheckedStore {
         if (allocate && this.store.sumBytes > 0) checked.sum = this.store.decoded.sum;
         if (from && expected && !(row && equalBytes(row.key, expected))) this.#verifyGapAt(from);
         expected = undefined;
+        if (allocate && row && !reverse) {
+          if (previous) this.#scannedGap = { below: previous, from: row.key };
+          previous = row.key;
+        }
         if (row && !isBeyond(row.key)) return row;
         rows.close();
         return undefined;
@@ -166,6 +173,7 @@ export class CheckedStore {
 
   #gapAt(key: Uint8Array): Gap {
     for (const gap of this.#gaps) if (isInGap(key, gap)) return gap;
+    if (this.#scannedGap && isInGap(key, this.#scannedGap)) return this.#scannedGap;
     return this.#verifyGapAt(key);
   }
 
