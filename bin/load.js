@@ -110,6 +110,7 @@ module.exports = function load(program, use) {
   const scripts = new Map();
   const modules = new Map();
   let isStale = false;
+  let isSaved = false;
 
   function run(filename) {
     if (modules.has(filename)) return modules.get(filename).exports;
@@ -128,8 +129,9 @@ module.exports = function load(program, use) {
   }
 
   function save() {
-    if (file && isStale) writeCache(file, scripts, cached);
-    isStale = false;
+    // Only once, because the server then changes V8's flags, and the next start would refuse such bytecode.
+    if (file && isStale && !isSaved) writeCache(file, scripts, cached);
+    isSaved = true;
   }
 
   // A failed command has not run the functions that matter.

@@ -43,6 +43,13 @@ it("bytecode that others may write is ignored", () => {
   expect(run()).toBe("two\n");
 });
 
+it("a program that has saved its bytecode does not save it again at its exit", () => {
+  fs.writeFileSync(inFolder("dist/tool.cjs"), 'setImmediate(() => require("./word.cjs"));\n// build late\n');
+  const env = { XDG_CACHE_HOME: inFolder("cache") };
+  execFileSync(process.execPath, ["-e", 'require("./bin/load.js")("tool", "other")()'], { cwd: folder, env });
+  expect(fs.readFileSync(cacheFiles()[0], "latin1")).not.toContain('word.cjs",');
+});
+
 it("a cut cache is replaced", () => {
   run();
   const [file] = cacheFiles();

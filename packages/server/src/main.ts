@@ -37,6 +37,7 @@ import { fileErrorText, lmdbErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { softLimit } from "./lib/process-limits.ts";
 import { systemRandom } from "./lib/random.ts";
+import { tuneCollector } from "./lib/scheduling/collector.ts";
 import { StartError } from "./lib/start-error.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
 import { openLogger, stderrLogger, type ZapLogger } from "./log-output.ts";
@@ -243,6 +244,7 @@ async function run(argv: readonly string[]): Promise<void> {
     }
   };
   let running = await start();
+  tuneCollector(systemClock);
 
   let isStopping = false;
   for (const signal of signals) {
