@@ -50,6 +50,7 @@ const SERVER_ROWS = [
   "join-1gb",
   "defrag-stall",
   "compact-time",
+  "compact-large",
   "restart-10m",
   "shell-get",
   "shell-npm-get",
@@ -61,6 +62,7 @@ const SERVER_ROWS = [
 const LATENCY_ROWS = [
   "everyday-p50",
   "everyday-p99",
+  "everyday-list-p99",
   ...["leader", "follower", "all"].flatMap((disks) => ["put", "get", "renewal"].map((call) => `slow-${disks}-${call}`)),
 ];
 /** One round of these takes four minutes. */
