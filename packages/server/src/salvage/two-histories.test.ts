@@ -61,7 +61,7 @@ function writeSnap(dir: string, { index, term, voter }: { index: number; term: n
 /** Returns a member without a WAL, whose database has the keys of the entries 2 to 20. */
 async function member(
   historyOf = (_main: number) => "new",
-  { index = 20, compacted = 0, endsWithDeletion = false, lost = 0 } = {},
+  { index = 20, compacted = 0, endsWithDeletion = false, lost = 0, term = 2 } = {},
 ): Promise<string> {
   const dir = temporaryFolder();
   for (const name of ["snap", "wal"]) fs.mkdirSync(`${dir}/member/${name}`, { recursive: true });
@@ -79,7 +79,7 @@ async function member(
     members: [[Buffer.from("1"), Buffer.from('{"id":1,"peerURLs":["http://localhost:2380"]}')]],
     meta: [
       [Buffer.from("consistent_index"), Buffer.of(0, 0, 0, 0, 0, 0, 0, index)],
-      [Buffer.from("term"), Buffer.of(0, 0, 0, 0, 0, 0, 0, 2)],
+      [Buffer.from("term"), Buffer.of(0, 0, 0, 0, 0, 0, 0, term)],
     ],
   };
   if (endsWithDeletion) {
@@ -302,6 +302,20 @@ it("salvage() takes later rows from free pages if the WAL of a restored member w
   const source = await memberWithLooseLeaf(20, false, 0, 2);
   writeLog(source, { sequence: 0, bounds: [1, 4], ...RESTORED }, () => ({}));
   expect(await salvage({ source })).toMatchObject({ keys: 19, isComplete: false });
+});
+
+it("salvage() has no doubt about the term that a restore has stored, and that etcd 3.4 never updates", async () => {
+  const source = await member((main) => (main < 5 ? "old" : "new"), { term: 1 });
+  writeLog(source, { sequence: 0, bounds: [1, 25], ...RESTORED }, (at) =>
+    at < 5 ? {} : { put: PutRequest.create(putAt(at, "new")) },
+  );
+  expect(await salvage({ source })).toMatchObject({ ...WHOLE, doubts: [] });
+});
+
+it("salvage() has a doubt if it applies entries to a tree that has their rows already", async () => {
+  const source = await member(undefined, { index: 18, compacted: 18 });
+  writeLog(source, { bounds: [10, 22] }, (at) => ({ put: PutRequest.create(putAt(at === 21 ? 18 : at, "new")) }));
+  expect(await salvage({ source })).toMatchObject({ doubts: [expect.stringContaining("applied twice")] });
 });
 
 const oldPut = (main: number) => ({ put: PutRequest.create(putAt(main, "old")) });

@@ -88,13 +88,19 @@ export function doubtTree(base: Base, { database, tree, isLogAlone }: Candidate)
   }
   const { index, term } = appliedOf(tree);
   // The restore of etcd 3.4 leaves the term of the snapshot.
-  const hasOtherTerm = term > 0 && (log.termOf(index) ?? term) !== term;
+  // That release also stores no term of its own, so the one of a later release's restore stays.
+  const hasOtherTerm = term > (log.isRestored ? 1 : 0) && (log.termOf(index) ?? term) !== term;
   if (hasOtherTerm && !isJustRestored(tree, log)) doubts.reasons.add("the database does not belong to this log");
   const last = history.timeline.lastMatch({ revision: Number.POSITIVE_INFINITY, index });
   const revisionMax = last && last.revision + evidence.requests.revisionsMax(last.index, index);
   if (revisionMax !== undefined && compactRevision > revisionMax) {
     doubts.reasons.add("the database is compacted beyond the revision that the log leads to");
   }
+  const isAhead = revisionMax !== undefined && base.keysIndex === index && base.revision > revisionMax;
+  if (isAhead && evidence.requests.revisionsMax(index, evidence.lastIndex) > 0)
+    doubts.reasons.add(
+      "the database has later rows than its index implies, so some writes may have been applied twice",
+    );
   if (hasBegunEmpty(base)) {
     doubts.reasons.add(
       "the member was restored, but its database was made from the log alone, and lacks the restored keys",
