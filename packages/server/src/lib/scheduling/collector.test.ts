@@ -66,6 +66,16 @@ it("tuneCollector() makes minor collections frequent only while they take little
   expect(flagsAfter(seconds).map(triggerOf)).toEqual([80, 50, 25, 13, 13, 80, 80]);
 });
 
+it("tuneCollector() sets nothing under Bun, which lacks V8's statistics", () => {
+  vi.spyOn(process, "versions", "get").mockReturnValue({ ...process.versions, bun: "1.2.23" });
+  expect(flagsAfter([{}])).toEqual([""]);
+});
+
+it("tuneCollector() keeps a flag that the user has given", () => {
+  vi.spyOn(process, "execArgv", "get").mockReturnValue(["--heap-growing-percent=20"]);
+  expect(flagsAfter([{}])).toEqual([""]);
+});
+
 it("this version of Node knows the flags of tuneCollector()", () => {
   const flags = flagsAfter([{}]).flatMap((line) => line.split(" "));
   expect(() => execFileSync(process.execPath, [...flags, "--eval", "0"])).not.toThrow();

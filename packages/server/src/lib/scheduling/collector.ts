@@ -68,6 +68,10 @@ function observeCollections(observer: CollectionObserver): void {
 
 /** Adjusts V8's flags for as long as the process runs. They apply to all of it, so only the `etcd` program may call this. */
 export function tuneCollector(clock: Clock, observe: typeof observeCollections = observeCollections): void {
+  const isNode = process.versions["bun"] === undefined && process.versions["deno"] === undefined;
+  const isTunedByUser = process.execArgv.some((flag) => /heap.growing.percent|minor.gc.task.trigger/.test(flag));
+  if (!isNode || isTunedByUser) return;
+
   let liveBytes = oldGenerationBytes();
   let minor = { stepBytes: MINOR_STEP_BYTES_MAX, spentMs: 0 };
   observe({
