@@ -34,3 +34,8 @@ it("a slice of a compaction reads more bytes after several writes, up to a limit
   });
   expect(kibibytes).toEqual([256, 256, 512, 1024]);
 });
+
+it("a slice of a compaction reads more bytes after a long pause", () => {
+  const pace = new CompactionPace(new VirtualClock(), () => ({ changes: 0, reads: 0 }));
+  expect([3, 4, 100].map((pausedMs) => pace.next(pausedMs).bytesMax / 1024)).toEqual([256, 512, 1024]);
+});

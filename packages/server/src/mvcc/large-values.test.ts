@@ -39,6 +39,14 @@ it.each([false, true])(
   },
 );
 
+it("a list takes fewer slices if other work fills the time between them", async () => {
+  const { reads } = harness.store;
+  vi.spyOn(harness.clock, "monotonicMs").mockImplementation(() => 20 * reads.activity);
+  const before = reads.activity;
+  await list({ revision: KEYS });
+  expect(reads.activity - before).toBeLessThan(SLICES_MIN);
+});
+
 it("a list of large values inside one block is cached, although each slice reads only a part of it", async () => {
   await list();
   const peek = vi.spyOn(harness.backend, "peek");

@@ -17,6 +17,16 @@ export const READ_SLICE_KEYS = 192;
 /** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
 export const READ_SLICE_BYTES = 128 * 1024;
 
+/** Limit for the bytes of a slice on a busy member. Ours. */
+const BUSY_SLICE_BYTES_MAX = 1024 * 1024;
+
+/** A longer pause between two slices means that other work, such as reads, fills the event loop. Ours. */
+export const USUAL_PAUSE_MS = 2;
+
+/** Returns the bytes of a slice that follows a pause. They grow with it, so that other work cannot starve a long job. */
+export const sliceBytesAfter = (pausedMs: number, usual: { readonly bytesMax: number }): number =>
+  Math.min(BUSY_SLICE_BYTES_MAX, usual.bytesMax * Math.max(1, Math.floor(pausedMs / USUAL_PAUSE_MS)));
+
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 2048;
 

@@ -5,9 +5,10 @@
  * and the data is read again while it is sent.
  */
 import { type RangeRequest, RangeResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";
+import type { Clock } from "../../lib/clock.ts";
 import type { Slices } from "../../lib/scheduling/slices.ts";
 import { type KeyRange, keyRange } from "../key-range.ts";
-import { SENT_PART_BYTES } from "../limits.ts";
+import { SENT_PART_BYTES, sliceBytesAfter } from "../limits.ts";
 import type { RangeAnswer } from "../types.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody } from "./body.ts";
@@ -43,6 +44,8 @@ export interface RangeResult {
 
 /** Limits for reading and adding pairs in one slice. */
 export interface PartBounds extends Bounds {
+  /** Measures the pauses between the slices. Without it, they all have the same size. */
+  readonly clock?: Clock;
   /** Keys scanned by the first slice. */
   readonly firstKeysMax: number;
   /** Bytes added, including those only referenced. */
@@ -119,8 +122,10 @@ class InKeyOrder implements Selection {
     // Use the larger first slice only if the limit, or else the key count, shows that the read can finish in it.
     let keysMax =
       this.#limit <= bounds.firstKeysMax ? bounds.firstKeysMax : Math.min(bounds.firstKeysMax, bounds.keysMax);
+    let { bytesMax } = bounds;
+    const nowMs = (): number => bounds.clock?.monotonicMs() ?? 0;
     for (let isFirst = true; ; isFirst = false) {
-      const slice = { ...bounds, keysMax };
+      const slice = { ...bounds, keysMax, bytesMax };
       const isWhole = !this.#isFiltered && !this.#request.keysOnly;
       const { keys, next } = isWhole ? this.#list(range, slice, body) : this.#select(range, slice, body);
       this.#seen += keys;
@@ -128,7 +133,11 @@ class InKeyOrder implements Selection {
       if (!next || this.#isTruncated) return;
       const count = this.#view.count(this.#range) ?? Number.POSITIVE_INFINITY;
       const canFinish = isFirst && keys >= keysMax && count <= bounds.firstKeysMax;
-      if (!canFinish) yield;
+      if (!canFinish) {
+        const pausedAtMs = nowMs();
+        yield;
+        bytesMax = sliceBytesAfter(nowMs() - pausedAtMs, bounds);
+      }
       keysMax = canFinish ? bounds.firstKeysMax : bounds.keysMax;
       range = { ...range, start: next };
     }

@@ -48,6 +48,7 @@ export class RangeReader {
     this.#state = state;
     this.#open = new OpenReads(limits.heldAnswersBytesMax);
     this.#bounds = {
+      clock,
       firstKeysMax: limits.firstSliceKeys,
       keysMax: limits.readSliceKeys,
       bytesMax: READ_SLICE_BYTES,
