@@ -34,6 +34,9 @@ export interface Base {
 export function haveRulesChanged({ evidence, scratch, tablesIndex, hasRules }: Base, index: number): boolean {
   if (!hasRules) return true;
   const { authChanges, authDisables, alarmChanges } = evidence.requests;
+  // A lost entry may have ended an alarm, or authentication, that the log has begun.
+  const mayHaveEnded = alarmChanges.length > 0 || (authChanges.length > 0 && !scratch.auth.isEnabled);
+  if (mayHaveEnded && !evidence.remains.log.isUnbroken(index, tablesIndex)) return true;
   const hasAny = (indexes: readonly number[]): boolean => countBetween(indexes, index, tablesIndex) > 0;
   return hasAny(alarmChanges) || hasAny(scratch.auth.isEnabled ? authChanges : authDisables);
 }

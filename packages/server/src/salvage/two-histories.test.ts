@@ -1,6 +1,9 @@
 import fs from "node:fs";
 import path from "node:path";
 import {
+  AlarmAction,
+  AlarmRequest,
+  AlarmType,
   CompactionRequest,
   Compare,
   CompareTarget,
@@ -269,6 +272,15 @@ it.each([
   const leaseRevoke = LeaseRevokeRequest.create({ id: 7n });
   writeLog(source, { bounds: [21, 24] }, putsThen({ 21: failed, 22: { leaseRevoke }, 23: compaction(21) }));
   expect(await salvage({ source })).toMatchObject({ keys: 9, revision: 21, doubts: [], damage: [] });
+});
+
+it("salvage() takes no refused put from a WAL that was copied during an alarm", async () => {
+  const source = await member(() => LONG, { index: 25 });
+  const alarm = AlarmRequest.create({ action: AlarmAction.Activate, alarm: AlarmType.NoSpace, memberId: 1n });
+  const requestAt = (at: number) =>
+    at === 18 ? { alarm } : { put: PutRequest.create(putAt(at, at < 18 ? LONG : "refused")) };
+  writeLog(source, { bounds: [10, 20] }, requestAt);
+  expect(await salvage({ source })).toMatchObject({ keys: 19, revision: 20, doubts: [] });
 });
 
 const creationsUpTo = (last: number) => (at: number) =>
