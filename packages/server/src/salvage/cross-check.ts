@@ -234,15 +234,16 @@ class CrossCheck {
   }
 
   #holds({ txn }: Branch, index: number, unknown: number): boolean | undefined {
-    const { evidence, history, newest, keysIndex } = this.#base;
+    const { evidence, history, newest, keysIndex, holes } = this.#base;
     const { keys, requests, remains } = evidence;
     let result: boolean | undefined = remains.log.isUnbroken(index, keysIndex) || undefined;
     for (const compare of txn.compare) {
       const keyId = compare.rangeEnd.length === 0 ? keys.idOf(compare.key) : unknown;
       const row = newest[keyId] ?? -1;
       const pair = history.rows.isPut(row) ? readKeyValue(history.rows.value(row)) : undefined;
-      // A missing key may have been there until its lease ended.
-      const mayHaveExpired = !pair && countBetween(requests.revocations, index, keysIndex) > 0;
+      // A missing key may have been there until its lease ended. Beside a hole, its absence proves less, so any lease counts.
+      const revocations = holes.length > 0 ? requests.revocations : requests.revocationsFor(keyId);
+      const mayHaveExpired = !pair && countBetween(revocations, index, keysIndex) > 0;
       const isLater = row >= 0 && history.rows.mainOf(row) >= history.timeline.revisionsOf(index).from;
       if (keyId === unknown || this.#isClosed[keyId] === 1 || mayHaveExpired || isLater) result = undefined;
       else if (!holdsForPair(compare, pair)) return false;

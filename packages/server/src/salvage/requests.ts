@@ -55,6 +55,9 @@ export class Requests {
   readonly #deletedKeys = new Set<number>();
   readonly #deletedRanges = new Map<string, KeyRange>();
   readonly revocations: number[] = [];
+  /** The revocations of leases that may have got keys before the log, or in a lost entry. */
+  readonly #revocationsOfUnknownKeys: number[] = [];
+  readonly #leasedKeys = new Set<number>();
   /** The entries whose puts may well have failed, although the database had their values. */
   readonly #fallible: number[] = [];
   #isAlarmed = false;
@@ -76,7 +79,7 @@ export class Requests {
       const entry = log.entryAt(at);
       if (entry.type === EntryType.EntryConfChange) requests.confChanges.push(entry);
       try {
-        requests.#add(entry.index, requestOf(entry), keys);
+        requests.#add(entry.index, requestOf(entry), keys, log);
       } catch {
         // Like a lost entry, it may have written anything. The replay reports it.
       }
@@ -85,7 +88,7 @@ export class Requests {
     return requests;
   }
 
-  #add(index: number, request: InternalRaftRequest | undefined, keys: Keys): void {
+  #add(index: number, request: InternalRaftRequest | undefined, keys: Keys, log: LogRemains): void {
     const compares: Compare[] = [];
     const writes = request ? writesOf(request, compares) : [];
     if (writes.length === 0 && !request?.leaseRevoke) this.#withoutWrites.push(index);
@@ -103,6 +106,7 @@ export class Requests {
       } else if (deletion) this.#deletedKeys.add(keyId);
       if (!put) continue;
       this.putKeys.add(keyId);
+      if (put.lease !== 0n) this.#leasedKeys.add(keyId);
       if (put.ignoreValue || put.ignoreLease) this.inheriting.add(keyId);
       const digest = digestOf(keyId, sumOfPut(put));
       this.puts.set(digest, (this.puts.get(digest) ?? index) === index ? index : SEVERAL);
@@ -113,7 +117,11 @@ export class Requests {
       if (!this.leaseEvents.has(lease)) this.leaseEvents.set(lease, []);
       this.leaseEvents.get(lease)?.push({ index, ttl: leaseGrant?.ttl });
     }
-    if (leaseRevoke) this.revocations.push(index);
+    if (leaseRevoke) {
+      this.revocations.push(index);
+      const first = this.leaseEvents.get(leaseRevoke.id)?.[0];
+      if (first?.ttl === undefined || !log.isUnbroken(first.index, index)) this.#revocationsOfUnknownKeys.push(index);
+    }
     if (changesAuth(request)) this.authChanges.push(index);
     const { authUserAdd, authUserDelete, authRoleAdd, authRoleDelete } = request;
     const [user, role] = [(authUserAdd ?? authUserDelete)?.name, authRoleAdd?.name ?? authRoleDelete?.role];
@@ -141,6 +149,11 @@ export class Requests {
 
   mayHaveFailed(index: number): boolean {
     return countBetween(this.#fallible, index - 1, index) > 0;
+  }
+
+  /** Returns the revocations that may have deleted a key. */
+  revocationsFor(keyId: number): readonly number[] {
+    return this.#leasedKeys.has(keyId) ? this.revocations : this.#revocationsOfUnknownKeys;
   }
 
   /** Returns whether a row is a put that no entry can have made. */

@@ -8,6 +8,7 @@ import {
   Compare,
   CompareTarget,
   DeleteRangeRequest,
+  LeaseGrantRequest,
   LeaseRevokeRequest,
   PutRequest,
   TxnRequest,
@@ -306,6 +307,22 @@ it("salvage() notices a lost creation whose revision the writes around it leave 
     at === 10 ? { put: PutRequest.create(putAt(at, "new")) } : creationsUpTo(20)(at),
   );
   expect(await salvage({ source })).toMatchObject({ isComplete: false, isTreeStale: true });
+});
+
+it.each([
+  ["notices a lost creation, although the lease of another key has ended", 1, true],
+  ["takes a creation for failed if its key had a lease that has ended", 15, false],
+])("salvage() %s", async (_, leasedKey, isTreeStale) => {
+  const source = await member(undefined, { index: 23, compacted: 20, lost: 15 });
+  const requests = [
+    { leaseGrant: LeaseGrantRequest.create({ id: 7n, ttl: 60 }) },
+    { put: PutRequest.create(putAt(14, "new")) },
+    { put: PutRequest.create({ ...putAt(leasedKey, "new"), value: Buffer.of(2), lease: 7n }) },
+    putIfAt(0, putAt(15, "new")),
+    { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) },
+  ];
+  writeLog(source, { bounds: [14, 24] }, (at) => requests[at - 14] ?? { put: PutRequest.create(putAt(at - 3, "new")) });
+  expect(await salvage({ source })).toMatchObject({ isComplete: !isTreeStale, isTreeStale });
 });
 
 const RESTORED = { snapIndex: 1, snapTerm: 1 };
