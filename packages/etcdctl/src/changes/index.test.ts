@@ -2,7 +2,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { EtcdError } from "@etcd-ts/client/wire";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { etcdctl, type FakeOptions } from "../testing/harness.ts";
 import { Store } from "../testing/store.ts";
 
@@ -241,6 +241,12 @@ test("--rate writes the keys of a tenth of a second at a time", async () => {
   const store = new Store();
   await importKeys(store, keysOf(30), "--rate=100");
   expect(store.revision).toBe(1 + 3);
+});
+
+test("--rate causes no warning of Node about listeners while many Kubernetes objects wait", async () => {
+  using warn = vi.spyOn(process, "emitWarning");
+  const { exit } = await importKeys(new Store(), keysOf(30, "/registry/"), "--rate=300");
+  expect([exit, warn.mock.calls]).toEqual([0, []]);
 });
 
 test("a lease that has keys of other users stops a revert before its first write", async () => {
