@@ -24,7 +24,7 @@ import { nextInterruption, runJob } from "./run-job.ts";
 import { placeFor } from "./temporary-place.ts";
 import { asRepositoryOrFile, needsRepository, openObject } from "./input/bucket.ts";
 import { warnIfSnapshotIsMeant } from "./input/snapshots-beside.ts";
-import { checkForTear, type TearOptions } from "./input/torn.ts";
+import { checkForTear, hasLogBeside, type TearOptions } from "./input/torn.ts";
 
 export interface InputOptions extends Pick<TearOptions, "torn" | "s3Endpoint"> {
   /** The command applies the selected revision to a file itself. */
@@ -52,13 +52,13 @@ export { sourceName };
  * Calls `use` with the path of a bbolt or LMDB file that has the content of `source`.
  * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; an object in S3; a data
  * directory; or a backup repository, for which `use` also gets the restore point that was chosen.
- * A file is always taken whole.
+ * A file is always taken whole. `hasLog` tells whether its WAL is beside it, or in the same archive.
  */
 export async function withDatabase<T>(
   context: CommandContext,
   source: string | Selection,
   options: InputOptions,
-  use: (file: string, chosen?: Chosen) => T | Promise<T>,
+  use: (file: string, chosen?: Chosen, hasLog?: boolean) => T | Promise<T>,
 ): Promise<T> {
   const selection = typeof source === "string" ? restorePointOf(context, source) : source;
   const { location, walDir, s3Endpoint, revision } = selection;
@@ -70,7 +70,9 @@ export async function withDatabase<T>(
     },
     file() {
       if (revision !== undefined && !options.takesRevision) throw needsRepository("selecting a revision", location);
-      return withFile(context, location, { ...options, walDir, s3Endpoint }, use);
+      return withFile(context, location, { ...options, walDir, s3Endpoint }, (file, hasLog) =>
+        use(file, undefined, hasLog),
+      );
     },
   });
 }
@@ -80,12 +82,14 @@ export async function withFile<T>(
   context: Tool,
   source: string,
   options: InputOptions,
-  use: (file: string) => T | Promise<T>,
+  use: (file: string, hasLog: boolean) => T | Promise<T>,
 ): Promise<T> {
   const { logger } = context;
   const { walDir, s3Endpoint, torn } = options;
-  const check = (file: string, hasLog = false): Promise<void> =>
-    checkForTear(context, file, { source, walDir, s3Endpoint, torn, hasLog });
+  const checkAndUse = async (file: string, hasLog = hasLogBeside(file, walDir)): Promise<T> => {
+    await checkForTear(context, file, { source, walDir, s3Endpoint, torn, hasLog });
+    return use(file, hasLog);
+  };
   const log = options.takesDataDir ? { walDir } : undefined;
   if (!isPlainSource(source)) {
     if (walDir !== undefined) throw badArgs(`--wal-dir requires a data directory: unpack ${sourceName(source)} first`);
@@ -104,8 +108,7 @@ export async function withFile<T>(
           { path: sourceName(source) },
         );
       }
-      await check(file, isOfMember && !lacksLog);
-      return use(file);
+      return checkAndUse(file, isOfMember && !lacksLog);
     });
   }
   const stat = fs.statSync(source, { throwIfNoEntry: false });
@@ -113,8 +116,7 @@ export async function withFile<T>(
     await using member = await lockMemberDatabase(source, walDir);
     await refuseIfBehindLog(member.file, logger, log);
     warnIfSnapshotIsMeant(context, { dir: source, database: member.file });
-    await check(member.file);
-    return await use(member.file);
+    return await checkAndUse(member.file);
   }
   if (stat?.isFile()) await refuseIfDatabaseInUse(source);
   if (options.wrongHash === "refuse") requireRightHash(source);
@@ -122,8 +124,7 @@ export async function withFile<T>(
     logger.warn("the snapshot is damaged: its sha256 does not match its content", { path: source });
   }
   await refuseIfBehindLog(source, logger, log);
-  await check(source);
-  return use(source);
+  return checkAndUse(source);
 }
 
 /** Returns what the flags select, for a command that reads only a repository at an earlier revision. @throws ExitError */

@@ -39,8 +39,9 @@ async function verifySource(context: CommandContext, args: readonly string[]): P
     return runJob(context, (job) => withLosses(verified, { source, name: source, walDir: dirs.walDir }, job));
   }
   try {
-    const found = await withDatabase(context, source, { wrongHash: "ignore", torn: "caller" }, async (file) => {
-      const verified = await withProgress(io, (onProgress) => verifyDatabaseFile(file, { onProgress }));
+    const options = { wrongHash: "ignore", torn: "caller" } as const;
+    const found = await withDatabase(context, source, options, async (file, _, hasLog) => {
+      const verified = await withProgress(io, (onProgress) => verifyDatabaseFile(file, { hasLog, onProgress }));
       return runJob(context, (job) =>
         withLosses(verified, { source: file, name: source, s3Endpoint: flags.string("s3-endpoint") }, job),
       );

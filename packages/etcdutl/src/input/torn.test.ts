@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import { gzipSync } from "node:zlib";
 import { BoltWriter, encodeKeyValue, revisionKey, tombstoneKey } from "@etcd-ts/server/storage";
@@ -176,6 +177,10 @@ it("keys in free pages cause a warning without the WAL, none beside it, and neve
   fs.copyFileSync(file, `${dir}/member/snap/db`);
   const saved = await run(["snapshot", "save", `${file}.db`, `--data-dir=${dir}`]);
   expect(saved).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
+  execFileSync("tar", ["-cf", `${dir}.tar`, "-C", dir, "member"]);
+  for (const source of [`${dir}/member/snap/db`, `${dir}.tar`]) {
+    expect(await run(["verify", source])).toMatchObject({ code: 0, err: "", out: expect.not.stringContaining("WAL") });
+  }
 });
 
 it("salvage names the keys in the free pages of a database whose keys were all deleted", async () => {

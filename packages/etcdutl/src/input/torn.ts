@@ -7,14 +7,14 @@ import { sourceName } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
 import { withProgress } from "../progress.ts";
 import { SALVAGED_FILE, salvageCommand } from "../salvage-command.ts";
-import { fileTimesOf, isOriginal } from "./file-times.ts";
+import { type FileTimes, fileTimesOf, isOriginal } from "./file-times.ts";
 
 export interface TearOptions {
   /** As the user has named it. */
   readonly source: string;
   readonly walDir?: string | undefined;
   readonly s3Endpoint?: string | undefined;
-  /** Whether the database comes from an archive that also has its WAL. */
+  /** Whether the database has its WAL, as in an archive. By default, that is looked for beside it. */
   readonly hasLog?: boolean | undefined;
   /**
    * What it leads to if rows are certainly missing. A doubt is always a warning. `caller`: the command checks itself.
@@ -34,6 +34,12 @@ function lacksChecksums(file: string): boolean {
   }
 }
 
+const timesOf = (database: string, walDir: string | undefined): FileTimes =>
+  fileTimesOf({ database, walDir: walDir || path.join(database, "..", "..", "wal") });
+
+export const hasLogBeside = (database: string, walDir: string | undefined): boolean =>
+  timesOf(database, walDir).segments.length > 0;
+
 const textOf = (name: string, { kind, problem }: Tear): string =>
   ({
     incomplete: `${name} is damaged: ${problem}. A copy of a running member is torn like this, and can lack any key.`,
@@ -44,11 +50,10 @@ const textOf = (name: string, { kind, problem }: Tear): string =>
 export async function checkForTear({ io }: Tool, file: string, options: TearOptions): Promise<void> {
   const { source, walDir, s3Endpoint, torn = "warnIfCopied" } = options;
   if (torn === "caller" || !lacksChecksums(file)) return;
-  const times = fileTimesOf({ database: file, walDir: walDir || path.join(file, "..", "..", "wal") });
   // The times alone would also pass a parallel copy, or one that has overwritten an earlier copy.
-  if (torn === "warnIfCopied" && isOriginal(times) && hasTwoCommits(file)) return;
+  if (torn === "warnIfCopied" && isOriginal(timesOf(file, walDir)) && hasTwoCommits(file)) return;
 
-  const log = options.hasLog || times.segments.length > 0 ? {} : undefined;
+  const log = (options.hasLog ?? hasLogBeside(file, walDir)) ? {} : undefined;
   const tear = await withProgress(io, (onProgress) => findTear(file, { log, onProgress }));
   if (!tear) return;
 

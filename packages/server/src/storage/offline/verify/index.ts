@@ -50,8 +50,13 @@ export interface Verified {
   readonly judgement?: Judgement;
 }
 
+interface FileOptions extends JobOptions {
+  /** Whether the database has come with its WAL. */
+  readonly hasLog?: boolean | undefined;
+}
+
 /** Checks a snapshot or a copied database: its sha256 if it has one, its pages and its rows. */
-export async function verifyDatabaseFile(file: string, options: JobOptions = {}): Promise<Verified> {
+export async function verifyDatabaseFile(file: string, options: FileOptions = {}): Promise<Verified> {
   const { kind, hasHash } = identifyDatabase(file);
   const { size } = fs.statSync(file);
   const { progress } = jobOf(options);
@@ -62,7 +67,8 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
   const verify = kind === "lmdb" ? verifyLmdbFile : verifyBoltFile;
   const content = await verify(file, onFile, (bytes) => progress("verifying", bytes, size));
   const mayBeTorn = kind === "bbolt" && !hasHash && report.verdict !== "lost";
-  if (mayBeTorn) reportTear(findTear(file, { onProgress: options.onProgress }), onFile);
+  const log = options.hasLog ? {} : undefined;
+  if (mayBeTorn) reportTear(findTear(file, { log, onProgress: options.onProgress }), onFile);
   return verifiedOf(report, { database: file, backend: kind, size }, content, undefined);
 }
 
