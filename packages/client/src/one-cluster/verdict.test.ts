@@ -45,7 +45,9 @@ it.each([
 
 it.each([
   ["stays in a tie", [aliased, restored], "1 none"],
-  ["stays while only a used stray answers", [down, down, written], "1 none"],
+  ["stays while only an empty etcd answers", [down, down, blank], "1 none"],
+  ["stays with an old member beside a used stray", [leaderless, down, written], "1 none"],
+  ["follows the only cluster that answers, if that has data", [down, down, written], "2 strong"],
   ["stays during an election", [leaderless, leaderless, restored], "1 none"],
   ["follows a restore beside an old member", [restored, down, leaderless], "3 strong"],
   ["follows a new majority", [rebuilt, rebuilt, leaderless], "4 none"],

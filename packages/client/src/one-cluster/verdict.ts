@@ -77,9 +77,11 @@ export function verdictOf(views: readonly View[], current?: Identity): Verdict {
   if (majority) return { cluster: majority.identity, doubt: "none" };
 
   if (current) {
-    const serving = sides.filter(({ hasLeader }) => hasLeader);
-    const isServing = serving.some(({ identity }) => isSameCluster(identity, current));
-    const restored = isServing ? undefined : largest(serving.filter((side) => !hasStartedBlank(side)));
+    const own = sides.filter(({ identity }) => isSameCluster(identity, current));
+    // A small restore soon looks like a used stray, so that look counts only while an old member answers.
+    const isStray = own.length > 0 ? hasStartedBlank : isBlank;
+    const isServing = own.some(({ hasLeader }) => hasLeader);
+    const restored = isServing ? undefined : largest(sides.filter((side) => side.hasLeader && !isStray(side)));
     return restored ? { cluster: restored.identity, doubt: "strong" } : { cluster: current, doubt: "none" };
   }
 
