@@ -62,11 +62,11 @@ export class ClusterChoice {
   }
 
   /**
-   * Chooses, if the answers so far permit it.
+   * Chooses, if the answers so far permit it. Returns whether there is a cluster that is not in doubt.
    * @param isComplete whether every endpoint has answered or failed
    * @param leftMs time until the deadline of the call that waits
    */
-  review(views: readonly View[], { isComplete, leftMs }: { isComplete: boolean; leftMs: number }): void {
+  review(views: readonly View[], { isComplete, leftMs }: { isComplete: boolean; leftMs: number }): boolean {
     const current = this.#cluster;
     const { cluster, doubt } = verdictOf(views, current);
     if (!cluster) this.#doubtedMs = undefined;
@@ -76,7 +76,7 @@ export class ClusterChoice {
       const waitedMs = performance.now() - this.#doubtedMs;
       // The current cluster may only be electing a leader, so it always gets the whole time.
       const isHurried = !current && (isComplete || waitedMs >= leftMs);
-      if (waitedMs < CHOICE_PATIENCE_MS[doubt] && !isHurried) return;
+      if (waitedMs < CHOICE_PATIENCE_MS[doubt] && !isHurried) return false;
 
       this.#take(cluster);
       const isAlone = doubt === "strong" && sidesOf(views).length === 1;
@@ -84,8 +84,9 @@ export class ClusterChoice {
     }
 
     // During a restore, the endpoints that come back first are not the strays.
-    if (!views.some(({ identity }) => identity && this.has(identity))) return;
-    for (const { endpoint, identity } of views) if (identity) this.warnOfStray(endpoint, identity);
+    if (views.some(({ identity }) => identity && this.has(identity)))
+      for (const { endpoint, identity } of views) if (identity) this.warnOfStray(endpoint, identity);
+    return cluster !== undefined;
   }
 
   has(identity: Identity): boolean {

@@ -42,7 +42,7 @@ export class ClusterGate {
   }
 
   /**
-   * Lets the answers of all endpoints decide, unless the choice is final. Returns whether there is a cluster.
+   * Lets the answers of all endpoints decide, unless the choice is final. Returns whether calls may be sent.
    * @throws OtherClusterError if waiting cannot help
    */
   review(connections: () => readonly Connection[], deadlineMs: number): boolean {
@@ -57,8 +57,7 @@ export class ClusterGate {
     const peers = all.map((each, i) => (states[i] === READY ? this.#ask(each, isDisputed) : undefined));
     const isComplete = peers.every((peer, i) => peer?.identity || peer?.isSilent || states[i] === TRANSIENT_FAILURE);
     const views = this.#viewsOf(all);
-    this.#choice.review(views, { isComplete, leftMs: deadlineMs - Date.now() });
-    if (!this.#isUndecided) return true;
+    if (this.#choice.review(views, { isComplete, leftMs: deadlineMs - Date.now() })) return true;
 
     const isTie = isComplete && views.filter(({ identity }) => identity).length > 1;
     if (isTie && !follows) throw this.#choice.refusal(views);
