@@ -91,13 +91,14 @@ describe("beside an empty etcd at a member's address", () => {
       expect([code, stderr]).toEqual([1, expect.stringContaining(reason)]);
     }
   });
+});
 
-  it("a job does not take the stray for the cluster while the members are down", async () => {
-    const down = [stray.endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
-    const { code, stderr } = await ctl(down, "--command-timeout=2s", "import", exportFile(1));
-    expect([code, stderr]).toEqual([1, expect.stringContaining("the only cluster that answers is empty")]);
-    expect(await keysAt(stray.endpoint)).toBe(0);
-  });
+it("import fills the first member of a new cluster while the other endpoints are down, and warns", async () => {
+  const { endpoint } = await startAlone();
+  const endpoints = [endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  const { code, stderr } = await ctl(endpoints, "import", exportFile(1));
+  expect([code, stderr]).toEqual([0, expect.stringContaining("using the only cluster that answers")]);
+  expect(await keysAt(endpoint)).toBe(1);
 });
 
 it("a job refuses two endpoints of two clusters with keys, and etcd's commands do not", {

@@ -17,6 +17,8 @@ export interface ChoiceOptions {
   readonly hasSeveral: boolean;
   /** Whether the choice is made again when the endpoints change sides, as after a restore. */
   readonly follows: boolean;
+  /** Whether to refuse an empty cluster of one member while most endpoints are silent, instead of warning about it. */
+  readonly refusesEmpty?: boolean | undefined;
   warn(text: string): void;
 }
 
@@ -68,7 +70,7 @@ export class ClusterChoice {
    */
   review(views: readonly View[], { isComplete, leftMs }: { isComplete: boolean; leftMs: number }): boolean {
     const current = this.#cluster;
-    const { cluster, doubt } = verdictOf(views, current);
+    const { cluster, doubt } = verdictOf(views, current, this.options.refusesEmpty);
     if (!cluster) this.#doubtedMs = undefined;
     else if (doubt === "none") this.#take(cluster);
     else {

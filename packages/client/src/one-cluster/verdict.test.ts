@@ -34,9 +34,9 @@ it.each([
   ["counts a proxy that tells nothing with the members", [guarded, proxy, blank], "1 none"],
   ["prefers a restore to an old member", [restored, down, leaderless], "3 strong"],
   ["takes a restore that answers alone", [restored, down, down], "3 strong"],
-  ["refuses an empty etcd that answers alone", [down, down, blank], "refused"],
+  ["doubts an empty etcd that answers alone", [down, down, blank], "2 strong"],
   ["refuses a used stray beside an old member", [leaderless, down, written], "refused"],
-  ["refuses an empty etcd that advertises another endpoint", [blank, down, down], "refused"],
+  ["doubts an empty etcd that advertises another endpoint", [blank, down, down], "2 strong"],
   ["refuses a tie", [aliased, written], "refused"],
   ["refuses two clusters with equal IDs", [restored, twin], "refused"],
 ])("the first choice %s", (_, identities, expected) => {

@@ -71,7 +71,7 @@ function majorityOf(sides: readonly Side[], views: readonly View[]): Side | unde
 }
 
 /** @param current the cluster in use, which is left only for a majority, or for a restore once it has no leader */
-export function verdictOf(views: readonly View[], current?: Identity): Verdict {
+export function verdictOf(views: readonly View[], current?: Identity, refusesEmpty = false): Verdict {
   const sides = sidesOf(views);
   const majority = majorityOf(sides, views);
   if (majority) return { cluster: majority.identity, doubt: "none" };
@@ -87,7 +87,8 @@ export function verdictOf(views: readonly View[], current?: Identity): Verdict {
 
   const [only] = sides;
   if (only && sides.length === 1) {
-    if (isBlank(only) && only.endpoints.length < views.length / 2) return { cluster: undefined, doubt: "strong" };
+    const isRefused = refusesEmpty && isBlank(only) && only.endpoints.length < views.length / 2;
+    if (isRefused) return { cluster: undefined, doubt: "strong" };
     // The silent endpoints may be its members under other names, unless it has too few.
     const isSmall = (only.identity.members?.length ?? views.length) <= views.length / 2;
     return { cluster: only.identity, doubt: isSmall ? "strong" : "slight" };

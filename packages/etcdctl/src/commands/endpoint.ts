@@ -66,7 +66,7 @@ interface Identity {
 /** Starts one check for each voter. One that has never started has no client URL, but counts towards the quorum. */
 async function checkVoters(context: CommandContext): Promise<Promise<Health>[]> {
   if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
-  const { header, members } = await listMembers(context, { cluster: "one" });
+  const { header, members } = await listMembers(context, { cluster: "one", refusesEmpty: true });
   const voters = members.filter(({ isLearner }) => !isLearner);
   return voters.map(async (voter) => {
     const identity = { clusterId: header?.clusterId, memberId: voter.id };

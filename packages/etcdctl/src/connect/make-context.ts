@@ -184,12 +184,8 @@ export function makeContext(
     if (cluster === "any" || (cluster === "followed" && !hasSeveral)) return undefined;
 
     const { ClusterChoice } = await import("./cluster-choice.ts");
-    const {
-      warn = (text) =>
-        io.err.write(`Warning: ${terminalText(text)}
-`),
-    } = options;
-    choice ??= new ClusterChoice({ hasSeveral, follows: cluster === "followed", warn });
+    const { refusesEmpty, warn = (text) => io.err.write(`Warning: ${terminalText(text)}\n`) } = options;
+    choice ??= new ClusterChoice({ hasSeveral, follows: cluster === "followed", refusesEmpty, warn });
     return choice;
   };
   const connectWith = async <C extends CallClient>(
