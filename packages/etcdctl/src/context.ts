@@ -47,7 +47,7 @@ export interface ConnectOptions {
    * whichever answers. Default: "any" for the commands that etcd has too, and otherwise "one".
    */
   readonly cluster?: "one" | "followed" | "any";
-  /** For a check, which must not vouch for an empty etcd that answers alone among several endpoints. */
+  /** For a check or an export, whose success must not rest on an empty etcd that answers alone among several endpoints. */
   readonly refusesEmpty?: boolean;
   /** Reports an endpoint that is left out. Default: a line on standard error. */
   readonly warn?: (text: string) => void;
@@ -79,9 +79,9 @@ export interface CommandContext {
 export const BULK_TIMEOUT_MS = 60_000;
 
 /** Like `connect`, for commands that make many requests; --command-timeout applies to each. */
-export async function connectForBulk(context: CommandContext): Promise<Connected> {
+export async function connectForBulk(context: CommandContext, options: ConnectOptions = {}): Promise<Connected> {
   // Failed attempts are not logged: these commands expect some, such as when they find the server's limits.
-  const connected = await context.connect({ isProbe: true });
+  const connected = await context.connect({ ...options, isProbe: true });
   return context.flags.changed("command-timeout") ? connected : { ...connected, timeoutMs: BULK_TIMEOUT_MS };
 }
 

@@ -93,9 +93,14 @@ describe("beside an empty etcd at a member's address", () => {
   });
 });
 
-it("import fills the first member of a new cluster while the other endpoints are down, and warns", async () => {
+it("while the other endpoints are down, export refuses an empty member, and import fills it with a warning", async () => {
   const { endpoint } = await startAlone();
   const endpoints = [endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  expect(await ctl(endpoints, "--command-timeout=2s", "export")).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("the only cluster that answers is empty"),
+  });
+
   const { code, stderr } = await ctl(endpoints, "import", exportFile(1));
   expect([code, stderr]).toEqual([0, expect.stringContaining("using the only cluster that answers")]);
   expect(await keysAt(endpoint)).toBe(1);

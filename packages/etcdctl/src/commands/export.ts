@@ -71,7 +71,7 @@ export const exportKeys = () =>
           await write(stored, 0, io.out).catch((error: unknown) => Promise.reject(incomplete(error))),
         );
       }
-      await using connected = await connectForBulk(context);
+      await using connected = await connectForBulk(context, { refusesEmpty: true });
       const exportFromCluster = async (isThrottled: boolean, mayStartAgain: boolean): Promise<void> => {
         using held = new HeldOutput(io.out);
         let summary: string;
