@@ -94,6 +94,14 @@ async function toolLast({ tool, root, step }: Job, name: string, pids: number[])
   send(name, tool);
 }
 
+/** Shows the tool a hangup for its whole group, and waits until it has dealt with that. */
+async function hangUpGroup({ tool, root, others }: Job): Promise<void> {
+  const witnessOf = async () => (await others()).find((pid) => pid !== root && statOf(pid).parent === tool);
+  const witness = await witnessOf();
+  send("SIGHUP", tool, witness!);
+  await until("the tool has a new idle shell", async () => ![undefined, witness].includes(await witnessOf()));
+}
+
 const SENDERS: Record<string, (job: Job) => unknown> = {
   "Ctrl-C": ({ terminal }) => terminal.answer("", "\x03"),
   "Ctrl-C that reaches the tool last": async (job) => {
@@ -130,11 +138,14 @@ describe.runIf(hasScript && process.platform === "linux")("lock --stop-on-loss",
     expect([runs(job.step), job.textOf("signals")]).toEqual([false, expect.stringMatching(/^INT/)]);
   });
 
-  it("a lost terminal reaches a step with its own group, for which a shell with a trap waits", async () => {
-    const job = await start("trap 'exit 1' HUP; timeout 1h sh ../step.sh; :");
-    send("SIGHUP", -job.tool);
+  it("a job that ignores a hangup keeps its step with its own group", async () => {
+    const job = await start("trap '' HUP; timeout 1h sh ../step.sh; :");
+    await hangUpGroup(job);
+    send("SIGTERM", job.tool);
+    await until("the step has a signal", () => job.textOf("signals") || undefined);
+    send("SIGKILL", job.step);
     await job.untilFree();
-    expect([runs(job.step), job.textOf("signals")]).toEqual([false, expect.stringMatching(/^HUP/)]);
+    expect(job.textOf("signals")).not.toContain("HUP");
   });
 
   it("a clean-up with its own group is spared, even if it begins long before the tool gets its turn", async () => {
@@ -149,11 +160,7 @@ describe.runIf(hasScript && process.platform === "linux")("lock --stop-on-loss",
 
   it("the first kill after a hangup under nohup ends the job", async () => {
     const job = await start("trap '' HUP; sh ../step.sh & wait", "nohup");
-    const witnessOf = async () =>
-      (await job.others()).find((pid) => pid !== job.root && statOf(pid).parent === job.tool);
-    const witness = await witnessOf();
-    send("SIGHUP", job.tool, witness!);
-    await until("the tool has a new idle shell", async () => ![undefined, witness].includes(await witnessOf()));
+    await hangUpGroup(job);
     send("SIGTERM", job.tool);
     await job.untilFree();
     expect(job.textOf("signals")).toBe("TERM\n");

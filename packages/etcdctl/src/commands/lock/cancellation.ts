@@ -63,7 +63,8 @@ export class Cancellation implements Disposable {
     const inside = meant.filter(({ isInToolsGroup }) => isInToolsGroup);
     const outside = meant.filter(({ isInToolsGroup }) => !isInToolsGroup);
     if (name === "SIGTERM") this.#noteTerminated(inside);
-    if (!isForTool) return;
+    // A job that ignores a hangup wants to run on, and a step under `timeout` would end at it all the same.
+    if (!isForTool || name === "SIGHUP") return;
     const steps = outside.filter((each) => isOlder(each, LAG_TICKS));
     this.#send(name, steps);
 
