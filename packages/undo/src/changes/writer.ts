@@ -2,7 +2,7 @@
 // other client's change, and can be sent again if its result is unknown.
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { keyText, mapBounded, type Rate } from "@etcd-ts/cli";
+import { fromBytes, keyText, mapBounded, type Rate } from "@etcd-ts/cli";
 import type { Edit } from "@etcd-ts/kubernetes";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
@@ -51,17 +51,6 @@ interface Batch {
   pending: readonly Change[];
   /** Keys of requests without an answer. */
   readonly unconfirmed: Set<Uint8Array>;
-}
-
-/** Returns the changes of each key together. A plan has them next to each other. */
-function byKey(changes: readonly Change[]): Change[][] {
-  const groups: Change[][] = [];
-  for (const change of changes) {
-    const last = groups.at(-1);
-    if (last?.[0] && Buffer.compare(last[0].kv.key, change.kv.key) === 0) last.push(change);
-    else groups.push([change]);
-  }
-  return groups;
 }
 
 export class Writer {
@@ -140,9 +129,10 @@ export class Writer {
 
   /** Gives each change a transaction of its own. Those of different keys in one stage do not depend on each other. */
   async #settleEach(changes: readonly Change[]): Promise<void> {
-    await mapBounded(byKey(changes), this.#options.isOrdered ? 1 : KEY_CALLS_MAX, async (ofKey) => {
-      for (const change of ofKey) await this.#settle([change]);
-    });
+    // A key with two changes is deleted and put again. A run that stops between them must not leave many keys deleted.
+    const recreatesKeys = new Set(changes.map(({ kv }) => fromBytes(kv.key))).size < changes.length;
+    const atOnceMax = this.#options.isOrdered || recreatesKeys ? 1 : KEY_CALLS_MAX;
+    await mapBounded(changes, atOnceMax, (change) => this.#settle([change]));
   }
 
   /** Writes or skips each change, in as many attempts as it takes. */

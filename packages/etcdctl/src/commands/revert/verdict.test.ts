@@ -128,6 +128,23 @@ test("--replace writes the old claim only once the new one is deleted, even if t
   expect([exit, cluster.value(CLAIM)]).toEqual([0, SHOP[CLAIM]]);
 });
 
+test("--replace that fails midway leaves at most one object deleted", async () => {
+  const names = ["a", "b", "c", "d"];
+  const keys = names.map((name) => `deployments/shop/${name}`);
+  const made = (uid: string) =>
+    Object.fromEntries(
+      names.map((name) => [`deployments/shop/${name}`, object("Deployment", name, { metadata: { uid: uid + name } })]),
+    );
+  const cluster = new Kubernetes(made("old")).write(made("new"));
+  let writes = 0;
+  cluster.store.beforeWrite = () => {
+    if (++writes > 3) throw new EtcdError("NoSpace");
+  };
+
+  const { exit } = await cluster.revert("--namespace=shop", "--rev=2", "--replace=deployments");
+  expect([exit, keys.filter((key) => !cluster.keys.includes(key))]).toEqual([1, ["deployments/shop/b"]]);
+});
+
 test("a Service's node port is reserved after a timeout, beside one that another Service takes meanwhile", async () => {
   const cluster = new Kubernetes().deleteShop();
   cluster.store.beforeWrite = vi
