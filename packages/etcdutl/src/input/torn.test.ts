@@ -28,10 +28,12 @@ interface Copy {
   readonly loose?: readonly (readonly Row[])[];
   /** Whether the commit before the last one can no longer be read. */
   readonly lacksPredecessor?: boolean;
+  /** Whether the meta page of that commit is intact, but leads to no root. */
+  readonly lacksOlderRoot?: boolean;
 }
 
 /** Writes a database without a sha256. */
-function writeCopy({ rows, compacted, loose = [], lacksPredecessor }: Copy): string {
+function writeCopy({ rows, compacted, loose = [], lacksPredecessor, lacksOlderRoot }: Copy): string {
   const file = `${temporaryFolder()}/db`;
   const imageOf = (some: readonly Row[]): Buffer => {
     writeRows(file, some, compacted);
@@ -44,6 +46,8 @@ function writeCopy({ rows, compacted, loose = [], lacksPredecessor }: Copy): str
     return leaf;
   });
   if (lacksPredecessor) image.fill(0, PAGE_BYTES, 2 * PAGE_BYTES);
+  if (lacksOlderRoot)
+    imageOf([2, 3, 4, 5, 6, 7, 8].map((main) => put(main))).copy(image, PAGE_BYTES, PAGE_BYTES, 2 * PAGE_BYTES);
   fs.writeFileSync(file, Buffer.concat([image, ...leaves]));
   return file;
 }
@@ -161,31 +165,36 @@ it("verify says so if a copy cannot be judged", async () => {
   expect((await run(["verify", file])).out).toMatch(/cannot be judged.*salvage/);
 });
 
-it("keys in free pages cause a warning without the WAL, none beside it, and never come back", async () => {
+it("an intact database without its WAL gets no doubt for the deleted keys in its free pages", async () => {
   const file = writeCopy({ ...TAIL, loose: [[put(2)]] });
-  const dir = `${file}.etcd`;
-  const warned = { code: 0, err: expect.stringContaining("Warning: it cannot be judged") };
-  expect(await run(["verify", file])).toMatchObject(warned);
-  expect(await run(["snapshot", "restore", file, `--data-dir=${dir}`, "--skip-hash-check"])).toMatchObject(warned);
+  const quiet = { code: 0, err: expect.not.stringContaining("Warning"), out: expect.not.stringContaining("judged") };
+  expect(await run(["verify", file])).toMatchObject(quiet);
+  expect(await run(["snapshot", "restore", file, `--data-dir=${file}.etcd`, "--skip-hash-check"])).toMatchObject(quiet);
   const { code, out } = await run(["salvage", file, "--dry-run", "-w", "json"]);
-  expect({ code, ...JSON.parse(out) }).toMatchObject({
-    code: 20,
-    keys: 2,
-    doubtfulKeys: [{ key: "key2.0", doubt: "missing" }],
-  });
-
-  fs.copyFileSync(file, `${dir}/member/snap/db`);
-  const saved = await run(["snapshot", "save", `${file}.db`, `--data-dir=${dir}`]);
-  expect(saved).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
-  execFileSync("tar", ["-cf", `${dir}.tar`, "-C", dir, "member"]);
-  for (const source of [`${dir}/member/snap/db`, `${dir}.tar`]) {
-    expect(await run(["verify", source])).toMatchObject({ code: 0, err: "", out: expect.not.stringContaining("WAL") });
-  }
+  expect({ code, ...JSON.parse(out) }).toMatchObject({ code: 0, keys: 2, doubtfulKeys: [] });
 });
 
-it("salvage names the keys in the free pages of a database whose keys were all deleted", async () => {
-  const file = writeCopy({ rows: [], compacted: 8, loose: [[put(2)]] });
-  expect(await run(["salvage", file, "--dry-run"])).toMatchObject({ code: 20, out: expect.stringContaining("key2.0") });
+it.each([
+  ["other keys", TAIL.rows],
+  ["no other key", []],
+])("keys in free pages are only named if a database with %s has its WAL, but no older root", async (_, rows) => {
+  const file = writeCopy({ ...TAIL, rows, loose: [[put(2)]], lacksOlderRoot: true });
+  const dir = `${file}.etcd`;
+  expect((await run(["verify", file])).code).toBe(20);
+
+  await run(["snapshot", "restore", writeCopy(TAIL), `--data-dir=${dir}`, "--skip-hash-check"]);
+  fs.copyFileSync(file, `${dir}/member/snap/db`);
+  execFileSync("tar", ["-cf", `${dir}.tar`, "-C", dir, "member"]);
+  const warned = { code: 0, err: expect.stringContaining("Warning: it cannot be judged") };
+  for (const source of [`${dir}/member/snap/db`, `${dir}.tar`])
+    expect(await run(["verify", source])).toMatchObject(warned);
+
+  const { code, out } = await run(["salvage", dir, "--dry-run", "-w", "json"]);
+  expect({ code, ...JSON.parse(out) }).toMatchObject({
+    code: 20,
+    keys: rows.length,
+    doubtfulKeys: [{ key: "key2.0", doubt: "missing" }],
+  });
 });
 
 it("a restore reports a damaged root before it asks for the members", async () => {

@@ -247,12 +247,10 @@ it("salvage() does not blame missing keys on entries that were lost after the co
 it.each([
   ["before a deletion and its compaction", {}],
   ["after a refused compaction of the same revision", { 21: compaction(21) }],
-])("salvage() only names the keys of a free page if the WAL was copied %s", async (_, later) => {
+])("salvage() revives no key of a free page if the WAL was copied %s", async (_, later) => {
   const source = await memberWithLooseLeaf(25, false, 21);
   writeLog(source, { bounds: [2, 22] }, putsThen(later));
-  const found = await salvage({ source });
-  expect(found).toMatchObject({ keys: 9, isComplete: false, isTreeStale: false, isTreeInDoubt: true });
-  expect(found.doubtfulKeys.map(({ doubt }) => doubt)).toEqual(Array(10).fill("missing"));
+  expect(await salvage({ source })).toMatchObject({ keys: 9, isComplete: true, isTreeStale: false });
 });
 
 function putIfAt(value: number, put: ReturnType<typeof putAt>): Partial<InternalRaftRequest> {

@@ -222,7 +222,7 @@ export function findTear(file: string, { log, onProgress }: TearOptions = {}): T
 
   // The WAL is not replayed here, so it is no witness for a file that was written to after its last commit.
   const lastIndex = log && newest === 0 ? (log.lastIndex ?? appliedOf(tree).index) : undefined;
-  const flaw = flawOf({ database, tree, ends: rows.ends, orphans, lastIndex });
+  const flaw = flawOf({ database, tree, ends: rows.ends, orphans, hasLaterRows: newest > 0, lastIndex });
   if (flaw) return { kind: flaw.isShown ? "mixed" : "unknown", problem: flaw.problem };
   if (hasPrevious || (newest === 0 && !rows.hasSuspectValue)) return undefined;
   return { kind: "unknown", problem: "it was written to after its last commit" };

@@ -27,6 +27,7 @@ interface Files {
   readonly free?: Tree[];
   readonly lastIndex?: number;
   readonly hasRightEnd?: boolean;
+  readonly hasLaterRows?: boolean;
 }
 
 const older = root(19, [7, 11]);
@@ -39,7 +40,9 @@ it.each<[string, string, Files]>([
   ["whole", "it has its WAL and an unfinished commit", { lastIndex: 21, free: [next] }],
   ["whole", "the orphan is in a root from before the compaction", { lastIndex: 20, older, free: [root(9, [3, 7], 2)] }],
   ["whole", "the orphan is in a root of the old cluster", { lastIndex: 20, older, free: [root(900, [3])] }],
-  ["undecided", "only its previous commit fits", { older }],
+  ["whole", "it only has its previous commit", { older }],
+  ["undecided", "its previous commit fits, but it was written to later", { older, hasLaterRows: true }],
+  ["undecided", "only an unfinished commit fits", { free: [next] }],
   ["undecided", "it only has its WAL", { lastIndex: 20 }],
   ["undecided", "a distant root merely has the same page", { lastIndex: 20, free: [root(15, [7, 11, 12])] }],
   ["partial", "the WAL leads to another end", { lastIndex: 20, older, hasRightEnd: false }],
@@ -47,7 +50,7 @@ it.each<[string, string, Files]>([
   ["partial", "its previous commit ends later", { older: root(19, [7, 11, 12, 13]) }],
   ["partial", "its previous commit ends too early", { older: root(19, [7]) }],
   ["partial", "its previous commit begins elsewhere", { older: root(19, [5, 7, 11]) }],
-])("flawOf() calls a tree %s if %s", (expected, _, { orphan = 3, older, free = [], lastIndex, hasRightEnd }) => {
+])("flawOf() calls a tree %s if %s", (expected, _, { orphan = 3, older, free = [], lastIndex, ...facts }) => {
   const tree = root(20, [7, 11, 12]);
   const trees: readonly Tree[] = older ? [tree, older] : [tree];
   const roots = [...trees, ...free].sort((a, b) => appliedOf(b).index - appliedOf(a).index);
@@ -60,7 +63,7 @@ it.each<[string, string, Files]>([
     ends: [rowAt(7), rowAt(12)],
     orphans: [rowAt(orphan)],
     lastIndex,
-    hasRightEnd,
+    ...facts,
   });
   expect(flaw ? (flaw.isShown ? "partial" : "undecided") : "whole").toBe(expected);
 });

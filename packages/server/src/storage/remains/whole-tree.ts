@@ -19,6 +19,8 @@ export interface TreeCase {
   readonly orphans: readonly Revision[];
   /** Whether the tree ends where its commit did; undefined if that is unknown. */
   readonly hasRightEnd?: boolean | undefined;
+  /** Whether other pages have rows of a later commit. Needless if `hasRightEnd` accounts for those. */
+  readonly hasLaterRows?: boolean;
   /** The last index of the WAL; undefined unless that reaches the tree. */
   readonly lastIndex: number | undefined;
 }
@@ -66,7 +68,8 @@ export function fit(a: Tree, b: Tree): boolean {
 }
 
 /** Returns undefined if the tree is whole. */
-export function flawOf({ database, tree, ends, orphans, hasRightEnd, lastIndex }: TreeCase): TreeFlaw | undefined {
+export function flawOf(treeCase: TreeCase): TreeFlaw | undefined {
+  const { database, tree, ends, orphans, hasRightEnd, hasLaterRows, lastIndex } = treeCase;
   if (!orphans.some((row) => isOutside(row, ends))) return undefined;
   if (hasRightEnd === false)
     return { isShown: true, problem: "its tree ends at the wrong revision, and other pages have keys outside of it" };
@@ -87,7 +90,9 @@ export function flawOf({ database, tree, ends, orphans, hasRightEnd, lastIndex }
   const hasWitness =
     hasRightEnd || neighbours.some(agrees) || roots.some((other) => headOf(other) !== headOf(tree) && agrees(other));
   const hasLog = lastIndex !== undefined;
-  if (hasWitness && hasLog) return undefined;
+  // A slow copy has later rows. Without those, two meta pages that agree are what a stop leaves, and need no WAL.
+  const isAtRest = isNewest && !hasLaterRows && agrees(database.trees[1]);
+  if (isAtRest || (hasWitness && hasLog)) return undefined;
   if (hasWitness || (hasLog && isNewest))
     return { isShown: false, problem: `${UNREACHED}, and nothing shows whether they were deleted` };
   return { isShown: true, problem: `${UNREACHED}, and no other root agrees with that one` };
