@@ -160,9 +160,12 @@ it("a member is sound after the restore of a salvage that has lost the creation 
   expect(await run(["snapshot", "save", `${file}.db`, dataDir])).toMatchObject({ code: 0 });
 });
 
-it("verify says so if a copy cannot be judged", async () => {
+it("verify says so if a copy cannot be judged, and salvage names the keys in question", async () => {
   const file = writeCopy({ ...TAIL, loose: [[put(2)], [put(10)]] });
   expect((await run(["verify", file])).out).toMatch(/cannot be judged.*salvage/);
+  const { code, out } = await run(["salvage", file, "--dry-run", "-w", "json"]);
+  expect(code).toBe(20);
+  expect(JSON.parse(out).doubtfulKeys).toContainEqual(expect.objectContaining({ key: "key2.0", doubt: "missing" }));
 });
 
 it("an intact database without its WAL gets no doubt for the deleted keys in its free pages", async () => {

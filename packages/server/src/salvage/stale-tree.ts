@@ -45,7 +45,8 @@ export function judgeTree(result: Result): TreeFlaw | undefined {
   const ends = treeCount > 0 ? ([rows.revisionOf(0), rows.revisionOf(treeCount - 1)] as const) : undefined;
   const orphans = history.orphans.toSorted((a, b) => rows.compare(a, b)).map((row) => rows.revisionOf(row));
   const lastIndex = evidence.lastIndex >= Math.max(tablesIndex, 1) ? evidence.lastIndex : undefined;
-  const flaw = flawOf({ database, tree, ends, orphans, hasRightEnd: hasRightEnd(result), lastIndex });
+  const hasLaterRows = history.order.some((row) => rows.mainOf(row) > history.treeHead);
+  const flaw = flawOf({ database, tree, ends, orphans, hasRightEnd: hasRightEnd(result), hasLaterRows, lastIndex });
   if (!flaw || flaw.isShown) return flaw;
   doubts.reasons.add(UNDECIDED);
   for (const row of history.orphans) {

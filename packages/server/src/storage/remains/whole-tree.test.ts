@@ -63,6 +63,7 @@ it.each<[string, string, Files]>([
     ends: [rowAt(7), rowAt(12)],
     orphans: [rowAt(orphan)],
     lastIndex,
+    hasLaterRows: false,
     ...facts,
   });
   expect(flaw ? (flaw.isShown ? "partial" : "undecided") : "whole").toBe(expected);

@@ -19,8 +19,8 @@ export interface TreeCase {
   readonly orphans: readonly Revision[];
   /** Whether the tree ends where its commit did; undefined if that is unknown. */
   readonly hasRightEnd?: boolean | undefined;
-  /** Whether other pages have rows of a later commit. Needless if `hasRightEnd` accounts for those. */
-  readonly hasLaterRows?: boolean;
+  /** Whether other pages have rows of a later commit. */
+  readonly hasLaterRows: boolean;
   /** The last index of the WAL; undefined unless that reaches the tree. */
   readonly lastIndex: number | undefined;
 }
