@@ -73,6 +73,13 @@ it("flawOf() lets the newest tree vouch for the older one, which has the higher 
   const tree: Tree = { ...root(900, [7, 12]), origin: "older" };
   const trees: readonly Tree[] = [root(1, [7, 12]), tree];
   const database = { trees, searchTrees: (_: number) => trees.toReversed() } as DatabaseRemains;
-  const flaw = flawOf({ database, tree, ends: [rowAt(7), rowAt(12)], orphans: [rowAt(3)], lastIndex: undefined });
+  const flaw = flawOf({
+    database,
+    tree,
+    ends: [rowAt(7), rowAt(12)],
+    orphans: [rowAt(3)],
+    hasLaterRows: false,
+    lastIndex: undefined,
+  });
   expect(flaw).toMatchObject({ isShown: false });
 });

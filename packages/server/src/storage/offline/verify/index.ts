@@ -51,7 +51,7 @@ export interface Verified {
 }
 
 interface FileOptions extends JobOptions {
-  /** Whether the database has come with its WAL. */
+  /** Whether the database has come with its WAL. @internal */
   readonly hasLog?: boolean | undefined;
 }
 
