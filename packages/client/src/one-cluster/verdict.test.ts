@@ -17,9 +17,9 @@ const twin: Identity = { ...restored, members: listing("b") };
 const rebuilt: Identity = { clusterId: 4n, ...at(1, 8), members: listing("a", "b", "c") };
 const down = undefined;
 
-function decide(identities: readonly (Identity | undefined)[], current?: Identity): string {
+function decide(identities: readonly (Identity | undefined)[], current?: Identity, refusesEmpty = false): string {
   const views = identities.map((identity, i) => ({ endpoint: `${"abc"[i]}:2379`, identity }));
-  const { cluster, doubt } = verdictOf(views, current);
+  const { cluster, doubt } = verdictOf(views, current, refusesEmpty);
   return cluster ? `${cluster.clusterId} ${doubt}` : "refused";
 }
 
@@ -53,4 +53,12 @@ it.each([
   ["follows a new majority", [rebuilt, rebuilt, leaderless], "4 none"],
 ])("a job that has a cluster %s", (_, identities, expected) => {
   expect(decide(identities, real)).toBe(expected);
+});
+
+it.each([
+  ["refuses an empty etcd that answers alone", [down, down, blank], "refused"],
+  ["takes a restore that answers alone", [restored, down, down], "3 strong"],
+  ["takes an empty majority", [rebuilt, rebuilt, down], "4 none"],
+])("an export or a check %s", (_, identities, expected) => {
+  expect(decide(identities, undefined, true)).toBe(expected);
 });
