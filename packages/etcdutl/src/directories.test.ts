@@ -168,3 +168,16 @@ it("a restore names a link that leads nowhere", async () => {
     expect((await restore(dataDir)).err).toBe(`Error: ${at("d")} is a link to unmounted, which does not exist\n`);
   }
 });
+
+it("defrag gives the new database the mode of the old one", async () => {
+  const { at, restore } = setUp();
+  await restore("d");
+  const database = at("d/member/snap/db");
+  fs.chmodSync(database, 0o640);
+  const before = fs.statSync(database);
+
+  expect(await run(["defrag", "--data-dir", at("d")])).toMatchObject({ code: 0 });
+  const after = fs.statSync(database);
+  expect(after.ino).not.toBe(before.ino);
+  expect(after.mode).toBe(before.mode);
+});

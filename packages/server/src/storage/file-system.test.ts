@@ -2,7 +2,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import { systemFiles } from "./file-system.ts";
+import { pathExists, requireListable, systemFiles } from "./file-system.ts";
 
 let dir: string;
 
@@ -59,4 +59,18 @@ describe("writeDurably()", () => {
     expect(fdatasync).toHaveBeenCalledOnce();
     await file.close();
   });
+});
+
+it.each([
+  ["pathExists", pathExists, "statSync"],
+  ["requireListable", requireListable, "readdirSync"],
+] as const)("%s() does not take a directory that the user may not enter for a missing one", (_, check, call) => {
+  fs.writeFileSync(path.join(dir, "file"), "");
+  for (const missing of ["missing", "file/below"]) expect(check(path.join(dir, missing))).toBeFalsy();
+
+  // The tests may run as root, whom no mode keeps out.
+  vi.spyOn(fs, call).mockImplementationOnce(() => {
+    throw Object.assign(new Error("permission denied"), { code: "EACCES" });
+  });
+  expect(() => check(dir)).toThrow("permission denied");
 });

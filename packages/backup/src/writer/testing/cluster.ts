@@ -25,6 +25,8 @@ export class FakeCluster {
   /** From revision 2 on. */
   readonly events: Init<Event>[] = [];
   readonly #changes = new EventEmitter();
+  /** The only cluster whose answers the writer accepts, once it has named one. */
+  #chosenId: bigint | undefined;
 
   get revision(): number {
     return this.events.length + 1;
@@ -39,6 +41,8 @@ export class FakeCluster {
 
   #header(): object {
     if (this.isDown) throw new Error("no leader");
+    const chosenId = this.#chosenId ?? this.clusterId;
+    if (chosenId !== this.clusterId) throw new Error(`no endpoint answers for cluster ${chosenId}`);
     return { clusterId: this.clusterId, raftTerm: this.raftTerm, revision: this.revision };
   }
 
@@ -89,6 +93,9 @@ export class FakeCluster {
     return {
       client,
       timeoutMs: 60_000,
+      stayWith: (clusterId: string) => {
+        this.#chosenId = BigInt(`0x${clusterId}`);
+      },
       readHeader: async () => this.#header(),
       chooseMember: async () => ({ endpoint: "member", revision: this.revision }),
       readAlarms: async () => this.alarms,
@@ -97,6 +104,7 @@ export class FakeCluster {
       compress: (pieces: unknown) => pieces,
       errorText: String,
       outageText: String,
+      refusal: () => undefined,
     } as unknown as Cluster;
   }
 }

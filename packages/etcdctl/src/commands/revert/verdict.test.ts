@@ -200,6 +200,19 @@ test("--undo deletes only what a rescue has written, with and without the digest
   expect(undone.err).toContain("Kubernetes then also deletes what these objects own");
 });
 
+test("--undo deletes no further object after one that it could not delete", async () => {
+  const cluster = new Kubernetes().deleteShop();
+  const [undo = ""] = /--undo=\S+/.exec((await cluster.revert("--namespace=shop")).err) ?? [];
+  const restored = cluster.keys;
+  cluster.store.beforeWrite = once(() => {
+    throw new EtcdError("PermissionDenied");
+  });
+
+  const { exit, err } = await cluster.revert("--namespace=shop", undo);
+  expect([exit, err]).toEqual([1, expect.stringContaining("permission denied")]);
+  expect(cluster.keys).toEqual(restored);
+});
+
 test("revert --deletion names the entry that a revision is in, and refuses one that has been compacted", async () => {
   const cluster = new Kubernetes().deleteShop();
   expect(await cluster.refusal("--deletion=4")).toContain("which is --deletion=3");
