@@ -61,6 +61,15 @@ test.each([
   expect({ exit, err, calls }).toEqual({ exit: code, err: `Error: ${message}\n`, calls: [] });
 });
 
+test("txn tells a terminal that its input lacks the closing empty lines", async () => {
+  const stdin = "\nput a b\n";
+  const { exit, err, calls } = await etcdctl(["txn"], { stdin, isTerminal: true, env: { NO_COLOR: "1" } });
+  expect({ exit, calls }).toEqual({ exit: 3, calls: [] });
+  expect(err).toContain("\nError: EOF\n  try: more empty lines; the input ended early, so nothing was run.");
+
+  expect((await etcdctl(["txn"], { stdin: `${stdin}\n\n`, answers })).exit).toBe(0);
+});
+
 test.each([
   ["200000 lines in one part", () => "put a b\n".repeat(TXN_LINES_MAX + 1)],
   ["32 MiB", () => `put a ${"x".repeat(TXN_BYTES_MAX / 32)}\n`.repeat(32)],

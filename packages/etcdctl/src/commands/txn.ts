@@ -26,6 +26,10 @@ import { put, putRequest } from "./put.ts";
 
 const invalid = (message: string): ExitError => new ExitError(INVALID_INPUT, message);
 
+const EOF_ADVICE =
+  "more empty lines; the input ended early, so nothing was run. An empty line must end the comparisons, " +
+  "the success requests and the failure requests, even if a part has none";
+
 export const txn = () =>
   command("txn", "[options]")
     .prints("result")
@@ -65,7 +69,7 @@ export const txn = () =>
           if (line === "" || io.input.isTerminal || flags.bool("interactive")) {
             for (const each of pending.splice(0)) items.push(await parse(each));
           }
-          if (next.done) throw invalid("EOF");
+          if (next.done) throw new ExitError(INVALID_INPUT, "EOF", { advice: EOF_ADVICE });
           if (line === "") return items;
         }
       };
