@@ -14,7 +14,7 @@ import type { RowCursor } from "../pages/rows.ts";
 import { openBoltRemains } from "../remains/bolt.ts";
 import { appliedOf, compactRevisionOf } from "../remains/tree-facts.ts";
 import type { RowSink, Tree } from "../remains/types.ts";
-import { fit, flawOf, isOutside, type TreeCase } from "../remains/whole-tree.ts";
+import { canFollowEachOther, flawOf, isOutside, type TreeCase } from "../remains/whole-tree.ts";
 import { readKeyValue } from "../schema/key-value.ts";
 import { compareRevisions, isTombstoneRow, type Revision, revisionOfRow } from "../schema/revision.ts";
 import { BloomFilter } from "./bloom-filter.ts";
@@ -175,7 +175,7 @@ export function hasTwoCommits(file: string): boolean {
   if (rootProblemOf(file) !== undefined) return false;
   using database = openBoltRemains(file);
   const [later, earlier] = database?.trees ?? [];
-  return later !== undefined && earlier !== undefined && fit(earlier, later);
+  return later !== undefined && earlier !== undefined && canFollowEachOther(earlier, later);
 }
 
 export interface TearOptions extends Pick<JobOptions, "onProgress"> {
@@ -213,7 +213,7 @@ export function findTear(file: string, { log, onProgress }: TearOptions = {}): T
   if (rows.uncreatedKey !== undefined && hasUnreachedRows) return { kind: "incomplete", problem: rows.uncreatedKey };
 
   const [, older] = database.trees;
-  const hasPrevious = older !== undefined && fit(older, tree);
+  const hasPrevious = older !== undefined && canFollowEachOther(older, tree);
   if (!hasPrevious && loose.isOfSeveralCommits)
     return {
       kind: "mixed",

@@ -58,7 +58,7 @@ const headOf = (tree: Tree): number =>
   Math.max(tree.rowNear?.(END)?.main ?? Number.NaN, compactRevisionOf(tree.tables), 1);
 
 /** Returns whether one tree can follow the other: each entry makes at most one revision, and only a compaction removes the first row. */
-export function fit(a: Tree, b: Tree): boolean {
+export function canFollowEachOther(a: Tree, b: Tree): boolean {
   const [earlier, later] = compareAges(a, b) < 0 ? [a, b] : [b, a];
   const revisions = headOf(later) - headOf(earlier);
   const first = earlier.rowNear?.(START)?.main;
@@ -86,7 +86,7 @@ export function flawOf(treeCase: TreeCase): TreeFlaw | undefined {
   const next = roots.findLast((other) => compareAges(other, tree) > 0);
   const neighbours = { newest: [database.trees[1], next], older: database.trees.slice(0, -1), search: [] }[tree.origin];
   const agrees = (other: Tree | undefined): boolean =>
-    other !== undefined && fit(other, tree) && !hasAnyOf(other, orphans);
+    other !== undefined && canFollowEachOther(other, tree) && !hasAnyOf(other, orphans);
   const hasWitness =
     hasRightEnd || neighbours.some(agrees) || roots.some((other) => headOf(other) !== headOf(tree) && agrees(other));
   const hasLog = lastIndex !== undefined;
