@@ -49,7 +49,7 @@ export class Channels {
     this.#grpc = grpc;
     this.#options = options;
     this.#endpoints = [...options.endpoints];
-    this.gate = options.clusterChoice && new ClusterGate(grpc, options.clusterChoice);
+    this.gate = options.clusterChoice && new ClusterGate(grpc, options.clusterChoice, Boolean(options.username));
   }
 
   /** How often the client has connected again after it had lost all connections, or has changed its cluster. */

@@ -558,7 +558,9 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   }
 
   async #authenticate(name: string, password: string): Promise<string | undefined> {
-    const options = { timeoutMs: dialTimeoutMs(this.#options) };
+    // The choice of a cluster takes a round trip of its own, so the login's time then begins when it is sent.
+    const timesOutOnSilence = this.#options.clusterChoice?.options.hasSeveral === true;
+    const options = { timeoutMs: dialTimeoutMs(this.#options), timesOutOnSilence };
     try {
       return (await this.call(Auth.methods.authenticate, { name, password }, options)).token;
     } catch (error) {

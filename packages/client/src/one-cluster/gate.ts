@@ -22,6 +22,7 @@ interface Peer {
 export class ClusterGate {
   readonly #grpc: Grpc;
   readonly #choice: ClusterChoice;
+  readonly #hasLogin: boolean;
   readonly #peers = new WeakMap<Socket, Peer>();
   readonly #questions = new Set<AbortController>();
   /** For a job with one endpoint: the first socket to each address, which is not asked. */
@@ -32,9 +33,10 @@ export class ClusterGate {
   readonly #unreliable = new Map<string, Identity>();
   #next: { readonly promise: Promise<void>; readonly resolve: () => void } | undefined;
 
-  constructor(grpc: Grpc, choice: ClusterChoice) {
+  constructor(grpc: Grpc, choice: ClusterChoice, hasLogin: boolean) {
     this.#grpc = grpc;
     this.#choice = choice;
+    this.#hasLogin = hasLogin;
   }
 
   get #isUndecided(): boolean {
@@ -130,7 +132,7 @@ export class ClusterGate {
       () => socket.bytesRead,
       () => question.abort(),
     );
-    void askIdentity(this.#grpc, connection, question.signal).then((identity) => {
+    void askIdentity(this.#grpc, connection, question.signal, this.#hasLogin).then((identity) => {
       clearInterval(silence);
       this.#questions.delete(question);
       peer.question = undefined;
@@ -143,7 +145,7 @@ export class ClusterGate {
     return peer;
   }
 
-  /** Resolves when it is worth looking again: after an answer, or after a moment, because verdicts ripen with time. */
+  /** Resolves when it is worth looking again: after an answer, or after a moment, because a wait may have ended. */
   nextLook(): Promise<void> {
     if (this.#next) return this.#next.promise;
     let resolve = (): void => {};

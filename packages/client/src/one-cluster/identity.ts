@@ -22,11 +22,15 @@ interface Reply<Response> {
 
 const serialize = (bytes: Uint8Array): Buffer => Buffer.from(bytes);
 
-/** Returns undefined if the endpoint has not answered. Never rejects. */
+/**
+ * Returns undefined if the endpoint has not answered. Never rejects.
+ * @param hasLogin whether to expect authentication, which may leave only a watch to tell the ID
+ */
 export async function askIdentity(
   grpc: Grpc,
   connection: Connection,
   signal: AbortSignal,
+  hasLogin: boolean,
 ): Promise<Identity | undefined> {
   const supervise = (call: ClientUnaryCall): void => {
     connection.count(call, "short");
@@ -55,13 +59,14 @@ export async function askIdentity(
   try {
     const needsLeader = new grpc.Metadata();
     needsLeader.set("hasleader", "true");
-    const [status, list] = await Promise.all([
+    const [status, list, earlyWatch] = await Promise.all([
       ask(Maintenance.methods.status, new grpc.Metadata()),
       ask(Cluster.methods.memberList, needsLeader),
+      hasLogin ? askWatch() : undefined,
     ]);
     if (isLost(status) || signal.aborted) return undefined;
     const known = status.response?.header ?? list.response?.header;
-    const watch = known ? {} : await askWatch();
+    const watch = known ? {} : (earlyWatch ?? (await askWatch()));
     if (isLost(watch)) return undefined;
 
     const header = known ?? watch.response?.header;
