@@ -3,7 +3,7 @@ export { isBeforeEnd, isNoEnd, type KeySpan, keyAfter, overlap } from "./key-spa
 export { FIRST_PAGE_KEYS, keysAfter } from "./page-size.ts";
 export { type KeyRequest, type KeyResponse, type RangeReader, scanPages } from "./range-scan.ts";
 export { hasRevisionFilter } from "./range-pages.ts";
-export { ClusterChoice } from "./one-cluster/choice.ts";
+export { ClusterChoice, OtherClusterError } from "./one-cluster/choice.ts";
 export { onSilence } from "./silence.ts";
 export { linkedAbort, sleep } from "./retry.ts";
 export { timerMs } from "./timers/index.ts";

@@ -47,7 +47,7 @@ export interface ConnectOptions {
    * whichever answers. Default: "any" for the commands that etcd has too, and otherwise "one".
    */
   readonly cluster?: "one" | "followed" | "any";
-  /** For a check or an export, whose success must not rest on an empty etcd that answers alone among several endpoints. */
+  /** For a check or a backup, whose success must not rest on an empty etcd that answers alone among several endpoints. */
   readonly refusesEmpty?: boolean;
   /** Reports an endpoint that is left out. Default: a line on standard error. */
   readonly warn?: (text: string) => void;

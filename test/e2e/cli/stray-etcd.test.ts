@@ -15,6 +15,12 @@ let names = 0;
 const newPath = (): string => path.join(folder.path, String(++names));
 const ctl = (endpoints: readonly string[], ...words: string[]) =>
   run("etcdctl", [`--endpoints=${endpoints}`, ...words], { env: { XDG_STATE_HOME: folder.path } });
+/** Saves a snapshot through a context, as the nightly job does. */
+async function saveSnapshot(endpoints: readonly string[], file: string, ...flags: string[]) {
+  const env = { XDG_CONFIG_HOME: newPath() };
+  await must("etcdctl", ["context", "add", "night", `--endpoints=${endpoints}`], { env });
+  return run("etcdctl", ["--context=night", "snapshot", "save", "--require-leader", ...flags, file], { env });
+}
 const startCluster = () => TestCluster.start({ bins: [bin, bin, bin], flags: ["--unsafe-no-fsync"] });
 const endpointsOf = ({ slots }: TestCluster): string[] => slots.map(({ endpoint }) => endpoint);
 
@@ -70,6 +76,12 @@ describe("beside an empty etcd at a member's address", () => {
     });
   });
 
+  it("snapshot save takes the snapshot from the cluster", async () => {
+    const file = newPath();
+    expect(await saveSnapshot(endpoints, file)).toMatchObject({ code: 0 });
+    expect(await must("etcdutl", ["get", file, "/key"])).toContain("value");
+  });
+
   it("import writes only to the cluster, also if only one of its members is given", async () => {
     const ended = await ctl(endpoints.slice(0, 2), "import", exportFile(300));
     expect(ended).toMatchObject({ code: 0, stderr: expect.stringContaining(`${stray.endpoint} is not used`) });
@@ -104,6 +116,28 @@ it("while the other endpoints are down, export refuses an empty member, and impo
   const { code, stderr } = await ctl(endpoints, "import", exportFile(1));
   expect([code, stderr]).toEqual([0, expect.stringContaining("using the only cluster that answers")]);
   expect(await keysAt(endpoint)).toBe(1);
+});
+
+it("snapshot save keeps the earlier file if only an empty member answers, unless that is its one endpoint", async () => {
+  const { endpoint } = await startAlone();
+  const endpoints = [endpoint, `127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+  const file = newPath();
+  fs.writeFileSync(file, "earlier");
+  const { code, stderr } = await saveSnapshot(endpoints, file, "--command-timeout=2s");
+  expect([code, stderr]).toEqual([5, expect.stringContaining("the only cluster that answers is empty")]);
+  expect(fs.readFileSync(file, "utf8")).toBe("earlier");
+
+  expect(await saveSnapshot([endpoint], file)).toMatchObject({ code: 0 });
+});
+
+it("snapshot save does not wait for frozen members beside an empty one", { tags: ["slow"] }, async () => {
+  const [empty, ...frozen] = await Promise.all([startAlone(), startAlone(), startAlone()]);
+  for (const member of frozen) member.process.kill("SIGSTOP");
+  const { code, stderr } = await saveSnapshot(
+    [empty, ...frozen].map(({ endpoint }) => endpoint),
+    newPath(),
+  );
+  expect([code, stderr]).toEqual([5, expect.stringContaining("the only cluster that answers is empty")]);
 });
 
 it("a job refuses two endpoints of two clusters with keys, and etcd's commands do not", {

@@ -82,7 +82,8 @@ export class ClusterChoice {
 
       this.#take(cluster);
       const isAlone = doubt === "strong" && sidesOf(views).length === 1;
-      if (isAlone) this.options.warn(`using the only cluster that answers, which may be a stray one: ${text(views)}`);
+      if (isAlone)
+        this.options.warn(`using the only cluster that answers, which may not be your cluster: ${text(views)}`);
     }
 
     // During a restore, the endpoints that come back first are not the strays.

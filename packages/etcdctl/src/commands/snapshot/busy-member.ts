@@ -31,9 +31,11 @@ export class Patience {
     const findings = await (await import("../../failure/diagnose.ts")).diagnoseAll(endpoints, tls);
     const silent =
       findings.find((each) => each?.silence === "busy") ?? findings.find((each) => each?.silence === "not serving");
-    if (!silent) {
+    // An endpoint that serves but gave no snapshot may be of another cluster. A job's own check then passes, so fail soon.
+    const isOneServing = findings.includes(undefined);
+    if (!silent || isOneServing) {
       this.failure = findings.find((each) => each !== undefined);
-      const isFirstAnswer = this.failure === undefined && !this.#hasAnswered;
+      const isFirstAnswer = isOneServing && !this.#hasAnswered;
       this.#hasAnswered ||= isFirstAnswer;
       return isFirstAnswer;
     }

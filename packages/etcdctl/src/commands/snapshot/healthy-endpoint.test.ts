@@ -9,14 +9,11 @@ import { healthyEndpoint } from "./healthy-endpoint.ts";
 const timeout = (cause?: Error) => new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause });
 
 /** Each failed login takes the dial timeout of 2 s; the command has 5 s. */
-function choose(failures: Error[], clusterIds: Record<string, bigint> = { "a:1": 1n }) {
+function choose(failures: Error[]) {
   let nowMs = 0;
   const client = {
-    endpoints: Object.keys(clusterIds),
-    call: async (_method: unknown, _request: unknown, { endpoint = "" }) => ({
-      header: { clusterId: clusterIds[endpoint], memberId: 1n },
-      errors: [],
-    }),
+    endpoints: ["a:1"],
+    call: async () => ({ header: { memberId: 1n }, errors: [] }),
   };
   return healthyEndpoint({
     io: { now: () => nowMs },
@@ -43,8 +40,4 @@ test("the error says why no connection was made", async () => {
     exitCode: 5,
     message: expect.stringContaining("has expired"),
   });
-});
-
-test("endpoints of two clusters give no snapshot", async () => {
-  await expect(choose([], { "a:1": 1n, "b:1": 2n })).rejects.toThrow("different clusters: a:1 is in 1, b:1 is in 2");
 });

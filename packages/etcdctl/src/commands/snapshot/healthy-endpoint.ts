@@ -1,26 +1,26 @@
 // Chooses the source of a snapshot among the endpoints of a saved context.
 import { ExitError, shellCommand, terminalText, withVariables } from "@etcd-ts/cli";
+import { OtherClusterError } from "@etcd-ts/client/internal";
 import { chooseMember } from "../../cluster/healthy-member.ts";
-import { severalClusters } from "../../cluster/identity.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 
-/** How long each endpoint has to name its cluster. A member that is down delays the snapshot by this time. */
-const IDENTIFY_TIMEOUT_MS = 1_000;
+/** How long the advice waits for a follower. */
+const ADVICE_TIMEOUT_MS = 1_000;
 
 /** @throws ExitError 5 */
 export async function healthyEndpoint(context: CommandContext): Promise<string> {
   try {
     await using connected = await connectPatiently(context);
-    const { endpoint } = await chooseMember(connected, undefined, new AbortController().signal);
-    await requireOneCluster(connected);
-    return endpoint;
+    return (await chooseMember(connected, undefined, new AbortController().signal)).endpoint;
   } catch (error) {
     if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
+    // Such a refusal has its own advice.
+    const isOtherCluster = [error, (error as Error).cause].some((each) => each instanceof OtherClusterError);
     const text =
-      isRefused(error) || kindOf(error) === "AuthFailed"
+      isOtherCluster || isRefused(error) || kindOf(error) === "AuthFailed"
         ? errorText(error)
         : `no member of the context can give a current snapshot: ${reasonOf(error)}; --endpoints chooses one`;
     throw new ExitError(INTERRUPTED, text, { cause: error });
@@ -33,19 +33,13 @@ async function connectPatiently(context: CommandContext): Promise<Connected> {
   let endMs: number | undefined;
   for (;;) {
     try {
-      return await context.connectFully({ isProbe: true });
+      return await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true });
     } catch (error) {
       // Counted from the first failure: before it, a person may have been typing the password.
       endMs ??= io.now() + flags.milliseconds("command-timeout") - flags.milliseconds("dial-timeout");
       if (!isTransient(error) || io.now() >= endMs) throw error;
     }
   }
-}
-
-/** With one mistyped endpoint, the snapshot could be that of another cluster. */
-async function requireOneCluster({ client }: Connected): Promise<void> {
-  const proof = await severalClusters(client, IDENTIFY_TIMEOUT_MS);
-  if (proof) throw new ExitError(INTERRUPTED, `the endpoints of the context belong to different clusters: ${proof}`);
 }
 
 /** Returns the user's command with one of its endpoints: a healthy follower if that can be found without a login. */
@@ -57,7 +51,7 @@ export async function oneEndpointAdvice(
   const { flags, io } = context;
   const follower = async (): Promise<string> => {
     await using connected = await context.connect({ isProbe: true, isAnonymous: true });
-    const hasty = { ...connected, timeoutMs: IDENTIFY_TIMEOUT_MS };
+    const hasty = { ...connected, timeoutMs: ADVICE_TIMEOUT_MS };
     return (await chooseMember(hasty, undefined, new AbortController().signal)).endpoint;
   };
   const endpoint = (await follower().catch(() => endpoints[0] ?? "")).trim();

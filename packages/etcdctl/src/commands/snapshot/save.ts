@@ -68,7 +68,8 @@ export const snapshotSave = () =>
       const patience = new Patience(context);
       const endpoints = listed.length === 1 ? listed : [await patience.retry(listed, () => healthyEndpoint(context))];
       const check = new EndingHash();
-      const options: ConnectOptions = { endpoints, logger: "client", hasAnswered: () => check.size > 0 };
+      const cluster = listed.length === 1 ? "any" : "one";
+      const options: ConnectOptions = { endpoints, cluster, logger: "client", hasAnswered: () => check.size > 0 };
       await using connected = await patience.retry(endpoints, () => connect(context, options));
       const source = { ...connected, patience, check };
       if (file === "-") {
