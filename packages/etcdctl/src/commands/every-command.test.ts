@@ -202,7 +202,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   ),
   row(
     ["member update", "1f", "--peer-urls=http://h:2380"],
-    { MemberUpdate: members },
+    { MemberList: members, MemberUpdate: members },
     "Member               1f updated in cluster cdf818194e3a8c32\n",
   ),
   row(

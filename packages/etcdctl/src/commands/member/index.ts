@@ -1,7 +1,8 @@
-import { badArgs, flag } from "@etcd-ts/cli";
+import { badArgs, flag, hexId } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../../args/consistency.ts";
 import { type CommandContext, command } from "../../context.ts";
+import { isRpcError, isTimeout } from "../../errors.ts";
 import { memberAdd } from "./add.ts";
 import { checkedUrls, memberId } from "./arguments.ts";
 import { memberReplace } from "./replace.ts";
@@ -33,8 +34,22 @@ const memberUpdate = () =>
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const request = { id, peerUrls: checkedUrls(urls) };
+      const before = await client
+        .call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs })
+        .catch((error: unknown) => {
+          // The update would only wait as long again.
+          if (isRpcError(error) && isTimeout(error)) throw error;
+        });
       const response = await client.call(Cluster.methods.memberUpdate, request, { timeoutMs });
       printer.print("memberUpdate", { ...response, id });
+
+      // A bug of etcd before 3.5.31 and 3.6.12.
+      const wasLearner = before?.members.some((each) => each.id === id && each.isLearner);
+      if (wasLearner && response.members.some((each) => each.id === id && !each.isLearner))
+        context.io.err.write(
+          `Warning: etcd now lists the learner ${hexId(id)} as a voter, but it has no vote, so health checks count one voter too many. ` +
+            "Remove the member, and add it again with an empty data directory.\n",
+        );
     });
 
 const memberList = () =>
