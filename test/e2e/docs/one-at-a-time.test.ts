@@ -51,7 +51,7 @@ it.skipIf(!realBin)(
   },
 );
 
-it.skipIf(!realBin)("the check fails if all members advertise the address of one", async () => {
+it.skipIf(!realBin)("if all members advertise the address of one, the check needs an endpoint for each", async () => {
   let shared: string | undefined;
   await using cluster = await TestCluster.start({
     bins: Array(3).fill(realBin),
@@ -67,5 +67,12 @@ it.skipIf(!realBin)("the check fails if all members advertise the address of one
 
   const { code, stderr } = await etcdctl(cluster.slots[0]!, CHECK);
   expect(code).toBe(1);
-  expect(stderr.match(/another member answers there/g)).toHaveLength(2);
+  expect(stderr.match(/member \w+ answers there/g)).toHaveLength(2);
+
+  const endpoints = cluster.slots.map(({ endpoint }) => endpoint).join();
+  const check = () => runInstalled("etcdctl", [`--endpoints=${endpoints}`, ...CHECK.split(" ")]);
+  expect(await check()).toMatchObject({ code: 0 });
+  await cluster.moveLeader(cluster.slots[0]!);
+  await cluster.kill(cluster.slots[2]!);
+  expect(await check()).toMatchObject({ code: 1 });
 });

@@ -3,11 +3,11 @@ import type { Connected } from "../context.ts";
 
 type Connection = Pick<Connected, "client" | "timeoutMs">;
 
-export const listAlarms = ({ client, timeoutMs }: Connection) =>
+export const listAlarms = ({ client, timeoutMs }: Connection, endpoint?: string) =>
   client.call(
     Maintenance.methods.alarm,
     { action: AlarmAction.Get, memberId: 0n, alarm: AlarmType.None },
-    { timeoutMs },
+    { timeoutMs, endpoint },
   );
 
 export const disarm = ({ client, timeoutMs }: Connection, { memberId, alarm }: AlarmMember) =>

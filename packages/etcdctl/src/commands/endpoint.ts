@@ -10,9 +10,9 @@ import {
   warning,
   writeLine,
 } from "@etcd-ts/cli";
-import { Cluster, Maintenance, type MemberListResponse } from "@etcd-ts/client/wire";
+import { Cluster, Maintenance, type Member, type MemberListResponse } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
-import { type CommandContext, type ConnectOptions, command } from "../context.ts";
+import { type CommandContext, type Connected, command } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../cluster/members.ts";
@@ -44,11 +44,9 @@ const endpointHealth = () =>
     .run(async (context) => {
       context.prepare();
       const printer = await context.printer();
-      const checks = context.flags.bool("voters")
-        ? await checkVoters(context)
-        : (await chosenEndpoints(context)).map((endpoint) => healthOf(context, endpoint));
       const list: Health[] = [];
-      await Promise.all(checks.map(async (check) => list.push(await check)));
+      const check = context.flags.bool("voters") ? checkVoters : checkEndpoints;
+      await check(context, (health) => list.push(health));
       printer.print("endpointHealth", list);
       const failed = list.find(({ error }) => error !== "");
       if (failed) throw new ExitError(ERROR, "unhealthy cluster", { cause: failed.cause });
@@ -58,56 +56,82 @@ interface Health extends EndpointHealth {
   readonly cause?: unknown;
 }
 
-interface Identity {
-  readonly clusterId: bigint | undefined;
-  readonly memberId: bigint;
-}
+const unhealthy = (endpoint: string, error: string, took = "", cause?: unknown): Health => ({
+  endpoint,
+  health: false,
+  took,
+  error,
+  cause,
+});
 
-/** Starts one check for each voter. One that has never started has no client URL, but counts towards the quorum. */
-async function checkVoters(context: CommandContext): Promise<Promise<Health>[]> {
+/** Checks each voter. One that has never started has no client URL, but counts towards the quorum. */
+async function checkVoters(context: CommandContext, onResult: (health: Health) => void): Promise<void> {
   if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
-  const { header, members } = await listMembers(context, { cluster: "one", refusesEmpty: true });
-  const voters = members.filter(({ isLearner }) => !isLearner);
-  return voters.map(async (voter) => {
-    const identity = { clusterId: header?.clusterId, memberId: voter.id };
-    const results = await Promise.all(directUrls(voter, members).map((url) => healthOf(context, url, identity)));
-    const error = `voter ${hexId(voter.id)} has never started: start it, or remove it with \`etcdctl member remove\``;
-    const unstarted = { endpoint: voter.peerUrls[0] ?? "", health: false, took: "0s", error };
-    return results.find(({ health }) => health) ?? results[0] ?? unstarted;
-  });
+  const { locate, searchOf } = await import("../maintenance/survey.ts");
+  const { OtherClusterError } = await import("../connect/cluster-choice.ts");
+  await using connected = await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true });
+  const { client, timeoutMs } = connected;
+  const list = await listMembers(connected);
+  // Unlike the status, the member list needs no role.
+  const ask = (endpoint: string): Promise<MemberListResponse> =>
+    client.call(Cluster.methods.memberList, {}, { timeoutMs, endpoint }).catch((error: unknown) => {
+      throw error instanceof OtherClusterError ? new Error("another cluster answers there") : error;
+    });
+  const search = searchOf(list, client.endpoints, ask);
+
+  const check = async (voter: Member): Promise<Health> => {
+    const title = `voter ${hexId(voter.id)}`;
+    const [url] = directUrls(voter, list.members);
+    if (url === undefined) {
+      const error = `${title} has never started: start it, or remove it with \`etcdctl member remove\``;
+      return unhealthy(voter.peerUrls[0] ?? "", error, "0s");
+    }
+    const start = context.io.now();
+    const found = await locate(voter, search, connected);
+    if ("endpoint" in found) return healthAt(context, connected, found.endpoint);
+    const advice =
+      found.barrier === "other member"
+        ? ", so add its address to --endpoints, or check each voter on its own machine"
+        : "";
+    return unhealthy(url, `${title} ${found.problem}${advice}`, timeSince(context, start));
+  };
+  const voters = list.members.filter(({ isLearner }) => !isLearner);
+  await Promise.all(voters.map((voter) => check(voter).then(onResult)));
 }
 
-/** @param expected the member that must answer, because members may all advertise the same loopback address */
-async function healthOf(context: CommandContext, endpoint: string, expected?: Identity): Promise<Health> {
-  let took = "";
-  const unhealthy = (error: string, cause?: unknown): Health => ({ endpoint, health: false, took, error, cause });
+async function checkEndpoints(context: CommandContext, onResult: (health: Health) => void): Promise<void> {
+  const check = async (endpoint: string): Promise<Health> => {
+    try {
+      await using connected = await context.connect({ endpoints: [endpoint], logger: "client" });
+      return { ...(await healthAt(context, connected, endpoint.trim())), endpoint };
+    } catch (error) {
+      if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
+      return unhealthy(endpoint, errorText(error), "", error);
+    }
+  };
+  await Promise.all((await chosenEndpoints(context)).map((endpoint) => check(endpoint).then(onResult)));
+}
+
+const timeSince = ({ io }: CommandContext, start: number): string =>
+  formatDuration(BigInt(Math.round((io.now() - start) * 1e6)));
+
+async function healthAt(context: CommandContext, { client, timeoutMs }: Connected, endpoint: string): Promise<Health> {
+  const start = context.io.now();
   try {
-    await using connected = await context.connect({ endpoints: [endpoint], logger: "client" });
-    const { client, timeoutMs } = connected;
-    const start = context.io.now();
-    try {
-      await confirmRead(client, { timeoutMs });
-    } finally {
-      took = formatDuration(BigInt(Math.round((context.io.now() - start) * 1e6)));
-    }
-    if (expected) {
-      // Unlike the status, the member list needs no role.
-      const { header } = await client.call(Cluster.methods.memberList, {}, { timeoutMs });
-      const unchecked = `voter ${hexId(expected.memberId)} was not reached`;
-      if (header?.clusterId !== expected.clusterId) return unhealthy(`${unchecked}: another cluster answers there`);
-      if (header?.memberId !== expected.memberId)
-        return unhealthy(`${unchecked}: another member answers there, so check each voter on its own machine`);
-    }
-    try {
-      const { alarms } = await listAlarms({ client, timeoutMs: timeoutMs - (context.io.now() - start) });
-      if (alarms.length === 0) return { endpoint, health: true, took, error: "" };
-      return unhealthy(`Active Alarm(s): ${alarms.map(({ alarm }) => alarmTexts[alarm] ?? "UNKNOWN").join("")}`);
-    } catch {
-      return unhealthy("Unable to fetch the alarm list");
-    }
+    await confirmRead(client, { timeoutMs, endpoint });
   } catch (error) {
     if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
-    return unhealthy(errorText(error), error);
+    return unhealthy(endpoint, errorText(error), timeSince(context, start), error);
+  }
+  const took = timeSince(context, start);
+
+  try {
+    const { alarms } = await listAlarms({ client, timeoutMs: timeoutMs - (context.io.now() - start) }, endpoint);
+    if (alarms.length === 0) return { endpoint, health: true, took, error: "" };
+    const names = alarms.map(({ alarm }) => alarmTexts[alarm] ?? "UNKNOWN");
+    return unhealthy(endpoint, `Active Alarm(s): ${names.join("")}`, took);
+  } catch {
+    return unhealthy(endpoint, "Unable to fetch the alarm list", took);
   }
 }
 
@@ -177,7 +201,8 @@ const endpointHashKv = () =>
 /** The endpoints given by flags or, with --cluster, the client URLs of all members, ordered by member ID. */
 export async function chosenEndpoints(context: CommandContext): Promise<readonly string[]> {
   if (!context.flags.bool("cluster")) return context.endpoints();
-  const { members } = await listMembers(context);
+  await using connected = await context.connect();
+  const { members } = await listMembers(connected);
   const urls = members.flatMap(({ clientUrls }) => clientUrls);
   // Scripts count on a line for each URL, as etcd's tool prints it.
   const shared = context.io.err.isTerminal && urls.find((url) => isSharedUrl(url, members));
@@ -185,9 +210,7 @@ export async function chosenEndpoints(context: CommandContext): Promise<readonly
   return urls;
 }
 
-async function listMembers(context: CommandContext, options?: ConnectOptions): Promise<MemberListResponse> {
-  await using connected = await context.connect(options);
-  const { client, timeoutMs } = connected;
+async function listMembers({ client, timeoutMs }: Connected): Promise<MemberListResponse> {
   try {
     return await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
   } catch (error) {

@@ -1,2 +1,2 @@
 // Loaded on demand, like `full-client.ts`.
-export { ClusterChoice } from "@etcd-ts/client/internal";
+export { ClusterChoice, OtherClusterError } from "@etcd-ts/client/internal";

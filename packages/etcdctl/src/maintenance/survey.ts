@@ -2,7 +2,14 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
-import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
+import {
+  Cluster,
+  Maintenance,
+  type Member,
+  type MemberListResponse,
+  type ResponseHeader,
+  type StatusResponse,
+} from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { errorText, exitWith, isRefused, isTransient } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
@@ -56,7 +63,7 @@ export const rootNeeded = (error: unknown): ExitError =>
   new ExitError(ERROR, `${errorText(error)}: this command needs a --user with the root role`, { cause: error });
 
 /**
- * @param endpoints where a member may answer if its client URLs lead nowhere, or to another member
+ * @param endpoints see {@link searchOf}
  * @param givenUp members that are not asked again
  * @throws if the cluster has no quorum, or refuses the user
  */
@@ -66,35 +73,25 @@ export async function survey(
   givenUp: readonly Silent[] = [],
 ): Promise<Survey> {
   const { client, timeoutMs } = connected;
-  const { header, members } = await client
+  const list = await client
     .call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs })
     .catch(async (error: unknown) => {
       throw isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error);
     });
-  // A gRPC proxy lists only itself, with the ID 0.
-  if (members.some(({ id }) => id === 0n))
-    throw new ExitError(
-      ERROR,
-      "the endpoint is a gRPC proxy, which hides the members: name the members themselves in --endpoints",
-    );
-  const askStatus = async (endpoint: string): Promise<StatusResponse> => {
-    const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
-    // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.
-    const clusterId = status.header?.clusterId ?? 0n;
-    if (header === undefined || clusterId === header.clusterId) return status;
-    throw new Error(`a member of another cluster (${hexId(clusterId)}) answers there`);
-  };
-  const asked = new Map<string, Promise<StatusResponse>>();
-  const statusAt = (endpoint: string): Promise<StatusResponse> => {
-    const status = asked.get(endpoint) ?? askStatus(endpoint);
-    asked.set(endpoint, status);
-    return status;
-  };
-  const search = { members, endpoints, statusAt, askStatus };
+  const { members } = list;
+  const askStatus = (endpoint: string) => client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+  const search = searchOf(list, endpoints, askStatus);
   const found = await Promise.all(
     members.map((member) => givenUp.find((each) => each.member.id === member.id) ?? locate(member, search, connected)),
   );
-  const answering = found.filter((each) => "status" in each);
+  const answering = found
+    .filter((each) => "answer" in each)
+    .map(({ member, endpoint, answer }) => ({
+      member,
+      endpoint,
+      status: answer,
+      isLeader: answer.leader === member.id,
+    }));
   return {
     members,
     voters: answering.filter(({ member }) => !member.isLearner).sort((a, b) => Number(a.isLeader) - Number(b.isLeader)),
@@ -124,34 +121,74 @@ export function membersAt(
   return Promise.all(ids);
 }
 
-interface Search {
+interface Reply {
+  readonly header: ResponseHeader | undefined;
+}
+
+interface Search<Answer> {
   readonly members: readonly Member[];
   readonly endpoints: readonly string[];
-  /** Asks each endpoint only once. */
-  readonly statusAt: (endpoint: string) => Promise<StatusResponse>;
-  readonly askStatus: (endpoint: string) => Promise<StatusResponse>;
+  readonly askOnce: (endpoint: string) => Promise<Answer>;
+  readonly askAgain: (endpoint: string) => Promise<Answer>;
+}
+
+interface Located<Answer> {
+  readonly member: Member;
+  readonly endpoint: string;
+  readonly answer: Answer;
+}
+
+/**
+ * @param endpoints where a member may answer if its client URLs lead nowhere, or to another member
+ * @param ask makes any call that the member at an endpoint answers by itself
+ */
+export function searchOf<Answer extends Reply>(
+  { header, members }: MemberListResponse,
+  endpoints: readonly string[],
+  ask: (endpoint: string) => Promise<Answer>,
+): Search<Answer> {
+  // A gRPC proxy lists only itself, with the ID 0.
+  if (members.some(({ id }) => id === 0n))
+    throw new ExitError(
+      ERROR,
+      "the endpoint is a gRPC proxy, which hides the members: name the members themselves in --endpoints",
+    );
+  const askAgain = async (endpoint: string): Promise<Answer> => {
+    const answer = await ask(endpoint);
+    // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.
+    const clusterId = answer.header?.clusterId ?? 0n;
+    if (header === undefined || clusterId === header.clusterId) return answer;
+    throw new Error(`a member of another cluster (${hexId(clusterId)}) answers there`);
+  };
+  const asked = new Map<string, Promise<Answer>>();
+  const askOnce = (endpoint: string): Promise<Answer> => {
+    const answer = asked.get(endpoint) ?? askAgain(endpoint);
+    asked.set(endpoint, answer);
+    return answer;
+  };
+  return { members, endpoints, askOnce, askAgain };
 }
 
 /** Trusts only the ID in an answer: members may advertise a load balancer, or all the same loopback address. */
-async function locate(
+export async function locate<Answer extends Reply>(
   member: Member,
-  { members, endpoints, statusAt, askStatus }: Search,
+  { members, endpoints, askOnce, askAgain }: Search<Answer>,
   { tls, beginWait }: Connected,
-): Promise<Answering | Silent> {
+): Promise<Located<Answer> | Silent> {
   const { id } = member;
   const clientUrls = directUrls(member, members);
   if (clientUrls.length === 0) return { member, problem: "has no client URL" };
-  const answerAt = async (endpoint: string): Promise<Answering> => {
-    const status = await statusAt(endpoint);
-    const answeringId = status.header?.memberId ?? 0n;
+  const answerAt = async (endpoint: string): Promise<Located<Answer>> => {
+    const answer = await askOnce(endpoint);
+    const answeringId = answer.header?.memberId ?? 0n;
     if (answeringId !== id) throw new OtherMemberError(`member ${hexId(answeringId)} answers there`);
-    return { member, endpoint, status, isLeader: status.leader === id };
+    return { member, endpoint, answer };
   };
   /** One answer does not show where the next call goes, because a service mesh balances each call. */
-  const steadyAnswerAt = async (endpoint: string): Promise<Answering> => {
+  const steadyAnswerAt = async (endpoint: string): Promise<Located<Answer>> => {
     const found = await answerAt(endpoint);
-    const statuses = await Promise.all(Array.from({ length: STEADY_CALLS }, () => askStatus(endpoint)));
-    if (statuses.every(({ header }) => header?.memberId === id)) return found;
+    const answers = await Promise.all(Array.from({ length: STEADY_CALLS }, () => askAgain(endpoint)));
+    if (answers.every(({ header }) => header?.memberId === id)) return found;
     throw new Error("several members answer there in turn, so add each member's own address to --endpoints");
   };
   const isDirect = (endpoint: string): boolean => clientUrls.map(endpointKey).includes(endpointKey(endpoint));
