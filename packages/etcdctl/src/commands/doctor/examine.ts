@@ -22,6 +22,7 @@ import { findFormerMembers } from "./checks/former-members.ts";
 import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 import { uncheckedPages } from "./grpc-only.ts";
+import { isKubeadmCertificate } from "./service-commands.ts";
 import { stateOnPage } from "./database-state.ts";
 import { uncheckedLinks } from "./checks/network.ts";
 
@@ -136,6 +137,7 @@ export async function examine(
     areHashesEqual: comparison.areHashesEqual ?? false,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs,
+    isKubeadm: isKubeadmCertificate(context.flags.string("cert"), tls?.cert),
     certificates: [...clientCertificate(context, connected, caFile), ...certificates],
     unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked, ...uncheckedLinks({ members, nowMs })],
   };

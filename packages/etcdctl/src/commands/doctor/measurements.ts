@@ -26,6 +26,8 @@ export interface Examination {
   readonly targetVersion?: string;
   /** The cluster that all members should belong to. */
   readonly restored?: RestoredCluster | undefined;
+  /** Whether the members are known to run as kubeadm's static pods. */
+  readonly isKubeadm?: boolean;
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
 }

@@ -397,6 +397,25 @@ test("members without a quorum get no restore command, and one beside a leader g
   expect(found(examined({ c: { outage } }))).toEqual([expect.stringMatching(/why it does not join them$/)]);
 });
 
+test("no advice for kubeadm's members names the unit etcd", () => {
+  const outage = { step: "tcp", problem: "refused", advice: "" } as const;
+  const silent = { outage: { ...outage, step: "time-out", silence: "not serving" } } as const;
+  const slow = { metrics: [[], histogram("etcd_server_apply_duration_seconds", [0.3])] } as const;
+  const troubles = [
+    examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }),
+    examined({ a: silent, b: silent, c: silent }),
+    examined({ b: { status: { leader: 0n } }, c: slow }),
+  ];
+  const findings = troubles.flatMap((each) => checks.flatMap((check) => check({ ...each, isKubeadm: true })));
+  const commands = new Set(findings.map(({ next }) => next.replace(/\/var\/log\/pods\S+/, "LOGS")));
+  expect([...commands]).toEqual([
+    "systemctl start kubelet",
+    "systemctl is-active kubelet; tail LOGS",
+    "tail -n 50 LOGS",
+    "cat LOGS | grep 'took too long' | tail",
+  ]);
+});
+
 test("the first command for a lost quorum starts the members that are down", () => {
   const outage = { step: "tcp", problem: "refused", advice: "" } as const;
   expect(checkQuorum(examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }))).toMatchObject([

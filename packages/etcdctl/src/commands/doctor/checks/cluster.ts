@@ -11,6 +11,7 @@ import {
   type MemberMeasurements,
   type Outage,
 } from "../measurements.ts";
+import { serviceCommands } from "../service-commands.ts";
 import { flagsOf } from "../target-version/flags.ts";
 import { ACTIVE_PEERS, connectedPeer } from "./peer-links.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
@@ -19,7 +20,8 @@ import { isContested, keysText, sideText } from "./sides.ts";
 const IF_LOST = `If they or their disks are lost for good, stop all members, and run \`${INSPECT}\``;
 
 /** Finds a lost quorum, and members without a leader. */
-export function checkQuorum({ members }: Examination): readonly Finding[] {
+export function checkQuorum(examination: Examination): readonly Finding[] {
+  const { members } = examination;
   if (areApart(members)) return [];
   const findings: Finding[] = [];
   const voters = members.filter(({ isLearner, id }) => !isLearner && id !== undefined);
@@ -41,13 +43,13 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
           : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
     const down = voters.flatMap((voter) => (answers(voter) ? [] : voter.name)).join(", ") || "the other members";
     const next = isLost
-      ? { next: "systemctl start etcd", nextOn: `${down}, if the data is still there` }
-      : { next: "journalctl -u etcd -n 50", nextOn: leaderless[0]?.name ?? "each member" };
+      ? { next: serviceCommands(examination).start, nextOn: `${down}, if the data is still there` }
+      : { next: serviceCommands(examination).recentLog, nextOn: leaderless[0]?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
     for (const { name } of leaderless) {
       const text = `no leader, unlike ${withLeader.map((member) => member.name).join(", ")}: it is isolated from the cluster`;
-      const next = { next: "journalctl -u etcd -n 50", nextOn: name };
+      const next = { next: serviceCommands(examination).recentLog, nextOn: name };
       findings.push({ step: "quorum", severity: "problem", member: name, text, source: "Status: leader", ...next });
     }
   }
@@ -137,7 +139,8 @@ export function checkConnections(examination: Examination): readonly Finding[] {
     else if (outage.silence === "not serving" && !members.some(answers))
       advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
-    return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage, name, endpoint) }];
+    const next = probeOf(outage, endpoint) ?? { next: serviceCommands(examination).status, nextOn: name };
+    return [{ ...finding, text, source: `a request to ${endpoint}`, ...next }];
   });
 }
 
@@ -158,12 +161,13 @@ export function checkListing(examination: Examination): readonly Finding[] {
   return [{ ...finding, severity: "problem", text: `member ${lost.join(", ")} is not connected; ${text}`, source }];
 }
 
-function nextOf({ step, isClientRefused }: Outage, name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
+/** Returns the command that looks into a failure of the connection; undefined if the member itself must be looked at. */
+function probeOf({ step, isClientRefused }: Outage, endpoint: string): Pick<Finding, "next"> | undefined {
   const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");
   if (step === "dns") return { next: shellCommand(["getent", "hosts", host.replace(/:\d+$/, "")]) };
   if (isClientRefused) return { next: "etcdctl doctor --cert CERT --key KEY" };
   if (step === "tls") return { next: shellCommand(["curl", "-v", `https://${host}/health`]) };
-  return { next: "systemctl status etcd", nextOn: name };
+  return undefined;
 }
 
 /** Returns why the stored peer URLs are not the member's own; undefined if nothing shows that. */
@@ -195,9 +199,10 @@ const HOUR_SECONDS = 3_600;
 const USUAL_CHANGES = 3;
 
 /** Finds elections between the two samples, and frequent leader changes since a member started. */
-export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination): readonly Finding[] {
+export function checkLeaderChanges(examination: Examination): readonly Finding[] {
+  const { members, intervalMs, nowMs } = examination;
   const finding = { step: "leader changes" } as const;
-  const next = "journalctl -u etcd | grep -i leader | tail";
+  const next = `${serviceCommands(examination).wholeLog} | grep -i leader | tail`;
   for (const { name, status } of members) {
     const terms = status ? status.last.raftTerm - status.first.raftTerm : 0;
     if (terms <= 0) continue;
@@ -233,7 +238,7 @@ export function checkLag(examination: Examination): readonly Finding[] {
       const subject = isLearner ? "the learner" : "it";
       const progress = applied > 0 ? `applied ${applied} since then` : "applied none of them";
       const text = `${subject} lacks ${missing} entries that were committed ${formatMs(intervalMs)} ago, and has ${progress}`;
-      const next = { next: "journalctl -u etcd -n 50", nextOn: name };
+      const next = { next: serviceCommands(examination).recentLog, nextOn: name };
       return [{ ...finding, severity: applied > missing ? "notice" : "problem", text, ...next }];
     }
     // An alarm comes first: the learner may be the member that is full.

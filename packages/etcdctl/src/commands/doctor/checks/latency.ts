@@ -1,6 +1,7 @@
 // Checks for slow disks, requests and reads.
 import { type Finding, formatMs } from "../finding.ts";
 import { type CallTimes, type Examination, isLeader, type Timing, timing } from "../measurements.ts";
+import { type ServiceCommands, serviceCommands } from "../service-commands.ts";
 
 interface Limits {
   /** Thresholds for the average duration: for a notice, and for a problem. */
@@ -16,7 +17,7 @@ interface MeasuredStep extends Limits {
   readonly metric: string;
   /** Gauge of the time for which the step has been running. Only etcd-ts has it. */
   readonly running?: string;
-  readonly command: string;
+  readonly command: (service: ServiceCommands) => string;
 }
 
 /** Half of the default election timeout. */
@@ -28,33 +29,33 @@ export const measuredSteps: readonly MeasuredStep[] = [
     ...{ step: "disk sync", noticeMs: 10, problemMs: 20, stallMs: STALL_MS },
     metric: "etcd_disk_wal_fsync_duration_seconds",
     running: "etcd_ts_wal_fsync_running_seconds",
-    command: "iostat -x 1 5",
+    command: () => "iostat -x 1 5",
   },
   {
     // etcd recommends 25 ms, and commits every 100 ms.
     ...{ step: "backend commit", noticeMs: 25, problemMs: 100, stallMs: 2 * STALL_MS },
     metric: "etcd_disk_backend_commit_duration_seconds",
     running: "etcd_ts_backend_commit_running_seconds",
-    command: "iostat -x 1 5",
+    command: () => "iostat -x 1 5",
   },
   {
     // etcd logs "apply request took too long" above 100 ms.
     ...{ step: "apply", noticeMs: 20, problemMs: 100, stallMs: STALL_MS },
     metric: "etcd_server_apply_duration_seconds",
-    command: "journalctl -u etcd | grep 'took too long' | tail",
+    command: ({ wholeLog }) => `${wholeLog} | grep 'took too long' | tail`,
   },
   {
     ...{ step: "processor", noticeMs: 20, problemMs: 100, stallMs: STALL_MS },
     metric: "etcd_ts_event_loop_delay_seconds",
-    command: "top -b -n 1 | head -15",
+    command: () => "top -b -n 1 | head -15",
   },
 ];
 
 /** Finds members with a slow disk, slow requests or a busy processor. */
-export const checkDurations = ({ members, intervalMs }: Examination): readonly Finding[] =>
-  members.flatMap((member) =>
+export const checkDurations = (examination: Examination): readonly Finding[] =>
+  examination.members.flatMap((member) =>
     measuredSteps.flatMap(({ step, metric, running, command, ...limits }): Finding[] => {
-      const next = { next: command, nextOn: member.name };
+      const next = { next: command(serviceCommands(examination)), nextOn: member.name };
       const runningMs = 1000 * ((running && member.metrics?.last.value(running)) || 0);
       if (runningMs >= limits.stallMs) {
         const text = `one has been running for ${formatMs(runningMs)} and has not ended, so the disk may hang`;
@@ -64,7 +65,7 @@ export const checkDurations = ({ members, intervalMs }: Examination): readonly F
       const severity = time && severityOf(time, limits);
       if (!time || !severity) return [];
       const effect = step === "disk sync" && isLeader(member) ? "; it is the leader, so each write waits for it" : "";
-      const text = `${formatTiming(time, intervalMs)}${effect}`;
+      const text = `${formatTiming(time, examination.intervalMs)}${effect}`;
       return [{ step, severity, member: member.name, text, source: `metrics page: ${metric}`, ...next }];
     }),
   );

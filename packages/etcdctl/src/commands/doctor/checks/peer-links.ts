@@ -9,6 +9,7 @@ import {
 } from "../../../cluster/peer-traffic.ts";
 import type { Finding } from "../finding.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
+import { serviceCommands } from "../service-commands.ts";
 
 export { ACTIVE_PEERS };
 
@@ -32,7 +33,8 @@ function lacksLink({ metrics }: MemberMeasurements, remote: string): boolean {
   return isDown && !hasHeardFrom(metrics, remote);
 }
 
-export function checkPeerLinks({ members }: Examination): readonly Finding[] {
+export function checkPeerLinks(examination: Examination): readonly Finding[] {
+  const { members } = examination;
   const settled = members.filter(isSettled);
   return members.flatMap((member): Finding[] => {
     const { id, name, peerUrls, answeredBy } = member;
@@ -48,13 +50,13 @@ export function checkPeerLinks({ members }: Examination): readonly Finding[] {
     // A URL that only two members share proves nothing: a copy publishes its machine's URL as that of the original.
     if (member.hasCommonUrl) {
       const text = `${peers.join(" and ")} cannot reach it at its peer URL ${peerUrls.join(",")}, so it is down or cut off. If it is down, start it`;
-      return [{ ...finding, text, next: "journalctl -u etcd -n 50", nextOn: name }];
+      return [{ ...finding, text, next: serviceCommands(examination).recentLog, nextOn: name }];
     }
     if (answeredBy) {
       const text =
         `${peers.join(" and ")} cannot reach it, and member ${answeredBy} answers at its client URL. Behind a load balancer, it may only be down. ` +
         "Otherwise its machine runs on a copy of that member's data directory: stop etcd there, restart that member, and replace this one";
-      return [{ ...finding, text, next: "journalctl -u etcd -n 50", nextOn: name }];
+      return [{ ...finding, text, next: serviceCommands(examination).recentLog, nextOn: name }];
     }
     const text =
       `${peers.join(" and ")} cannot reach it at its peer URL ${peerUrls.join(",")}, so the next failure may stop the cluster. ` +

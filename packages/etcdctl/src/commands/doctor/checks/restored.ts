@@ -3,6 +3,7 @@ import { hexId } from "@etcd-ts/cli";
 import { computeClusterId } from "@etcd-ts/formats/cluster-id";
 import { type Finding, INSPECT, restoreCommands } from "../finding.ts";
 import { type Examination, isLeader, type MemberMeasurements } from "../measurements.ts";
+import { serviceCommands } from "../service-commands.ts";
 
 const isUnstarted = ({ endpoint }: MemberMeasurements): boolean => endpoint === undefined;
 const isNotServing = ({ outage }: MemberMeasurements): boolean => outage?.silence === "not serving";
@@ -23,7 +24,8 @@ export function areApart(members: readonly MemberMeasurements[]): boolean {
   );
 }
 
-export function checkRestore({ members }: Examination): readonly Finding[] {
+export function checkRestore(examination: Examination): readonly Finding[] {
+  const { members } = examination;
   if (areApart(members)) {
     const names = members.flatMap((member) => (isUnstarted(member) ? [] : member.name)).join(", ");
     const differ = members.some(({ outage }) => outage?.step === "cluster");
@@ -36,7 +38,7 @@ export function checkRestore({ members }: Examination): readonly Finding[] {
         `If the log says "cluster ID mismatch" after a restore: ${outputs}`;
     const next = differ
       ? { next: restoreCommands("SNAPSHOT"), nextOn: "one machine" }
-      : { next: "journalctl -u etcd -n 50", nextOn: "each member" };
+      : { next: serviceCommands(examination).recentLog, nextOn: "each member" };
     return [{ step: "quorum", severity: "problem", text, source: "a request to each endpoint", ...next }];
   }
   if (!members.some(isLeader) || !hasFirstMembers(members)) return [];

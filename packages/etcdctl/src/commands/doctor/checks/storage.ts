@@ -14,6 +14,7 @@ import {
   wasRepaired,
 } from "../measurements.ts";
 import { databaseStateOf } from "../database-state.ts";
+import { serviceCommands } from "../service-commands.ts";
 
 /**
  * etcd counts compacted pages as in use until later commits. So a learner, which is not defragmented with the voters, is
@@ -88,8 +89,8 @@ function damageRemedy(
 }
 
 /** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
-export const checkDamage = ({ members }: Examination): readonly Finding[] =>
-  members.flatMap((measured): Finding[] => {
+export const checkDamage = (examination: Examination): readonly Finding[] =>
+  examination.members.flatMap((measured): Finding[] => {
     const { name: member, metrics, outage } = measured;
     const state = databaseStateOf(measured);
     const finding = { step: "damage", member, nextOn: member } as const;
@@ -103,10 +104,18 @@ export const checkDamage = ({ members }: Examination): readonly Finding[] =>
       } as const;
       // Its advice is then about another member, and it does not know which.
       if (state === "disputed") return [{ ...repair, next: "etcdctl doctor --hashes" }];
-      return [{ ...repair, next: state === "needs_space" ? "df -h" : "journalctl -u etcd -n 50", nextOn: member }];
+      const next = state === "needs_space" ? "df -h" : serviceCommands(examination).recentLog;
+      return [{ ...repair, next, nextOn: member }];
     }
     if (state === "damaged" || state.startsWith("needs_"))
-      return [{ ...finding, severity: "problem", source: "Status: errors", ...damageRemedy(measured, members, state) }];
+      return [
+        {
+          ...finding,
+          severity: "problem",
+          source: "Status: errors",
+          ...damageRemedy(measured, examination.members, state),
+        },
+      ];
     if (state === "diverged" || state === "disputed") {
       const difference = withoutCommands(accountOf(measured));
       const data = {
