@@ -209,7 +209,7 @@ it("the client works in a CommonJS bundle, and the server says that it must stay
 
 it("the root folder, which an install from a git URL packs, has the programs and both libraries", () => {
   const clone = path.join(folder, "clone");
-  for (const name of ["package.json", "package-lock.json", "tsconfig.json", "bin", "scripts", "packages"]) {
+  for (const name of ["package.json", "package-lock.json", "tsconfig.json", "bin", "deploy", "scripts", "packages"]) {
     const filter = (file: string) => !/^(dist.*|testdata)$/.test(path.basename(file));
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true, filter });
   }
@@ -224,7 +224,11 @@ it("the root folder, which an install from a git URL packs, has the programs and
     fs.readFileSync(path.join(installed, "package.json"), "utf8"),
   );
   const published = JSON.parse(fs.readFileSync(path.join(root, "packages/etcd-ts/package.json"), "utf8"));
-  expect({ bin, dependencies }).toEqual({ bin: published.bin, dependencies: published.dependencies });
+  // npm refuses to install two global packages with the same program, and the package of the tools has this one.
+  const { "etcd-restore-cluster": script, ...programs } = bin;
+  expect({ programs, dependencies }).toEqual({ programs: published.bin, dependencies: published.dependencies });
+  for (const each of [installed, path.join(project, "node_modules", "etcd-ts")])
+    fs.accessSync(path.join(each, script), fs.constants.X_OK);
   expect(optionalDependencies).toEqual(published.optionalDependencies);
   expect(node(path.join(installed, bin.etcdutl), "version")).toMatch(/^etcdutl version/);
   const code = usingBoth(importing, "etcd-ts/client");

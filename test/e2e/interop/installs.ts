@@ -40,6 +40,8 @@ export function installFromGit(folder: string): string {
   for (const name of ["etcdctl", "etcdutl"]) {
     fs.symlinkSync(path.join(folder, "node_modules/.bin", name), path.join(bin, `${name}-ts`));
   }
+  fs.symlinkSync(path.join(folder, "node_modules/.bin/etcd-restore-cluster"), path.join(bin, "etcd-restore-cluster"));
+  expect(exec(path.join(bin, "etcd-restore-cluster"), ["--help"], folder)).toContain("SNAPSHOT DATA_DIR HOST");
   return bin;
 }
 
@@ -62,7 +64,7 @@ export function installFromDeb(folder: string): string {
   const options = [`--root=${root}`, `--log=${folder}/log`, "--force-depends,not-root,bad-path"];
   exec("dpkg", [...options, "--install", built(/_amd64\.deb$/)], folder);
   const files = exec("find", ["usr", "-type", "f"], root).trim().split("\n");
-  expect(files.filter((file) => !/etcd[cu]tl-ts|etcd-ts-tools/.test(file))).toEqual([]);
+  expect(files.filter((file) => !/etcd[cu]tl-ts|etcd-ts-tools|etcd-restore-cluster/.test(file))).toEqual([]);
   expect(files).toContain("usr/share/bash-completion/completions/etcdctl-ts");
   expect(exec("zcat", ["usr/share/man/man1/etcdctl-ts.1.gz"], root)).toContain('.SS "etcdctl\\-ts backup run ');
   return path.join(root, "usr/bin");

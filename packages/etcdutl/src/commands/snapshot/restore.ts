@@ -34,6 +34,8 @@ export const snapshotRestore = () =>
         "Both require --data-dir.\n" +
         "With neither, creates one data directory, as etcd's tool does. That directory must be missing or empty.\n" +
         "\n" +
+        "To restore all members of a cluster over SSH, under systemd or kubeadm, use the command etcd-restore-cluster.\n" +
+        "\n" +
         "The source is a snapshot, plain or packed, in a file, at s3://BUCKET/KEY or on standard input (-). It may also be a copy\n" +
         "of a data directory, or a repository of `etcdctl backup run`.",
     )
