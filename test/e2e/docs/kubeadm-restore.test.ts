@@ -59,9 +59,6 @@ async function generate({ name, root, endpoint, peer }: Node, nodes: Node[]) {
     ]);
     expect(code, stderr).toBe(0);
   }
-  // As after an earlier restore, the path on the host is not that in the container.
-  const manifest = fs.readFileSync(`${etc}/manifests/etcd.yaml`, "utf8");
-  fs.writeFileSync(`${etc}/manifests/etcd.yaml`, manifest.replace(" path: /var/lib/etcd", ' path: "on-host"'));
   for (const pod of ["apiserver", "controller-manager", "scheduler"])
     fs.writeFileSync(`${etc}/manifests/kube-${pod}.yaml`, "");
 }
@@ -76,38 +73,6 @@ async function startPod(node: Node) {
     flags: spec.containers[0].command.slice(1).map(mounted),
   });
 }
-
-it.each([
-  ["/var/lib/etcd", "/on-host"],
-  ["/var/lib/etcd/restored", "/on-host/restored"],
-  ["/var/lib/etcd-from-backup", "/other"],
-])("the command for kubeadm finds --data-dir=%s in %s", async (dataDir, expected) => {
-  const stdin = `spec:
-  containers:
-  - command:
-    - etcd
-    - "--data-dir=${dataDir}"
-    # - --data-dir=/before
-    name: etcd
-    startupProbe:
-      httpGet:
-        path: /readyz
-    volumeMounts:
-    - mountPath: /var/lib/etcd/
-      name: etcd-data
-    - name: added
-      mountPath: /var/lib/etcd-from-backup
-  volumes:
-  - hostPath:
-      path: '/on-host'
-    name: etcd-data
-  - name: added
-    hostPath:
-      path: /other
-`;
-  const command = plan.split(/\n *etcdutl/)[0]!.replace("/etc/kubernetes/manifests/etcd.yaml", "");
-  expect((await runFile("/bin/sh", ["-c", `${command}; echo $DATA`], { stdin })).stdout).toBe(`${expected}\n`);
-});
 
 it.skipIf(!realBin || !hasKubernetes || process.getuid?.() !== 0)(
   "the steps for kubeadm bring back the objects of the snapshot",
@@ -134,8 +99,8 @@ it.skipIf(!realBin || !hasKubernetes || process.getuid?.() !== 0)(
     ];
     const on = ({ root }: Node, block: string, then: (output: string) => unknown) => {
       const local = block
-        .replaceAll("/etc/", `${root}/etc/`)
-        .replace("--from kubeadm", `--endpoints=${first.endpoint} ${tls.join(" ")}`);
+        .replace("/var/lib/etcd", "on-host")
+        .replaceAll("--context k8s", `--endpoints=${first.endpoint} ${tls.join(" ")}`);
       const env = { STEP: `systemctl() { :; }\ncrictl() { :; }\n${local}`, XDG_CONFIG_HOME: root };
       return followAdvice(['bash -ec "$STEP"'], { cwd: root, env, check: then });
     };

@@ -1,6 +1,6 @@
 /**
  * Hosts with a real sshd, a real sudo and a stock etcd. Each has its own network, processes, /var/lib and
- * /usr/local/bin. `testdata/systemctl` stands in for systemd.
+ * /usr/local/bin. `testdata/systemctl` stands in for systemd and the kubelet, and `testdata/crictl` for the containers.
  */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -71,7 +71,7 @@ function writeSshFiles(folder: string): void {
     "bin/ssh": [
       "#!/bin/sh",
       `${programOf("ssh")} -F ${folder}/ssh_config "$@" || exit`,
-      `if [ -e ${folder}/cut ] && echo "$*" | tr -d '\\\\' | grep -qEf ${folder}/cut; then rm ${folder}/cut; exit 255; fi`,
+      `if [ -e ${folder}/cut ] && echo "$*" | tr -d '\\\\\\n' | grep -qEf ${folder}/cut; then rm ${folder}/cut; exit 255; fi`,
     ],
   };
   fs.mkdirSync(`${folder}/bin`);
@@ -87,10 +87,15 @@ async function boot(folder: string, name: string, { address, enter }: Machine, s
     install -m 644 ${folder}/*.crt ${folder}/*.key ${folder}/key.pub ${SHARE}
     cp "${process.execPath}" /run/bin/node
     mount --bind /run/bin /usr/local/bin
-    printf '#!/bin/sh\\nXDG_CACHE_HOME=%s exec %s "$@"\\n' "${SHARED_CACHE.XDG_CACHE_HOME}" "${ourBin}/etcdutl" >/run/bin/etcdutl-ts
-    chmod 755 /run/bin/etcdutl-ts
+    for tool in etcdctl etcdutl; do
+      printf '#!/bin/sh\\nXDG_CACHE_HOME=%s exec %s "$@"\\n' "${SHARED_CACHE.XDG_CACHE_HOME}" "${ourBin}/$tool" >/run/bin/$tool-ts
+      chmod 755 /run/bin/$tool-ts
+    done
+    cp -a /etc /run/etc
+    rm -rf /run/etc/kubernetes
+    mount --bind /run/etc /etc
     for file in passwd shadow group sudoers; do mount --bind ${folder}/$file /etc/$file; done
-    install "${import.meta.dirname}/testdata/systemctl" /usr/local/sbin
+    install "${import.meta.dirname}/testdata/systemctl" "${import.meta.dirname}/testdata/crictl" /usr/local/sbin
     install "${realBin}/etcd" /usr/local/sbin
     install -d -o etcd -m 700 /var/lib/etcd
     echo '${settings}' >/run/etcd.env
@@ -118,7 +123,7 @@ export async function startSshHosts(): Promise<SshHosts> {
   const servers = machines.all.slice(0, 3);
   const addresses = servers.map(({ address }) => address);
   const authority = await Authority.create(folder);
-  const { certFile, keyFile } = await authority.issue("all", "root", {}, addresses);
+  const { certFile, keyFile } = await authority.issue("all", "root", {}, [...addresses, "127.0.0.1"]);
   writeSshFiles(folder);
 
   const tls = ["TRUSTED_CA_FILE=@/ca.crt", "CERT_FILE=@/all.crt", "KEY_FILE=@/all.key", "CLIENT_CERT_AUTH=true"];
@@ -127,7 +132,8 @@ export async function startSshHosts(): Promise<SshHosts> {
     "DATA_DIR=/var/lib/etcd",
     `INITIAL_CLUSTER=${addresses.map((each, i) => `${"abc"[i]}=https://${each}:2380`)}`,
     ...["LISTEN", "INITIAL_ADVERTISE"].map((kind) => `${kind}_PEER_URLS=https://${address}:2380`),
-    ...["LISTEN", "ADVERTISE"].map((kind) => `${kind}_CLIENT_URLS=https://${address}:2379`),
+    `LISTEN_CLIENT_URLS=https://${address}:2379,https://127.0.0.1:2379`,
+    `ADVERTISE_CLIENT_URLS=https://${address}:2379`,
     ...[...tls, ...tls.map((each) => `PEER_${each}`)].map((each) => each.replace("@", SHARE)),
   ];
   const booted = await Promise.all(

@@ -39,13 +39,15 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     );
   const keptCounts = async () => (await everywhere("find /var/lib -name 'member.replaced-*' | wc -l")).map(Number);
 
-  /** On a busy machine, `doctor` may find a slow disk. The script then keeps its plan, which the next test must not get. */
+  const leftovers = async () => (await everywhere("find /var/lib -path '/var/lib/etcd-restore*'")).join("");
+
+  /** On a busy machine, `doctor` may find a slow disk. */
   async function expectRestored({ code, stdout, stderr }: Awaited<ReturnType<typeof sh>>) {
     expect(stdout, stderr).toContain("Every member belongs to the restored cluster");
     const isHealthy = stdout.includes("no problem found");
     expect(code).toBe(isHealthy ? 0 : 1);
-    const left = await everywhere("ls /var/lib; rm -rf /var/lib/etcd-restore");
-    for (const names of left) expect(names.includes("etcd-restore")).toBe(!isHealthy);
+    expect(stderr).toMatch(isHealthy ? /The cluster is restored.*\n$/ : /doctor .*--restored \S+\n$/);
+    expect(await leftovers()).toBe("");
   }
 
   /** Writes after the snapshot, and forgets the earlier tests' events and old data. */
@@ -57,7 +59,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
 
   beforeAll(async () => {
     site = await startSshHosts();
-    fs.symlinkSync(path.dirname(SCRIPT), `${site.folder}/deploy`);
+    fs.symlinkSync(SCRIPT, `${site.folder}/bin/etcd-restore-cluster`);
     await etcdctl("put color saved");
     await etcdctl("put /service/shop/leader a");
     await sh("ETCDCTL_ENDPOINTS=https://10.0.0.2:2379 etcdctl-ts snapshot save --compress backup.db.gz");
@@ -81,6 +83,9 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     for (const [words, error] of refusals)
       expect(await restore(words)).toMatchObject({ code: 1, stderr: expect.stringMatching(error) });
 
+    const careful = await restore(`${usual} careful@10.0.0.1`, "wrong\n");
+    expect(careful.stderr).toContain("sudo has refused on careful@10.0.0.1");
+
     await on("b", "touch /run/etcd.disabled");
     const declined = await restore(`${usual} ${ALL}`, "\n");
     expect(declined).toMatchObject({ code: 1, stdout: expect.stringMatching(/member b .*\n.*etcd is not enabled/) });
@@ -88,6 +93,21 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     expect((await restore(`${usual} ${ALL}`)).stderr).toMatch(/cannot run a current etcdutl-ts on 10.0.0.3/);
     await on("c", "mv /run/etcdutl-ts /usr/local/bin");
     expect(site.events()).toEqual([]);
+    expect(await leftovers()).toBe("");
+    expect(await colors()).toEqual(["later", "later", "later"]);
+  });
+
+  it("restores no host after it has stopped the wrong unit, and says how to start that again", async () => {
+    await begin();
+    await everywhere("echo active >/run/other.unit");
+    await on("a", "systemctl stop etcd");
+    const { code, stderr } = await restore(`--unit other backup.db.gz /var/lib/etcd ${ALL}`);
+    expect([code, stderr]).toEqual([1, expect.stringContaining("database open on 10.0.0.2 10.0.0.3, so")]);
+    expect([await keptCounts(), await leftovers()]).toEqual([[0, 0, 0], ""]);
+
+    for (const { address, sh } of site.hosts) await sh(stderr.split(`on ${address}: `)[1]!.split("\n")[0]!);
+    expect(await everywhere("cat /run/other.unit")).toEqual(["active\n", "active\n", "active\n"]);
+    await on("a", "systemctl start etcd");
     expect(await colors()).toEqual(["later", "later", "later"]);
   });
 
@@ -95,7 +115,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await begin();
     await on("a", "systemctl stop etcd; rm -r /var/lib/etcd; mkdir /var/lib/etcd");
     await on("b", "systemctl stop etcd");
-    const result = await sh(indentedScript(PAGE, /restore-cluster\.sh/), "y\n");
+    const result = await sh(indentedScript(PAGE, /etcd-restore-cluster/), "y\n");
     expect(result.stdout).toMatch(/10.0.0.1: member a in \/var\/lib\/etcd HAS NO MEMBER/);
     expect(result.stdout).toContain(indentedScript(PAGE, /Go on\?/).trim());
     await expectRestored(result);
@@ -119,23 +139,97 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
 
     for (const step of ["2 .*cat >", "--print-commands", "sync .*plan"]) await cutAfter(step);
     expect(site.events()).toEqual([]);
-    for (const step of ["1 .*stop --no-block", "2 .*stop etcd", "1 .*/log "]) await cutAfter(step);
-    expect(site.events()).toEqual(["a stop patroni", "b stop patroni", "a stop etcd", "b stop etcd", "c stop etcd"]);
+    for (const step of ["1 .*stop --no-block", "2 .*stop etcd", "1 .*output="]) await cutAfter(step);
+    expect(site.events().slice(0, 2)).toEqual(["a stop patroni", "b stop patroni"]);
+    expect(site.events().slice(2).sort()).toEqual(["a stop etcd", "b stop etcd", "c stop etcd"]);
     expect(await keptCounts()).toEqual([1, 0, 0]);
 
     // After a reboot of all hosts, the old majority serves again.
     await everywhere("systemctl start etcd");
     fs.writeFileSync(`${site.folder}/events`, "");
-    for (const step of ["2 .*/log ", "3 .*/log "]) await cutAfter(step);
-    expect(site.events()).toEqual(["b stop etcd", "c stop etcd"]);
+    for (const step of ["2 .*output=", "3 .*output="]) await cutAfter(step);
+    expect(site.events().sort()).toEqual(["b stop etcd", "c stop etcd"]);
     await cutAfter("2 .*start --no-block");
     await etcdctl("put color newest");
 
+    const declined = await restore(words, `${SUDO_PASSWORD}\nn\n`);
+    expect(declined.stdout).toMatch(/unfinished restore of .* \d{4}, and .*\n.*\nGo on\?/);
+    expect(declined.stderr).toMatch(/may be half restored.\n$/);
     await expectRestored(await restore(words, answers));
     expect(site.events().slice(2)).toEqual(["b start etcd", "c start etcd"]);
     expect(await colors()).toEqual(["newest", "newest", "newest"]);
     expect(await keptCounts()).toEqual([1, 1, 1]);
     expect(await on("a", "cat /run/patroni.unit")).toBe("inactive\n");
+  });
+
+  it("restores anew if a reboot has completed an interrupted restore", async () => {
+    await begin();
+    fs.writeFileSync(`${site.folder}/cut`, "3 .*output=");
+    expect((await restore(`backup.db.gz /var/lib/etcd ${ALL}`)).stderr).toContain("The restore is not finished");
+    await everywhere("systemctl start etcd");
+    await etcdctl("put color later");
+    await colors();
+
+    const result = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
+    expect(result.stdout).toContain("is complete, so this is a new one");
+    await expectRestored(result);
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+  });
+
+  describe("on kubeadm's nodes, which also have an unused unit etcd", () => {
+    const CONTAINERS = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
+    /** The operator has sudo, but no endpoints, no certificates and no etcdctl. */
+    const asOperator = (words: string) =>
+      sh(`unset \${!ETCDCTL_@}; etcdctl-ts() { false; }; export -f etcdctl-ts; ${words}`, "y\n");
+    const command = () => indentedScript("docs/operating/restore-kubernetes.md", /etcd-restore-cluster/);
+
+    beforeAll(() =>
+      everywhere(`mkdir -p /etc/kubernetes/manifests /etc/kubernetes/pki/etcd && cd /etc/kubernetes
+        printf '  - hostPath:\\n      path: "/var/lib/etcd"\\n' >manifests/etcd.yaml
+        install -m 600 /run/share/ca.crt pki/etcd
+        for kind in crt key; do install -m 600 /run/share/all.$kind pki/etcd/healthcheck-client.$kind; done
+        systemctl start kubelet`),
+    );
+    afterAll(() => everywhere("rm -r /etc/kubernetes /run/kubelet.unit"));
+
+    it("stops nothing if a node lacks crictl", async () => {
+      await begin();
+      await on("c", "mv /usr/local/sbin/crictl /run");
+      const { code, stderr } = await asOperator(command());
+      await on("c", "mv /run/crictl /usr/local/sbin");
+      expect([code, stderr]).toEqual([1, expect.stringContaining("cannot run crictl on 10.0.0.3")]);
+      expect(site.events()).toEqual([]);
+    });
+
+    it("stops the kubelets and the control planes, goes on after a cut, and checks on a node", async () => {
+      await begin();
+      fs.writeFileSync(`${site.folder}/cut`, "crictl stop");
+      const cut = await asOperator(command());
+      expect(cut.stdout).toMatch(/This is a kubeadm node.*Go on\?/s);
+      expect(cut.stderr).toMatch(/The restore is not finished.*\n$/);
+
+      const words = "--unit kubelet backup.db.gz /var/lib/etcd operator1@10.0.0.1 10.0.0.2 10.0.0.3";
+      await expectRestored(await asOperator(`etcd-restore-cluster ${words}`));
+      const ofB = site.events().filter((event) => event.startsWith("b "));
+      expect(ofB).toEqual([...["kubelet", ...CONTAINERS].map((name) => `b stop ${name}`), "b start etcd"]);
+      expect(await colors()).toEqual(["saved", "saved", "saved"]);
+    });
+
+    it("doctor's advice names the kubelet", async () => {
+      await on("c", "crictl stop --timeout 1 etcd");
+      const tls = "--cacert $PWD/ca.crt --cert $PWD/healthcheck-client.crt --key $PWD/healthcheck-client.key";
+      const doctor = `etcdctl-ts doctor --interval 10ms --endpoints https://127.0.0.1:2379 ${tls}`;
+      const page = await on("a", `cd /etc/kubernetes/pki/etcd; ${doctor} || true`);
+      await on("c", "systemctl start kubelet");
+      expect(page).toMatch(/systemctl is-active kubelet; .* # on c/);
+    });
+
+    it("leaves the control plane alone if the directory is that of another etcd, which has a unit", async () => {
+      await everywhere("sed -i s,lib/etcd,lib/other, /etc/kubernetes/manifests/etcd.yaml");
+      const { stdout } = await restore(`backup.db.gz /var/lib/etcd ${ALL}`, "n\n");
+      expect(stdout).toMatch(/Warning: no hostPath .* only if the unit etcd starts.*Go on\?/s);
+      expect(stdout).not.toContain("This is a kubeadm node");
+    });
   });
 
   it("refuses a directory that one host's etcd does not use, and then takes that host's own", async () => {
