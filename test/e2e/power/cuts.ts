@@ -5,7 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { launchAt, type MemberConfig } from "../harness/cluster.ts";
-import { type Member, must } from "../harness/processes.ts";
+import { type Member, must, until } from "../harness/processes.ts";
 import { Random } from "../harness/traffic.ts";
 import { type ContentLoss, Disks, type NameLoss, readLog } from "./disk.ts";
 import type { Recording } from "./recordings.ts";
@@ -145,6 +145,9 @@ async function afterCut(recording: Recording, disks: Disks, cut: Cut, cutNs: num
   }
 }
 
+const hasTemporaryFile = ({ dataDir }: MemberConfig): boolean =>
+  fs.readdirSync(path.join(dataDir, "member/snap")).some((name) => name.startsWith("tmp"));
+
 /** Starts members on these disks. They must serve, have all acknowledged writes, accept new ones, and agree. */
 async function check(
   { made, writes, flags }: Recording,
@@ -177,6 +180,7 @@ async function check(
     if (new Set(hashes.map(({ hash }) => hash)).size > 1) {
       problems.push(`hashKV at revision ${revision} differs: ${hashes.map(({ hash }) => hash).join(", ")}`);
     }
+    await until("no member has a temporary file", () => !configs.some(hasTemporaryFile));
     return problems;
   } finally {
     await Promise.all(members.map((member) => member.kill()));

@@ -232,7 +232,7 @@ async function cluster(options: RecordingOptions): Promise<Recording> {
   return await session.finish();
 }
 
-/** The cuts fall between the moment at which a follower has the leader's database, and the deletion of that file. */
+/** The cuts fall between the first byte of the leader's database on a follower, and the deletion of that file. */
 async function catchUp(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(3, options);
   await session.start(0, 1, 2);
@@ -243,7 +243,7 @@ async function catchUp(options: RecordingOptions): Promise<Recording> {
   await until("the member has applied a snapshot", () => session.members[0]?.log.includes("applied snapshot"));
   const recording = await session.finish();
   const changes = [...readLog(fs.readFileSync(path.join(recording.folder, "log")))].filter(({ path, target }) =>
-    [path, target].some((name) => /m0\/.*\.snap\.db$/.test(name)),
+    [path, target].some((name) => /m0\/.*(?:\/tmp[0-9a-f]{12}|\.snap\.db)$/.test(name)),
   );
   return narrowTo(recording, changes);
 }

@@ -8,7 +8,7 @@ export { readEntriesUpTo } from "./wal/earlier-entries.ts";
 export { startFindingDamage } from "./offline/verify/in-background.ts";
 export { RestoreRefusal, TruncatedFileError } from "./convert/errors.ts";
 export { finishReplacement } from "./convert/leftovers.ts";
-export { tryImport, tryImportInWorker } from "./convert/import.ts";
+export { SPARE_BYTES, tryImport, tryImportInWorker } from "./convert/import.ts";
 export { inspectWith } from "./offline/inspect.ts";
 export { REBUILD_FROM_LOG } from "./offline/verify/report.ts";
 export { formerHashKv } from "./offline/hash-kv.ts";

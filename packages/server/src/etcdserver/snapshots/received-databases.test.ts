@@ -1,11 +1,13 @@
+import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { VirtualClock } from "../../lib/clock.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { type Backend, SnapStore } from "../../storage/index.ts";
+import { SPARE_BYTES } from "../../storage/internal.ts";
 import { logger, removeFolders, temporaryFolder, writeSnapshotFile } from "../../storage/testing/small-members.ts";
-import { RESERVE_BYTES, ReceivedDatabases } from "./received-databases.ts";
+import { CONVERSION_KEPT_MS, RESERVE_BYTES, ReceivedDatabases } from "./received-databases.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();
@@ -21,7 +23,7 @@ async function onTightDisk() {
   const oldFile = path.join(dir, "db.lmdb");
   fs.writeFileSync(oldFile, Buffer.alloc(2 * RESERVE_BYTES, 1));
   const stats = fs.statfsSync(dir);
-  const blocks = Math.ceil((RESERVE_BYTES + 4096) / stats.bsize);
+  const blocks = Math.ceil((RESERVE_BYTES + fs.statSync(sent).size) / stats.bsize);
   vi.spyOn(fs, "statfsSync").mockReturnValue({ ...stats, bavail: blocks, bfree: blocks });
   const usage = { hasOpenSnapshot: false };
   const old = { path: oldFile, usage: usage as Backend["usage"] };
@@ -53,4 +55,80 @@ it("a catch-up waits for a download that has begun after the check", async () =>
   usage.hasOpenSnapshot = false;
   clock.advance(1000);
   expect(await waiting).toBe(false);
+});
+
+/** The disk reports `freeBytes()`, which is ample at first. */
+async function onLargeDisk() {
+  const dir = temporaryFolder();
+  const clock = new VirtualClock();
+  const sent = path.join(temporaryFolder(), "sent.db");
+  await writeSnapshotFile(sent, false);
+  const stats = fs.statfsSync(dir);
+  const freeBytes = vi.fn(() => 2 * SPARE_BYTES);
+  vi.spyOn(fs, "statfsSync").mockImplementation(() => {
+    const blocks = Math.floor(freeBytes() / stats.bsize);
+    return { ...stats, bavail: blocks, bfree: blocks };
+  });
+  const snaps = new SnapStore({ dir, clock, logger });
+  const received = new ReceivedDatabases(snaps, clock, true);
+  const save = (index: number) => received.save(fs.createReadStream(sent, { highWaterMark: 5000 }), index);
+  const temporaries = () => fs.readdirSync(dir).flatMap((name) => (name.startsWith("tmp") ? path.join(dir, name) : []));
+  return { clock, freeBytes, received, save, sent, snaps, temporaries };
+}
+
+it("a catch-up stores the leader's bytes, whatever the sizes of their pieces", async () => {
+  const { save, sent, snaps } = await onLargeDisk();
+  fs.appendFileSync(sent, randomBytes(2.5 * 2 ** 20));
+  await save(7);
+  expect(fs.readFileSync(snaps.databasePath(7)).equals(fs.readFileSync(sent))).toBe(true);
+});
+
+it("a catch-up installs the conversion that has checked the database, and that file does not expire", async () => {
+  const { clock, received, save, temporaries } = await onLargeDisk();
+  await save(7);
+  const checked = temporaries();
+  expect([await received.convert(7)]).toEqual(checked);
+
+  clock.advance(CONVERSION_KEPT_MS);
+  await save(8);
+  expect(temporaries()).toContain(checked[0]);
+});
+
+it("a catch-up never installs the conversion of another snapshot", async () => {
+  const { received, save, temporaries } = await onLargeDisk();
+  await save(7);
+  await save(8);
+  const newest = temporaries();
+  expect(newest).toHaveLength(1);
+  expect(await received.convert(7)).not.toBe(newest[0]);
+});
+
+it("a catch-up deletes the conversion of a snapshot that raft has ignored, and can still install it", async () => {
+  const { clock, received, save, temporaries } = await onLargeDisk();
+  await save(7);
+  clock.advance(CONVERSION_KEPT_MS);
+  await vi.waitFor(() => expect(temporaries()).toEqual([]));
+  expect([await received.convert(7)]).toEqual(temporaries());
+});
+
+it("a catch-up stores no conversion that would take the disk's last room", async () => {
+  const { freeBytes, save, temporaries } = await onLargeDisk();
+  freeBytes.mockReturnValue(SPARE_BYTES);
+  await save(7);
+  expect(temporaries()).toEqual([]);
+});
+
+it("a catch-up gives up storing its conversion if the disk fills meanwhile, and succeeds", async () => {
+  const { freeBytes, received, save, temporaries } = await onLargeDisk();
+  freeBytes.mockImplementation(() => (temporaries().some((file) => file.includes("lmdb")) ? 1 : 2) * SPARE_BYTES);
+  await save(7);
+  expect(temporaries()).toEqual([]);
+  expect([await received.convert(7)]).toEqual(temporaries());
+});
+
+it("a catch-up rejects a damaged database on a large disk, and keeps nothing", async () => {
+  const { save, sent, snaps } = await onLargeDisk();
+  fs.writeFileSync(sent, fs.readFileSync(sent).fill(0xff, 2 * 4096, 3 * 4096));
+  await expect(save(7)).rejects.toThrow("page 2");
+  expect(fs.readdirSync(snaps.dir)).toEqual([]);
 });

@@ -3,13 +3,13 @@
  *
  * A database is checked when it arrives, before raft handles the snapshot, so that a damaged or too large one is
  * rejected while this member still has its own state. Once the snapshot is in the log, the old state is lost, and a
- * member that cannot read the database never starts again. The check is a conversion whose result is not stored. The
- * real one follows after the old file is deleted, so the disk never holds three databases.
+ * member that cannot read the database never starts again. The check is a conversion, and its result is installed.
+ * A disk without room for three databases does not store that result, and converts again once the old file is deleted.
  */
 import fs from "node:fs";
 import path from "node:path";
 import { freeBytesOf } from "@etcd-ts/formats/disk-space";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
 import { StartError } from "../../lib/start-error.ts";
@@ -21,10 +21,17 @@ export const RESERVE_BYTES = 1024 * 1024;
 /** After a database did not fit, the next one is not read for this long, unless space is freed. */
 const SHORTAGE_PAUSE_MS = 60_000;
 const SHORTAGE_POLL_MS = 500;
+/** A conversion that nobody has taken by then is deleted: raft may ignore a snapshot, and does not report that. */
+export const CONVERSION_KEPT_MS = 30_000;
+/** The network's pieces are too small to check the free space and to wait for a write after each. */
+const PIECE_BYTES = 1024 * 1024;
 
 const HELD_TEXT = "an open snapshot download keeps the old database on the disk";
 
 type Replaced = Pick<Backend, "path" | "usage">;
+
+/** Numbers the conversions. A member that restarts within its process must not reuse the name of one that expires. */
+let conversions = 0;
 
 /** Explains a failure with a file that has passed the check when it arrived. */
 function installError(file: string, { message, code }: NodeJS.ErrnoException): StartError {
@@ -37,14 +44,31 @@ function installError(file: string, { message, code }: NodeJS.ErrnoException): S
   return new StartError("failed to recover v3 backend from snapshot", text);
 }
 
+/** Joins the pieces into larger ones. Each is valid until the next one is requested. */
+async function* inLargePieces(source: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const joined = Buffer.allocUnsafeSlow(PIECE_BYTES);
+  let filled = 0;
+  for await (const piece of source) {
+    for (let at = 0; at < piece.length; ) {
+      const part = piece.subarray(at, at + PIECE_BYTES - filled);
+      joined.set(part, filled);
+      at += part.length;
+      filled = (filled + part.length) % PIECE_BYTES;
+      if (filled === 0) yield joined;
+    }
+  }
+  yield joined.subarray(0, filled);
+}
+
 export class ReceivedDatabases {
   readonly #snaps: SnapStore;
   readonly #clock: Clock;
   readonly #isInline: boolean;
   readonly #replaced: Replaced | undefined;
-  /** The newest database that has passed the check, and the disk space of its conversion. */
+  /** The newest database that has passed the check, and the disk space that its conversion still needs. */
   #checked: { readonly index: number; readonly neededBytes: number } | undefined;
-  #count = 0;
+  /** The conversion of that database, if the check has stored it. */
+  #converted: { readonly file: string; readonly expiry: Timer } | undefined;
   /** The room into which the last database did not fit. */
   #shortage = { roomBytes: 0, untilMs: Number.NEGATIVE_INFINITY };
   /** Queue for one check at a time, because any client that reaches the peer port can request them. */
@@ -65,6 +89,7 @@ export class ReceivedDatabases {
       this.#clock.monotonicMs() < this.#shortage.untilMs &&
       this.#roomBytes() <= this.#shortage.roomBytes + RESERVE_BYTES;
     while (isPaused()) await this.#pause();
+    await this.#dropConverted();
     const freeBytes = this.#freeBytes();
     try {
       return await this.#snaps.saveDatabase(this.#whileSpaceLasts(source), index, (file) => this.#check(file, index));
@@ -105,7 +130,7 @@ export class ReceivedDatabases {
   /** Throws as soon as the conversion would no longer fit. A full disk would end the member at its next log entry. */
   async *#whileSpaceLasts(source: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
     let bytes = 0;
-    for await (const piece of source) {
+    for await (const piece of inLargePieces(source)) {
       bytes += piece.length;
       if (this.#freeBytes() < piece.length + RESERVE_BYTES || this.#roomBytes() < piece.length + bytes)
         throw this.#noSpace(`more than ${humanBytes(bytes)}`);
@@ -115,13 +140,32 @@ export class ReceivedDatabases {
 
   #check(boltPath: string, index: number): Promise<void> {
     const checking = this.#last.then(async () => {
+      await this.#dropConverted();
       const paths = { boltPath, backendPath: this.#nextPath() };
-      const neededBytes = await (this.#isInline ? tryImport : tryImportInWorker)(paths);
-      if (this.#roomBytes() < neededBytes) throw this.#noSpace(humanBytes(fs.statSync(boltPath).size));
-      this.#checked = { index, neededBytes };
+      const trial = await (this.#isInline ? tryImport : tryImportInWorker)(paths);
+      if (trial.isStored) {
+        const expiry = this.#clock.after(CONVERSION_KEPT_MS, () => void this.#dropConverted(), { unref: true });
+        this.#converted = { file: paths.backendPath, expiry };
+      } else if (this.#roomBytes() < trial.neededBytes) throw this.#noSpace(humanBytes(fs.statSync(boltPath).size));
+      this.#checked = { index, neededBytes: trial.isStored ? 0 : trial.neededBytes };
     });
     this.#last = checking.catch(() => {});
     return checking;
+  }
+
+  #takeConverted(): string | undefined {
+    const converted = this.#converted;
+    this.#converted = undefined;
+    converted?.expiry.cancel();
+    return converted?.file;
+  }
+
+  /** Never rejects: the next start deletes a file that stays. */
+  async #dropConverted(): Promise<void> {
+    const file = this.#takeConverted();
+    if (file === undefined) return;
+    this.#checked = undefined;
+    await systemFiles.removeTree(file).catch(() => {});
   }
 
   /** Waits while a download that has begun after the check holds disk space which the conversion needs. */
@@ -140,6 +184,8 @@ export class ReceivedDatabases {
 
   /** Returns the converted database of the snapshot at `index`; the caller owns the file. */
   async convert(index: number): Promise<string> {
+    const converted = this.#checked?.index === index ? this.#takeConverted() : undefined;
+    if (converted !== undefined) return converted;
     const paths = { boltPath: await this.#snaps.findDatabase(index), backendPath: this.#nextPath() };
     await systemFiles.removeTree(paths.backendPath);
     await (this.#isInline ? importBolt : importBoltInWorker)(paths).catch((error: Error) => {
@@ -154,6 +200,6 @@ export class ReceivedDatabases {
   }
 
   #nextPath(): string {
-    return path.join(this.#snaps.dir, `tmp-incoming-${++this.#count}.lmdb`);
+    return path.join(this.#snaps.dir, `tmp-incoming-${++conversions}.lmdb`);
   }
 }

@@ -1,9 +1,13 @@
 /** Builds a member's LMDB backend from a bbolt file: a snapshot from the leader, or the database of a stopped etcd. */
+import fs from "node:fs";
+import path from "node:path";
+import { freeBytesOf } from "@etcd-ts/formats/disk-space";
 import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { assert } from "../../lib/assert.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { type FileSystem, type OpenFile, systemFiles } from "../file-system.ts";
+import { SEGMENT_BYTES } from "../wal/types.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import type { Store } from "./store.ts";
@@ -12,6 +16,8 @@ import { errnoCode, errnoText, isOutOfSpace } from "../../lib/go-errors.ts";
 
 /** Bytes written between two syncs. Syncing more at once would delay the WAL's syncs. */
 const SYNC_INTERVAL_BYTES = 4 * 1024 * 1024;
+/** Disk space that an import leaves free for the WAL and the database of a running member, if it can be done later. */
+export const SPARE_BYTES = 4 * SEGMENT_BYTES;
 
 export interface ImportPaths {
   readonly boltPath: string;
@@ -74,11 +80,43 @@ export function importBoltInWorker({ signal, ...paths }: ImportPaths): Promise<I
 
 type TrialPaths = Pick<ImportPaths, "boltPath" | "backendPath">;
 
+export type Trial = { readonly isStored: true } | { readonly isStored: false; readonly neededBytes: number };
+
 /**
- * Does the work of {@link importBolt}, but discards the result. Resolves with the disk space that the import takes, and
- * rejects if the source is damaged. Only the sorting of a large index writes to the disk, beside `backendPath`.
+ * Runs {@link importBolt} if the disk has room to spare, and otherwise only finds out how much space the import takes.
+ * Either way, it rejects if the source is damaged.
  */
-export async function tryImport({ boltPath, backendPath }: TrialPaths): Promise<number> {
+export async function tryImport(paths: TrialPaths): Promise<Trial> {
+  const roomBytes = (): number => freeBytesOf(path.dirname(paths.backendPath)) - SPARE_BYTES;
+  if (roomBytes() > 2 * fs.statSync(paths.boltPath).size) {
+    try {
+      await importBolt(paths, limitedTo(roomBytes));
+      return { isStored: true };
+    } catch (error) {
+      if (!isOutOfSpace(error)) throw error;
+    }
+  }
+  return { isStored: false, neededBytes: await measureImport(paths) };
+}
+
+/** Returns files whose writes fail as on a full disk once they exceed `roomBytes()`. */
+function limitedTo(roomBytes: () => number): FileSystem {
+  return {
+    ...systemFiles,
+    async open(...args) {
+      const file = await systemFiles.open(...args);
+      const write = file.write.bind(file);
+      file.write = async (buffer, offset, length, position) => {
+        if (length > roomBytes()) throw Object.assign(new Error("no space to spare"), { code: "ENOSPC" });
+        return await write(buffer, offset, length, position);
+      };
+      return file;
+    },
+  };
+}
+
+/** Converts without storing the result. Only the sorting of a large index writes to the disk, beside `backendPath`. */
+async function measureImport({ boltPath, backendPath }: TrialPaths): Promise<number> {
   using source = openBolt(boltPath);
   let sortedBytes = 0;
   const files: FileSystem = Object.assign(Object.create(systemFiles), {
@@ -99,8 +137,8 @@ export async function tryImport({ boltPath, backendPath }: TrialPaths): Promise<
   return sizeBytes + sortedBytes;
 }
 
-export const tryImportInWorker = (paths: TrialPaths): Promise<number> =>
-  new TaskThread<number>({ kind: "tryImport", ...paths }).result;
+export const tryImportInWorker = (paths: TrialPaths): Promise<Trial> =>
+  new TaskThread<Trial>({ kind: "tryImport", ...paths }).result;
 
 function discardingFile(name: string): OpenFile {
   const lengthOf = (pieces: readonly Uint8Array[]): number => pieces.reduce((sum, { length }) => sum + length, 0);

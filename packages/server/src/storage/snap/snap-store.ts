@@ -61,8 +61,8 @@ const KNOWN_FILES: ReadonlySet<string> = new Set([
   IMPORTED_DATABASE,
   MIGRATION_NOTE,
 ]);
-/** Maximum unsynced bytes while writing a received database; more would delay the WAL's syncs. */
-const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
+/** Bytes of a received database between two syncs; more would delay the WAL's syncs. */
+const SYNC_INTERVAL_BYTES = 8 * 1024 * 1024;
 
 const TEMPORARY_PREFIX = "tmp";
 
@@ -303,20 +303,26 @@ export class SnapStore {
     let size = 0;
     try {
       const file = await this.#files.open(temporary, "create", 0o600);
+      let syncing: Promise<void> | undefined;
       try {
         let unsyncedBytes = 0;
         for await (const piece of source) {
           await writeFully(file, piece, piece.length, size);
           size += piece.length;
           unsyncedBytes += piece.length;
-          if (unsyncedBytes < UNSYNCED_BYTES_MAX) continue;
+          if (unsyncedBytes < SYNC_INTERVAL_BYTES) continue;
           unsyncedBytes = 0;
-          await file.datasync();
+          // The next interval arrives during this sync, whose failure is thrown by the next wait for it.
+          await syncing;
+          syncing = file.datasync();
+          syncing.catch(() => {});
         }
         const syncMs = clock.monotonicMs();
+        await syncing;
         await file.sync();
         observer?.databaseSynced?.(clock.monotonicMs() - syncMs);
       } finally {
+        await syncing?.catch(() => {});
         await file.close();
       }
       await check?.(temporary);

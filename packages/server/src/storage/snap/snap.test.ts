@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
-import { beforeEach, describe, expect, it } from "vitest";
+import { beforeEach, describe, expect, it, vi } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import type { Snapshot } from "../../pb/raftpb.ts";
@@ -63,6 +63,20 @@ describe("SnapStore", () => {
     })();
     expect(await store.saveDatabase(database, 7)).toBe(20 * 1024 * 1024);
     expect(synced).toBe(2);
+  });
+
+  it.each([9, 17])("deletes a received database of %i MiB if its first sync fails", async (pieces) => {
+    const open = files.open.bind(files);
+    files.open = async (name, mode) => {
+      const file = await open(name, mode);
+      vi.spyOn(file, "datasync").mockRejectedValueOnce(new Error("input/output error"));
+      return file;
+    };
+    const database = (async function* () {
+      for (let n = 0; n < pieces; n++) yield Buffer.alloc(1024 * 1024, n);
+    })();
+    await expect(store.saveDatabase(database, 7)).rejects.toThrow("input/output error");
+    expect(await files.list(DIR)).toEqual([]);
   });
 
   it("loads the newest snapshot that the WAL confirms, and renames damaged ones", async () => {
