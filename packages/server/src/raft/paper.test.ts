@@ -667,3 +667,35 @@ describe("skipRepeatedAcks", () => {
     expect(acks(follower(false).receive(MsgApp, 2n, 1, commit))).toEqual([1]);
   });
 });
+
+describe("repeatProbesEmpty", () => {
+  /** Returns the index and the number of entries of each append to member 2. */
+  const appends = (messages: Message[]) =>
+    messages
+      .filter(({ type, to }) => type === MsgApp && to === 2n)
+      .map(({ index, entries }) => [index, entries.length]);
+  /** Its probe with entry 3 has not been answered. */
+  const leader = (repeatProbesEmpty: boolean) =>
+    new Member(1n, [1n, 2n, 3n], { log: [1, 1], term: 1, repeatProbesEmpty }).lead();
+
+  test("neither heartbeat responses nor proposals send a probe's entries again", () => {
+    const member = leader(true);
+    for (let n = 0; n < 3; n++) {
+      expect(appends(member.receive(MsgHeartbeatResp, 2n, 2))).toEqual([[2, 0]]);
+      expect(appends(member.receive(MsgProp, 1n, 0, { entries: [entry(0, 0)] }))).toEqual([]);
+    }
+    expect(appends(leader(false).receive(MsgHeartbeatResp, 2n, 2))).toEqual([[2, 1]]);
+  });
+
+  test("the entries of a lost probe follow the answer to the empty one", () => {
+    const answers = [
+      { fields: { index: 2 }, expected: [2, 1] },
+      { fields: { index: 2, reject: true, rejectHint: 1, logTerm: 1 }, expected: [1, 2] },
+    ];
+    for (const { fields, expected } of answers) {
+      const member = leader(true);
+      member.receive(MsgHeartbeatResp, 2n, 2);
+      expect(appends(member.receive(MsgAppResp, 2n, 2, fields))).toEqual([expected]);
+    }
+  });
+});

@@ -41,7 +41,7 @@ export class Progress {
   isRecentlyActive: boolean;
   /** The leader's tick at the last message from this member; undefined until the first message or quorum check. */
   heardAtTick: number | undefined;
-  /** Send no MsgApp until the next heartbeat response: a probe is in flight or the window is full. */
+  /** Only a heartbeat response causes a MsgApp, because a probe is in flight or the window is full. */
   isAppendPaused = false;
   isLearner: boolean;
   readonly inflights: Inflights;

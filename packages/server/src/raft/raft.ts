@@ -233,17 +233,18 @@ export class Raft {
    * entries were compacted, sends a snapshot instead. Returns whether anything was sent.
    */
   maybeSendAppend(to: NodeId, progress: Progress, evenIfEmpty: boolean): boolean {
-    if (progress.isPaused) return false;
+    return !progress.isPaused && this.#sendNext(to, progress, evenIfEmpty);
+  }
+
+  #sendNext(to: NodeId, progress: Progress, evenIfEmpty: boolean): boolean {
     const previous = progress.next - 1;
     const previousTerm = this.log.term(previous);
     if (previousTerm === UNKNOWN_TERM) return this.#maybeSendSnapshot(to, progress);
 
-    // With a full window, send only empty appends: if all messages in the window were lost, the rejection of an empty
-    // one is the only way to find out.
-    const entries =
-      progress.state === "replicate" && progress.inflights.isFull
-        ? []
-        : this.log.entriesFrom(progress.next, this.config.messageBytesMax);
+    // With a full window or an unanswered probe, send only empty appends: if those messages were lost, the answer to an
+    // empty one is the only way to find out.
+    const isWaiting = progress.isAppendPaused || (progress.state === "replicate" && progress.inflights.isFull);
+    const entries = isWaiting ? [] : this.log.entriesFrom(progress.next, this.config.messageBytesMax);
     if (entries?.length === 0 && !evenIfEmpty) return false;
     if (entries === undefined) return evenIfEmpty ? this.#maybeSendSnapshot(to, progress) : false;
 
@@ -915,10 +916,11 @@ export class Raft {
 
   #handleHeartbeatResponse(m: Message, progress: Progress): void {
     this.#markActive(progress);
-    progress.isAppendPaused = false;
-    // The append is empty if the window is full or a probed follower has all entries. Send it anyway, so that the
-    // follower can acknowledge.
-    if (progress.match < this.log.lastIndex() || progress.state === "probe") this.#sendAppend(m.from, progress);
+    const isProbing = progress.state === "probe";
+    if (!(isProbing && this.config.repeatProbesEmpty)) progress.isAppendPaused = false;
+    // Even an empty append lets the follower acknowledge.
+    if (isProbing) this.#sendNext(m.from, progress, true);
+    else if (progress.match < this.log.lastIndex()) this.#sendAppend(m.from, progress);
 
     if (this.config.readOnlyOption === "leaseBased" || !m.context?.length) return;
     const acks = this.readOnly.acknowledge(m.from, m.context);

@@ -76,6 +76,11 @@ export interface RaftConfig {
    * asks again after the next heartbeat, and that append advances nothing.
    */
   readonly skipRepeatedAcks?: boolean | undefined;
+  /**
+   * Repeat an unanswered probe without its entries. The Go library sends them again for each heartbeat response. Dozens
+   * of those arrive at once after a link was interrupted, and each would queue a copy of up to `messageBytesMax`.
+   */
+  readonly repeatProbesEmpty?: boolean | undefined;
   /** Ask whether an election could be won before starting it (thesis 9.6). */
   readonly preVote?: boolean | undefined;
   /** Default `safe`. */

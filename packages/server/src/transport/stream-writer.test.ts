@@ -70,13 +70,3 @@ it("a stream that accepts nothing for the write timeout is closed", async () => 
   await pass(1);
   expect([writer.isWorking, sink.reportUnreachable.mock.calls]).toEqual([false, [[2n]]]);
 });
-
-it("a probe is left out while its entries are still being sent, and is repeated afterwards", async () => {
-  const { received, send, pass } = writerOnLink(1000);
-  for (let n = 0; n < 5; n++) send(append(7, 500_000));
-  await pass(1.5);
-  expect(received).toHaveLength(1);
-  send(append(7, 500_000), append(8, 10));
-  await pass(1.5);
-  expect(received.map(({ index }) => index)).toEqual([7, 7, 8]);
-});

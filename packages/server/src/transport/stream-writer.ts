@@ -5,7 +5,7 @@
 import type { ServerResponse } from "node:http";
 import { hexId } from "../lib/bytes.ts";
 import type { LogFields } from "../lib/log.ts";
-import { type Message, MessageType } from "../pb/raftpb.ts";
+import type { Message } from "../pb/raftpb.ts";
 import { STREAM_LABELS, type StreamEncoder, type StreamType } from "./codec.ts";
 import { STREAM_WAITING_BYTES_MAX } from "./limits.ts";
 import type { Peer } from "./peer.ts";
@@ -21,20 +21,6 @@ interface Connection {
   /** The queue's count of writes at its last progress, and the time of that progress. */
   completedWrites: number;
   progressAtMs: number;
-  /** Where the last append with entries began and ended. */
-  lastAppend: { readonly term: number; readonly index: number; readonly count: number } | undefined;
-}
-
-/**
- * Returns whether an append is needless, because the same entries are still on their way. Raft repeats a probe of up to
- * 1 MiB at each heartbeat until it is answered, which would fill a slow link with copies.
- */
-function repeatsAppend(connection: Connection, { type, term, index, entries }: Message): boolean {
-  if (type !== MessageType.MsgApp || entries.length === 0) return false;
-  const { lastAppend, queue } = connection;
-  const isSame = lastAppend?.term === term && lastAppend.index === index && lastAppend.count === entries.length;
-  if (!isSame) connection.lastAppend = { term, index, count: entries.length };
-  return isSame && queue.unsentBytes > 0;
 }
 
 export class StreamWriter {
@@ -65,7 +51,6 @@ export class StreamWriter {
       queue,
       completedWrites: 0,
       progressAtMs: clock.monotonicMs(),
-      lastAppend: undefined,
     };
     this.#connection = connection;
     if (previous) {
@@ -108,7 +93,7 @@ export class StreamWriter {
     let bytes = 0;
     for (const message of messages) {
       if (!connection || connection.queue.unsentBytes + bytes > STREAM_WAITING_BYTES_MAX) dropped(message);
-      else if (!repeatsAppend(connection, message)) bytes += connection.encoder.encode(message, pieces);
+      else bytes += connection.encoder.encode(message, pieces);
     }
     if (!connection || bytes === 0) return;
     connection.queue.push(pieces, bytes);

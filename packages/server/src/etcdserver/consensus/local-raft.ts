@@ -21,6 +21,7 @@ export const raftSettings = ({ config, logger }: Pick<Environment, "config" | "l
   checkQuorum: true,
   checkQuorumEachTick: true,
   skipRepeatedAcks: true,
+  repeatProbesEmpty: true,
   preVote: config.preVote,
   logger: logger.named?.("raft") ?? logger,
 });

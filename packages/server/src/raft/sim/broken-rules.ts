@@ -42,7 +42,7 @@ export const brokenRules: readonly BrokenRule[] = [
   {
     plan: { nodes: 3, faults: ["competingElections"], diskMs: 1, delayMs: 10, confChangeEveryMs: 0 },
     name: "the vote is not saved in the hard state",
-    seeds: 50,
+    seeds: 200,
     sabotage: (core) => {
       core.hardState = () => ({ term: core.term, vote: NONE, commit: core.log.committed });
     },

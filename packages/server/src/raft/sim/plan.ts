@@ -30,6 +30,7 @@ export interface Plan {
     | "checkQuorum"
     | "checkQuorumEachTick"
     | "skipRepeatedAcks"
+    | "repeatProbesEmpty"
     | "preVote"
     | "stepDownOnRemoval"
   >;
@@ -69,7 +70,7 @@ export function makePlan(random: Random): Plan {
       preVote: chance(0.5),
       stepDownOnRemoval: chance(0.5),
       // The options that the Go library lacks.
-      ...(chance(0.5) && { checkQuorumEachTick: true, skipRepeatedAcks: true }),
+      ...(chance(0.5) && { checkQuorumEachTick: true, skipRepeatedAcks: true, repeatProbesEmpty: true }),
     },
     faultyMs: pick(random, [5_000, 15_000, 30_000]),
     delayMs: pick(random, [2, 10, 60]),
