@@ -535,7 +535,7 @@ end_restore() {
   fi
   last_line="${still_stopped}All members are restored and started, but the check has not passed.
 It needs the members' endpoints, and root's login if authentication is on.
-Repeating this script would restore the cluster again. To repeat only the check, run this $check_place:
+Repeating this script would restore the cluster again. To repeat only the check, run $check_place:
   $doctor --restored $new_cluster"
 
   on_first_host forget_plan
