@@ -22,3 +22,29 @@ it("review() holds the calls while a restore may take the place of a cluster wit
   vi.advanceTimersByTime(CHOICE_PATIENCE_MS.strong);
   expect(review(false)).toEqual([true, 2n]);
 });
+
+const single = { clusterId: 2n, hasLeader: true, members: [{ id: 1n, clientUrls: [] }] };
+const onlyAnswer = (revision: number) => [
+  { endpoint: "a:2379", identity: undefined },
+  { endpoint: "b:2379", identity: undefined },
+  { endpoint: "c:2379", identity: { ...single, progress: { revision, logIndex: 4 } } },
+];
+
+it("review() takes the only cluster that answers once the others have failed, and warns about it", () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  vi.advanceTimersByTime(CHOICE_PATIENCE_MS.strong);
+  const warn = vi.fn();
+  const choice = new ClusterChoice({ hasSeveral: true, follows: false, warn });
+
+  expect(choice.review(onlyAnswer(400), { isComplete: false, leftMs: 5_000 })).toBe(false);
+  expect([choice.cluster, warn.mock.calls]).toEqual([undefined, []]);
+  expect(choice.review(onlyAnswer(400), { isComplete: true, leftMs: 5_000 })).toBe(true);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("using the only cluster that answers")]]);
+});
+
+it("review() lets no call of an export go to an empty etcd that answers alone", () => {
+  const choice = new ClusterChoice({ hasSeveral: true, follows: false, refusesEmpty: true, warn: () => {} });
+  expect(choice.review(onlyAnswer(1), { isComplete: true, leftMs: 0 })).toBe(false);
+  expect(choice.cluster).toBeUndefined();
+});

@@ -1,17 +1,107 @@
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { connect } from "../index.ts";
 import { FakeServer } from "../testing/fake-server.ts";
-import { Lease } from "../wire/index.ts";
-import { ClusterChoice } from "./choice.ts";
+import { Cluster, KV, Maintenance } from "../wire/index.ts";
+import { type ChoiceOptions, ClusterChoice } from "./choice.ts";
 
-it("a job refuses the answer of another cluster on the same connection, as a proxy may give it", async () => {
-  await using proxy = await FakeServer.start();
-  let clusterId = 1n;
-  proxy.on(Lease.methods.leaseLeases, () => ({ header: { clusterId }, leases: [{ id: clusterId }] }));
-  const clusterChoice = new ClusterChoice({ hasSeveral: false, follows: false, warn() {} });
-  await using client = await connect({ endpoints: [proxy.endpoint], clusterChoice });
-  expect(await client.lease.list()).toMatchObject({ leases: [{ id: 1n }] });
+const TIMEOUT_MS = 10_000;
 
-  clusterId = 2n;
-  await expect(client.lease.list()).rejects.toThrow(`no endpoint answers for cluster 1: ${proxy.endpoint} is in 2`);
+interface Member {
+  readonly server: FakeServer;
+  clusterId: bigint;
+  /** The keys that it has been sent. */
+  readonly keys: string[];
+}
+
+/** Starts a member that has a leader and data, and does not list the other members. */
+async function startMember(clusterId: bigint, port = 0): Promise<Member> {
+  const server = await FakeServer.start(port);
+  onTestFinished(() => server.stop());
+  const member: Member = { server, clusterId, keys: [] };
+  const header = () => ({ clusterId: member.clusterId, memberId: 1n, revision: 500 });
+  server.on(Maintenance.methods.status, () => ({ header: header(), leader: 1n, raftIndex: 9 }));
+  server.on(Cluster.methods.memberList, () => ({ header: header() }));
+  server.on(KV.methods.range, () => ({ header: header() }));
+  server.on(KV.methods.put, ({ key }) => {
+    member.keys.push(Buffer.from(key).toString());
+    return { header: header() };
+  });
+  return member;
+}
+
+async function startJob(members: readonly Member[], options: Partial<ChoiceOptions> = {}) {
+  const warn = vi.fn();
+  const clusterChoice = new ClusterChoice({ hasSeveral: members.length > 1, follows: false, warn, ...options });
+  const client = await connect({ endpoints: members.map(({ server }) => server.endpoint), clusterChoice });
+  onTestFinished(() => client[Symbol.asyncDispose]());
+  const put = (key: string) => client.call(KV.methods.put, { key: Buffer.from(key) }, { timeoutMs: TIMEOUT_MS });
+  const read = () => client.call(KV.methods.range, { key: Buffer.from("k") }, { timeoutMs: TIMEOUT_MS });
+  return { put, read, warn, clusterChoice };
+}
+
+it("a job writes only to the cluster of most endpoints, and names the other endpoint once", async () => {
+  const other = await startMember(2n);
+  const own = [await startMember(1n), await startMember(1n)];
+  const { put, warn } = await startJob([other, ...own]);
+
+  await vi.waitUntil(async () => (await put("first")) && warn.mock.calls.length > 0, { timeout: TIMEOUT_MS });
+  for (const key of ["a", "b", "c"]) await put(key);
+  expect(other.keys).toEqual([]);
+  expect(own.flatMap(({ keys }) => keys)).toEqual(expect.arrayContaining(["a", "b", "c"]));
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`${other.server.endpoint} is not used`)]]);
+});
+
+it("a job writes nothing if two clusters have as many endpoints", async () => {
+  const members = [await startMember(1n), await startMember(2n)];
+  const { put } = await startJob(members);
+  await expect(put("a")).rejects.toThrow("the endpoints belong to different clusters");
+  expect(members.flatMap(({ keys }) => keys)).toEqual([]);
+});
+
+it("a job with one endpoint goes on after its member's restart, but not with another cluster at that address", async () => {
+  const first = await startMember(1n);
+  const { port } = first.server;
+  const { put, read } = await startJob([first]);
+  await put("a");
+
+  await first.server.stop();
+  const restarted = await startMember(1n, port);
+  await read();
+  await put("b");
+  expect(restarted.keys).toEqual(["b"]);
+
+  await restarted.server.stop();
+  const other = await startMember(2n, port);
+  // Until the client has noticed the end of its connection, a write fails for that reason.
+  await vi.waitFor(() => expect(put("c")).rejects.toThrow("no endpoint answers for cluster 1"), {
+    timeout: TIMEOUT_MS,
+  });
+  expect(other.keys).toEqual([]);
+});
+
+it("a job refuses the answer of another cluster on the same connection, and sends that proxy no further call", async () => {
+  const proxy = await startMember(1n);
+  const { put, read } = await startJob([proxy]);
+  await read();
+
+  proxy.clusterId = 2n;
+  const refusal = `no endpoint answers for cluster 1: ${proxy.server.endpoint} is in 2`;
+  await expect(read()).rejects.toThrow(refusal);
+
+  proxy.clusterId = 1n;
+  await expect(put("a")).rejects.toThrow(refusal);
+  expect(proxy.keys).toEqual([]);
+});
+
+it("a job that follows restores moves to the new cluster of its endpoints, and ends what it had begun", async () => {
+  const members = [await startMember(1n), await startMember(1n)];
+  const { read, clusterChoice } = await startJob(members, { follows: true });
+  await read();
+  const { left } = clusterChoice;
+  await read();
+  expect([left.aborted, clusterChoice.moves]).toEqual([false, 0]);
+
+  for (const member of members) member.clusterId = 2n;
+  await vi.waitFor(() => expect(read()).resolves.toMatchObject({ header: { clusterId: 2n } }), { timeout: TIMEOUT_MS });
+  expect([left.aborted, clusterChoice.left.aborted, clusterChoice.moves]).toEqual([true, false, 1]);
 });

@@ -15,10 +15,11 @@ const written: Identity = { ...blank, ...at(20, 23) };
 const restored: Identity = { clusterId: 3n, ...at(400, 4), members: listing("a") };
 const twin: Identity = { ...restored, members: listing("b") };
 const rebuilt: Identity = { clusterId: 4n, ...at(1, 8), members: listing("a", "b", "c") };
+const starting: Identity = { ...blank, hasLeader: false, members: undefined };
 const down = undefined;
 
 function decide(identities: readonly (Identity | undefined)[], current?: Identity, refusesEmpty = false): string {
-  const views = identities.map((identity, i) => ({ endpoint: `${"abc"[i]}:2379`, identity }));
+  const views = identities.map((identity, i) => ({ endpoint: `${"abcde"[i]}:2379`, identity }));
   const { cluster, doubt } = verdictOf(views, current, refusesEmpty);
   return cluster ? `${cluster.clusterId} ${doubt}` : "refused";
 }
@@ -33,6 +34,8 @@ it.each([
   ["prefers a cluster with authentication to an empty one", [guarded, blank], "1 strong"],
   ["counts a proxy that tells nothing with the members", [guarded, proxy, blank], "1 none"],
   ["prefers a restore to an old member", [restored, down, leaderless], "3 strong"],
+  ["prefers a small restore to an old member", [{ ...restored, ...at(5, 4) }, down, leaderless], "3 strong"],
+  ["prefers the cluster with more endpoints", [restored, aliased, aliased, down, down], "1 strong"],
   ["takes a restore that answers alone", [restored, down, down], "3 strong"],
   ["doubts an empty etcd that answers alone", [down, down, blank], "2 strong"],
   ["refuses a used stray beside an old member", [leaderless, down, written], "refused"],
@@ -45,6 +48,7 @@ it.each([
 
 it.each([
   ["stays in a tie", [aliased, restored], "1 none"],
+  ["stays while it has a leader, unless most endpoints are another's", [aliased, twin, twin, down, down], "1 none"],
   ["stays while only an empty etcd answers", [down, down, blank], "1 none"],
   ["stays with an old member beside a used stray", [leaderless, down, written], "1 none"],
   ["follows the only cluster that answers, if that has data", [down, down, written], "2 strong"],
@@ -57,6 +61,9 @@ it.each([
 
 it.each([
   ["refuses an empty etcd that answers alone", [down, down, blank], "refused"],
+  ["refuses it also before it has a leader", [down, down, starting], "refused"],
+  ["takes an empty etcd at one of two endpoints", [down, blank], "2 strong"],
+  ["takes an empty cluster of several members", [{ ...rebuilt, members: aliased.members }, down, down], "4 slight"],
   ["takes a restore that answers alone", [restored, down, down], "3 strong"],
   ["takes an empty majority", [rebuilt, rebuilt, down], "4 none"],
 ])("an export or a check %s", (_, identities, expected) => {
