@@ -21,8 +21,10 @@ import { stageClocks, stageFolder } from "../testing/stage.ts";
 import { WriterLock } from "./lock.ts";
 import { Recorder } from "./recorder.ts";
 import { findResumption } from "./resume.ts";
+import type { Cluster } from "./source.ts";
 
 let source: FakeCluster;
+let cluster: Cluster;
 let repository: Repository;
 let recorder: Recorder;
 let lock: WriterLock;
@@ -31,8 +33,9 @@ let pass: (ms: number) => void;
 
 async function start(): Promise<void> {
   lock = await WriterLock.acquire(repository);
+  cluster = source.cluster;
   const options = {
-    cluster: source.cluster,
+    cluster,
     repository,
     lock,
     baseIntervalMs: DAY_MS,
@@ -266,6 +269,42 @@ it("the time of a pause counts as covered only if the cluster has not changed in
   pass(HOUR_MS);
   await settle();
   expect((await spans())[0]?.periods).toHaveLength(2);
+});
+
+/** Runs a round that gives up waiting for the cluster's revision. That answer arrives before the next round. */
+async function roundWithLateAnswer(): Promise<boolean> {
+  const header = await cluster.readHeader({});
+  let answer = (): void => {};
+  const late = new Promise<typeof header>((resolve) => {
+    answer = () => resolve(header);
+  });
+  vi.spyOn(cluster, "readHeader").mockReturnValueOnce(late);
+
+  vi.useFakeTimers({ toFake: ["setTimeout"] });
+  const round = recorder.round();
+  vi.runOnlyPendingTimers();
+  vi.useRealTimers();
+  return round.finally(answer);
+}
+
+it("a round without an answer is not up to date, and the late answer covers only the time until its question", async () => {
+  expect(await roundWithLateAnswer()).toBe(false);
+  const askedByMs = Date.now();
+  pass(HOUR_MS);
+  await nextTurn();
+
+  expect(await recorder.round()).toBe(true);
+  expect(lock.head?.untilMs).toBeLessThan(askedByMs + HOUR_MS / 2);
+  await settle();
+  expect(lock.head?.untilMs).toBeGreaterThan(askedByMs + HOUR_MS / 2);
+});
+
+it("the last round asks for the revision again, and does not take a late answer", async () => {
+  await roundWithLateAnswer();
+  await nextTurn();
+  source.change("b");
+  await stop();
+  expect(recorder.clusterRevision).toBe(3);
 });
 
 it("a recorder that has lost its lock writes no further change", async () => {
