@@ -14,8 +14,8 @@ async function planned(urlOfA: string, urlOfB: string) {
   const members = Object.entries({ a: urlOfA, b: urlOfB }).map(([name, url]) => ({ name, peerURLs: [url] }));
   writeChanges(`${folder}/s.db`, [["k", "v"]], members);
   const start = ["snapshot", "restore", `${folder}/s.db`, `--data-dir=${folder}/d`];
-  const plan = async () => {
-    const { out } = await run([...start, "--replace", "--print-commands", "--any-machine"]);
+  const plan = async (...given: string[]) => {
+    const { out } = await run([...start, "--replace", "--print-commands", "--any-machine", ...given]);
     const words = out.trimEnd().split("\n").at(-1)!.split(" ").slice(1);
     return { out, restore: (...flags: string[]) => run([...words, ...flags]) };
   };
@@ -23,8 +23,7 @@ async function planned(urlOfA: string, urlOfB: string) {
 }
 
 /** Starts a process that has a member's database and WAL open, by which the tools recognize a running etcd. */
-function holdOpen(dataDir: string): void {
-  const walDir = `${dataDir}/member/wal`;
+function holdOpen(dataDir: string, walDir = `${dataDir}/member/wal`): void {
   const segment = fs.readdirSync(walDir).find((name) => name.endsWith(".wal"));
   const files = [`${dataDir}/member/snap/db`, `${walDir}/${segment}`].map((file) => fs.openSync(file, "r+"));
   const child = spawn("cat", { stdio: ["pipe", "ignore", "ignore", ...files] });
@@ -71,6 +70,44 @@ it("--any-machine restores again if only the WAL is its result", async () => {
   fs.rmSync(`${dir}/member/snap/db`);
   expect((await restore("--dry-run")).out).toContain("will be replaced");
 });
+
+it("--any-machine restores again if the database is older than the snapshot", async () => {
+  const { plan, dir } = await planned(`${FAR}:1`, `${HERE}:2`);
+  const { restore } = await plan("--bump-revision=0");
+  await restore();
+  expect((await restore("--dry-run")).out).toContain("is restored already");
+
+  writeChanges(`${dir}/member/snap/db`, [], []);
+  expect((await restore("--dry-run")).out).toContain("will be replaced");
+});
+
+it("--any-machine does not take a cluster that has always had the typed token for its own result", async () => {
+  const { plan } = await planned(`${FAR}:1`, `${HERE}:2`);
+  const unbumped = await plan("--initial-cluster-token=typed", "--bump-revision=0");
+  await unbumped.restore();
+  expect((await unbumped.restore("--dry-run")).out).toContain("will be replaced");
+
+  const bumped = await plan("--initial-cluster-token=typed", "--bump-revision=1000");
+  expect((await bumped.restore("--dry-run")).out).toContain("will be replaced");
+  await bumped.restore();
+  expect((await bumped.restore("--dry-run")).out).toContain("is restored already");
+});
+
+it.runIf(process.platform === "linux")(
+  "--any-machine --dry-run accepts a running etcd, unless that has its WAL elsewhere",
+  async () => {
+    const { restore, plan, dir } = await planned(`${FAR}:733`, `${HERE}:734`);
+    await restore();
+    const next = await plan();
+    holdOpen(dir);
+    expect(await next.restore("--dry-run")).toMatchObject({ code: 0 });
+
+    fs.cpSync(`${dir}/member/wal`, `${dir}-wal`, { recursive: true });
+    holdOpen(dir, `${dir}-wal`);
+    const err = expect.stringContaining("the running etcd uses other directories");
+    expect(await next.restore("--dry-run")).toMatchObject({ code: 1, err });
+  },
+);
 
 it.runIf(process.platform === "linux")(
   "--any-machine --dry-run refuses a directory that the running etcd does not use",
