@@ -161,6 +161,14 @@ test("the printed command undoes a last write whose response was lost", async ()
   expect([(await etcdctl(command.split(" "), { answers: store.answers })).exit, store.values]).toEqual([0, {}]);
 });
 
+test("the printed command undoes the whole run, but not what another client has written since", async () => {
+  const store = deleted(keysOf(129));
+  const [, command = ""] = /: etcdctl (\S+ revert .*)/.exec((await revert(store)).err) ?? [];
+  store.write({ "/p/1000": "theirs" });
+  await etcdctl(command.split(" "), { answers: store.answers });
+  expect(store.values).toEqual({ "/p/1000": "theirs" });
+});
+
 test("a run that fails says what is written, what is left, and how to undo it", async () => {
   const store = deleted(keysOf(300));
   atWrite(store, 2, () => {

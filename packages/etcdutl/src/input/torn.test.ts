@@ -69,6 +69,7 @@ it.each<[string, Copy]>([
     "keys in free pages, and their deletion",
     { ...TAIL, loose: [[put(2)], [put(4, { key: "key2.0" }), deletion(5, "key2.0")]] },
   ],
+  ["a lost previous commit, if nothing was written later", { ...TAIL, lacksPredecessor: true }],
   ["the newer free pages of a snapshot", { ...TAIL, loose: TWO_COMMITS }],
 ])("findTear() accepts %s", (_, copy) => {
   expect(findTear(writeCopy(copy))).toBeUndefined();
@@ -198,6 +199,20 @@ it.each([
     keys: rows.length,
     doubtfulKeys: [{ key: "key2.0", doubt: "missing" }],
   });
+});
+
+it.each<[string, RegExp, Partial<Copy>]>([
+  ["confirms", /^lost: .*does not reach.*the content of an earlier time/m, { lacksPredecessor: true }],
+  ["cannot decide", /^note: .*does not reach.*\n.*cannot be judged/m, { lacksOlderRoot: true }],
+])("verify of a data directory reports a suspicion of missing keys that salvage %s", async (_, finding, damage) => {
+  const file = writeCopy({ ...TAIL, loose: [[put(2)]], ...damage });
+  const dir = `${file}.etcd`;
+  await run(["snapshot", "restore", writeCopy(TAIL), `--data-dir=${dir}`, "--skip-hash-check"]);
+  fs.copyFileSync(file, `${dir}/member/snap/db`);
+
+  const { out } = await run(["verify", dir]);
+  expect(out).toMatch(finding);
+  expect(out.match(/does not reach/g)).toHaveLength(1);
 });
 
 it("a restore reports a damaged root before it asks for the members", async () => {
