@@ -4,6 +4,7 @@
 #   IMAGE=registry.example.com/etcd-ts:0.12.0
 #   docker buildx build --push --tag $IMAGE .
 #   kubectl -n kube-system create secret generic etcd-backup \
+#     --from-literal=ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379 \
 #     --from-literal=REPOSITORY=s3://backups/etcd --from-literal=ETCDCTL_RECIPIENT=age1... \
 #     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
 #   sed "s|image: etcd-ts$|image: $IMAGE|" deploy/etcd-backup.yaml | kubectl apply -f -
@@ -11,6 +12,7 @@
 # The Secret may hold any variable of etcd-backup.env, and takes precedence over the ConfigMap below. Files that a variable
 # names go into the optional Secret etcd-backup-files, which is mounted at /etc/etcd. Pods read variables only at their start.
 # The Secret is lost with the cluster, so keep a copy of the S3 keys elsewhere, beside the private age key.
+# Keep /etc/kubernetes there too: see "What a snapshot does not hold" in docs/operating/nightly-backup.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -20,6 +22,7 @@ data:
   ETCDCTL_KEEP_WITHIN: 7d
   ETCDCTL_KEEP_WEEKLY: "4"
   ETCDCTL_STANDBY: "true"
+  # Enough for one control plane node. With more, list them all in the Secret, or a pod follows a member that starts empty.
   ETCDCTL_ENDPOINTS: https://127.0.0.1:2379
   ETCDCTL_CACERT: /pki/ca.crt
   ETCDCTL_CERT: /pki/client.crt
@@ -59,7 +62,7 @@ spec:
       labels:
         app.kubernetes.io/name: etcd-backup
     spec:
-      # Reaches the local member and S3 while the cluster's own network and DNS are down.
+      # Reaches the members and S3 while the cluster's own network and DNS are down.
       hostNetwork: true
       dnsPolicy: Default
       automountServiceAccountToken: false

@@ -7,16 +7,17 @@ import { codeBlocks } from "../harness/doc-blocks.ts";
 import { freePort, Member, must, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const NIGHTLY = { page: "docs/operating/nightly-backup.md" };
+const MEMBERS = "https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379";
 /** Runs the command on this machine. */
 const SSH = '#!/bin/sh\nexec sh -c "$2"\n';
 
-it.skipIf(!realBin)("the nightly job and the check of its age print something only if they fail", async () => {
+it.skipIf(!realBin)("the nightly job and the check of its age print only failures and warnings", async () => {
   using folder = temporaryFolder("nightly");
   const cwd = folder.path;
   await using member = await Member.start({ bin: realBin!, dataDir: `${cwd}/data` });
   const options = { cwd, env: { HOME: cwd, XDG_CONFIG_HOME: `${cwd}/.config`, PATH: cwd } };
   const job = (only: RegExp, code: number) => followAdvice(NIGHTLY, { ...options, only, exitCodes: [code] });
-  const values = { "--from kubeadm": `--endpoints ${member.endpoint}` };
+  const values = { "--from kubeadm": "", [MEMBERS]: member.endpoint };
   await followAdvice(NIGHTLY, { ...options, only: /context add/, values });
 
   fs.writeFileSync(`${cwd}/ssh`, "#!/bin/sh\necho no route to host >&2; exit 255\n", { mode: 0o755 });
@@ -24,6 +25,8 @@ it.skipIf(!realBin)("the nightly job and the check of its age print something on
   expect(await job(/find/, 1)).toContain("No etcd snapshot");
 
   fs.writeFileSync(`${cwd}/ssh`, SSH);
+  expect(await job(/ssh/, 0)).toMatch(/^Warning: the snapshot has no keys.*\n$/);
+  await must("etcdctl", [`--endpoints=${member.endpoint}`, "put", "k", "v"]);
   expect(await job(/ssh|find/, 0)).toBe("");
 
   const saved = fs.readdirSync(cwd).find((name) => /^etcd-\w+\.gz$/.test(name));

@@ -110,7 +110,10 @@ describe.skipIf(!realBin)("beside etcd", () => {
       { page: "docs/operating/nightly-backup.md" },
       {
         ...{ env, cwd, only: /context add|ssh/ },
-        values: { "--from kubeadm": `--endpoints ${slot.endpoint}` },
+        values: {
+          "--from kubeadm": "",
+          "https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379": slot.endpoint,
+        },
         async check() {
           const saved = fs.readdirSync(cwd).find((name) => /^etcd-\w+\.gz$/.test(name));
           expect(await must("etcdutl", ["get", `${saved}`, "k"], { cwd })).toBe("k\nv\n");
