@@ -114,13 +114,17 @@ describe("a member without peers", () => {
   );
 });
 
-async function expectRepaired(cluster: TestCluster, slot: Slot): Promise<void> {
+async function untilRepaired(slot: Slot): Promise<void> {
   const member = slot.member!;
   const isRepaired = async () =>
     (await httpGet(`${member.clientUrl}/metrics`)).includes("\netcd_ts_database_repairs_total 1\n");
   await until("the member is repaired", () => !member.isRunning || isRepaired());
   await member.ready();
-  expect(member.log).toContain("repairing it from the leader");
+}
+
+async function expectRepaired(cluster: TestCluster, slot: Slot): Promise<void> {
+  await untilRepaired(slot);
+  expect(slot.member?.log).toContain("repairing it from the leader");
   expect((await ctl(slot, "get", "account", "--consistency=s")).stdout).toBe("account\nbalance=1000\n");
   await cluster.settledHash();
 }
@@ -211,6 +215,8 @@ describe("a member with peers", () => {
       (await httpGet(`http://${a.endpoint}/health`)).includes("is damaged too; start the other members"),
     );
     await cluster.launch(c);
+    // It may wait with its own repair until the first one is done, and has no hash meanwhile.
+    await untilRepaired(b);
     await expectRepaired(cluster, a);
   }, 240_000);
 
