@@ -211,3 +211,16 @@ test("a flag that protects something refuses an empty value", async () => {
   const stderr = "Error: --encryption-config is empty: give it a value, or leave it out\n";
   expect(await run("etcdutl", ["get", "s.db", "a", "--encryption-config", ""])).toMatchObject({ code: 128, stderr });
 });
+
+test("snapshot status and restore cache the bytecode of the etcdutl that they start", async () => {
+  using folder = temporaryFolder("etcdctl");
+  const options = { cwd: folder.path, env: { XDG_CACHE_HOME: folder.path } };
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
+  await must("etcdctl", ["--endpoints", member.endpoint, "snapshot", "save", "s.db"], options);
+
+  for (const command of ["status", "restore"]) {
+    await must("etcdctl", ["snapshot", command, "s.db"], options);
+    const cached = fs.readdirSync(path.join(folder.path, "etcd-ts"));
+    expect(cached).toContainEqual(expect.stringContaining(`etcdutl-${command}-`));
+  }
+});
