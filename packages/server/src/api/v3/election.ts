@@ -57,7 +57,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
       const key = keyUnder(prefix, lease);
       const { value } = request;
       const { client, response: created } = await caller.enqueue(createOrGet({ key, value, lease, prefix: undefined }));
-      const [existing] = rangeOf(created, 0);
+      const [existing] = rangeOf(created, 0).kvs;
       const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
       const queued = { prefix, key, createRevision: rev };
       try {

@@ -12,7 +12,6 @@ import {
   type ErrorKind,
   type Event,
   EventType,
-  type KeyValue,
   PutRequest,
   RangeRequest,
   RangeResponse,
@@ -245,15 +244,18 @@ export function createOrGet(options: {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly lease: bigint;
-  /** If defined, also read the oldest key under this prefix. */
+  /** If defined, also count the keys under this prefix, or read the oldest of them if the key exists. */
   readonly prefix: Uint8Array | undefined;
 }): TxnRequest {
   const { key, value, lease, prefix } = options;
-  const owner = prefix ? [{ request: { kind: "requestRange" as const, value: oldestOf(prefix) } }] : [];
+  const read = (value: RangeRequest) => ({ request: { kind: "requestRange" as const, value } });
+  // A new key is the oldest only if it is alone, and a count needs no scan of the queue.
+  const count = prefix ? [read({ ...oldestOf(prefix), countOnly: true })] : [];
+  const oldest = prefix ? [read(oldestOf(prefix))] : [];
   return TxnRequest.create({
     compare: [createdAt(key, 0)],
-    success: [{ request: { kind: "requestPut", value: PutRequest.create({ key, value, lease }) } }, ...owner],
-    failure: [{ request: { kind: "requestRange", value: RangeRequest.create({ key }) } }, ...owner],
+    success: [{ request: { kind: "requestPut", value: PutRequest.create({ key, value, lease }) } }, ...count],
+    failure: [read(RangeRequest.create({ key })), ...oldest],
   });
 }
 
@@ -266,8 +268,8 @@ export function createdAt(key: Uint8Array, revision: number) {
   };
 }
 
-/** Returns the key-value pairs of the range operation at `index` of a transaction response. */
-export function rangeOf(response: TxnResponse, index: number): readonly KeyValue[] {
+/** Returns the result of the range operation at `index` of a transaction response. */
+export function rangeOf(response: TxnResponse, index: number): Pick<RangeResponse, "kvs" | "count"> {
   const operation = response.responses[index]?.response;
-  return operation?.kind === "responseRange" ? operation.value.kvs : [];
+  return operation?.kind === "responseRange" ? operation.value : { kvs: [], count: 0 };
 }

@@ -16,9 +16,9 @@ export function lockService({ server }: ApiDeps): ServiceRegistration {
       const { client, response } = await caller.enqueue(createOrGet({ key, value: EMPTY_BYTES, lease, prefix }));
       const createRevision = response.succeeded
         ? (response.header?.revision ?? 0)
-        : (rangeOf(response, 0)[0]?.createRevision ?? 0);
-      const [owner] = rangeOf(response, 1);
-      const isOwner = !owner || owner.createRevision === createRevision;
+        : (rangeOf(response, 0).kvs[0]?.createRevision ?? 0);
+      const queue = rangeOf(response, 1);
+      const isOwner = queue.count === 1 || queue.kvs[0]?.createRevision === createRevision;
       // A caller that has gone keeps a lock that it held before, but does not get one.
       if (isOwner && !(response.succeeded && client.isAborted)) return { header: response.header, key };
       const queued = { prefix, key, createRevision };
