@@ -17,6 +17,9 @@ export const READ_SLICE_KEYS = 192;
 /** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
 export const READ_SLICE_BYTES = 128 * 1024;
 
+/** Bytes of a listing that is sorted in one slice; its last block may exceed the limit. Ours. */
+export const SORTED_LISTING_BYTES_MAX = 1024 * 1024;
+
 /** Limit for the bytes of a slice on a busy member. Ours. */
 const BUSY_SLICE_BYTES_MAX = 1024 * 1024;
 

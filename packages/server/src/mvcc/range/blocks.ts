@@ -38,6 +38,8 @@ export interface BlockSource {
 export interface BlockBounds {
   /** Maximum number of pairs in the response. */
   readonly keysMax: number;
+  /** The interval is known to have that many pairs. */
+  readonly isCounted?: boolean;
   /** Limits for pairs that are read; cached ones are free. The block that exceeds a limit is still completed. */
   readonly read: Bounds;
   /** Bytes to add, including cached ones; the last block may exceed the limit. */
@@ -71,7 +73,7 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     const part: KeyRange = { start, end: isLast ? range.end : end, isSingle: false };
     const keysMax = bounds.keysMax - keys;
     const isInside = body.pairs === 0 && isLast && key !== block.start;
-    const shouldCache = isCacheValid || isWorthCaching(block, isInside, keysMax);
+    const shouldCache = isCacheValid || isWorthCaching(block, isInside && !bounds.isCounted, keysMax);
     let pairs = isCacheValid ? cached : undefined;
     if (cached && !isCacheValid && shouldCache) {
       pairs = patchBlock(source, block, cached);
@@ -105,9 +107,9 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
   }
 }
 
-/** Returns false if `keysMax` is less than half the block's keys, or if the whole read starts and ends inside the block. */
-function isWorthCaching(block: Block, isInside: boolean, keysMax: number): boolean {
-  return keysMax * 2 >= block.keys && !isInside;
+/** Returns false if `keysMax` is less than half the block's keys, or if the whole read may be a small part of the block. */
+function isWorthCaching(block: Block, mayBeSmall: boolean, keysMax: number): boolean {
+  return keysMax * 2 >= block.keys && !mayBeSmall;
 }
 
 /** Adds those of a block's pairs that are in `part`, up to `keysMax`. */

@@ -8,7 +8,7 @@ import {
   SortTarget,
   TxnRequest,
 } from "@etcd-ts/client/wire";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { utf8Text } from "../../lib/bytes.ts";
 import type { Client } from "../../lib/scheduling/slices.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
@@ -262,4 +262,29 @@ it("large ranges are read after their transaction is applied, and each sees only
   };
   collect((await harness.finished(response)).responses);
   expect(seen).toEqual(["50 of 50: ", "50 of 50: k00001", "0 of 50: ", "50 of 50: k00001 k00050", "45 of 50+: k00001"]);
+});
+
+it.each([{}, { heldAnswersBytesMax: 0 }])(
+  "a sorted listing equals the range with a high limit (%o)",
+  async (limits) => {
+    await using harness = await filled(200, { firstSliceKeys: 1000, ...limits });
+    const range = { key: Buffer.from(keyOf(3)), rangeEnd: Buffer.from(keyOf(190)) };
+    let writes = 0;
+    for (const sortTarget of Object.values(SortTarget)) {
+      for (const sortOrder of Object.values(SortOrder)) {
+        for (let n = 0; n < 5; n++) put(harness, keyOf((++writes * 13) % 60), Buffer.alloc(3000, writes % 3));
+        const request = RangeRequest.create({ ...range, sortTarget, sortOrder });
+        expect(await harness.range(request)).toEqual(await harness.range({ ...request, limit: 1000 }));
+      }
+    }
+  },
+);
+
+it("a repeated sorted listing looks up no pair, even if its range lies inside one block", async () => {
+  await using harness = await filled(200, { firstSliceKeys: 1000, countBlockKeys: 256 });
+  const request = RangeRequest.create({ ...ALL, key: Buffer.from(keyOf(1)), sortTarget: SortTarget.Mod });
+  const first = await harness.range(request);
+  using peek = vi.spyOn(harness.backend, "peek");
+  expect(await harness.range(request)).toEqual(first);
+  expect([first.count, peek.mock.calls.length]).toEqual([199, 0]);
 });

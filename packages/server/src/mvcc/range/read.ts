@@ -25,7 +25,7 @@ import {
   visitPairs,
   withoutValue,
 } from "./pairs.ts";
-import { sortPairs } from "./sort.ts";
+import { sortListing, sortPairs } from "./sort.ts";
 
 /** Memory accounting of a read. */
 export interface Memory {
@@ -73,6 +73,11 @@ export function* readRange(
     return { pieces: [RangeResponse.encode({ count })], pairs: 0, more: false, count };
   }
   const isInKeyOrder = request.sortTarget === SortTarget.Key && request.sortOrder !== SortOrder.Descend;
+  const sorted = isInKeyOrder ? undefined : sortListing(view, range, request, bounds);
+  if (sorted && memory.holdAnswer(sorted.encoded.length)) {
+    const { encoded, count } = sorted;
+    return { pieces: [encoded, RangeResponse.encode({ count })], pairs: count, more: false, count };
+  }
   const selection = isInKeyOrder
     ? new InKeyOrder(view, range, request)
     : yield* sortPairs(view, range, request, memory, bounds);

@@ -6,10 +6,12 @@ import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { oneSlice, type Slices } from "../../lib/scheduling/slices.ts";
 import { SORT_SLICE, sortInSlices, weightOfBytes } from "../../lib/sort.ts";
+import { VarintCursor } from "../../pb/varint.ts";
 import { encodeKeyValue, type LiveRow, type Revision, readKeyValue } from "../../storage/index.ts";
 import type { KeyRange } from "../key-range.ts";
-import { READ_SLICE_BYTES } from "../limits.ts";
-import type { PairBody } from "./body.ts";
+import { READ_SLICE_BYTES, SORTED_LISTING_BYTES_MAX } from "../limits.ts";
+import { listBlocks } from "./blocks.ts";
+import { PairBody, writePairFrame } from "./body.ts";
 import type { ReadView } from "./read-view.ts";
 import { type Bounds, countKeys, isFiltered, loadKeyValue, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, Selection } from "./read.ts";
@@ -25,6 +27,55 @@ interface Candidate extends Revision {
 
 const weightOf = ({ value }: Candidate): number => weightOfBytes(value);
 
+type Ranked = Pick<Candidate, "rank" | "value">;
+
+function comparatorOf({ sortOrder }: RangeRequest): (a: Ranked, b: Ranked) => number {
+  const direction = sortOrder === SortOrder.Descend ? -1 : 1;
+  return (a, b) => direction * (a.rank - b.rank || compareBytes(a.value, b.value));
+}
+
+/**
+ * Sorts a range whose pairs are all returned, and which one slice of a listing yields. A listing takes the pairs from
+ * cached blocks, whereas {@link sortPairs} looks up each of them twice. Returns undefined for other ranges.
+ */
+export function sortListing(
+  view: ReadView,
+  range: KeyRange,
+  request: RangeRequest,
+  bounds: PartBounds,
+): { readonly encoded: Uint8Array; readonly count: number } | undefined {
+  if (request.limit > 0 || request.keysOnly || isFiltered(request)) return undefined;
+  const count = view.count(range) ?? Number.POSITIVE_INFINITY;
+  const blocks = count <= bounds.firstKeysMax && !range.isSingle ? view.blocks(count) : undefined;
+  if (!blocks) return undefined;
+
+  const body = new PairBody();
+  const read = { keysMax: bounds.firstKeysMax, bytesMax: bounds.bytesMax };
+  const addedBytesMax = Math.min(bounds.addedBytesMax, SORTED_LISTING_BYTES_MAX);
+  const { keys } = listBlocks(blocks, range, { keysMax: count, isCounted: true, read, addedBytesMax }, body);
+  if (keys < count) return undefined;
+
+  const pairs: (Ranked & { readonly stored: Uint8Array })[] = [];
+  for (const piece of body.take()) {
+    for (const cursor = new VarintCursor(piece); !cursor.isAtEnd; ) {
+      cursor.next(); // the tag
+      const stored = cursor.nextBytes();
+      const { modRevision, createRevision, version, value } = readKeyValue(stored);
+      const rank = rankOf(request.sortTarget, { main: modRevision, createRevision, version }, pairs.length);
+      pairs.push({ rank, value: request.sortTarget === SortTarget.Value ? value : EMPTY_BYTES, stored });
+    }
+  }
+
+  const encoded = Buffer.allocUnsafe(body.byteLength);
+  let at = 0;
+  for (const { stored } of pairs.sort(comparatorOf(request))) {
+    at = writePairFrame(encoded, at, stored.length);
+    encoded.set(stored, at);
+    at += stored.length;
+  }
+  return { encoded, count };
+}
+
 export function* sortPairs(
   view: ReadView,
   range: KeyRange,
@@ -36,9 +87,7 @@ export function* sortPairs(
   const isByValue = request.sortTarget === SortTarget.Value;
   // Without a sort order, 3.5 reads only the first limit + 1 keys and sorts those.
   const seenMax = request.sortOrder === SortOrder.None && !isFiltered(request) ? limit + 1 : Number.POSITIVE_INFINITY;
-  const direction = request.sortOrder === SortOrder.Descend ? -1 : 1;
-  const compare = (a: Candidate, b: Candidate): number =>
-    direction * (a.rank - b.rank || compareBytes(a.value, b.value));
+  const compare = comparatorOf(request);
 
   let kept: Candidate[] = [];
   /** Sorting cost of the candidates left by the last sort (`sortedWeight`), and of all candidates (`weight`). */
@@ -85,7 +134,7 @@ export function* sortPairs(
   };
 }
 
-function rankOf(target: number, row: LiveRow, position: number): number {
+function rankOf(target: number, row: Pick<LiveRow, "main" | "createRevision" | "version">, position: number): number {
   switch (target) {
     case SortTarget.Key:
       return position;
