@@ -109,7 +109,7 @@ export class HttpCarrier implements Carrier {
   }
 
   async send(parts: AsyncIterable<string>): Promise<void> {
-    this.open();
+    if (!this.#response.headersSent) this.#response.writeHead(200, JSON_HEADERS);
     await this.#write('{"result":', parts, "}\n");
   }
 

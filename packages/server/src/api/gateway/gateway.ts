@@ -24,6 +24,9 @@ import { bodyBytesMax, type GatewayOptions, type Route } from "./options.ts";
 import { runStream, runUnary } from "./run.ts";
 import { isWebSocketRequest, WebSocketAcceptor, WebSocketCarrier, webSocketToken } from "./websocket.ts";
 
+/** Every call ends with it, and a new error would record a stack each time. */
+const CANCELED = canceledError();
+
 export interface Gateway {
   readonly handler: HttpHandler;
   /** Like `RpcServer.stop`, but does not abort the calls that remain after `graceMs`. */
@@ -59,7 +62,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     } finally {
       calls.delete(call);
       call.request.handlerEnded();
-      call.end(canceledError());
+      call.end(CANCELED);
       if (calls.size === 0) allEnded?.resolve();
     }
   }
@@ -89,13 +92,13 @@ export function createGateway(options: GatewayOptions): Gateway {
     const timer = options.clock.after(HTTP_BODY_TIMEOUT_MS, onSlowBody, { unref: true });
     response.once("close", () => {
       timer.cancel();
-      call.end(canceledError());
+      call.end(CANCELED);
     });
     if (response instanceof ServerResponse) {
       if (!isShort(call)) reserveConnection(request.socket, response);
       // As in etcd, EOF from the client ends the call. A unary response that is already being sent is completed.
       whenInputEnds(request.socket, response, () => {
-        if (call.kind !== "unary" || !response.headersSent) call.end(canceledError());
+        if (call.kind !== "unary" || !response.headersSent) call.end(CANCELED);
       });
     }
     return serve(route, call, new HttpCarrier(request, response, call.signal));
