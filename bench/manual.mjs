@@ -54,6 +54,7 @@ const SERVER_ROWS = [
   "restart-10m",
   "shell-get",
   "shell-npm-get",
+  "shell-npm-etcdctl-status",
   "far-get",
   "far-snapshot",
   "far-revert",

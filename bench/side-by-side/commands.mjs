@@ -121,12 +121,26 @@ for (const hasTls of [false, true]) {
     };
   }
 }
+
+/** @type {(run: Run, bin: string) => string} */
+function smallSnapshot(run, bin) {
+  const file = path.join(run.scratch, "snapshot.db");
+  const [program, ...args] = etcdctl(run, bin, ["snapshot", "save", file]);
+  spawnSync(program, args, { stdio: "ignore" });
+  return file;
+}
+
 commandRows["shell-npm-status"] = {
-  ...pastNode((run, bin) => {
-    const file = path.join(run.scratch, "snapshot.db");
-    const [program, ...args] = etcdctl(run, bin, ["snapshot", "save", file]);
-    spawnSync(program, args, { stdio: "ignore" });
-    return [path.join(bin, "etcdutl"), "snapshot", "status", file];
-  }),
+  ...pastNode((run, bin) => [path.join(bin, "etcdutl"), "snapshot", "status", smallSnapshot(run, bin)]),
   title: "one `etcdutl snapshot status` of a small file from npm, less `node -e 0`",
+};
+commandRows["shell-npm-etcdctl-status"] = {
+  ...duration,
+  title: "one `etcdctl snapshot status` of a small file from npm",
+  run(/** @type {Run} */ run) {
+    const { kind } = run.cluster;
+    const bin = kind.name === "ours" ? packaged() : kind.bin;
+    const [ms] = timeEach(run, [[path.join(bin, "etcdctl"), "snapshot", "status", smallSnapshot(run, bin)]]);
+    return { ms };
+  },
 };
