@@ -88,9 +88,10 @@ it("--any-machine does not take a cluster that has always had the typed token fo
   expect((await unbumped.restore("--dry-run")).out).toContain("will be replaced");
 
   const bumped = await plan("--initial-cluster-token=typed", "--bump-revision=1000");
-  expect((await bumped.restore("--dry-run")).out).toContain("will be replaced");
+  const bumpedLess = await plan("--initial-cluster-token=typed", "--bump-revision=500");
   await bumped.restore();
   expect((await bumped.restore("--dry-run")).out).toContain("is restored already");
+  expect((await bumpedLess.restore("--dry-run")).out).toContain("will be replaced");
 });
 
 it.runIf(process.platform === "linux")(
