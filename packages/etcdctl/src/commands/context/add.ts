@@ -22,7 +22,7 @@ export const contextAdd = () =>
     )
     .examples(
       "etcdctl context add prod --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --user=root --protected",
-      "etcdctl context add k8s --from=kubeadm --protected --endpoints=https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379",
+      "etcdctl context add k8s --from=kubeadm --protected --endpoints=https://cp1:2379,https://cp2:2379,https://cp3:2379",
     )
     .flags(
       flag.string("from", "take the endpoint and the certificates of kubeadm, k3s or rke2 on this machine", {
