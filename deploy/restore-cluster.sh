@@ -56,6 +56,7 @@ readonly SPARE_KB=131072
 readonly CHECK_WAIT_SECONDS=120
 
 readonly MANIFEST=/etc/kubernetes/manifests/etcd.yaml
+readonly READ_MANIFEST="tr -d '\"\\047\\r ' <$MANIFEST" # without quotes and blanks
 readonly CERTIFICATES=/etc/kubernetes/pki/etcd
 readonly CONTAINERS='kube-apiserver kube-controller-manager kube-scheduler etcd'
 
@@ -69,11 +70,12 @@ readonly SAYS_COMMAND=' snapshot restore '   # in the plan, before the arguments
 readonly SAYS_WAL_DIR=' --wal-dir[= ]'       # among those arguments
 readonly SAYS_MEMBER='member '               # in a host's dry run, before its member's name
 readonly SAYS_RESTORED='is restored already' # at the end of that line
+readonly SAYS_HAS_RUN='run on the result'    # in the error of a dry run without --any-machine
 readonly SAYS_IN_USE='by another process'    # in the error for a member that runs
 readonly SAYS_OLD_DATA='The old data is in'  # after a restore
 readonly SAYS_WAIT='"not known yet"'         # in the JSON of the check
 
-readonly OWN_ARGUMENTS='Correct the arguments of this script, and do not run etcdutl yourself: see --help.'
+readonly OWN_ARGUMENTS='Fix the cause above, and repeat this script. Do not run etcdutl yourself.'
 readonly OTHER_MEMBERS='List one host for each member, and a reinstalled host last.
 For other members, add: -- --initial-cluster NAME=PEER_URL,...'
 readonly UNCHANGED='This run has stopped and restored nothing.'
@@ -154,7 +156,6 @@ set_up() {
   ssh=(ssh -o ConnectTimeout=15 -o ServerAliveInterval=10 -o ControlMaster=auto -o ControlPersist=1h -S "$tmp/%C")
   password=''
   unrestored='' # the indexes of the hosts whose member is still to be replaced
-  found=''      # the names of the hosts' members
   removable=''  # the indexes of the hosts whose copy is removed if the script ends now
   last_line=$UNCHANGED
   trap finish EXIT
@@ -272,7 +273,7 @@ is_run_by_kubeadm() {
   [[ $etcd_unit == etcd ]] && ! has_unit etcd
 }
 
-manifest_mounts_dir() { as_root "tr -d '\"\\047\\r ' <$MANIFEST | grep -qFx -e path:${dir%/} -e path:${dir%/}/"; }
+manifest_mounts_dir() { as_root "$READ_MANIFEST | grep -qFx -e path:${dir%/} -e path:${dir%/}/"; }
 
 require_client_units() {
   local client
@@ -285,7 +286,8 @@ require_client_units() {
 choose_check() {
   if [[ ${containers[i]} ]]; then
     check_place="as root on $host"
-    endpoints=https://127.0.0.1:2379
+    endpoints=$(as_root "$READ_MANIFEST" | sed -n 's/^-*advertise-client-urls=//p')
+    endpoints=${endpoints:-https://127.0.0.1:2379}
     doctor="$(as_root "echo \$etcdctl" | tail -n 1) doctor --context= --endpoints $endpoints"
     doctor+=" --cacert $CERTIFICATES/ca.crt"
     doctor+=" --cert $CERTIFICATES/healthcheck-client.crt --key $CERTIFICATES/healthcheck-client.key"
@@ -365,11 +367,11 @@ restore_command() {
 dry_run() {
   capture "$tmp/output" "$tmp/errors" "$(restore_command) --dry-run" ||
     fail "the dry run has failed on $host. $OWN_ARGUMENTS
-The plan has the members $members. $OTHER_MEMBERS"
+In case it concerns the members: the plan has the members $members. $OTHER_MEMBERS"
 
   local verdict
   verdict=$(tail -n 1 "$tmp/output")
-  found+=" $(cut -d' ' -f1 <<<"${verdict#"$SAYS_MEMBER"}")"
+  found[i]=$(cut -d' ' -f1 <<<"${verdict#"$SAYS_MEMBER"}")
   [[ $verdict == *"$SAYS_RESTORED" ]] || unrestored+=" $i"
 
   printf '\n%s: %s\n' "$host" "$verdict"
@@ -401,32 +403,31 @@ describe_units() {
 sorted() { xargs -n 1 <<<"$1" | sort; }
 
 require_all_members() {
-  [[ $(sorted "$found") == "$(sorted "$members")" ]] ||
-    fail "the plan has the members $members, but the hosts have$found.
+  [[ $(sorted "${found[*]}") == "$(sorted "$members")" ]] ||
+    fail "the plan has the members $members, but the hosts have ${found[*]}.
 $OTHER_MEMBERS"
 }
 
-# A kept plan is outdated if all members already run on its result, as they do after a reboot of the hosts.
+# A kept plan is outdated once etcd has run on its result on all hosts, for example because they were rebooted.
 start_anew_if_finished() {
   [[ $kept_since && -z $unrestored ]] || return 0
-  local stopped=''
-  on_each_host note_if_stopped
-  [[ -z $stopped ]] || return 0
+  local unstarted=''
+  on_each_host note_if_unstarted
+  [[ -z $unstarted ]] || return 0
 
   printf '\n%s\n\n' "The restore of $kept_since is complete, so this is a new one."
   on_first_host forget_plan
   last_line=$UNCHANGED
   kept_since=''
-  found=''
   on_first_host make_plan
   on_each_host dry_run
   require_all_members
 }
 
-note_if_stopped() { is_in_use || stopped+=" $host"; }
-
-# etcdutl refuses to read a member while its etcd runs, in any container and under any unit.
-is_in_use() { as_root "\$etcdutl get $dir any-key 2>&1 | grep -qF '$SAYS_IN_USE'"; }
+note_if_unstarted() {
+  as_root "$(restore_command) --any-machine=false --name ${found[i]} --dry-run 2>&1 | grep -qF '$SAYS_HAS_RUN'" ||
+    unstarted+=" $host"
+}
 
 confirm() {
   local answer
@@ -501,7 +502,10 @@ require_stopped() {
   fail "etcd still has its database open on$busy, so the unit that was stopped is not etcd's. Name it with --unit"
 }
 
-note_if_busy() { if is_in_use; then busy+=" $host"; fi; }
+# etcdutl refuses to read a member while its etcd runs, in any container and under any unit.
+note_if_busy() {
+  if as_root "\$etcdutl get $dir any-key 2>&1 | grep -qF '$SAYS_IN_USE'"; then busy+=" $host"; fi
+}
 
 add_start_command() { [[ -z ${running[i]} ]] || last_line+=$'\n'"  on $host: systemctl start${running[i]}"; }
 

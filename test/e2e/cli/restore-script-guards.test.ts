@@ -81,6 +81,8 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
     const command = plan.trimEnd().split("\n").at(-1)!.split(" ").slice(1);
     const restored = await said("etcdutl", ...command);
     const dryRun = await said("etcdutl", ...command, "--dry-run");
+    await (await Member.start({ dataDir: running.dataDir })).stop();
+    const afterRun = await said("etcdutl", ...command, "--any-machine=false", "--name=default", "--dry-run");
     const nobody = ["--endpoints", `127.0.0.1:${await freePort()}`, "--command-timeout=50ms", "--interval=1ms"];
 
     const outputs: Record<string, string> = {
@@ -93,6 +95,7 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
       WAL_DIR: plan,
       MEMBER: dryRun,
       RESTORED: dryRun,
+      HAS_RUN: afterRun,
       IN_USE: inUse,
       OLD_DATA: restored,
       WAIT: await said("etcdctl", "doctor", "--restored=1:1", "-w=json", ...nobody),

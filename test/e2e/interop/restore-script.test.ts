@@ -162,13 +162,14 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     expect(await on("a", "cat /run/patroni.unit")).toBe("inactive\n");
   });
 
-  it("restores anew if a reboot has completed an interrupted restore", async () => {
+  it("restores anew if a reboot has completed an interrupted restore, even if a member is down again", async () => {
     await begin();
     fs.writeFileSync(`${site.folder}/cut`, "3 .*output=");
     expect((await restore(`backup.db.gz /var/lib/etcd ${ALL}`)).stderr).toContain("The restore is not finished");
     await everywhere("systemctl start etcd");
     await etcdctl("put color later");
     await colors();
+    await on("c", "systemctl stop etcd");
 
     const result = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
     expect(result.stdout).toContain("is complete, so this is a new one");
@@ -186,6 +187,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     beforeAll(() =>
       everywhere(`mkdir -p /etc/kubernetes/manifests /etc/kubernetes/pki/etcd && cd /etc/kubernetes
         printf '  - hostPath:\\n      path: "/var/lib/etcd"\\n' >manifests/etcd.yaml
+        echo "    - --advertise-client-urls=$(sed 's/.*ADVERTISE_CLIENT_URLS=//; s/ .*//' /run/etcd.env)" >>manifests/etcd.yaml
         install -m 600 /run/share/ca.crt pki/etcd
         for kind in crt key; do install -m 600 /run/share/all.$kind pki/etcd/healthcheck-client.$kind; done
         systemctl start kubelet`),
@@ -205,7 +207,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
       await begin();
       fs.writeFileSync(`${site.folder}/cut`, "crictl stop");
       const cut = await asOperator(command());
-      expect(cut.stdout).toMatch(/This is a kubeadm node.*Go on\?/s);
+      expect(cut.stdout).toMatch(/This is a kubeadm node.*endpoints: https:..10.0.0.1:2379\nGo on\?/s);
       expect(cut.stderr).toMatch(/The restore is not finished.*\n$/);
 
       const words = "--unit kubelet backup.db.gz /var/lib/etcd operator1@10.0.0.1 10.0.0.2 10.0.0.3";
