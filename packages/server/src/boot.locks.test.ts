@@ -3,7 +3,7 @@ import { type LeaderKey, PermissionType, PutRequest, TxnRequest } from "@etcd-ts
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import type { ApiDeps } from "./api/v3/context.ts";
 import { electionService } from "./api/v3/election.ts";
-import { LocalClient } from "./api/v3/local-client.ts";
+import { keyUnder, LocalClient, prefixOf } from "./api/v3/local-client.ts";
 import { lockService } from "./api/v3/lock.ts";
 import { Passwords } from "./auth/passwords.ts";
 import { type RunningMember, startMember } from "./boot.ts";
@@ -119,6 +119,39 @@ describe.each(["lock", "campaign"])("%s", (method) => {
     await permit(PermissionType.Write, name);
     await revoke(lease);
     expect(await waiter.outcome).toBe("refused");
+  });
+});
+
+describe("a caller that goes while its lock request is committed", () => {
+  function lockAndGo(request: object) {
+    const stop = new AbortController();
+    const txn = server.keys.txn.bind(server.keys);
+    const spy = vi.spyOn(server.keys, "txn").mockImplementationOnce((...args) => {
+      stop.abort();
+      return txn(...args);
+    });
+    return call("lock", request, stop.signal).finally(() => spy.mockRestore());
+  }
+
+  it("keeps the lock that it held before, so the next waiter does not get it too", async () => {
+    const owner = { name: await permit(PermissionType.ReadWrite), lease: await grantLease() };
+    const key = keyUnder(prefixOf(owner.name), owner.lease);
+    const waiter = { ...owner, lease: await grantLease() };
+    await call("lock", owner);
+    let waiting: Promise<unknown> | undefined;
+    await untilWaiting(() => {
+      waiting = call("lock", waiter);
+    });
+
+    expect(await lockAndGo(owner)).toMatchObject({ key });
+    await call("unlock", { key });
+    await waiting;
+  });
+
+  it("does not get a free lock", async () => {
+    const name = await permit(PermissionType.ReadWrite);
+    await expect(lockAndGo({ name, lease: await grantLease() })).rejects.toThrow("aborted");
+    expect((await new LocalClient(server, ROOT).oldest(prefixOf(name))).kvs).toEqual([]);
   });
 });
 
