@@ -57,6 +57,12 @@ it("a catch-up waits for a download that has begun after the check", async () =>
   expect(await waiting).toBe(false);
 });
 
+it("a catch-up does not wait for a download if no conversion needs its room", async () => {
+  const { received, usage } = await onTightDisk();
+  usage.hasOpenSnapshot = true;
+  await expect(received.untilRoom(logger)).resolves.toBeUndefined();
+});
+
 /** The disk reports `freeBytes()`, which is ample at first. */
 async function onLargeDisk() {
   const dir = temporaryFolder();
@@ -131,4 +137,55 @@ it("a catch-up rejects a damaged database on a large disk, and keeps nothing", a
   fs.writeFileSync(sent, fs.readFileSync(sent).fill(0xff, 2 * 4096, 3 * 4096));
   await expect(save(7)).rejects.toThrow("page 2");
   expect(fs.readdirSync(snaps.dir)).toEqual([]);
+});
+
+it("a catch-up rejects a database that fits on the disk, if its conversion does not", async () => {
+  const { freeBytes, save, snaps, temporaries } = await onLargeDisk();
+  const hasArrived = () => temporaries().some((file) => fs.statSync(file).size > 0);
+  freeBytes.mockImplementation(() => (hasArrived() ? RESERVE_BYTES : SPARE_BYTES));
+  await expect(save(7)).rejects.toThrow(/no space left on device for a database of \d/);
+  expect(fs.readdirSync(snaps.dir)).toEqual([]);
+});
+
+/** A backend that records the files which replace its own. `meanwhile` runs after the old file would be deleted. */
+function replaceable(meanwhile?: () => unknown) {
+  const installed: string[] = [];
+  const replaceWithNext = vi.fn(async (create: () => Promise<string>) => {
+    await meanwhile?.();
+    installed.push(await create());
+  });
+  return { installed, replaceWithNext };
+}
+
+it("install() converts nothing if the check has stored its result", async () => {
+  const { received, save, temporaries } = await onLargeDisk();
+  await save(7);
+  const checked = temporaries();
+  const backend = replaceable();
+  await received.install(7, backend);
+  expect(backend.installed).toEqual(checked);
+});
+
+it("install() converts again if the result expires while the old file is deleted", async () => {
+  const { clock, received, save, temporaries } = await onLargeDisk();
+  await save(7);
+  const backend = replaceable(() => clock.advance(CONVERSION_KEPT_MS));
+  await received.install(7, backend);
+  await vi.waitFor(() => expect(temporaries()).toEqual(backend.installed));
+});
+
+it("install() keeps the old database if the received one was damaged before a restart", async () => {
+  const { clock, sent, snaps } = await onLargeDisk();
+  fs.writeFileSync(snaps.databasePath(7), fs.readFileSync(sent).fill(0xff, 2 * 4096, 3 * 4096));
+  const backend = replaceable();
+  await expect(new ReceivedDatabases(snaps, clock, true).install(7, backend)).rejects.toThrow("is damaged");
+  expect(backend.replaceWithNext).not.toHaveBeenCalled();
+});
+
+it("install() installs nothing if a second conversion fails", async () => {
+  const { freeBytes, received, save, snaps } = await onLargeDisk();
+  freeBytes.mockReturnValue(SPARE_BYTES);
+  await save(7);
+  const backend = replaceable(() => fs.truncateSync(snaps.databasePath(7), 2 * 4096));
+  await expect(received.install(7, backend)).rejects.toThrow("is damaged");
 });
