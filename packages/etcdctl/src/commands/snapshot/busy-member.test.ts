@@ -1,21 +1,31 @@
 import { once } from "node:events";
 import http2 from "node:http2";
 import net from "node:net";
-import { test } from "vitest";
+import { EtcdError } from "@etcd-ts/client";
+import { type TestContext, test } from "vitest";
 import type { CommandContext } from "../../context.ts";
 import { Patience } from "./busy-member.ts";
 
 const starting = () => net.createServer((socket) => socket.on("error", () => {}).resume());
 const busy = () => http2.createServer().on("stream", (stream) => stream.on("error", () => {}));
+const REFUSAL = {
+  "content-type": "application/grpc",
+  "grpc-status": 3,
+  "grpc-message": "etcdserver: user name is empty",
+};
+const answering = () => busy().on("stream", (stream) => stream.respond(REFUSAL, { endStream: true }));
+
+async function listen(server: net.Server, onTestFinished: TestContext["onTestFinished"]): Promise<string> {
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+}
 
 test.concurrent.for([
   ["has opened its port, but does not serve yet", starting, /without a quorum, stop it/],
   ["is busy", busy, /during a defragmentation$/],
 ] as const)("a save waits an hour for a member that %s", async ([, create, error], { expect, onTestFinished }) => {
-  const server = create().listen(0, "127.0.0.1");
-  onTestFinished(() => void server.close());
-  await once(server, "listening");
-  const endpoints = [`127.0.0.1:${(server.address() as net.AddressInfo).port}`];
+  const endpoints = [await listen(create(), onTestFinished)];
   const waitFor = (minutes: number): Promise<boolean> => {
     let nowMs = 0;
     // The time passes after the warning.
@@ -27,4 +37,19 @@ test.concurrent.for([
     return new Patience(context).shouldWait(endpoints, undefined);
   };
   await Promise.all([expect(waitFor(59)).resolves.toBe(true), expect(waitFor(61)).rejects.toThrow(error)]);
+});
+
+test.concurrent.for([
+  ["goes on waiting beside a learner", () => Promise.reject(new EtcdError("NotSupportedForLearner")), true],
+  ["is repeated only once beside an etcd that serves", () => Promise.resolve({}), false],
+  ["is repeated only once beside an etcd that wants a login", () => Promise.reject(new EtcdError("UserEmpty")), false],
+] as const)("a save from a busy member %s", async ([, call, waitsAgain], { expect, onTestFinished }) => {
+  const endpoints = [await listen(busy(), onTestFinished), await listen(answering(), onTestFinished)];
+  const patience = new Patience({
+    io: { now: () => 0, timestamp: () => "", env: {}, err: { write() {} } },
+    flags: { changed: () => false },
+    connect: async () => ({ client: { call }, [Symbol.asyncDispose]: async () => {} }),
+  } as unknown as CommandContext);
+  expect(await patience.shouldWait(endpoints, undefined)).toBe(true);
+  expect(await patience.shouldWait(endpoints, undefined)).toBe(waitsAgain);
 });

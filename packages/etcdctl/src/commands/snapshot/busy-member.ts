@@ -1,6 +1,7 @@
 // Decides how long a save waits for a member that answers no call.
 import { ExitError, terminalText, writeLog } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
+import { confirmRead } from "../../cluster/members.ts";
 import type { CommandContext } from "../../context.ts";
 import { isTransient } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";
@@ -32,7 +33,8 @@ export class Patience {
     const silent =
       findings.find((each) => each?.silence === "busy") ?? findings.find((each) => each?.silence === "not serving");
     // An endpoint that serves but gave no snapshot may be of another cluster. A job's own check then passes, so fail soon.
-    const isOneServing = findings.includes(undefined);
+    const answering = endpoints.filter((_, i) => findings[i] === undefined);
+    const isOneServing = answering.length > 0 && (!silent || (await this.#canRead(answering)));
     if (!silent || isOneServing) {
       this.failure = findings.find((each) => each !== undefined);
       const isFirstAnswer = isOneServing && !this.#hasAnswered;
@@ -48,6 +50,15 @@ export class Patience {
     }
     if (io.now() < this.#endMs) return true;
     throw new ExitError(INTERRUPTED, `no snapshot was saved in ${WAIT_MINUTES_MAX} minutes: ${state}${advice}`);
+  }
+
+  /** A learner names a leader too, but serves no linearizable read. The refusal of a user comes after that read. */
+  async #canRead(endpoints: readonly string[]): Promise<boolean> {
+    await using probe = await this.#context.connect({ endpoints, isProbe: true, isAnonymous: true });
+    return await confirmRead(probe.client, { timeoutMs: probe.timeoutMs }).then(
+      () => true,
+      (error: unknown) => !isTransient(error),
+    );
   }
 
   /** Repeats a step, such as the login, for as long as it times out on a busy member. */
