@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { fakeCluster, urls } from "../testing/cluster.ts";
+import { emptyEtcdAlone, fakeCluster, urls } from "../testing/cluster.ts";
 import { type Answers, etcdctl } from "../testing/harness.ts";
 
 test("endpoint health --voters fails if one member answers for all", async () => {
@@ -33,4 +33,36 @@ test("endpoint health --voters checks each voter at its endpoint if the advertis
     exit: 1,
     err: expect.stringContaining("voter 3 does not answer"),
   });
+});
+
+/** Checks a cluster whose first member is a healthy voter, and whose second member is this one. */
+function checkBeside(second: object, clusterIdOfSecond = 1n) {
+  const members = [
+    { id: 1n, clientUrls: [urls[0]] },
+    { id: 2n, clientUrls: [urls[1]], peerUrls: ["http://b:2380"], ...second },
+  ];
+  const MemberList: Answers[string] = (_, { endpoint }) => ({
+    header: endpoint === urls[1] ? { clusterId: clusterIdOfSecond, memberId: 2n } : { clusterId: 1n, memberId: 1n },
+    members,
+  });
+  const answers = { MemberList, Alarm: () => ({}), Range: () => ({}) };
+  return etcdctl([`--endpoints=${urls[0]}`, "endpoint", "health", "--voters"], { answers });
+}
+
+test.each([
+  ["a voter has never started", { clientUrls: [] }, 1n, "http://b:2380 is unhealthy"],
+  ["another cluster answers with a voter's ID", {}, 9n, "a member of another cluster (9) answers there"],
+  ["the list is that of a gRPC proxy", { id: 0n }, 1n, "the endpoint is a gRPC proxy"],
+])("endpoint health --voters fails if %s", async (_, second, clusterId, text) => {
+  expect(await checkBeside(second, clusterId)).toMatchObject({ exit: 1, err: expect.stringContaining(text) });
+});
+
+test("endpoint health --voters ignores a learner", async () => {
+  expect(await checkBeside({ isLearner: true, clientUrls: [] })).toMatchObject({ exit: 0 });
+});
+
+test("endpoint health --voters does not vouch for an empty etcd that answers alone", async () => {
+  const options = { answers: fakeCluster(), onConnect: emptyEtcdAlone };
+  const { exit, err } = await etcdctl([`--endpoints=${urls}`, "endpoint", "health", "--voters"], options);
+  expect([exit, err]).toEqual([1, expect.stringContaining("the only cluster that answers is empty")]);
 });

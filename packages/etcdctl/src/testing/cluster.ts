@@ -1,4 +1,6 @@
 // A fake cluster of three members, each with its own database size, for commands that work on all members.
+import { OtherClusterError } from "@etcd-ts/client/internal";
+import type { ConnectOptions } from "../context.ts";
 import { type Answers, header, type Recorded } from "./harness.ts";
 
 /** Nothing listens on these ports, so the metrics cannot be read. */
@@ -29,6 +31,11 @@ export function fakeCluster(answers: Answers = {}, afterBytes = 100_000): Answer
     },
     ...answers,
   };
+}
+
+/** Refuses a client as the choice of a cluster does if only an empty etcd answers. */
+export function emptyEtcdAlone({ cluster, refusesEmpty }: ConnectOptions): void {
+  if (cluster === "one" && refusesEmpty) throw new OtherClusterError("the only cluster that answers is empty");
 }
 
 /** A compaction up to revision -1 only waits for the running ones. */

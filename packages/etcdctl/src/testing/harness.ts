@@ -6,7 +6,7 @@ import { type Child, type ChildChannel, type ChildEnd, fromBytes, type Io, toByt
 import type { MethodOf, WatchInit, WatchOptions } from "@etcd-ts/client";
 import type { WatchResponse } from "@etcd-ts/client/wire";
 import { serveSource } from "@etcd-ts/sources";
-import type { Connected, CtlClient } from "../context.ts";
+import type { Connected, ConnectOptions, CtlClient } from "../context.ts";
 import { type ContextMaker, makeContext } from "../connect/make-context.ts";
 import { runCli } from "../run.ts";
 
@@ -35,6 +35,8 @@ export interface FakeOptions {
   readonly isTerminal?: boolean;
   /** Opening a client fails. */
   readonly isOffline?: boolean;
+  /** Called before a client is opened; it may throw. */
+  readonly onConnect?: (options: ConnectOptions) => void;
   /** Width of the terminal. */
   readonly columns?: number;
   readonly child?: (child: Child) => ChildEnd;
@@ -62,8 +64,9 @@ export async function etcdctl(words: readonly string[], options: FakeOptions = {
   const client = fakeClient(options, calls);
   const contextOf: ContextMaker = (command, flags, given, trace) => {
     const real = makeContext(command, flags, given, trace);
-    const connect = async (): Promise<Connected<CtlClient>> => {
+    const connect = async (connectOptions: ConnectOptions = {}): Promise<Connected<CtlClient>> => {
       real.savedContext();
+      options.onConnect?.(connectOptions);
       if (options.isOffline) throw new Error("the test has no cluster");
       if (trace) trace.step = "call";
       const endpoints = await real.endpoints();

@@ -2,7 +2,11 @@ import { expect, test } from "vitest";
 import { DEADLINE_TEXT } from "../../errors.ts";
 import { type Answers, etcdctl, etcdError, header, rpcError } from "../../testing/harness.ts";
 
-const listing = (isLearner: boolean) => () => ({ header: header(7), members: [{ id: 0x1fn, isLearner }] });
+const OTHERS = [
+  { id: 1n, isLearner: false },
+  { id: 2n, isLearner: true },
+];
+const listing = (isLearner: boolean) => () => ({ header: header(7), members: [...OTHERS, { id: 0x1fn, isLearner }] });
 const update = (answers: Answers) => etcdctl(["member", "update", "1f", "--peer-urls=http://h:2380"], { answers });
 const failing = (error: Error) => () => Promise.reject(error);
 
