@@ -263,7 +263,18 @@ find_etcd_unit() {
     as_root "crictl ps -q --name etcd >/dev/null" ||
       fail "root cannot run crictl on $host, which stops the control plane's containers. Install the package cri-tools"
   fi
-  has_unit "${units[i]}" || fail "$host has no unit ${units[i]}, or it is masked. Name etcd's unit with --unit"
+  has_unit "${units[i]}" || fail "$host has no unit ${units[i]}, or it is masked. Name etcd's unit with --unit.
+If this is a kubeadm node whose manifests were moved away, put them back instead."
+  warn_of_manifest
+}
+
+warn_of_manifest() {
+  if as_root "[ ! -e $MANIFEST ]"; then
+    [[ ${units[i]} != kubelet ]] || echo "Warning: $host has no $MANIFEST. Put it back, or etcd will not start."
+  elif ! manifest_mounts_dir; then
+    echo "Warning: no hostPath in $host:$MANIFEST is $dir. Go on only if the unit ${units[i]} starts etcd there.
+If an earlier restore has changed that hostPath, stop the control plane and set it back, as kubeadm upgrade would."
+  fi
 }
 
 # A kubeadm node may also have an unused unit etcd, or a unit for a second etcd with another directory.
@@ -318,11 +329,11 @@ require_room() {
   if has_copy; then return; fi
   needs_copy[i]=yes
 
-  local needed_kb=$((${checksum#* } / 1024 + SPARE_KB)) free_kb
+  local copy_kb=$((${checksum#* } / 1024)) free_kb
   free_kb=$(as_root "mkdir -pm 700 $WORK && rm -f $COPY && df -Pk $WORK" | awk 'END { print $4 }')
-  ((free_kb >= needed_kb)) ||
-    fail "$host:$WORK has $((free_kb / 1024)) MiB free, but the copy of the snapshot needs $((needed_kb / 1024)).
-Make room there, or mount another disk on that directory."
+  ((free_kb >= copy_kb + SPARE_KB)) ||
+    fail "$host:$WORK has $((free_kb / 1024)) MiB free, but the snapshot's copy takes $((copy_kb / 1024)),
+and must leave $((SPARE_KB / 1024)) for a running etcd. Make room there, or mount another disk on that directory."
 }
 
 copy_snapshot() {
@@ -387,9 +398,6 @@ describe_units() {
   if [[ ${containers[i]} ]]; then
     echo "This is a kubeadm node, so its kubelet and the control plane's containers will be stopped."
   fi
-  if as_root "[ -e $MANIFEST ]" && ! manifest_mounts_dir; then
-    echo "Warning: no hostPath in $MANIFEST is $dir. Go on only if the unit $unit starts etcd there."
-  fi
 
   running[i]=''
   if as_root "systemctl is-active --quiet $unit"; then running[i]+=" $unit"; fi
@@ -415,7 +423,8 @@ start_anew_if_finished() {
   on_each_host note_if_unstarted
   [[ -z $unstarted ]] || return 0
 
-  printf '\n%s\n\n' "The restore of $kept_since is complete, so this is a new one."
+  printf '\n%s\n\n' "The restore of $kept_since is complete, so this is a new one.
+To only check the earlier one, answer no, and run $check_place: $doctor --restored $new_cluster"
   on_first_host forget_plan
   last_line=$UNCHANGED
   kept_since=''
@@ -479,9 +488,10 @@ stop_in_background() {
 stop_member() {
   as_root "set -e
     systemctl stop ${units[i]}
+    ids() { crictl ps -q --name ^\$1\$ --label io.kubernetes.pod.namespace=kube-system; }
     for name in ${containers[i]}; do
-      crictl ps -q --name ^\$name\$ | xargs -r crictl stop --timeout 30 >/dev/null || true
-      left=\$(crictl ps -q --name ^\$name\$)
+      ids \$name | xargs -r crictl stop --timeout 30 >/dev/null || true
+      left=\$(ids \$name)
       [ -z \"\$left\" ]
     done" || fail "cannot stop ${units[i]}${containers[i]:+ and the control plane} on $host"
 }
@@ -537,7 +547,7 @@ end_restore() {
   if [[ $client_units ]]; then
     still_stopped="Still stopped:$client_units. Before you start these, delete their old leader keys."$'\n'
   fi
-  last_line="${still_stopped}All members are restored and started, but the check has not passed.
+  last_line="${still_stopped}All members are restored, and their units were started, but the check has not passed.
 It needs the members' endpoints, and root's login if authentication is on.
 Repeating this script would restore the cluster again. To repeat only the check, run $check_place:
   $doctor --restored $new_cluster"

@@ -172,7 +172,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await on("c", "systemctl stop etcd");
 
     const result = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
-    expect(result.stdout).toContain("is complete, so this is a new one");
+    expect(result.stdout).toMatch(/is complete, so this is a new one.\n.* doctor --restored \S+\n/);
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
@@ -224,6 +224,13 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
       const page = await on("a", `cd /etc/kubernetes/pki/etcd; ${doctor} || true`);
       await on("c", "systemctl start kubelet");
       expect(page).toMatch(/systemctl is-active kubelet; .* # on c/);
+    });
+
+    it("says to put the manifests back if they were moved away", async () => {
+      await on("a", "mv /etc/kubernetes/manifests/etcd.yaml /run");
+      const { stdout } = await restore(`--unit kubelet backup.db.gz /var/lib/etcd ${ALL}`, "n\n");
+      await on("a", "mv /run/etcd.yaml /etc/kubernetes/manifests");
+      expect(stdout).toMatch(/Warning: 10.0.0.1 has no \S+etcd.yaml. Put it back.*Go on\?/s);
     });
 
     it("leaves the control plane alone if the directory is that of another etcd, which has a unit", async () => {
