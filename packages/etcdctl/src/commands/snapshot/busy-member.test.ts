@@ -13,6 +13,7 @@ const REFUSAL = {
   "grpc-status": 3,
   "grpc-message": "etcdserver: user name is empty",
 };
+const LEARNER_OF_36 = Object.assign(new Error("etcdserver: rpc not supported for learner"), { code: 9 });
 const answering = () => busy().on("stream", (stream) => stream.respond(REFUSAL, { endStream: true }));
 
 async function listen(server: net.Server, onTestFinished: TestContext["onTestFinished"]): Promise<string> {
@@ -41,6 +42,7 @@ test.concurrent.for([
 
 test.concurrent.for([
   ["goes on waiting beside a learner", () => Promise.reject(new EtcdError("NotSupportedForLearner")), true],
+  ["goes on waiting beside a learner of etcd 3.6", () => Promise.reject(LEARNER_OF_36), true],
   ["is repeated only once beside an etcd that serves", () => Promise.resolve({}), false],
   ["is repeated only once beside an etcd that wants a login", () => Promise.reject(new EtcdError("UserEmpty")), false],
 ] as const)("a save from a busy member %s", async ([, call, waitsAgain], { expect, onTestFinished }) => {

@@ -3,7 +3,7 @@ import { ExitError, terminalText, writeLog } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
 import { confirmRead } from "../../cluster/members.ts";
 import type { CommandContext } from "../../context.ts";
-import { isTransient } from "../../errors.ts";
+import { isRefused, isTransient } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";
 import type { Finding } from "../../failure/diagnose.ts";
 
@@ -57,7 +57,7 @@ export class Patience {
     await using probe = await this.#context.connect({ endpoints, isProbe: true, isAnonymous: true });
     return await confirmRead(probe.client, { timeoutMs: probe.timeoutMs }).then(
       () => true,
-      (error: unknown) => !isTransient(error),
+      (error: unknown) => isRefused(error),
     );
   }
 
