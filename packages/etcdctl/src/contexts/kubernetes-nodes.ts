@@ -24,5 +24,5 @@ export const DISTRIBUTIONS: Readonly<Record<string, Distribution>> = {
 export function distributionHint(): string {
   const [name] = Object.entries(DISTRIBUTIONS).find(([, { sign }]) => fs.existsSync(sign)) ?? [];
   if (name === undefined) return "";
-  return `This is a ${name} node. To use its certificates, run as root: etcdctl context add k8s --from=${name} --protected && etcdctl context use k8s\n`;
+  return `This is a ${name} node. To use its certificates, run as root: etcdctl context add k8s --from=${name} --protected && etcdctl context use k8s\nFor backups, give that context all members in --endpoints.\n`;
 }
