@@ -70,7 +70,8 @@ test("a follower rewrites its own file, and names a damaged database from the le
   await follower.member?.stop();
   const compactions = (): number => leader.member?.log.split("compacted Raft logs").length ?? 0;
   for (const before = compactions(); compactions() < before + 3; ) await put();
-  env = killAtRename(".tmp.load");
+  // The snapshot is then in the WAL, but its conversion is not installed yet.
+  env = killAtRename(".lmdb");
   await (await cluster.launch(follower)).ended();
   env = {};
   const snapDir = path.dirname(databaseOf(follower));
