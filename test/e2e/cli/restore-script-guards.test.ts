@@ -16,22 +16,30 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
   const STAND_INS = {
     ssh: `case "$*" in *" -O exit "*) exit ;; esac
       for line; do :; done
-      exec sh -c "$(printf %s "$line" | sed -e 's,/var/lib/etcd-restore,${work},g' -e 's,/etc/kubernetes,/none,g')"`,
+      exec sh -c "$line"`,
     id: '[ "$1" = -u ] && echo 0',
     df: "echo disk 0 0 $FREE_KB",
-    systemctl: `case $1 in show) echo LoadState=loaded ;; start | stop) echo "$@" >>${inFolder("units")} ;; esac`,
+    systemctl: `[ "$1" != "$FAILING" ] || exit 1
+      case $1 in show) echo LoadState=loaded ;; start | stop) echo "$@" >>${inFolder("units")} ;; esac`,
     "etcdctl-ts": 'echo --restored; [ "$2" = --help ]',
     "etcdutl-ts": `exec "${ourBin}/etcdutl" "$@"`,
   };
 
-  async function restore({ answer = "y", freeKb = 1e6 } = {}) {
-    const env = { PATH: `${inFolder("bin")}:${process.env["PATH"]}`, FREE_KB: String(freeKb) };
-    const result = await runFile(SCRIPT, [inFolder("s.db"), dataDir, "a"], { env, stdin: `${answer}\n` });
+  function runScript({ answer = "y", freeKb = 1e6, failing = "", snapshot = inFolder("s.db") } = {}) {
+    const env = { PATH: `${inFolder("bin")}:${process.env["PATH"]}`, FREE_KB: String(freeKb), FAILING: failing };
+    return runFile(inFolder("script"), [snapshot, dataDir, "a"], { env, stdin: `${answer}\n` });
+  }
+
+  async function restore(options?: Parameters<typeof runScript>[0]) {
+    const result = await runScript(options);
     expect([result.code, fs.existsSync(work)], result.stderr).toEqual([1, false]);
     return { ...result, units: fs.readFileSync(inFolder("units"), "utf8") };
   }
 
   beforeAll(async () => {
+    const script = fs.readFileSync(SCRIPT, "utf8");
+    const confined = script.replaceAll("/var/lib/etcd-restore", work).replaceAll("/etc/kubernetes", "/none");
+    fs.writeFileSync(inFolder("script"), confined, { mode: 0o755 });
     fs.mkdirSync(inFolder("bin"));
     for (const [name, text] of Object.entries(STAND_INS))
       fs.writeFileSync(inFolder(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
@@ -53,6 +61,15 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
     expect(await restore({ answer: "n" })).toMatchObject({ stdout: expect.stringContaining("Go on?"), units: "" });
   });
 
+  it("refuses its own copy as the snapshot, because it would delete that", async () => {
+    const snapshot = path.join(work, "snapshot");
+    fs.cpSync(inFolder("s.db"), snapshot);
+    const stderr = expect.stringContaining("copy that file elsewhere first");
+    expect(await runScript({ snapshot, answer: "n" })).toMatchObject({ code: 1, stderr });
+    expect(fs.readdirSync(work)).toEqual(["snapshot"]);
+    fs.rmSync(work, { recursive: true });
+  });
+
   it("restores nothing while etcd has its database open", async () => {
     const { stdout, stderr, units } = await restore();
     expect(stderr).toMatch(/is not etcd's.*\n {2}on a: systemctl start etcd\n$/s);
@@ -65,6 +82,22 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
     expect(stdout).toMatch(/^REVISION .*\n {2}The old data is in /ms);
     expect(stderr).toMatch(/check has not passed.*\n {2}\S+etcdctl-ts doctor --restored [0-9a-f]+:\d+\n$/s);
     expect(units).toBe("stop etcd\nstart --no-block etcd\n");
+  });
+
+  it("goes on with a kept plan only until etcd has run on its result", async () => {
+    await member.stop();
+    expect((await runScript({ failing: "start" })).stderr).toContain("The restore is not finished.");
+    expect((await runScript({ answer: "n" })).stdout).toContain("goes on with the unfinished restore");
+
+    await using rebooted = await Member.start({ dataDir });
+    await must("etcdctl", ["--endpoints", rebooted.endpoint, "put", "later", "1"]);
+    await rebooted.stop();
+    expect((await restore()).stdout).toContain("is complete, so this is a new one");
+    await using restored = await Member.start({ dataDir });
+    expect(await run("etcdctl", ["--endpoints", restored.endpoint, "get", "later"])).toMatchObject({
+      code: 0,
+      stdout: "",
+    });
   });
 
   it("finds in the tools' output each text that it relies on", async () => {
