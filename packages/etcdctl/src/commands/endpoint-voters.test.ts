@@ -57,6 +57,16 @@ test.each([
   expect(await checkBeside(second, clusterId)).toMatchObject({ exit: 1, err: expect.stringContaining(text) });
 });
 
+test("endpoint health --voters prints its list for a gRPC proxy too", async () => {
+  const answers = { MemberList: () => ({ members: [{ id: 0n, clientUrls: [urls[0]] }] }) };
+  const { exit, out } = await etcdctl(["endpoint", "health", "--voters", "-w", "json"], { answers });
+
+  expect(exit).toBe(1);
+  expect(JSON.parse(out)).toEqual([
+    { endpoint: urls[0], health: false, took: "0s", error: expect.stringContaining("the endpoint is a gRPC proxy") },
+  ]);
+});
+
 test("endpoint health --voters ignores a learner", async () => {
   expect(await checkBeside({ isLearner: true, clientUrls: [] })).toMatchObject({ exit: 0 });
 });

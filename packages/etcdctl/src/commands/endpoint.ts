@@ -67,7 +67,7 @@ const unhealthy = (endpoint: string, error: string, took = "", cause?: unknown):
 /** Checks each voter. One that has never started has no client URL, but counts towards the quorum. */
 async function checkVoters(context: CommandContext, onResult: (health: Health) => void): Promise<void> {
   if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
-  const { locate, searchOf } = await import("../maintenance/survey.ts");
+  const { isProxy, locate, PROXY_PROBLEM, searchOf } = await import("../maintenance/survey.ts");
   const { OtherClusterError } = await import("../connect/cluster-choice.ts");
   await using connected = await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true });
   const { client, timeoutMs } = connected;
@@ -80,6 +80,7 @@ async function checkVoters(context: CommandContext, onResult: (health: Health) =
   const search = searchOf(list, client.endpoints, ask);
 
   const check = async (voter: Member): Promise<Health> => {
+    if (isProxy(voter)) return unhealthy(voter.clientUrls[0] ?? "", PROXY_PROBLEM, "0s");
     const title = `voter ${hexId(voter.id)}`;
     const [url] = directUrls(voter, list.members);
     if (url === undefined) {

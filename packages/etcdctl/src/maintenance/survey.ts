@@ -53,6 +53,11 @@ export interface Survey {
 
 class OtherMemberError extends Error {}
 
+/** A gRPC proxy lists only itself, with the ID 0. */
+export const isProxy = ({ id }: Member): boolean => id === 0n;
+export const PROXY_PROBLEM =
+  "the endpoint is a gRPC proxy, which hides the members: name the members themselves in --endpoints";
+
 export const titleOf = ({ id, name }: Member): string => `member ${hexId(id)} (${terminalText(name) || "not started"})`;
 
 export const latestRevision = ({ voters }: Survey): number =>
@@ -79,6 +84,7 @@ export async function survey(
       throw isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error);
     });
   const { members } = list;
+  if (members.some(isProxy)) throw new ExitError(ERROR, PROXY_PROBLEM);
   const askStatus = (endpoint: string) => client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
   const search = searchOf(list, endpoints, askStatus);
   const found = await Promise.all(
@@ -147,12 +153,6 @@ export function searchOf<Answer extends Reply>(
   endpoints: readonly string[],
   ask: (endpoint: string) => Promise<Answer>,
 ): Search<Answer> {
-  // A gRPC proxy lists only itself, with the ID 0.
-  if (members.some(({ id }) => id === 0n))
-    throw new ExitError(
-      ERROR,
-      "the endpoint is a gRPC proxy, which hides the members: name the members themselves in --endpoints",
-    );
   const askAgain = async (endpoint: string): Promise<Answer> => {
     const answer = await ask(endpoint);
     // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.
