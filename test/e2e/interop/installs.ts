@@ -40,7 +40,8 @@ export function installFromGit(folder: string): string {
   for (const name of ["etcdctl", "etcdutl"]) {
     fs.symlinkSync(path.join(folder, "node_modules/.bin", name), path.join(bin, `${name}-ts`));
   }
-  fs.symlinkSync(path.join(folder, "node_modules/.bin/etcd-restore-cluster"), path.join(bin, "etcd-restore-cluster"));
+  const script = path.join(folder, "node_modules/etcd-ts/dist/deploy/restore-cluster.sh");
+  fs.symlinkSync(script, path.join(bin, "etcd-restore-cluster"));
   expect(exec(path.join(bin, "etcd-restore-cluster"), ["--help"], folder)).toContain("SNAPSHOT DATA_DIR HOST");
   return bin;
 }
