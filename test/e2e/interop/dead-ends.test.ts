@@ -23,11 +23,13 @@ describe.skipIf(!realBin)("a stock member", () => {
     const client = await cluster.client;
     const slot = cluster.slots[0]!;
     const env = { ETCDCTL_ENDPOINTS: slot.endpoint };
-    for (let n = 0, isFull = false; !isFull; ) {
+    // The markers of these keys take 90% of the quota. Above the quota, the command would give other advice.
+    for (let n = 0; n < 5700; ) {
       const puts = Array.from({ length: 50 }, () => client.put(`/jobs/${String(n++).padStart(90, "0")}`, "done"));
-      isFull = (await Promise.allSettled(puts)).some(({ status }) => status === "rejected");
+      await Promise.allSettled(puts);
       await client.maintenance.hashKv({ endpoint: slot.endpoint });
     }
+    await expect(client.put("/large", "v".repeat(500_000))).rejects.toThrow("database space exceeded");
     const recover = async (): Promise<string> => (await runInstalled("etcdctl", ["space", "recover"], { env })).stderr;
     expect(await recover()).toContain("Delete keys");
 
