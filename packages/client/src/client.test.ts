@@ -1,14 +1,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, it, vi } from "vitest";
-import {
-  type CallOptions,
-  type Client,
-  type ClientOptions,
-  codeOf,
-  connect,
-  type FailedAttempt,
-  RpcError,
-} from "./index.ts";
+import { type CallOptions, type Client, type ClientOptions, connect, type FailedAttempt, RpcError } from "./index.ts";
+import { codeOf } from "./internal.ts";
 import { FakeServer, Status } from "./testing/fake-server.ts";
 import { Auth, Code, EtcdError, KV, Lease, Maintenance } from "./wire/index.ts";
 

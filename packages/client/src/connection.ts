@@ -12,7 +12,8 @@ import { CLIENT_WINDOW_BYTES } from "./net/index.ts";
 import type { ClientOptions } from "./options.ts";
 import { type RouteMemory, routeTo } from "./route.ts";
 import type { Turns } from "./turns.ts";
-import { Code, retryPolicy } from "./wire/index.ts";
+import { Code } from "./wire/index.ts";
+import { retryPolicy } from "./wire/internal.ts";
 
 export type Grpc = typeof import("@grpc/grpc-js");
 

@@ -3,7 +3,8 @@
  * gRPC status, {@link ConflictError} for conditional writes, and the abort reason of the caller's signal.
  */
 import { toText } from "./bytes.ts";
-import { Code, type ErrorKind, EtcdError, etcdErrorFromStatus } from "./wire/index.ts";
+import { Code, type ErrorKind, EtcdError } from "./wire/index.ts";
+import { etcdErrorFromStatus } from "./wire/internal.ts";
 
 /** A gRPC status that is not in etcd's error table: a connection failure, a deadline or another server message. */
 export class RpcError extends Error {

@@ -19,8 +19,8 @@ import {
   TICK_MS,
   UNANSWERED_TICKS,
 } from "./limits.ts";
-import { outcomeOf } from "./wire/internal.ts";
-import { Code, retryPolicy } from "./wire/index.ts";
+import { outcomeOf, retryPolicy } from "./wire/internal.ts";
+import { Code } from "./wire/index.ts";
 
 /** From the best to the worst choice for a call. */
 const STATES = ["well", "doubted", "leaderless", "learner", "silent"] as const;

@@ -4,13 +4,13 @@
  * and locks, and one property per service with etcd's own requests and responses.
  */
 export { AuthClient } from "./auth.ts";
-export { type BytesLike, type KeyRange, keyAndEnd, prefixRangeEnd, toBytes, toText, type Value } from "./bytes.ts";
+export { type BytesLike, type KeyRange, toText, type Value } from "./bytes.ts";
 export { Cache } from "./cache.ts";
 export { Client, connect, type Duplex, type MethodOf } from "./client.ts";
 export { ClusterClient } from "./cluster.ts";
 export { Election, Mutex, Session } from "./concurrency/index.ts";
 export { Entry, type PendingEntry } from "./entry.ts";
-export { ConflictError, ConnectionError, codeOf, isBrokenConnection, RpcError } from "./errors.ts";
+export { ConflictError, ConnectionError, RpcError } from "./errors.ts";
 export { type Change, type ChangeOptions, type ConditionalOptions, Keyspace, type ReadOptions } from "./keyspace.ts";
 export {
   type CompareOperator,
@@ -29,8 +29,7 @@ export { LeaseClient } from "./lease.ts";
 export { Listing } from "./listing.ts";
 export { HeldLock, Lock, type LockOptions } from "./lock.ts";
 export { MaintenanceClient } from "./maintenance.ts";
-export { canPage, rangePages } from "./range-pages.ts";
 export type { CallOptions, ClientOptions, ConnectOptions, FailedAttempt, TlsOptions } from "./options.ts";
 export { Transaction } from "./transaction.ts";
-export { throwIfCanceled, Watcher, type WatchInit, type WatchOptions, watchInit } from "./watch.ts";
+export { Watcher, type WatchInit, type WatchOptions, watchInit } from "./watch.ts";
 export { Code, EtcdError, PermissionType, SortOrder, SortTarget } from "./wire/index.ts";

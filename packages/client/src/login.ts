@@ -1,7 +1,7 @@
 /** The client's token, and its renewal. */
 import { statusOf } from "./errors.ts";
 import type { CallOptions, ClientOptions } from "./options.ts";
-import { retryPolicy } from "./wire/index.ts";
+import { retryPolicy } from "./wire/internal.ts";
 
 /** A simple token ends with the raft index at which it was issued. */
 const SIMPLE_TOKEN = /^[A-Za-z]+\.\d+$/;

@@ -1,18 +1,8 @@
 /** Tests of the KV, cluster, maintenance and auth clients: the requests they send and how they use the responses. */
 import { createHash } from "node:crypto";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import {
-  type Client,
-  compare,
-  connect,
-  deleteOp,
-  getOp,
-  keyAndEnd,
-  prefixRangeEnd,
-  putOp,
-  toText,
-  txnOp,
-} from "./index.ts";
+import { type Client, compare, connect, deleteOp, getOp, putOp, toText, txnOp } from "./index.ts";
+import { keyAndEnd, prefixRangeEnd } from "./internal.ts";
 import { FakeServer } from "./testing/fake-server.ts";
 import {
   AlarmAction,

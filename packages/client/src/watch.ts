@@ -28,13 +28,13 @@ import {
   Code,
   EtcdError,
   type Event,
-  etcdErrorFromStatus,
   type Init,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
   type WatchResponse,
 } from "./wire/index.ts";
+import { etcdErrorFromStatus } from "./wire/internal.ts";
 
 /** One range to watch: the fields of etcd's WatchCreateRequest. */
 export type WatchInit = Init<WatchCreateRequest>;

@@ -1,7 +1,8 @@
 // Decodes the protobuf messages of Kubernetes to the JSON of its API. A generated table contains the names and types of
 // all fields; unknown fields are named by their numbers. All functions throw for malformed bytes.
 import { isUtf8 } from "node:buffer";
-import { Reader, WireError } from "@etcd-ts/client/wire";
+import { WireError } from "@etcd-ts/client/wire";
+import { Reader } from "@etcd-ts/client/wire/internal";
 import { formatDuration } from "@etcd-ts/cli";
 import { CBOR_PREFIX, decodeCbor } from "./cbor.ts";
 import { type Field, fieldsOfMessage } from "./types.ts";

@@ -1,5 +1,5 @@
 // @module-tag slow
-import { keyAndEnd } from "@etcd-ts/client";
+import { keyAndEnd } from "@etcd-ts/client/internal";
 import { KeyValue } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -2,7 +2,8 @@
 // Errors are recognised by name, so that this module does not load the client.
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import type { RpcError } from "@etcd-ts/client";
-import { Code, codeName, type ErrorKind, type EtcdError } from "@etcd-ts/client/wire";
+import { Code, type ErrorKind, type EtcdError } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire/internal";
 
 export const DEADLINE_TEXT = "context deadline exceeded";
 

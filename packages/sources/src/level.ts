@@ -1,7 +1,6 @@
 // Lists one level of keys: those directly under a prefix, and the folders that hold the others.
-import { keyAndEnd } from "@etcd-ts/client";
+import { keyAfter, keyAndEnd, scanPages } from "@etcd-ts/client/internal";
 import { commonLength } from "@etcd-ts/cli";
-import { keyAfter, scanPages } from "@etcd-ts/client/internal";
 import { SkippingScan } from "./skipping-scan.ts";
 import { withoutValue } from "./sorted-keys.ts";
 import type { KeySource, StoredKey } from "./source.ts";

@@ -1,5 +1,5 @@
 // The command `ls` of both tools, apart from where its keys come from.
-import { keyAndEnd } from "@etcd-ts/client";
+import { keyAfter, keyAndEnd } from "@etcd-ts/client/internal";
 import {
   BAD_FEATURE,
   badArgs,
@@ -21,7 +21,6 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import { type Entry, levelBatches, measure } from "./level.ts";
-import { keyAfter } from "@etcd-ts/client/internal";
 import { type KeySource, UnreadableError } from "./source.ts";
 
 export const lsFlags = () => [

@@ -1,8 +1,7 @@
 // Searches keys by a glob, and keys and values by a regular expression. Both run on RE2, whose time is linear in the
 // text, so no pattern can hang a command or the server of the page.
-import { keyAndEnd } from "@etcd-ts/client";
+import { keyAfter, keyAndEnd, type KeySpan, overlap, scanPages } from "@etcd-ts/client/internal";
 import { badArgs, fromBytes, toBytes } from "@etcd-ts/cli";
-import { type KeySpan, keyAfter, overlap, scanPages } from "@etcd-ts/client/internal";
 import { openShownTexts, requiredWords } from "./shown-text.ts";
 import type { KeySource, StoredKey } from "./source.ts";
 

@@ -4,8 +4,7 @@
 // reached to the end of the range would cost folders times keys. Instead a request ends where its keys are likely to end:
 // as far after the last key as that is from the page before. If that finds too few keys, the next requests reach further.
 import { commonLength } from "@etcd-ts/cli";
-import { prefixRangeEnd } from "@etcd-ts/client";
-import { isBeforeEnd, isNoEnd, type KeySpan, keyAfter, overlap } from "@etcd-ts/client/internal";
+import { isBeforeEnd, isNoEnd, keyAfter, type KeySpan, overlap, prefixRangeEnd } from "@etcd-ts/client/internal";
 import type { KeySource, StoredKey } from "./source.ts";
 
 /** etcd counts so many keys in about the time of a request. */

@@ -1,13 +1,13 @@
 // What every reading command reads from: a cluster, a database file, or a backup repository.
 import { ERROR, ExitError } from "@etcd-ts/cli";
-import { keyAndEnd } from "@etcd-ts/client";
 import {
   isBeforeEnd,
-  type KeySpan,
   keyAfter,
+  keyAndEnd,
+  type KeyResponse as Response,
+  type KeySpan,
   overlap,
   type RangeReader,
-  type KeyResponse as Response,
 } from "@etcd-ts/client/internal";
 
 export interface StoredKey {

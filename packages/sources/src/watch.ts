@@ -1,7 +1,7 @@
 // One watch of a range on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
-import { type Client, type Duplex, throwIfCanceled } from "@etcd-ts/client";
-import type { KeySpan } from "@etcd-ts/client/internal";
+import type { Client, Duplex } from "@etcd-ts/client";
+import { type KeySpan, throwIfCanceled } from "@etcd-ts/client/internal";
 import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
 
 /**

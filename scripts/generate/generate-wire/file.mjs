@@ -46,7 +46,7 @@ const usedTypes = (type) =>
 
 function importLines(output, foreign, { body, outputOf }) {
   const isServer = ({ file }) => file.startsWith("packages/server/");
-  const runtime = isServer(output) ? "@etcd-ts/client/wire" : "../runtime.ts";
+  const runtime = isServer(output) ? "@etcd-ts/client/wire/internal" : "../runtime.ts";
   const names = new Map([["../services.ts", new Set(["type ServiceInfo"])]]);
   const add = (from, ...added) => names.set(from, new Set([...(names.get(from) ?? []), ...added]));
   add(runtime, ...RUNTIME);

@@ -12,7 +12,8 @@
  * ones.
  */
 import { createHash, type Hash } from "node:crypto";
-import { type Client, Code, codeOf, compare, connect, putOp, toText, watchInit } from "@etcd-ts/client";
+import { type Client, Code, compare, connect, putOp, toText, watchInit } from "@etcd-ts/client";
+import { codeOf } from "@etcd-ts/client/internal";
 
 /** Codes after which a client may retry; the write may have been executed. */
 const RETRIABLE_CODES: ReadonlySet<number> = new Set([

@@ -1,6 +1,8 @@
 /** The client's recipes, each in the middle of a long wait. See `long-waits.test.ts`. */
-import { type Client, codeOf, Election, EtcdError, Mutex, toBytes, toText } from "@etcd-ts/client";
-import { codeName, Election as ElectionService, Lock as LockService } from "@etcd-ts/client/wire";
+import { type Client, Election, EtcdError, Mutex, toText } from "@etcd-ts/client";
+import { codeOf, toBytes } from "@etcd-ts/client/internal";
+import { Election as ElectionService, Lock as LockService } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire/internal";
 import { expect } from "vitest";
 import { until } from "./processes.ts";
 

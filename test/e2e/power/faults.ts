@@ -5,7 +5,8 @@
  */
 import fs from "node:fs";
 import os from "node:os";
-import { Code, codeOf } from "@etcd-ts/client";
+import { Code } from "@etcd-ts/client";
+import { codeOf } from "@etcd-ts/client/internal";
 import { cutPowerAtEnd } from "./cuts.ts";
 import type { Fault } from "./mount.ts";
 import { LARGE_BATCH_VALUE_BYTES, type RecordingOptions, Session } from "./recordings.ts";

@@ -2,7 +2,8 @@
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
-import { type Client, connect, toBytes, toText } from "@etcd-ts/client";
+import { type Client, connect, toText } from "@etcd-ts/client";
+import { toBytes } from "@etcd-ts/client/internal";
 import {
   Compare,
   CompareTarget,

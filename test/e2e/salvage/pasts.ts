@@ -3,7 +3,8 @@
  * that are older than the WAL.
  */
 import fs from "node:fs";
-import { type Client, connect, toBytes, toText } from "@etcd-ts/client";
+import { type Client, connect, toText } from "@etcd-ts/client";
+import { toBytes } from "@etcd-ts/client/internal";
 import {
   AlarmAction,
   AlarmType,

@@ -5,7 +5,8 @@
  */
 import fs from "node:fs";
 import { fileURLToPath } from "node:url";
-import { compare, connect, deleteOp, getOp, keyAndEnd, type MethodOf, putOp, watchInit } from "@etcd-ts/client";
+import { compare, connect, deleteOp, getOp, type MethodOf, putOp, watchInit } from "@etcd-ts/client";
+import { keyAndEnd } from "@etcd-ts/client/internal";
 import {
   type Init,
   KV,

@@ -3,8 +3,8 @@ import type { ClientUnaryCall } from "@grpc/grpc-js";
 import type { MethodOf } from "../client.ts";
 import type { Connection, Grpc } from "../connection.ts";
 import type { Status } from "../health.ts";
-import { Cluster, Code, Maintenance, type Member, type ResponseHeader, retryPolicy, Watch } from "../wire/index.ts";
-import { outcomeOf } from "../wire/internal.ts";
+import { Cluster, Code, Maintenance, type Member, type ResponseHeader, Watch } from "../wire/index.ts";
+import { outcomeOf, retryPolicy } from "../wire/internal.ts";
 
 /** What an endpoint says about its cluster. With authentication, etcd may tell only the ID and whether it has a leader. */
 export interface Identity {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from "vitest";
-import { Code, codeName, EtcdError, errorTable, etcdErrorFromStatus } from "./index.ts";
+import { Code, EtcdError } from "./index.ts";
+import { codeName, errorTable, etcdErrorFromStatus } from "./internal.ts";
 import rows from "./testdata/etcd-errors.json" with { type: "json" };
 
 describe("EtcdError", () => {

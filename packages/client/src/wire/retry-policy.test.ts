@@ -1,16 +1,6 @@
 import { expect, it } from "vitest";
-import {
-  Auth,
-  Cluster,
-  Code,
-  Election,
-  type ErrorKind,
-  errorTable,
-  KV,
-  Lock,
-  Maintenance,
-  retryPolicy,
-} from "./index.ts";
+import { Auth, Cluster, Code, Election, type ErrorKind, KV, Lock, Maintenance } from "./index.ts";
+import { errorTable, retryPolicy } from "./internal.ts";
 
 const status = (kind: ErrorKind, code: number = errorTable[kind][0]) => ({ code, details: errorTable[kind][1] });
 const write = { path: KV.methods.put.path, isRepeatable: false, hasChoice: true };

@@ -1,24 +1,23 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import * as wire from "./index.ts";
+import { bytesString, stringBytes } from "./internal.ts";
 import {
   AuthUserAddRequest,
   Compare,
-  decodeWith,
   KeyValue,
-  NESTING_MAX,
   ProclaimRequest,
   PutRequest,
   RangeRequest,
   RangeResponse,
   RequestOp,
   ResponseHeader,
-  TooManyFieldsError,
   TxnRequest,
   WatchCreateRequest,
   WatchResponse,
   WireError,
 } from "./index.ts";
+import { decodeWith, NESTING_MAX, TooManyFieldsError } from "./internal.ts";
 import { arbitraryMessage, codecsOf } from "./testing.ts";
 
 const hex = (text: string) => Buffer.from(text, "hex");
@@ -257,11 +256,11 @@ describe("strings", () => {
       fc.property(valid, invalid.map(hex), (characters, bytes) => {
         const input = Buffer.concat([bytes, Buffer.from(characters), bytes]);
         const escaped = String.fromCharCode(...[...bytes].map((byte) => 0xdc00 + byte));
-        expect(wire.bytesString(input)).toBe(escaped + characters + escaped);
-        expect(text(wire.stringBytes(escaped + characters + escaped))).toBe(text(input));
+        expect(bytesString(input)).toBe(escaped + characters + escaped);
+        expect(text(stringBytes(escaped + characters + escaped))).toBe(text(input));
       }),
     );
-    expect(text(wire.stringBytes("\ud800a"))).toBe("efbfbd61");
+    expect(text(stringBytes("\ud800a"))).toBe("efbfbd61");
   });
 
   it("decodes valid UTF-8 correctly, including U+FFFD itself", () => {

@@ -1,6 +1,5 @@
 import { badArgs, keyText, toBytes } from "@etcd-ts/cli";
-import { keyAndEnd, prefixRangeEnd } from "@etcd-ts/client";
-import { keyAfter } from "@etcd-ts/client/internal";
+import { keyAfter, keyAndEnd, prefixRangeEnd } from "@etcd-ts/client/internal";
 
 /** Returns whether a range with this end has no upper bound. */
 export const isOpen = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;

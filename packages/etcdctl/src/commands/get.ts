@@ -9,13 +9,13 @@ import {
   objectFlags,
   objectOptions,
 } from "@etcd-ts/cli";
-import { type Client, canPage, rangePages } from "@etcd-ts/client";
+import type { Client } from "@etcd-ts/client";
+import { canPage, hasRevisionFilter, rangePages } from "@etcd-ts/client/internal";
 import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import type { ValueReader } from "@etcd-ts/kubernetes";
 import { searchFlags, searchPatterns } from "@etcd-ts/sources";
 import type { Printer } from "../print/printer.ts";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
-import { hasRevisionFilter } from "@etcd-ts/client/internal";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { keyRange, requireNotBoth, requireNoRangeFlag, PREFIX_HINT } from "../args/keys.ts";
 import { kindOf } from "../errors.ts";

@@ -6,7 +6,8 @@
 // destination since the mirror started are deleted: the mirror did not write the older ones. With --rev above 1, such a
 // compaction is an error instead.
 import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
-import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
+import { deleteOp, putOp } from "@etcd-ts/client";
+import { rangePages } from "@etcd-ts/client/internal";
 import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
 import { KeySpool } from "@etcd-ts/sources";
 import { type CtlClient, command } from "../context.ts";

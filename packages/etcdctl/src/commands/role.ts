@@ -1,5 +1,5 @@
 import { badArgs, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
-import { prefixRangeEnd } from "@etcd-ts/client";
+import { prefixRangeEnd } from "@etcd-ts/client/internal";
 import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { PREFIX_HINT } from "../args/keys.ts";
 import { command } from "../context.ts";

@@ -4,9 +4,10 @@
 // follow `retryPolicy`.
 import { type ClientHttp2Session, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, MethodOf } from "@etcd-ts/client";
-import { NOT_CONNECTED, onSilence, REFUSED_STREAM } from "@etcd-ts/client/internal";
+import { onSilence } from "@etcd-ts/client/internal";
+import { etcdErrorFromStatus, NOT_CONNECTED, REFUSED_STREAM, retryPolicy } from "@etcd-ts/client/wire/internal";
 import { ClientTls, parseEndpoint } from "@etcd-ts/client/net";
-import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
+import { Auth, Code } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { DEADLINE_TEXT } from "../errors.ts";
 import { Attempt, HEAD_START_MS } from "./attempt.ts";

@@ -21,7 +21,7 @@ import {
   textFor,
   UnknownCommandError,
 } from "@etcd-ts/cli";
-import { codeName } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire/internal";
 import { connectionErrorIn, errorText, isTransient, rpcCodeOf } from "../errors.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";

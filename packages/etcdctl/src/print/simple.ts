@@ -2,7 +2,7 @@
 
 import { blankHex16, diff, diffText, fromBytes, hex16, hexId, keyText, noColors, terminalText } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
-import { prefixRangeEnd } from "@etcd-ts/client";
+import { prefixRangeEnd } from "@etcd-ts/client/internal";
 import { EventType, EventTypeInfo, type KeyValue, type Permission, PermissionType } from "@etcd-ts/client/wire";
 import { keyCountText } from "../args/keys.ts";
 import {

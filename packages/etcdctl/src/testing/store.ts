@@ -1,5 +1,5 @@
 // A store with revisions, for tests of commands that read old revisions and write conditionally.
-import { prefixRangeEnd } from "@etcd-ts/client";
+import { prefixRangeEnd } from "@etcd-ts/client/internal";
 import {
   type Compare,
   CompareResult,

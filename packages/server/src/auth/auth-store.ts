@@ -17,9 +17,9 @@ import {
   type Permission,
   PermissionType,
   type PutRequest,
-  stringBytes,
   type TxnRequest,
 } from "@etcd-ts/client/wire";
+import { stringBytes } from "@etcd-ts/client/wire/internal";
 import { compareBytes, EMPTY_BYTES, equalBytes, utf8Text } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
 import { Role, User } from "../pb/authpb.ts";

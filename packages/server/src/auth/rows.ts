@@ -2,7 +2,8 @@
  * Rows of the tables `auth`, `authUsers` and `authRoles` in etcd's format. The key of a row is the name of the user or
  * role, so no user or role has an empty or a very long name.
  */
-import { bytesString, EtcdError, stringBytes } from "@etcd-ts/client/wire";
+import { EtcdError } from "@etcd-ts/client/wire";
+import { bytesString, stringBytes } from "@etcd-ts/client/wire/internal";
 import { compareBytes, utf8Bytes } from "../lib/bytes.ts";
 import { Role, User } from "../pb/authpb.ts";
 import { type BackendReader, type BackendTxn, encodeCounter } from "../storage/index.ts";

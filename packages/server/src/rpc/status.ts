@@ -2,7 +2,8 @@
  * Converts errors to gRPC statuses. An EtcdError keeps its code and text, and an error caused by a bug becomes
  * Internal; anything else becomes Unknown with its message, like a plain Go error.
  */
-import { Code, EtcdError, Reader, TooManyFieldsError } from "@etcd-ts/client/wire";
+import { Code, EtcdError } from "@etcd-ts/client/wire";
+import { Reader, TooManyFieldsError } from "@etcd-ts/client/wire/internal";
 import { InvariantError } from "../lib/assert.ts";
 import { DamageError } from "../lib/damage.ts";
 import type { Logger } from "../lib/log.ts";

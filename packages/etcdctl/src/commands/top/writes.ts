@@ -1,7 +1,8 @@
 // Samples the writes of a key range with a watch. A watch always receives the values too. To limit traffic, the watch
 // is closed after a fixed number of events or bytes, and the next refresh starts a new one. The share of writes that
 // was sampled is computed from the revisions.
-import { type Client, throwIfCanceled, type Watcher } from "@etcd-ts/client";
+import type { Client, Watcher } from "@etcd-ts/client";
+import { throwIfCanceled } from "@etcd-ts/client/internal";
 import { errorText } from "../../errors.ts";
 import type { KeyRange } from "../../args/keys.ts";
 

@@ -1,6 +1,7 @@
 // A cluster as the source of the page. One watch follows its changes; earlier ones are read only when they are shown.
 import { keyText } from "@etcd-ts/cli";
-import { throwIfCanceled, type Watcher } from "@etcd-ts/client";
+import type { Watcher } from "@etcd-ts/client";
+import { throwIfCanceled } from "@etcd-ts/client/internal";
 import { EventType, Maintenance } from "@etcd-ts/client/wire";
 import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";

@@ -1,6 +1,6 @@
 /** Content of `/metrics`. Hot paths only increment plain numbers, which are formatted when a scrape comes in. */
 import { readdirSync, readFileSync } from "node:fs";
-import { codeName } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire/internal";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { counter, type Family, formatFamilies, gauge, LabelledHistograms, LabelledValues } from "../../lib/metrics.ts";

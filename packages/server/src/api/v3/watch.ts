@@ -8,16 +8,15 @@
  * stays open when the client half-closes it.
  */
 import {
-  cancelReasonOf,
   EtcdError,
   FilterType,
   type ResponseHeader,
-  refusedWatch,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
   WatchResponse,
 } from "@etcd-ts/client/wire";
+import { cancelReasonOf, refusedWatch } from "@etcd-ts/client/wire/internal";
 import type { EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";

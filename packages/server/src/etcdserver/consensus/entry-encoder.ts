@@ -3,7 +3,7 @@
  * allocate and collect. Node's buffer pool is no alternative: entries stay in the log, and would keep unrelated
  * buffers of the same block in memory.
  */
-import { Writer } from "@etcd-ts/client/wire";
+import { Writer } from "@etcd-ts/client/wire/internal";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 
 export const ENTRY_BLOCK_BYTES = 256 * 1024;

@@ -22,22 +22,24 @@ import {
   AuthUserGrantRoleRequest,
   AuthUserListRequest,
   AuthUserRevokeRoleRequest,
-  type Codec,
   CompactionRequest,
   DeleteRangeRequest,
-  type Init,
   LeaseGrantRequest,
   LeaseRevokeRequest,
   PutRequest,
   RangeRequest,
-  type Reader,
   ResponseHeader,
   TxnRequest,
+} from "@etcd-ts/client/wire";
+import {
+  type Codec,
+  type Init,
+  type Reader,
   type Writer,
   decodeWith,
   encodeWith,
   readAgain,
-} from "@etcd-ts/client/wire";
+} from "@etcd-ts/client/wire/internal";
 
 /** A request to the v2 store. As a log entry it contains the published attributes of a member, or the cluster version. */
 export interface Request {

@@ -7,7 +7,7 @@ import {
   decodeWith,
   encodeWith,
   readAgain,
-} from "@etcd-ts/client/wire";
+} from "@etcd-ts/client/wire/internal";
 
 /** The member attributes that raft needs. */
 export interface RaftAttributes {

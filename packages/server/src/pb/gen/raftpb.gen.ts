@@ -8,7 +8,7 @@ import {
   decodeWith,
   encodeWith,
   readAgain,
-} from "@etcd-ts/client/wire";
+} from "@etcd-ts/client/wire/internal";
 
 /** `raftpb.EntryType` */
 export const EntryType = {

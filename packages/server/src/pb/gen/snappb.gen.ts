@@ -6,7 +6,7 @@ import {
   type Writer,
   decodeWith,
   encodeWith,
-} from "@etcd-ts/client/wire";
+} from "@etcd-ts/client/wire/internal";
 
 /** The content of a .snap file. */
 export interface Snapshot {

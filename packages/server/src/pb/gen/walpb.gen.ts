@@ -10,7 +10,7 @@ import {
   decodeWith,
   encodeWith,
   readAgain,
-} from "@etcd-ts/client/wire";
+} from "@etcd-ts/client/wire/internal";
 
 /** A record of a log file. */
 export interface Record {

@@ -1,6 +1,7 @@
 /** HTTP paths of the proxy: health and metrics of the cluster and of the proxy itself, and profiles. */
 import { pipeline } from "node:stream/promises";
-import { type Client, codeOf, type Keyspace, type TlsOptions } from "@etcd-ts/client";
+import type { Client, Keyspace, TlsOptions } from "@etcd-ts/client";
+import { codeOf } from "@etcd-ts/client/internal";
 import { httpGet, parseEndpoint } from "@etcd-ts/client/net";
 import { Code } from "@etcd-ts/client/wire";
 import type { ServerMetrics } from "../../api/http/metrics.ts";

@@ -2,7 +2,8 @@
  * Lease service of the proxy. All clients with the same token renew their leases over one stream to the cluster, and
  * simultaneous renewals of a lease are sent once. A broken stream is replaced without the clients noticing.
  */
-import { type Client, type Duplex, EtcdError, isBrokenConnection } from "@etcd-ts/client";
+import { type Client, type Duplex, EtcdError } from "@etcd-ts/client";
+import { isBrokenConnection } from "@etcd-ts/client/internal";
 import { type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
 import { type Deferred, deferred, orAborted } from "../../lib/wait.ts";

@@ -6,8 +6,10 @@
  * a shared watch, so that it does not delay the others, and continues later where it left off. If no client of a watch
  * reads, the proxy closes that watch, because the client library would keep receiving its events.
  */
-import { codeOf, EtcdError, type Keyspace, type Watcher } from "@etcd-ts/client";
-import { cancelReasonOf, Code, EventType, WatchResponse } from "@etcd-ts/client/wire";
+import { EtcdError, type Keyspace, type Watcher } from "@etcd-ts/client";
+import { codeOf } from "@etcd-ts/client/internal";
+import { Code, EventType, WatchResponse } from "@etcd-ts/client/wire";
+import { cancelReasonOf } from "@etcd-ts/client/wire/internal";
 import { keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { CLUSTER_WATCH_COST_BYTES, WATCHED_KEY_COPIES, UNREAD_WATCH_MS } from "./limits.ts";

@@ -5,7 +5,8 @@
 import { setMaxListeners } from "node:events";
 import type { Flags } from "@etcd-ts/cli";
 import { type Client, connect, type TlsOptions } from "@etcd-ts/client";
-import { Auth, Code, codeName, Election, Lock, Maintenance } from "@etcd-ts/client/wire";
+import { Auth, Code, Election, Lock, Maintenance } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire/internal";
 import { ServerMetrics } from "../../api/http/metrics.ts";
 import { pprofRoutes } from "../../api/http/pprof.ts";
 import { utf8Bytes } from "../../lib/bytes.ts";

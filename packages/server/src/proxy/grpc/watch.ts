@@ -2,20 +2,18 @@
  * Watch service of the proxy. Before it answers a create request, it reads the range to check the client's permission
  * and to get the current revision, for watches without a start revision. The events come from {@link SharedWatches}.
  */
-import { codeOf } from "@etcd-ts/client";
+import { codeOf } from "@etcd-ts/client/internal";
 import {
   Code,
-  cancelReasonOf,
   FilterType,
   KV,
   ResponseHeader,
-  refusedWatch,
-  retryPolicy,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
   WatchResponse,
 } from "@etcd-ts/client/wire";
+import { cancelReasonOf, refusedWatch, retryPolicy } from "@etcd-ts/client/wire/internal";
 import { backlog } from "../../lib/scheduling/backlog.ts";
 import { copyBytes, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";

@@ -6,7 +6,7 @@
  * Invariants of each connection: the server throws nothing; its output consists of complete frames; each admitted call
  * ends exactly once, and so does its handler; no stream or connection outlives the socket; the server can be stopped.
  */
-import type { Reader } from "@etcd-ts/client/wire";
+import type { Reader } from "@etcd-ts/client/wire/internal";
 import { Duplex } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { assert } from "../../lib/assert.ts";
