@@ -20,7 +20,8 @@ import {
 } from "@etcd-ts/client/wire";
 import { afterEach, describe, expect, it } from "vitest";
 import { type RunningMember, startMember } from "./boot.ts";
-import { type Config, configFromArguments } from "./config/index.ts";
+import type { Config } from "./config/index.ts";
+import { configFromArguments } from "./config/testing/from-arguments.ts";
 import type { RequestContext, Server } from "./etcdserver/index.ts";
 import { EMPTY_BYTES, utf8Bytes } from "./lib/bytes.ts";
 import { systemClock } from "./lib/clock.ts";

@@ -19,7 +19,8 @@ import {
 } from "@etcd-ts/client/wire";
 import { afterEach, describe, expect, it } from "vitest";
 import { type RunningMember, startMember } from "./boot.ts";
-import { type Config, configFromArguments } from "./config/index.ts";
+import type { Config } from "./config/index.ts";
+import { configFromArguments } from "./config/testing/from-arguments.ts";
 import { decodeAnswer, type Server } from "./etcdserver/index.ts";
 import { hexId, utf8Bytes, utf8Text } from "./lib/bytes.ts";
 import { systemClock } from "./lib/clock.ts";

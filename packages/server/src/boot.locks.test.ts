@@ -7,7 +7,7 @@ import { keyUnder, LocalClient, prefixOf } from "./api/v3/local-client.ts";
 import { lockService } from "./api/v3/lock.ts";
 import { Passwords } from "./auth/passwords.ts";
 import { type RunningMember, startMember } from "./boot.ts";
-import { configFromArguments } from "./config/index.ts";
+import { configFromArguments } from "./config/testing/from-arguments.ts";
 import type { Server } from "./etcdserver/index.ts";
 import { EMPTY_BYTES, prefixEnd, utf8Bytes } from "./lib/bytes.ts";
 import { systemClock } from "./lib/clock.ts";

@@ -29,7 +29,8 @@ import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { yieldToEventLoop } from "./lib/wait.ts";
 import type { CallContext, UnaryHandler } from "./rpc/index.ts";
-import { type Config, configFromArguments } from "./config/index.ts";
+import type { Config } from "./config/index.ts";
+import { configFromArguments } from "./config/testing/from-arguments.ts";
 import { decodeAnswer, type Server } from "./etcdserver/index.ts";
 
 type Member = RunningEtcd & { readonly server: Server };

@@ -6,13 +6,14 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { startEtcd } from "./boot.ts";
-import { configFromArguments } from "./config/index.ts";
+import { configFromArguments } from "./config/testing/from-arguments.ts";
 import { discoverCluster, type Names } from "./discovery/dns.ts";
 import type { SrvRecord } from "./lib/net/srv.ts";
 import { systemClock } from "./lib/clock.ts";
 import { type LogFields, type Logger, silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
-import { createWal, dataDirPaths, readWal } from "./storage/index.ts";
+import { createWal, dataDirPaths } from "./storage/index.ts";
+import { readWal } from "./storage/testing/read-wal.ts";
 
 const cleanUps: (() => void)[] = [];
 afterEach(() => {

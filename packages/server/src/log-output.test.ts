@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { parseArguments } from "./config/index.ts";
-import { VirtualClock } from "./lib/clock.ts";
+import { VirtualClock } from "./lib/testing/virtual-clock.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import {
   encodeConsole,

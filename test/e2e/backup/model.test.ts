@@ -8,7 +8,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect, deleteOp, putOp } from "@etcd-ts/client";
 import { expect, it } from "vitest";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 import { TestCluster } from "../harness/test-cluster.ts";

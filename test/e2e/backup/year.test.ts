@@ -9,7 +9,7 @@ import path from "node:path";
 import { DAY_MS, HOUR_MS, Repository, readCatalog } from "@etcd-ts/backup";
 import { type Client, connect, putOp } from "@etcd-ts/client";
 import { afterEach, expect, it, vi } from "vitest";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { freePort, Member, must, realBin, temporaryFolder, until } from "../harness/processes.ts";
 import { Backup, exported, type Range, rangesOf, ShiftedClock, tools } from "./harness.ts";
 import { hasMinio, s3Env, startMinio } from "./s3-services.ts";

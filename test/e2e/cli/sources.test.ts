@@ -27,7 +27,7 @@ import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import { type ClusterSourceOptions, clusterSource } from "../../../packages/etcdctl/src/sources/cluster.ts";
 import { openStored } from "../../../packages/etcdctl/src/sources/stored.ts";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { SEED } from "../../seed.ts";
 import { tools } from "../backup/harness.ts";
 import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";

@@ -2,8 +2,9 @@
 import fs from "node:fs";
 import { connect } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { type Random, SeededRandom } from "../../../packages/server/src/lib/random.ts";
-import { countLmdbPages } from "../../../packages/server/src/storage/offline/verify/lmdb-file.ts";
+import type { Random } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
+import { countLmdbPages } from "../../../packages/server/src/storage/testing/count-pages.ts";
 import { databaseOf } from "./flips.ts";
 import { ourBin } from "./processes.ts";
 import { stalledDownload } from "./raw-grpc.ts";

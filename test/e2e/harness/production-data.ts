@@ -6,7 +6,7 @@
 import { createCipheriv, createHash } from "node:crypto";
 import type { Client } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 
 /** Every key of the data set is below this prefix. */
 export const PRODUCTION_PREFIX = "/prod/";

@@ -3,7 +3,7 @@ import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { Auth, KV, type Init, type RequestOp } from "@etcd-ts/client/wire";
 import { expect, onTestFinished, test } from "vitest";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { Member, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
 import { hasSmallDisks, QUOTAS_PER_DISK, smallDisk } from "../harness/small-disk.ts";
 

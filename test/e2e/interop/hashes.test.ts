@@ -7,7 +7,7 @@ import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { KV, Lease, Maintenance } from "@etcd-ts/client/wire";
 import { expect, test } from "vitest";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { snapshotHashKv } from "../../../packages/server/src/storage/index.ts";
 import { freePort, Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 

@@ -1,14 +1,15 @@
 /** Logs with discarded entries after a raft snapshot at their end, as `migrate` of 0.5.0 and etcd itself leave them. */
 import fs from "node:fs";
 import { expect, it } from "vitest";
-import { migrateVersion, parseTargetVersion, verifyDataDir } from "@etcd-ts/server/storage";
+import { parseTargetVersion, verifyDataDir } from "@etcd-ts/server/storage";
+import { migrateVersion } from "../../../packages/server/src/storage/testing/migrate-version.ts";
 import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { silentLogger as logger } from "../../../packages/server/src/lib/log.ts";
 import { Entry, type Snapshot } from "../../../packages/server/src/pb/raftpb.ts";
 import { Snapshot as WalSnapshot } from "../../../packages/server/src/pb/walpb.ts";
 import { SnapStore } from "../../../packages/server/src/storage/snap/index.ts";
 import { FaultyFiles } from "../../../packages/server/src/storage/testing/faulty-files.ts";
-import { readWal } from "../../../packages/server/src/storage/wal/index.ts";
+import { readWal } from "../../../packages/server/src/storage/testing/read-wal.ts";
 import { segmentName } from "../../../packages/server/src/storage/wal/names.ts";
 import { RecordBuffer, RecordType } from "../../../packages/server/src/storage/wal/record-buffer.ts";
 import { realBin } from "../harness/processes.ts";

@@ -6,7 +6,7 @@ import fs from "node:fs";
 import { expect, it } from "vitest";
 import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { MemberDisk } from "../../../packages/server/src/etcdserver/consensus/member-disk.ts";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { Entry, type Snapshot } from "../../../packages/server/src/pb/raftpb.ts";
 import { SnapStore } from "../../../packages/server/src/storage/snap/index.ts";
 import { createWal } from "../../../packages/server/src/storage/wal/index.ts";

@@ -8,10 +8,10 @@ import {
   hasV2UserData,
   memberFromJson,
   openStore,
-  readWal,
   validSnapshots,
   verifyDataDir,
 } from "@etcd-ts/server/storage";
+import { readWal } from "../../../packages/server/src/storage/testing/read-wal.ts";
 import { run as utl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { until } from "../harness/processes.ts";
 import { endHistory, HISTORIES } from "./histories.ts";

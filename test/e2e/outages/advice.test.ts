@@ -1,6 +1,6 @@
 /** Obeys the advice after random outages of the real etcd. ETCD_TS_OUTAGES=100 runs the first 100 seeds. */
 import { expect, it } from "vitest";
-import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { realBin } from "../harness/processes.ts";
 import { Operator } from "./operator.ts";
 import { FATES, type Fate, keysAt, Site, stageOutage } from "./site.ts";

@@ -5,7 +5,7 @@
 import { EtcdError, type Permission, PermissionType, PutRequest, type TxnRequest } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
 import { EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { InternalRaftRequest, type RequestHeader } from "../pb/etcdserverpb.ts";
 import { Atoms, type Range } from "./testing/atoms.ts";
 import { leasesWith, StoreHarness } from "./testing/store.ts";

@@ -4,9 +4,9 @@ import os from "node:os";
 import path from "node:path";
 import { inspect } from "node:util";
 import { afterAll, describe, expect, it } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../lib/log.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { openTokenProvider } from "./open-tokens.ts";
 import type { TokenProvider } from "./tokens.ts";
 

@@ -1,7 +1,7 @@
 // @module-tag slow
 import { setMaxListeners } from "node:events";
 import { describe, expect, it } from "vitest";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { PASSWORD_JOBS_MAX } from "./limits.ts";
 import { Passwords } from "./passwords.ts";
 

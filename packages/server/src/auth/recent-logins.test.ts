@@ -1,5 +1,5 @@
 import { expect, it, vi } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { RECENT_LOGINS_MS } from "./limits.ts";
 import type { PasswordJob } from "./password-job.ts";
 import { withRecentLogins } from "./recent-logins.ts";

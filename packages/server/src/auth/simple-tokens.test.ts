@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { deferred } from "../lib/wait.ts";
 import { SimpleTokens, type WaitForIndex } from "./simple-tokens.ts";
 

@@ -1,5 +1,6 @@
 import { expect, it } from "vitest";
-import { buildConfig, configFromArguments, resolveFlags } from "./config.ts";
+import { buildConfig, resolveFlags } from "./config.ts";
+import { configFromArguments } from "./testing/from-arguments.ts";
 import { flagsFromFile } from "./parse.ts";
 
 const configOf = (line: string) => configFromArguments(line.split(" "));

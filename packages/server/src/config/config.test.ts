@@ -2,15 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import {
-  adoptDefaultHost,
-  buildConfig,
-  type Config,
-  configFromArguments,
-  readConfigFile,
-  resolveFlags,
-  validate,
-} from "./config.ts";
+import { adoptDefaultHost, buildConfig, type Config, readConfigFile, resolveFlags, validate } from "./config.ts";
+import { configFromArguments } from "./testing/from-arguments.ts";
 import { envName, flagSpecs } from "./flags.ts";
 import { applyEnvironment, FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
 

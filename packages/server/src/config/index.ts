@@ -3,7 +3,6 @@ export {
   adoptDefaultHost,
   buildConfig,
   type Config,
-  configFromArguments,
   dataDirOf,
   electionTimeoutMs,
   initialClusterOf,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { configFromArguments } from "./config.ts";
+import { configFromArguments } from "./testing/from-arguments.ts";
 
 test.each([
   [["--auto-defrag-when=free > 200M"], '--auto-defrag-when: "free > 200M" is not a comparison'],

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { type LogFields, silentLogger } from "../lib/log.ts";
 import { traceIfLong } from "./trace.ts";
 

@@ -5,7 +5,7 @@ import { describe, expect, it } from "vitest";
 import { keyString } from "../lib/bytes.ts";
 import { runSlices } from "../lib/scheduling/slices.ts";
 import { SORT_SLICE } from "../lib/sort.ts";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";
 import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
 import { Lessor, type LessorOptions } from "./lessor.ts";

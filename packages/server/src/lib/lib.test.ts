@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { compareBytes, keyBytes, keyString, prefixEnd, utf8Bytes } from "./bytes.ts";
-import { VirtualClock } from "./clock.ts";
+import { VirtualClock } from "./testing/virtual-clock.ts";
 import { crc32c } from "./crc32c.ts";
-import { SeededRandom } from "./random.ts";
+import { SeededRandom } from "./testing/seeded-random.ts";
 import { deferred, orAborted } from "./wait.ts";
 
 describe("bytes", () => {

@@ -2,7 +2,7 @@ import { getEventListeners, once } from "node:events";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "./clock.ts";
+import { VirtualClock } from "./testing/virtual-clock.ts";
 import { CallbackResult, limitReadTime, withEitherSignal } from "./wait.ts";
 
 function listenerOf(told: unknown[]) {

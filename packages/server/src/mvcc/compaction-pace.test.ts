@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { CompactionPace } from "./compaction-pace.ts";
 
 it.each(["changes", "reads"] as const)("a compaction takes long slices only without recent %s", (kind) => {

@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { RevisionMarks } from "./revision-marks.ts";
 
 it.each([0, 2 ** 31 - 500, 2 ** 45])("RevisionMarks is exact for neighbouring revisions from %i on", (first) => {

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import net from "node:net";
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { type LogFields, silentLogger } from "../lib/log.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { type Target, TcpProxy } from "./tcp-proxy.ts";
 
 const cleanUps: (() => void)[] = [];

@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { silentLogger } from "../lib/log.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { type Entry, type Message, MessageType, MessageTypeInfo, Snapshot } from "../pb/raftpb.ts";
 import { newMessage } from "./messages.ts";
 import { Raft } from "./raft.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { silentLogger } from "../lib/log.ts";
-import { SeededRandom } from "../lib/random.ts";
+import { SeededRandom } from "../lib/testing/seeded-random.ts";
 import { Entry, Message, MessageType } from "../pb/raftpb.ts";
 import { emptyConfState, type LeaderState, MemoryStorage, messageTypeName, RepairingNode } from "./index.ts";
 

@@ -2,7 +2,7 @@ import type { ServerResponse } from "node:http";
 import { Writable } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
-import { VirtualClock } from "../lib/clock.ts";
+import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { Message, MessageType } from "../pb/raftpb.ts";
 import { MessageDecoder, messageEncoder } from "./codec.ts";

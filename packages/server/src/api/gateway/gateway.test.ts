@@ -24,7 +24,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { WebSocket } from "ws";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { JsonError, parseJson } from "../../lib/json.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { deferred } from "../../lib/wait.ts";

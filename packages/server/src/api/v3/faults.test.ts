@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { type Codec, Health, HealthCheckResponse } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { configFromArguments } from "../../config/index.ts";
+import { configFromArguments } from "../../config/testing/from-arguments.ts";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";

@@ -8,11 +8,11 @@ import {
   WatchResponse,
 } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
-import { configFromArguments } from "../../config/index.ts";
+import { configFromArguments } from "../../config/testing/from-arguments.ts";
 import type { EtcdServer } from "../../etcdserver/index.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type CallContext,

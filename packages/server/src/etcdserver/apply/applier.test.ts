@@ -4,7 +4,7 @@ import path from "node:path";
 import { EtcdError, PutRequest, RangeRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { utf8Bytes } from "../../lib/bytes.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Cluster } from "../../membership/index.ts";
 import { MvccStore } from "../../mvcc/index.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { configFromArguments } from "../../config/index.ts";
+import { configFromArguments } from "../../config/testing/from-arguments.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { type JoinDeps, joinRunningCluster } from "./join.ts";

@@ -1,9 +1,9 @@
 import { expect, it, vi } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { type LeaderRequest, Leadership } from "./leadership.ts";
 import type { RaftLoop } from "./raft-loop.ts";
-import { configFromArguments } from "../../config/index.ts";
+import { configFromArguments } from "../../config/testing/from-arguments.ts";
 import { APPLIED_INDEX_WAIT_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "../limits.ts";
 import { IndexWaiters } from "./waiters.ts";
 

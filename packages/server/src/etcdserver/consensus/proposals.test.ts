@@ -1,6 +1,6 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChangeType } from "../../pb/raftpb.ts";

@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { afterEach, describe, expect, it } from "vitest";
 import { utf8Bytes, utf8Text } from "../../lib/bytes.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, Message, MessageType } from "../../pb/raftpb.ts";

@@ -1,6 +1,6 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { READS_RELEASED_AT_ONCE } from "../limits.ts";

@@ -2,7 +2,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { RequestIds } from "./request-ids.ts";

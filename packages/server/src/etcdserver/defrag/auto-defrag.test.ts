@@ -1,7 +1,7 @@
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { Registry } from "../../lib/metrics.ts";
 import { systemRandom } from "../../lib/random.ts";
 import { AutoDefrag, type AutoDefragDeps } from "./auto-defrag.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { configFromArguments } from "../../config/index.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { configFromArguments } from "../../config/testing/from-arguments.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { handOverWhileDiskStalls } from "./stalled-disk.ts";
 

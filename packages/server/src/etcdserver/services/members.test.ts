@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Headers } from "../headers.ts";
 import { Members, type MembersDeps } from "./members.ts";

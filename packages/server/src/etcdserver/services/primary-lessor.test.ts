@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from "vitest";
 import { EXPIRED_LEASE_SCAN_MS, Lessor } from "../../lease/index.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import type { BackendTxn } from "../../storage/index.ts";

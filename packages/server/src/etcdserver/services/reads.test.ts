@@ -1,6 +1,6 @@
 import { EtcdError, RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
 import { expect, it, vi } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { deferred } from "../../lib/wait.ts";
 import { Headers } from "../headers.ts";

@@ -1,6 +1,6 @@
 import { DowngradeAction } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { OLDEST_RELEASE } from "../../lib/releases.ts";
 import { Headers } from "../headers.ts";

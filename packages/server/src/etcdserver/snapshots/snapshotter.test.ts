@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { SNAPSHOT_BYTES, SNAPSHOT_CATCH_UP_MS } from "../limits.ts";
 import { Snapshotter, type SnapshotterDeps } from "./snapshotter.ts";

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import v8 from "node:v8";
 import { afterEach, expect, it, vi } from "vitest";
-import { VirtualClock } from "../clock.ts";
+import { VirtualClock } from "../testing/virtual-clock.ts";
 import * as limits from "../process-limits.ts";
 import { type CollectionObserver, tuneCollector } from "./collector.ts";
 

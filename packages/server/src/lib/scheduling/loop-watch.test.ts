@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../clock.ts";
+import { VirtualClock } from "../testing/virtual-clock.ts";
 import type { Logger } from "../log.ts";
 import { sectionEnded, watchLoop } from "./loop-watch.ts";
 import { Registry } from "../metrics.ts";

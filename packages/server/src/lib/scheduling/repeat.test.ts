@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../clock.ts";
+import { VirtualClock } from "../testing/virtual-clock.ts";
 import { repeat } from "./repeat.ts";
 
 it("repeat() calls all callers of an interval at the same moments, each until its own signal is aborted", () => {

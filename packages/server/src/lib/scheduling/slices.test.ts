@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { VirtualClock } from "../clock.ts";
+import { VirtualClock } from "../testing/virtual-clock.ts";
 import { laterSlices, Scheduler, type Slices } from "./slices.ts";
 import { yieldToEventLoop } from "../wait.ts";
 

@@ -2,7 +2,7 @@ import { connect } from "@etcd-ts/client";
 import { KV, Lease, Watch } from "@etcd-ts/client/wire";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { FakeServer } from "../../../../client/src/testing/fake-server.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { Registrations } from "./cluster.ts";
 

@@ -1,6 +1,6 @@
 import { ResponseHeader } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { PROGRESS_ATTEMPTS_MAX, PROGRESS_RETRY_MS } from "./limits.ts";
 import { Progress } from "./progress.ts";

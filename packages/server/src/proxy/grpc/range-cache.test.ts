@@ -1,6 +1,6 @@
 import { RangeRequest, type Init } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { EncodedMessage } from "../../rpc/index.ts";
 import { CACHE_LIFETIME_MS } from "./limits.ts";
 import { type Keys, RangeCache } from "./range-cache.ts";

@@ -2,7 +2,7 @@ import { EventEmitter, on } from "node:events";
 import type { Keyspace } from "@etcd-ts/client";
 import { EventType, WatchResponse } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
 import { CLUSTER_WATCH_COST_BYTES, UNREAD_WATCH_MS } from "./limits.ts";
 import { Batch, type Receiver, SharedWatches } from "./shared-watches.ts";

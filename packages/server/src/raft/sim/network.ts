@@ -1,6 +1,6 @@
 /** Simulated network, which loses, duplicates, delays, reorders and partitions messages. */
 import { Message, MessageType } from "../../pb/raftpb.ts";
-import { describeMessage } from "../describe.ts";
+import { describeMessage } from "../testing/describe.ts";
 import { RepairingNode } from "../repairing-node.ts";
 import { isLocalThread, type NodeId } from "../types.ts";
 import type { SimNode } from "./node.ts";

@@ -4,7 +4,7 @@
  */
 import { asBuffer } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import {
   type ConfChange,
   type ConfChangeV2,
@@ -16,7 +16,7 @@ import {
 } from "../../pb/raftpb.ts";
 import { ConfChangeError } from "../confchange/changer.ts";
 import { decodeConfChange } from "../confchange/conf-change.ts";
-import { describeReady } from "../describe.ts";
+import { describeReady } from "../testing/describe.ts";
 import { Raft } from "../raft.ts";
 import { RawNode } from "../raw-node.ts";
 import { RepairingNode } from "../repairing-node.ts";

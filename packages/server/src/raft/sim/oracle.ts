@@ -17,7 +17,7 @@
  */
 import { equalBytes, EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
 import { type ConfState, type Entry, EntryType, type HardState, type Message, MessageType } from "../../pb/raftpb.ts";
-import { describeConfState, describeEntry } from "../describe.ts";
+import { describeConfState, describeEntry } from "../testing/describe.ts";
 import type { RaftLog } from "../log.ts";
 import type { Raft } from "../raft.ts";
 import { NONE, type NodeId } from "../types.ts";

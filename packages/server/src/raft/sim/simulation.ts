@@ -8,7 +8,7 @@
 import { assertNever } from "../../lib/assert.ts";
 import { asBuffer } from "../../lib/bytes.ts";
 import { ConfChangeTransition, ConfChangeType } from "../../pb/raftpb.ts";
-import { describeConfState } from "../describe.ts";
+import { describeConfState } from "../testing/describe.ts";
 import { emptyConfState, snapshotIndex, snapshotTerm } from "../storage.ts";
 import { confStateOf } from "../tracker.ts";
 import type { NodeId } from "../types.ts";

@@ -1,5 +1,6 @@
 /** The plan, virtual time, random decisions, trace and oracle of one simulation, which all its parts share. */
-import { type Random, SeededRandom } from "../../lib/random.ts";
+import type { Random } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { EventQueue } from "./event-queue.ts";
 import type { Oracle } from "./oracle.ts";
 import { makePlan, type Plan, pick } from "./plan.ts";

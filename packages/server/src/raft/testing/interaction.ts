@@ -4,7 +4,7 @@
  */
 import { EMPTY_BYTES, utf8Bytes } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import {
   type ConfChange,
   ConfChangeTransition,
@@ -18,7 +18,7 @@ import {
   type Snapshot,
 } from "../../pb/raftpb.ts";
 import { decodeConfChange, parseConfChanges } from "../confchange/conf-change.ts";
-import { describeEntries, describeMessage, describeReady } from "../describe.ts";
+import { describeEntries, describeMessage, describeReady } from "./describe.ts";
 import { newMessage } from "../messages.ts";
 import { progressMapText } from "../progress.ts";
 import { Raft } from "../raft.ts";

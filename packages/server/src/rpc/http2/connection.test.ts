@@ -2,8 +2,8 @@
 import { Duplex } from "node:stream";
 import { beforeEach, describe, expect, it, vi } from "vitest";
 import { INPUT_SLICE_MS, inputGate } from "../../lib/scheduling/backlog.ts";
-import { VirtualClock } from "../../lib/clock.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { MemoryBudget } from "../../lib/scheduling/memory-budget.ts";
 import { ServerConnection } from "./connection.ts";
 import { ErrorCode, FrameType, PREFACE } from "./frames.ts";

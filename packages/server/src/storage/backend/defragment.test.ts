@@ -1,7 +1,7 @@
 import path from "node:path";
 import { afterAll, expect, it, vi } from "vitest";
 import { utf8Bytes } from "../../lib/bytes.ts";
-import { VirtualClock } from "../../lib/clock.ts";
+import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { removeFolders, temporaryFolder } from "../testing/small-members.ts";
 import type { LmdbBackend } from "./backend.ts";

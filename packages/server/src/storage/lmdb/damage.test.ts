@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { verifyBackendFile } from "../backend/verify.ts";
 import { BUCKETS, findLmdbDamage } from "../index.ts";
 import { copyRows } from "../pages/rows.ts";

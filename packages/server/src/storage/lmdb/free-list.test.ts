@@ -3,7 +3,7 @@ import path from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { prepareEnvironmentFiles } from "../backend/prepare.ts";
 import { snapshotStatus } from "../offline/index.ts";
-import { countLmdbPages } from "../offline/verify/lmdb-file.ts";
+import { countLmdbPages } from "../testing/count-pages.ts";
 import { CommitStress } from "../testing/commit-stress.ts";
 import { patchFreeRecord, useFormOfLmdb3 } from "../testing/free-list.ts";
 import { removeFolders, temporaryFolder } from "../testing/small-members.ts";

@@ -3,7 +3,7 @@ import path from "node:path";
 import { open } from "lmdb";
 import { afterAll, expect, test } from "vitest";
 import { utf8Bytes } from "../../lib/bytes.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { verifyBackendFile } from "../backend/verify.ts";
 import { findLmdbDamage } from "../index.ts";
 import { openInline, removeFolders, temporaryFolder } from "../testing/small-members.ts";

@@ -2,7 +2,7 @@ import path from "node:path";
 import { KeyTable } from "@etcd-ts/formats/key-table";
 import { afterEach, expect, it, vi } from "vitest";
 import { keyString } from "../../lib/bytes.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { openStore } from "../convert/store.ts";
 import { ListCursor, type Row } from "../pages/rows.ts";
 import { encodeKeyValue, encodeTombstone, keyOfKeyValue } from "../schema/key-value.ts";

@@ -21,12 +21,12 @@ import {
   backupDataDir,
   defragDataDir,
   migrateEngine,
-  migrateVersion,
   parseTargetVersion,
   type RestoreOptions,
   restoreSnapshot,
   saveSnapshot,
 } from "./index.ts";
+import { migrateVersion } from "../testing/migrate-version.ts";
 import { replaceMember } from "./replace.ts";
 
 afterEach(removeFolders);

@@ -17,7 +17,8 @@ import { decodeV2Store, encodeCounter, encodeKeyValue, revisionKey } from "../sc
 import { emptyLmdbFile } from "../lmdb/writer.ts";
 import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
-import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
+import { createWal, openWal, validSnapshots } from "../wal/index.ts";
+import { readWal } from "../testing/read-wal.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { patchBuckets } from "../bolt/patch.ts";
 import { databaseFile } from "../convert/member-dir.ts";
@@ -27,7 +28,6 @@ import {
   backupDataDir,
   defragDataDir,
   migrateEngine,
-  migrateVersion,
   parseTargetVersion,
   restoreSnapshot,
   saveSnapshot,
@@ -35,6 +35,7 @@ import {
   snapshotStatus,
   verifyDataDir,
 } from "./index.ts";
+import { migrateVersion } from "../testing/migrate-version.ts";
 import { prepareForVersion } from "./version/migrate.ts";
 import {
   boltContent,

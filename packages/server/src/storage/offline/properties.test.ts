@@ -27,7 +27,8 @@ import {
 } from "../schema/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { openInline, removeFolders, temporaryFolder } from "../testing/small-members.ts";
-import { openWal, readWal } from "../wal/index.ts";
+import { openWal } from "../wal/index.ts";
+import { readWal } from "../testing/read-wal.ts";
 import { migrateEngine, restoreSnapshot, snapshotStatus, verifyDataDir } from "./index.ts";
 import { openStore } from "../convert/store.ts";
 

@@ -22,7 +22,8 @@ import {
   writeMember,
 } from "../testing/small-members.ts";
 import { openWal } from "../wal/index.ts";
-import { defragDataDir, migrateEngine, migrateVersion, parseTargetVersion, type RestoreOptions } from "./index.ts";
+import { defragDataDir, migrateEngine, parseTargetVersion, type RestoreOptions } from "./index.ts";
+import { migrateVersion } from "../testing/migrate-version.ts";
 import { checkReplacement, findOldMember, replaceMember } from "./replace.ts";
 import * as decide from "./version/decide.ts";
 

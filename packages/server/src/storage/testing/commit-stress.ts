@@ -5,8 +5,8 @@
 import fs from "node:fs";
 import { open, type Transaction } from "lmdb";
 import { asBuffer } from "../../lib/bytes.ts";
-import { SeededRandom } from "../../lib/random.ts";
-import { countLmdbPages } from "../offline/verify/lmdb-file.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
+import { countLmdbPages } from "./count-pages.ts";
 import { Environment } from "../backend/environment.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "../backend/layer.ts";
 import { prepareEnvironmentFiles } from "../backend/prepare.ts";

@@ -31,13 +31,13 @@ import {
   backupDataDir,
   defragDataDir,
   migrateEngine,
-  migrateVersion,
   parseTargetVersion,
   restoreSnapshot,
   saveSnapshot,
   snapshotStatus,
   verifyDataDir,
 } from "../offline/index.ts";
+import { migrateVersion } from "./migrate-version.ts";
 
 type Engine = "lmdb" | "bbolt";
 

@@ -28,7 +28,8 @@ import {
   writeIndexMarker,
 } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
-import { openWal, readWal, validSnapshots } from "../wal/index.ts";
+import { openWal, validSnapshots } from "../wal/index.ts";
+import { readWal } from "./read-wal.ts";
 import { FaultyFiles } from "./faulty-files.ts";
 
 const folders: string[] = [];

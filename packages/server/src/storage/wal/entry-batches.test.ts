@@ -1,6 +1,6 @@
 import { afterEach, expect, it } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
-import { SeededRandom } from "../../lib/random.ts";
+import { SeededRandom } from "../../lib/testing/seeded-random.ts";
 import { Entry } from "../../pb/raftpb.ts";
 import { systemFiles } from "../file-system.ts";
 import { logger, removeFolders, temporaryFolder } from "../testing/small-members.ts";

@@ -7,7 +7,6 @@ export {
   createWal,
   type OpenedWal,
   openWal,
-  readWal,
   recordedSnapshots,
   validSnapshots,
   type WalStart,

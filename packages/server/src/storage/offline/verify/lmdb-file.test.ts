@@ -14,7 +14,8 @@ import {
   writeLmdb,
 } from "../../testing/small-members.ts";
 import { defragBeforeStart } from "../defrag.ts";
-import { countLmdbPages, findLmdbDamage } from "./lmdb-file.ts";
+import { findLmdbDamage } from "./lmdb-file.ts";
+import { countLmdbPages } from "../../testing/count-pages.ts";
 
 afterAll(removeFolders);
 

@@ -45,13 +45,6 @@ export interface Preparation {
   readonly refusal?: string;
 }
 
-/** Throws if an obstacle remains. */
-export async function migrateVersion(options: MigrateVersionOptions) {
-  const { path, from, to, isChanged, refusal } = await prepareForVersion(options);
-  if (refusal !== undefined) throw new OfflineError(refusal);
-  return { path, from, to, isChanged };
-}
-
 /** A dry run takes no lock, and works beside a running member. */
 export async function prepareForVersion(options: MigrateVersionOptions): Promise<Preparation> {
   const { logger, isDryRun = false } = options;

@@ -1,5 +1,5 @@
 /** Text representation of raft's state and messages, in the notation of the golden files. For tests and debugging. */
-import { EMPTY_BYTES, hex, hexId } from "../lib/bytes.ts";
+import { EMPTY_BYTES, hex, hexId } from "../../lib/bytes.ts";
 import {
   type ConfState,
   type Entry,
@@ -7,11 +7,11 @@ import {
   type HardState,
   type Message,
   type Snapshot,
-} from "../pb/raftpb.ts";
-import { asV2, confChangesText, decodeConfChange } from "./confchange/conf-change.ts";
-import { messageTypeName } from "./messages.ts";
-import { snapshotIndex, snapshotTerm } from "./storage.ts";
-import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, type NodeId, type Ready, STATE_NAMES } from "./types.ts";
+} from "../../pb/raftpb.ts";
+import { asV2, confChangesText, decodeConfChange } from "../confchange/conf-change.ts";
+import { messageTypeName } from "../messages.ts";
+import { snapshotIndex, snapshotTerm } from "../storage.ts";
+import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, type NodeId, type Ready, STATE_NAMES } from "../types.ts";
 
 const ESCAPES: ReadonlyMap<number, string> = new Map([
   [0x07, "\\a"],
