@@ -160,7 +160,8 @@ describe("the WAL format", () => {
       { type: 0, term: 1, index: 2, data: new Uint8Array(0) },
     ]);
     await wal.close();
-    const { entries } = await readWal("/d/wal", START, { fileSystem: files });
+    const { entries, wal: opened } = await openWal("/d/wal", START, memoryOptions(files));
+    await opened.close();
     expect(entries.map((e) => e.data?.length)).toEqual([undefined, 0]);
   });
 });
