@@ -28,7 +28,7 @@ export const checkAdvice = (context: Restore, restored: NewCluster): Report => [
   commandLine(checkCommand(restored)),
 ];
 
-/** Returns all steps after a restore in place, for a terminal. */
+/** Returns all steps after a restore in place. */
 export function numberedSteps(context: Restore, restored: NewCluster): Report {
   const isAlone = restored.members.length === 1;
   const start = isAlone

@@ -3,7 +3,6 @@ import path from "node:path";
 import { openStore, rewriteSnapshot } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
-import { RESTART_CLIENTS } from "./restore-advice.ts";
 
 const THREE = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
 const TEST = ["--name=t", "--initial-cluster=t=http://127.0.0.1:9", "--initial-advertise-peer-urls=http://127.0.0.1:9"];
@@ -90,7 +89,9 @@ it("--replace of several members prints commands that make one cluster from one 
   for (const i of [0, 1, 2, 0])
     expect(await on("abc"[i]!, lines[i]!)).toMatchObject({
       code: 0,
-      err: expect.stringMatching(`^${RESTART_CLIENTS}\n.*\n  etcdctl doctor --restored .*\n$`),
+      err: expect.stringMatching(
+        /^1\. Restore the other .*\n2\. .*\n {2}etcdctl doctor --restored .*\n3\. Restart .*\n$/,
+      ),
     });
   expect((await run(["inspect", ...[..."abc"].map((name) => `${all}/${name}`)])).out).toContain("3 of the 3 voting");
 });
