@@ -192,7 +192,7 @@ it("input beyond a limit is refused in one line", { tags: ["slow"], timeout: 120
     [bomb(bytes), /beyond its declared end by more than the limit of 64 MiB/],
     [bomb(tarOf([["s", bytes]])), /beyond its declared end/],
     [bomb(tarHeader("huge", 8 ** 12 - 1)), /other files above the limit of 16 GiB/],
-    [bomb(tarHeader("name", 2 ** 30, "L")), /tar header above the limit/],
+    [bomb(tarHeader("name", 2 ** 20, "L")), /tar header above the limit/],
     [nested, /packed more than 4 times/],
     [gzipSync(tarOf(many)), /more than 10000 files/],
   ];

@@ -10,7 +10,7 @@ export const SKIPPED_BYTES_MAX = 16 * 2 ** 30;
 export const LAYERS_MAX = 4;
 /** Files and folders in all archives of one input. */
 export const ARCHIVE_ENTRIES_MAX = 10_000;
-/** A long name or the extended attributes of one file in a tar archive. */
-export const TAR_HEADER_BYTES_MAX = 64 * 1024;
+/** The headers of one file in a tar archive, with its long name and extended attributes. */
+export const TAR_HEADER_BYTES_MAX = 256 * 1024;
 /** For `salvage`: the start of a stream without meta pages, which must have some other page. */
 export const HEADLESS_BYTES_MAX = 8 * 2 ** 20;

@@ -238,7 +238,7 @@ export class Unpacker implements Disposable {
       const file =
         outermost ?? (await this.#write(this.#bounded(stream, UNPACKED_BYTES_MAX), this.#place(0))).descriptor;
       try {
-        for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
+        for await (const each of zipEntries(file)) await this.#visitEntry(each, layers);
       } catch (error) {
         if (this.#input.takesRemains && this.#entries === 0 && damageText(error))
           for (const each of cutZipEntries(file)) await this.#visitEntry(each, layers);

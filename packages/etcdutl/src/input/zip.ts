@@ -1,58 +1,52 @@
-// Reads a zip archive by its central directory, with ZIP64. The local headers of a streamed archive have no sizes.
+// Reads a zip archive. yauzl decodes the list of files; zip.test.ts shows the jobs that it cannot do.
 import fs from "node:fs";
 import { crc32, createInflateRaw } from "node:zlib";
 import { fromBytes } from "@etcd-ts/cli";
+import type { Entry, ZipFile } from "yauzl";
 import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, inflateOptions, through } from "./archive.ts";
 
 const LOCAL_HEADER = 0x04034b50;
-const CENTRAL_HEADER = 0x02014b50;
 const END = 0x06054b50;
-const END_64 = 0x06064b50;
-const END_64_LOCATOR = 0x07064b50;
 const END_BYTES = 22;
-const LOCATOR_BYTES = 20;
 const COMMENT_BYTES_MAX = 0xffff;
-/** Value of a field whose real value is in the ZIP64 extension. */
-const IN_EXTENSION = 0xffffffff;
 const STORED = 0;
-const DEFLATED = 8;
 
 export const isZip = (head: Buffer): boolean => head.length >= 4 && [LOCAL_HEADER, END].includes(head.readUInt32LE(0));
 
-const damaged = (what: string): ArchiveError => new ArchiveError(`is damaged: ${what} of the zip archive is invalid`);
-
-function readAt(file: number, position: number, length: number, signature?: number): Buffer {
+function readAt(file: number, position: number, length: number): Buffer {
   const bytes = Buffer.allocUnsafe(length);
-  const isInFile = Number.isSafeInteger(position) && fs.readSync(file, bytes, 0, length, position) === length;
-  if (!isInFile || (signature !== undefined && bytes.readUInt32LE(0) !== signature)) throw damaged("an offset");
-  return bytes;
+  if (Number.isSafeInteger(position) && fs.readSync(file, bytes, 0, length, position) === length) return bytes;
+  throw new ArchiveError("is damaged: an offset of the zip archive is invalid");
 }
 
-function findDirectory(file: number): { readonly count: number; readonly position: number } {
+/** Throws an error of yauzl as damage. Errors of the system and our own stay as they are. */
+function throwAsDamage(error: unknown): never {
+  if (!(error instanceof Error) || error instanceof ArchiveError || "code" in error) throw error;
+  throw new ArchiveError(`is damaged: the zip archive is invalid (${error.message})`);
+}
+
+/** Returns the size without the bytes after the archive, which yauzl refuses. bsdtar pads what it writes to a pipe. */
+function unpaddedSize(file: number): number {
   const { size } = fs.fstatSync(file);
-  const length = Math.min(size, LOCATOR_BYTES + END_BYTES + COMMENT_BYTES_MAX);
-  const tail = readAt(file, size - length, length);
-  let at = length - END_BYTES;
+  const start = Math.max(0, size - END_BYTES - COMMENT_BYTES_MAX);
+  const tail = readAt(file, start, size - start);
+  let at = tail.length - END_BYTES;
   while (at >= 0 && tail.readUInt32LE(at) !== END) at--;
   if (at < 0) throw new ArchiveError("is incomplete: the zip archive ends before its list of files");
-  if (at < LOCATOR_BYTES || tail.readUInt32LE(at - LOCATOR_BYTES) !== END_64_LOCATOR) {
-    return { count: tail.readUInt16LE(at + 10), position: tail.readUInt32LE(at + 16) };
-  }
-  const end = readAt(file, Number(tail.readBigUInt64LE(at - 12)), 56, END_64);
-  return { count: Number(end.readBigUInt64LE(32)), position: Number(end.readBigUInt64LE(48)) };
+  return start + at + END_BYTES + tail.readUInt16LE(at + 20);
 }
 
-/** Returns the values, in the order of the ZIP64 extension, with those that did not fit taken from it. */
-function widened(values: readonly number[], extra: Buffer): number[] {
-  let at = 0;
-  while (at + 4 <= extra.length && extra.readUInt16LE(at) !== 1) at += 4 + extra.readUInt16LE(at + 2);
-  at += 4;
-  return values.map((value) => {
-    if (value !== IN_EXTENSION) return value;
-    at += 8;
-    if (at > extra.length) throw damaged("a size");
-    return Number(extra.readBigUInt64LE(at - 8));
-  });
+async function openZip(file: number): Promise<ZipFile> {
+  const { fromRandomAccessReaderPromise, RandomAccessReader } = await import("yauzl");
+  class Reader extends RandomAccessReader {
+    override read(into: Buffer, at: number, length: number, position: number, done: (error: Error | null) => void) {
+      if (!Number.isSafeInteger(position)) return done(new Error("an offset is too large"));
+      fs.read(file, into, at, length, position, done);
+    }
+  }
+  // With decodeStrings, yauzl refuses absolute names. They do no harm here, because no name becomes a path.
+  const options = { decodeStrings: false, validateEntrySizes: false };
+  return await fromRandomAccessReaderPromise(new Reader(), unpaddedSize(file), options);
 }
 
 async function* piecesAt(file: number, start: number, bytes: number): AsyncGenerator<Uint8Array> {
@@ -80,36 +74,34 @@ export function* cutZipEntries(file: number): Generator<ArchiveEntry> {
   }
 }
 
+/** yauzl's own streams check no CRC, and are slower because they inflate in small chunks. */
+async function* contentOf(file: number, zip: ZipFile, entry: Entry): AsyncGenerator<Uint8Array> {
+  const { fileDataStart } = await zip.readLocalFileHeaderPromise(entry, { minimal: true }).catch(throwAsDamage);
+  const packed = piecesAt(file, fileDataStart, entry.compressedSize);
+  let crc = 0;
+  for await (const piece of entry.isCompressed() ? through(packed, createInflateRaw(inflateOptions())) : packed) {
+    crc = crc32(piece, crc);
+    yield piece;
+  }
+  if (crc !== entry.crc32) throw new ArchiveError("is damaged: a file in the zip archive has a wrong CRC");
+}
+
 /** The content of an entry is only decompressed as far as it is read. Its CRC is checked at its end. */
-export function* zipEntries(file: number): Generator<ArchiveEntry> {
-  const directory = findDirectory(file);
-  for (let i = 0, { position } = directory; i < directory.count; i++) {
-    const header = readAt(file, position, 46, CENTRAL_HEADER);
-    const [nameBytes, extraBytes] = [header.readUInt16LE(28), header.readUInt16LE(30)];
-    const rest = readAt(file, position + 46, nameBytes + extraBytes);
-    position += 46 + rest.length + header.readUInt16LE(32);
-    const narrow = [24, 20, 42].map((at) => header.readUInt32LE(at));
-    const [sizeBytes = 0, packedBytes = 0, offset = 0] = widened(narrow, rest.subarray(nameBytes));
-    const method = header.readUInt16LE(10);
-    if ((header.readUInt16LE(8) & 1) !== 0 || (method !== STORED && method !== DEFLATED)) {
-      const why = (header.readUInt16LE(8) & 1) !== 0 ? "a password" : `compression method ${method}`;
-      throw new ArchiveError(`is a zip archive with ${why}: unpack it first`, { isDamage: false });
-    }
-    const packed = async function* (): AsyncGenerator<Uint8Array> {
-      const local = readAt(file, offset, 30, LOCAL_HEADER);
-      const start = offset + 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
-      yield* piecesAt(file, start, packedBytes);
-    };
-    const content = async function* (): AsyncGenerator<Uint8Array> {
-      let crc = 0;
-      const pieces = method === STORED ? packed() : through(packed(), createInflateRaw(inflateOptions()));
-      for await (const piece of pieces) {
-        crc = crc32(piece, crc);
-        yield piece;
+export async function* zipEntries(file: number): AsyncGenerator<ArchiveEntry> {
+  try {
+    const zip = await openZip(file);
+    for await (const entry of zip.eachEntry()) {
+      if (!entry.canDecodeFileData()) {
+        const why = entry.isEncrypted() ? "a password" : `compression method ${entry.compressionMethod}`;
+        throw new ArchiveError(`is a zip archive with ${why}: unpack it first`, { isDamage: false });
       }
-      if (crc !== header.readUInt32LE(16))
-        throw new ArchiveError("is damaged: a file in the zip archive has a wrong CRC");
-    };
-    yield { name: fromBytes(rest.subarray(0, nameBytes)), sizeBytes, content: content() };
+      yield {
+        name: fromBytes(entry.fileNameRaw),
+        sizeBytes: entry.uncompressedSize,
+        content: contentOf(file, zip, entry),
+      };
+    }
+  } catch (error) {
+    throwAsDamage(error);
   }
 }

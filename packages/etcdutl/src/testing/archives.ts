@@ -1,5 +1,7 @@
-// Writes archives for tests.
+// Writes and reads archives for tests.
 import { crc32, deflateRawSync } from "node:zlib";
+import type { ArchiveEntry } from "../input/archive.ts";
+import { damageText } from "../input/unpack.ts";
 
 export type Files = readonly (readonly [name: string, content: Uint8Array | string])[];
 
@@ -87,4 +89,22 @@ export function zipOf(files: Files, { isStored = false, isZip64 = false } = {}):
     [2, 0],
   );
   return Buffer.concat([...body, list, ...(isZip64 ? end64 : []), end]);
+}
+
+type Entry = Pick<ArchiveEntry, "name" | "content">;
+
+/** Returns the text of each file by name, as far as it can be read, and the error that ended the reading. */
+export async function readEntries(
+  entries: AsyncIterable<Entry> | Iterable<Entry>,
+): Promise<{ files: Record<string, string>; error?: string }> {
+  const files: Record<string, string> = {};
+  try {
+    for await (const { name, content } of entries) {
+      files[name] = "";
+      for await (const piece of content) files[name] += Buffer.from(piece).toString();
+    }
+    return { files };
+  } catch (error) {
+    return { files, error: damageText(error) ?? (error as Error).message };
+  }
 }
