@@ -66,6 +66,23 @@ it("a cut-off audit log is read as far as it goes, with a warning", async () => 
   }
 });
 
+it("an audit log in UTF-16 without a byte order mark is refused", async () => {
+  await expect(read(Buffer.from(sample, "utf16le"))).rejects.toThrow("save it as UTF-8");
+});
+
+it("a line with an invalid byte is skipped, and so are the zeros and the half character that a crash leaves", async () => {
+  const { story } = await read(sample);
+  const invalid = sample.replaceAll("alice", "al\xefce");
+  expect(await read(Buffer.concat([Buffer.alloc(512), Buffer.from(sample), Buffer.from(invalid, "latin1")]))).toEqual({
+    story,
+    warnings: expect.stringContaining("damaged line"),
+  });
+  expect(await read(Buffer.from(`\ufeff${sample}{`, "utf16le").subarray(0, -1))).toEqual({
+    story,
+    warnings: expect.stringContaining("is damaged after line"),
+  });
+});
+
 it("a later version and a file of another kind are refused", async () => {
   await expect(read(`${sample}{"v":${AUDIT_VERSION + 1}}\n`)).rejects.toThrow("use a newer release");
   await expect(read('{"level":"info"}\n')).rejects.toThrow("found no line of an audit log");

@@ -9,7 +9,7 @@ flags marked with a star are additions.
 
 Every global flag can be set by an environment variable: \`ETCDCTL_\` and the flag's name in capitals, with \`_\` for \`-\`
 (\`ETCDCTL_ENDPOINTS\`, \`ETCDCTL_WRITE_OUT\`). [A context](../operating/contexts.md) saves those that reach a cluster. To keep a password off the command line, let etcdctl prompt for it, or use
-\`--password-file\` or \`ETCDCTL_PASSWORD\`. A password file may be UTF-8 or UTF-16; its first line that is not empty counts, with any spaces.
+\`--password-file\` or \`ETCDCTL_PASSWORD\`. A password file may be UTF-8, or UTF-16 with a byte order mark; its first line that is not empty counts, with any spaces.
 
 | exit code | when |
 | --- | --- |

@@ -68,6 +68,11 @@ test("a configuration may be saved as Windows does", async () => {
   }
 });
 
+test.for(["latin1", "utf16le"] as const)("a configuration in %s without a mark is refused", async (encoding) => {
+  const text = config(["secrets", provider("aescbc", "clé", secret(1))]);
+  await expect(read(Buffer.from(text, encoding))).rejects.toThrow("save it as UTF-8");
+});
+
 test.for([
   ["", "not an EncryptionConfiguration"],
   ["[".repeat(500_000), "too large"],

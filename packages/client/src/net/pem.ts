@@ -1,5 +1,5 @@
 /** Finds the PEM blocks in a file, however it was saved or pasted. */
-import { decodeText } from "../text/index.ts";
+import { decodeText, ZERO_BYTES } from "../text/index.ts";
 import { DerReader, Tag } from "./der.ts";
 
 /** A file with certificates, keys or revocation lists cannot be used. The message names the file and the cause. */
@@ -159,5 +159,5 @@ export function describeContent(file: TlsFile, blocks: readonly PemBlock[]): str
   if (start.startsWith("LS0tLS1CRUdJT")) return "it is PEM encoded once more in base64; decode it with base64 -d";
   if (start.startsWith("<")) return "it is HTML or XML";
   if (file.bytes[0] === Tag.sequence && (file.bytes[1] ?? 0) > 0x80) return "it is DER that is cut off or damaged";
-  return "no line starts with -----BEGIN";
+  return start.includes("\0") ? ZERO_BYTES : "no line starts with -----BEGIN";
 }

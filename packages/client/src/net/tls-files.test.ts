@@ -68,6 +68,11 @@ test.each<[string, (text: string) => string | Buffer]>([
   );
 });
 
+test.each(["ca", "cert", "key"] as const)("a %s file in UTF-16 without a byte order mark is refused", (name) => {
+  const files = { ca: `${clean.ca}`, cert: `${clean.cert}`, key: `${clean.key}` };
+  expect(read({ ...files, [name]: Buffer.from(files[name], "utf16le") })).toContain("save it as UTF-8");
+});
+
 test("certificate and key may share a file, and the key may have any format", () => {
   const both = `${createPrivateKey(leaf.key).export({ type: "sec1", format: "pem" })}${clean.cert}`;
   expect(read({ cert: both, key: both })).toEqual(clean);

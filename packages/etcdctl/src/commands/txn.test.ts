@@ -98,3 +98,15 @@ test("parseCompare() accepts all targets and Go's escapes", () => {
   });
   expect(() => parseCompare('val("a") <> "1"')).toThrow("unknown operator <>");
 });
+
+test("txn reads UTF-16 only with a byte order mark", async () => {
+  const text = "\r\nput k Grüße\r\n\r\n\r\n";
+  const plain = await etcdctl(["txn"], { stdin: text, answers });
+  expect(plain).toMatchObject({ exit: 0, calls: [expect.anything()] });
+  expect(await etcdctl(["txn"], { stdin: Buffer.from(`\ufeff${text}`, "utf16le"), answers })).toEqual(plain);
+  expect(await etcdctl(["txn"], { stdin: Buffer.from(text, "utf16le"), answers })).toMatchObject({
+    exit: 3,
+    calls: [],
+    err: expect.stringContaining("save it as UTF-8"),
+  });
+});

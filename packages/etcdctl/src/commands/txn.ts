@@ -4,6 +4,8 @@ import {
   FlagError,
   Flags,
   flag,
+  inputLines,
+  type Io,
   type Output,
   ParseError,
   parseInt64,
@@ -15,6 +17,7 @@ import {
   unquoteInside,
   usageText,
 } from "@etcd-ts/cli";
+import { TextError, utf8Chunks } from "@etcd-ts/client/text";
 import { type Compare, type Init, KV, type RequestOp } from "@etcd-ts/client/wire";
 import { canAsk } from "../args/confirm.ts";
 import { command } from "../context.ts";
@@ -29,6 +32,15 @@ const invalid = (message: string): ExitError => new ExitError(INVALID_INPUT, mes
 const EOF_ADVICE =
   "more empty lines; the input ended early, so nothing was run. An empty line must end the comparisons, " +
   "the success requests and the failure requests, even if a part has none";
+
+/** Yields the lines of standard input, which a shell may have encoded like a text file. @throws ExitError */
+async function* linesOf({ input }: Io): AsyncGenerator<string, void> {
+  try {
+    yield* inputLines(utf8Chunks(input.pieces()));
+  } catch (error) {
+    throw error instanceof TextError ? invalid(`standard input: ${error.message}`) : error;
+  }
+}
 
 export const txn = () =>
   command("txn", "[options]")
@@ -46,7 +58,7 @@ export const txn = () =>
       const { flags, io } = context;
       await using connected = await context.connect();
       const { client, printer } = connected;
-      const lines = io.input.lines()[Symbol.asyncIterator]();
+      const lines = linesOf(io);
       const prompt = (text: string): void => {
         if (flags.bool("interactive")) io.out.write(`${text}\n`);
         else if (canAsk(io)) io.err.write(`${text}\n`);

@@ -12,7 +12,7 @@ checks and messages.
 - Defaults are the same as in etcd 3.5. It is an error to set a flag both with and without \`experimental-\`.
 - In a config file, a duration is a number of nanoseconds, a list of URLs is one comma-separated string, and any other list is a YAML list.
 - A config file is read as etcd reads it: YAML 1.1 (\`yes\` and \`no\`, \`1_000\`, \`010\` as octal, \`<<\`), keys in any case, UTF-8 or
-  UTF-16, and only its first document. \`<<\` overrides the keys above it, so write it first. Unknown and overridden keys get a warning.
+  UTF-16 with a byte order mark, and only its first document. \`<<\` overrides the keys above it, so write it first. Unknown and overridden keys get a warning.
 - "no effect": the server checks the value, but the flag changes nothing. The server logs a line if the flag is set.
 - "refused": the server does not start with this flag, because the feature is not implemented.
 `;
