@@ -2,7 +2,7 @@
 import { type AnyCommand, FlagError, UnknownCommandError } from "./command.ts";
 import { editDistance } from "./edit-distance.ts";
 import { ERROR, ExitError } from "./exit.ts";
-import { type Io, isPerson } from "./io.ts";
+import { type Io, remarksOnResult } from "./io.ts";
 import { terminalText } from "./terminal-text.ts";
 
 /** Replaces Go's error texts for malformed values with plain ones. */
@@ -83,7 +83,7 @@ export function explainUnknownCommand(io: Pick<Io, "out" | "err">, group: AnyCom
     const names = group.commands.map((command) => command.name()).join(", ");
     throw new ExitError(ERROR, `${group.fullName} has no command "${terminalText(typed)}"; it has ${names}`);
   }
-  if (!isPerson(io)) return false;
+  if (!remarksOnResult(io)) return false;
   io.err.write(unknownCommandText(group, typed));
   return true;
 }

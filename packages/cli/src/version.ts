@@ -1,6 +1,6 @@
 // The `version` command of both tools.
 import { flag } from "./flag.ts";
-import { type Io, isPerson } from "./io.ts";
+import { type Io, remarksOnResult } from "./io.ts";
 
 declare const __ETCD_TS_VERSION__: string | undefined;
 
@@ -25,5 +25,5 @@ export function printVersion(
   io.out.write(`${tool.name} version: ${tool.etcd}\nAPI version: ${tool.etcd.replace(/\.\d+$/, "")}\n`);
   const own = `(${releaseText()})\n`;
   if (isVerbose) io.out.write(own);
-  else if (isPerson(io)) io.err.write(own);
+  else if (remarksOnResult(io)) io.err.write(own);
 }

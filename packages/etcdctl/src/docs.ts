@@ -23,6 +23,14 @@ Every global flag can be set by an environment variable: \`ETCDCTL_\` and the fl
 | 141 | the reader has closed the output; a command that only reports a change goes on instead |
 | the job's; 255 if it was killed | \`lock\` with a job. As in etcd, SIGINT and SIGTERM end neither, and the job runs on if the lock is lost. A warning on standard error reports the loss |
 
+With \`--errors=json\`, an error is printed to standard error as one JSON
+object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`. If an endpoint does not answer, \`problem\` says why.
+
+## Terminals and pipes
+
+If etcd's own tool would accept the command line, a pipe gets that tool's text and log lines, so existing scripts keep working.
+Any other command line gives a pipe the same sentences and advice as a terminal, and no log lines. Scripts should read \`-w json\`.
+
 On a terminal, etcdctl differs from the original:
 
 - It uses colour, unless \`--color\`, \`NO_COLOR\` or \`TERM=dumb\` disables it.
@@ -31,9 +39,6 @@ On a terminal, etcdctl differs from the original:
 - It explains why an endpoint does not answer.
 - It escapes control characters, direction marks and bytes that are not UTF-8 in keys, values and names, as in \`\\x1b\`. Values keep
   their tabs and line ends. To see the bytes as they are, pipe the output to \`cat\`. Commands with a star escape in a pipe too.
-
-Piped output is the same as the original's. With \`--errors=json\`, an error is printed to standard error as one JSON
-object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`. If an endpoint does not answer, \`problem\` says why.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdctl())}`;

@@ -1,5 +1,5 @@
 // Tells root how to hand a new data directory to the user who runs the server.
-import { shellCommand, type Report, report, sentence } from "@etcd-ts/cli";
+import { type Report, report, sentence, shellCommand, usesOwnWords } from "@etcd-ts/cli";
 import type { Copy, PendingChown } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { asOperand } from "./print.ts";
@@ -23,7 +23,7 @@ export function chownAdvice(pending: PendingChown): Report {
   return sentence(text, { command: chownCommand(pending) });
 }
 
-/** Prints the advice on a terminal, which does not show the log lines. */
+/** Prints the advice where the log lines, which have it too, are left out. */
 export function printChown({ io }: CommandContext, pending: PendingChown | undefined): void {
-  if (pending && io.err.isTerminal) report(io.err, chownAdvice(pending));
+  if (pending && usesOwnWords(io)) report(io.err, chownAdvice(pending));
 }

@@ -22,6 +22,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 - If a command was interrupted, run it again: a file gets its final name only when it is complete.
 - A command refuses a data directory or database that a running server uses. Where it cannot tell, it refuses too.
+- A pipe gets etcd's log lines only if etcd's own tool would accept the command line. Otherwise it gets the same sentences as a terminal.
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
 - With \`-w json\`, a command prints one object; \`export\` and \`history\` print one for each key or change. \`version\`,
   \`check v2store\`, \`help\` and \`completion\` print text. \`get\` also has \`-w yaml\`.

@@ -1,5 +1,5 @@
 // Log lines on standard error in zap's console format: tab-separated columns, then the fields as one JSON object.
-import { type Report, report, sentence } from "@etcd-ts/cli";
+import { type Report, report, sentence, usesOwnWords } from "@etcd-ts/cli";
 import type { Logger } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 
@@ -49,10 +49,10 @@ function plainLine(label: string, message: string, { error, ...fields }: LogFiel
   return sentence(text);
 }
 
-/** On a terminal only warnings and errors are printed, as plain text. */
-export function log({ err }: ToolIo, level: Level, message: string, fields: LogFields = {}): void {
-  if (!err.isTerminal) err.write(line(level, message, fields));
-  else if (level !== "info") report(err, plainLine(level === "warn" ? "Warning" : "Error", message, fields));
+/** In our own words, only warnings and errors are printed, as plain text. */
+export function log(io: ToolIo, level: Level, message: string, fields: LogFields = {}): void {
+  if (!usesOwnWords(io)) io.err.write(line(level, message, fields));
+  else if (level !== "info") report(io.err, plainLine(level === "warn" ? "Warning" : "Error", message, fields));
 }
 
 export function consoleLogger(io: ToolIo): Logger {

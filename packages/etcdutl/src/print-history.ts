@@ -105,7 +105,7 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
   const textOf = (change: Change, about: About): string => {
     const line = authors?.of({ ...change, cluster: about.clusterId, isDeletion: !change.stored });
     if (format === "json") return `${jsonLine(change, about, open, authors && (line ?? null))}\n`;
-    return `${simpleLine(change)}${io.out.isTerminal ? lateText(change) : ""}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
+    return `${simpleLine(change)}${lateText(change)}\n${authors?.text(line) ?? ""}${format === "fields" ? changedFields(change, open) : ""}`;
   };
   await withSource(
     tool,
@@ -113,18 +113,12 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
     { scope: prefixSpan(filter.key), use: "history", acceptsDamage: true },
     async (source) => {
       let count = 0;
-      const late = { count: 0, earliestMs: Number.POSITIVE_INFINITY, timeMs: 0 };
       for (const { part, changes } of await selectParts(source, filter, withPrevious)) {
         let text = "";
         try {
           for await (const change of changes) {
             text += textOf(change, part.about);
             count++;
-            if (change.earliestMs !== undefined) {
-              late.count++;
-              late.earliestMs = Math.min(late.earliestMs, change.earliestMs);
-              late.timeMs = Math.max(late.timeMs, change.timeMs ?? 0);
-            }
             if (text.length < OUTPUT_CHARS && !io.out.isTerminal) continue;
             io.out.write(text);
             text = "";
@@ -134,17 +128,7 @@ export async function printHistory(tool: Tool, selection: Selection, options: Hi
         }
         io.err.write(gapWarnings(part, filter));
       }
-      // Programs read these lines up to their end, so nothing is added to them.
-      if (late.count > 0 && format !== "json" && !io.out.isTerminal) {
-        const changes = late.count === 1 ? "1 change was" : `${late.count} changes were`;
-        io.err.write(
-          `Warning: ${changes} made while the backup was stopped or behind, ${whenText(late.timeMs, late.earliestMs)}. ` +
-            "The printed time is when the backup caught up; -w json has the earliest time of each.\n",
-        );
-      }
-      // A backup reads a base snapshot for the hint, which a script should not wait for.
-      const wantsHint = !filter.isPrefix && (source.about.kind !== "repository" || io.err.isTerminal);
-      if (count === 0 && wantsHint) await warnOfFolder(io.err, source, { key: filter.key, verb: "see" });
+      if (count === 0 && !filter.isPrefix) await warnOfFolder(io.err, source, { key: filter.key, verb: "see" });
       if (count === 0) throw new ExitError(ERROR, `${source.about.name} has recorded no ${filter.text}`);
     },
   );

@@ -4,15 +4,16 @@ import {
   type Colors,
   ExitError,
   humanBytes,
-  isPerson,
   labelled,
   noColors,
+  remarksOnResult,
   renderReport,
   type Report,
   report,
   sentence,
   terminalJson,
   terminalText,
+  usesOwnWords,
 } from "@etcd-ts/cli";
 import { type Rows, renderTable } from "@etcd-ts/cli/table";
 import type { CommandContext } from "./context.ts";
@@ -78,17 +79,16 @@ export function printAnswer(context: CommandContext, answer: Answer): void {
     default:
       io.out.write(typeof answer.simple === "string" ? `${answer.simple}\n` : renderReport(io.out, answer.simple));
   }
-  if (note !== undefined && isPerson(io)) report(io.err, sentence(note));
+  if (note !== undefined && remarksOnResult(io)) report(io.err, sentence(note));
 }
 
 /**
- * With `-w json`, prints the result as one object. In other formats, prints `done` on a terminal; elsewhere the log
+ * With `-w json`, prints the result as one object. In other formats, prints `done`, unless etcd's log
  * lines have already reported the result.
  */
 export function printDone(context: CommandContext, result: Answer["json"], done: Report = sentence("Done.")): void {
-  const { err } = context.io;
   if (isJson(context)) printJson(context, result);
-  else if (err.isTerminal) report(err, done);
+  else if (usesOwnWords(context.io)) report(context.io.err, done);
 }
 
 export const doneWithSizes = ({

@@ -9,6 +9,7 @@ import {
   FlagError,
   Flags,
   isCompletionRequest,
+  isEtcdCommandLine,
   isTty,
   lastCopyAdvice,
   mistakeText,
@@ -23,6 +24,7 @@ import {
   terminalText,
   UnknownCommandError,
   usageText,
+  usesOwnWords,
   writeCandidates,
 } from "@etcd-ts/cli";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
@@ -53,11 +55,13 @@ export async function runCli(io: ToolIo): Promise<number> {
     contextOf(command, flags) {
       chosen = command;
       io.treatOutputAs?.(command.outputKind(flags) ?? "result");
-      return { command, flags, io, logger: consoleLogger(io) };
+      commandIo = { ...io, isOwnCommandLine: !isEtcdCommandLine(command, flags) };
+      return { command, flags, io: commandIo, logger: consoleLogger(commandIo) };
     },
     showHelp: (command) => (explainUnknownCommand(io, command) ? undefined : printHelp(io, command)),
   };
   let chosen: Command<CommandContext> = program;
+  let commandIo = io;
   try {
     const { command, rest } = program.resolve(io.argv);
     program.hook("preAction", () => waitForMembers(command, io));
@@ -69,7 +73,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {
-    const exitCode = await reportFailure(io, error, chosen);
+    const exitCode = await reportFailure(commandIo, error, chosen);
     const advice = rightsAdvice(error);
     if (advice !== undefined) io.err.write(`${terminalText(advice)}\n`);
     const ways = lastCopyAdvice(error) + layerAdvice(error) + spaceAdvice(error, chosen);
@@ -90,14 +94,15 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
     io.err.write(isTty(io.err) ? shown : `Error: ${text}\n`);
   };
   if (error instanceof ExitError) {
-    if (!error.isReported) printError(io.err.isTerminal ? plainText(error.message) : error.message, error.command);
-    if (!io.err.isTerminal) return error.exitCode;
+    if (!error.isReported) printError(usesOwnWords(io) ? plainText(error.message) : error.message, error.command);
+    if (!usesOwnWords(io)) return error.exitCode;
     if (error.advice !== undefined) io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
     else if (error.exitCode === BAD_ARGS) io.err.write(`Usage: ${shortUsage(command)}\n`);
     return error.exitCode;
   }
   const other = otherToolAdvice("utl", io.argv, command.path[0]?.commandWord(io.argv));
-  if ((error instanceof UnknownCommandError || error instanceof FlagError) && io.err.isTerminal) {
+  const isOfOwnCommand = error instanceof FlagError && error.command.path.some(({ isExtra }) => isExtra);
+  if ((error instanceof UnknownCommandError || error instanceof FlagError) && (isOfOwnCommand || usesOwnWords(io))) {
     io.err.write(`${label} ${mistakeText(error, command, other || dataDirAdvice(error, io.argv))}`);
   } else if (error instanceof UnknownCommandError) {
     io.err.write(`Error: ${error.message}\nRun 'etcdutl --help' for usage.\nError: ${error.message}\n${other}`);
@@ -107,7 +112,7 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
     log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {
     printError(offlineErrorText(error));
-    if (io.err.isTerminal && hasSourceSecond(command)) io.err.write(`Usage: ${shortUsage(command)}\n`);
+    if (usesOwnWords(io) && hasSourceSecond(command)) io.err.write(`Usage: ${shortUsage(command)}\n`);
   }
   return ERROR;
 }

@@ -6,14 +6,13 @@ import {
   type Colors,
   commonLength,
   ExitError,
-  type Flags,
   flag,
+  type Flags,
   fromBytes,
   HeldOutput,
   hex16,
   humanBytes,
   type Io,
-  isPerson,
   jsonBytes,
   type Output,
   terminalJson,
@@ -100,7 +99,7 @@ export async function printListing(
   if (count > 0 || isData(format)) return;
   if (/[*?[]/.test(fromBytes(prefix))) {
     io.err.write("No keys found. ls takes a prefix; to search by a glob, use `etcdctl get --match`.\n");
-  } else if (isPerson(io)) io.err.write("No keys found.\n");
+  } else io.err.write("No keys found.\n");
 }
 
 /** Takes `/app` for the folder `/app/` if that has keys. The key `/app` is then the folder's `namesake`. */

@@ -25,7 +25,7 @@ const sh = (script: string): Promise<string> => machine("run", "bash", "-euo", "
 const eventually = (script: string): Promise<string> =>
   until(script, async () => `${await sh(script)} `, STEP_MS_MAX).then((text) => text.trim());
 
-const RESTORED = "Every member belongs to the restored cluster";
+const RESTORED = " the restored data\n";
 
 /** Returns the blocks under a heading of the second level. */
 function blocksOf(page: string, heading: string): string[] {

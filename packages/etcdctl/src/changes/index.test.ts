@@ -261,5 +261,7 @@ test("a lease that has keys of other users stops a revert before its first write
   const store = Object.assign(deleted(keysOf(3), 7n), { writable: ["/p/"] });
   store.write({ theirs: "1" }, 7n);
   const { err } = await revert(store);
-  expect(err).toBe("Error: cannot use the lease of /p/1000: etcdserver: permission denied; nothing was changed\n");
+  expect(err).toMatch(
+    /^Error: cannot use the lease of \/p\/1000: .* denied; nothing was changed\n {2}try: another --user/,
+  );
 });

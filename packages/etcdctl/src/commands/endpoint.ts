@@ -5,7 +5,7 @@ import {
   flag,
   formatDuration,
   hexId,
-  isPerson,
+  remarksOnResult,
   report,
   warning,
   writeLine,
@@ -161,7 +161,7 @@ const endpointStatus = () =>
       }
       printer.print("endpointStatus", list);
       if (
-        isPerson(context.io) &&
+        remarksOnResult(context.io) &&
         printer.isForPeople &&
         !printer.isTable &&
         list.some(({ status }) => status.storageVersion !== "")

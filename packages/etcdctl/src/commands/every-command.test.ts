@@ -151,8 +151,14 @@ const rows: readonly Row[] = [
     { calls: ["Status", "MemberList", "Status", ...Array(5).fill(["Status", "Range"]).flat(), "Status"] },
   ),
   row(["space recover"], { Alarm: () => ({ alarms: [] }) }, "There is no NOSPACE alarm: nothing to do.\n"),
-  row(["top", "/a/", "/b/"], {}, "", { exit: 128, err: "Error: top takes at most one prefix\n" }),
-  row(["ui", "/a/", "/b/"], {}, "", { exit: 128, err: "Error: ui takes at most one prefix\n" }),
+  row(["top", "/a/", "/b/"], {}, "", {
+    exit: 128,
+    err: "Error: top takes at most one prefix\nUsage: etcdctl top [options] [prefix]\n",
+  }),
+  row(["ui", "/a/", "/b/"], {}, "", {
+    exit: 128,
+    err: "Error: ui takes at most one prefix\nUsage: etcdctl ui [options] [prefix]\n",
+  }),
   row(["version"], {}, "etcdctl version: 3.5.36\nAPI version: 3.5\n"),
   row(
     ["lease grant", "10"],
@@ -293,7 +299,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   row(["backup verify", "repository"], {}, "", etcdutl),
   row(["backup prune", "repository"], {}, "", {
     exit: 128,
-    err: "Error: say what to keep, for example with --keep-daily=7 or --keep-within=36h\n",
+    err: "Error: say what to keep, for example with --keep-daily=7 or --keep-within=36h\nUsage: etcdctl backup prune [options] <repository>\n",
   }),
   row(["check perf"], { Range: () => ({ header: header(5), kvs: [kv("x", "")], count: 1 }) }, "", {
     exit: 3,

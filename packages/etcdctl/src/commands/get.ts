@@ -5,7 +5,7 @@ import {
   type Flags,
   flag,
   fromBytes,
-  isPerson,
+  remarksOnResult,
   objectFlags,
   objectOptions,
 } from "@etcd-ts/cli";
@@ -98,7 +98,12 @@ export const get = () =>
         const { getFromSource } = await import("./get-from-source.ts");
         const first = await getFromSource(context, request, job);
         // `--match leader` finds only a key of that very name.
-        if (!first && !flags.bool("count-only") && isPerson(context.io) && /^[^*]+$/.test(patterns.match ?? "")) {
+        if (
+          !first &&
+          !flags.bool("count-only") &&
+          remarksOnResult(context.io) &&
+          /^[^*]+$/.test(patterns.match ?? "")
+        ) {
           return context.io.err.write(
             "No keys found. A glob must match the whole key; begin and end it with * for a part.\n",
           );
@@ -184,7 +189,7 @@ async function printResultHint(
   first: KeyValue | undefined,
 ): Promise<void> {
   const { io } = context;
-  if (!isPerson(io) || !(await context.printer()).isForPeople) return;
+  if (!remarksOnResult(io) || !(await context.printer()).isForPeople) return;
   const looksLikePrefix = key !== undefined && !rangeEnd?.length && /[/*]$/.test(fromBytes(key));
   if (!first) io.err.write(`No keys found.${looksLikePrefix ? ` ${PREFIX_HINT}` : ""}\n`);
   else if (fromBytes(first.value.subarray(0, 4)) === "k8s\0")

@@ -127,9 +127,7 @@ async function printHistory({ io }: CommandContext, printer: Printer, source: So
   if (hasMore) return io.err.write("There are older changes; --limit=0 prints all.\n");
   const isRepository = source.about.kind === "repository";
   if (!oldest) {
-    // A backup reads a base snapshot for this, which a script should not wait for.
-    if (!filter.isPrefix && (!isRepository || io.err.isTerminal))
-      await warnOfFolder(io.err, source, { key: filter.key, verb: "see", revision: job.to });
+    if (!filter.isPrefix) await warnOfFolder(io.err, source, { key: filter.key, verb: "see", revision: job.to });
     const since = isRepository ? `in ${source.about.name}` : "since the last compaction";
     const text = isKeyHistory(filter) ? `${quote(name)} has not existed` : `there is no ${filter.text}`;
     throw new ExitError(ERROR, `${text} ${since}`);

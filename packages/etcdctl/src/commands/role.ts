@@ -1,4 +1,4 @@
-import { badArgs, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
+import { badArgs, flag, type Flags, fromBytes, onlyArgument, toBytes, usesOwnWords } from "@etcd-ts/cli";
 import { prefixRangeEnd } from "@etcd-ts/client/internal";
 import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { PREFIX_HINT } from "../args/keys.ts";
@@ -79,7 +79,7 @@ const roleGrantPermission = () =>
       await using connected = await context.connect();
       const { header } = await connected.client.call(Auth.methods.roleGrantPermission, { name: role, perm });
       connected.printer.print("authChange", { header, message: `Role ${role} updated` });
-      if (key.endsWith("*") && context.io.err.isTerminal)
+      if (key.endsWith("*") && usesOwnWords(context.io))
         context.io.err.write(`Note: * is no wildcard, but a part of the key. ${PREFIX_HINT}\n`);
       await warnOfLeftover(context, connected, { role, perm, range });
     });

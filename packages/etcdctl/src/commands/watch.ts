@@ -4,15 +4,16 @@ import {
   ERROR,
   ExitError,
   exitSilently,
+  flag,
   FlagError,
   Flags,
-  flag,
   type Io,
   quote,
   quoteList,
   splitWords,
-  writeLog,
+  usesOwnWords,
   writeLine,
+  writeLog,
 } from "@etcd-ts/cli";
 import type { Watcher } from "@etcd-ts/client";
 import { EventTypeInfo, type Init, type WatchCreateRequest, type WatchResponse } from "@etcd-ts/client/wire";
@@ -163,7 +164,7 @@ async function follow(
 
 /** Reports a resumed watch: as a sentence on a terminal, as a log line elsewhere. */
 function reportResumed(io: Io, revision: number): void {
-  if (io.err.isTerminal) io.err.write(`watch: connection lost; resuming from revision ${revision}\n`);
+  if (usesOwnWords(io)) io.err.write(`watch: connection lost; resuming from revision ${revision}\n`);
   else writeLog(io, "info", "command/watch.go", "connection lost; watch resumed", { revision }, "client");
 }
 
@@ -173,7 +174,7 @@ function show(context: CommandContext, printer: Connected["printer"], response: 
   const { header, events, canceled, created, compactRevision } = response;
   if (canceled) {
     writeLine(io.err, `watch was canceled (${cancelText(response)})`);
-    if (compactRevision > 0 && io.err.isTerminal) {
+    if (compactRevision > 0 && usesOwnWords(io)) {
       const last = compactRevision - 1;
       const missed = next === last ? `revision ${last} is` : `revisions ${next} to ${last} are`;
       io.err.write(`watch: ${missed} compacted and cannot be shown; continue with --rev=${compactRevision}\n`);

@@ -11,8 +11,10 @@ import {
   type Flag,
   type Flags,
   type Io,
+  isEtcdCommandLine,
   nearest,
   terminalText,
+  usesOwnWords,
   writeLog,
 } from "@etcd-ts/cli";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
@@ -87,7 +89,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
     if (!key.startsWith("ETCDCTL_") || used.has(key) || READ_BY_WATCH.has(key)) continue;
     if (shadowed.has(key)) {
       if (!value) continue;
-      if (io.err.isTerminal) {
+      if (usesOwnWords(io)) {
         const option = `--${flagName(key)}`;
         throw new ExitError(ERROR, `both ${option} and ${key} are set: omit ${option}, or \`unset ${key}\``);
       }
@@ -96,7 +98,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
       writeLog(io, "fatal", "flags/flag.go:85", text, { "environment-variable": key });
       throw exitSilently(ERROR, `${text}: ${key}`);
     }
-    if (io.err.isTerminal) {
+    if (usesOwnWords(io)) {
       const [near] = nearest(globalNames, flagName(key));
       io.err.write(`Warning: ${terminalText(key)} has no effect${near ? `; did you mean ${envName(near)}?` : ""}\n`);
       continue;
@@ -164,20 +166,6 @@ export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" 
   return { sendBytesMax: send || undefined, receiveBytesMax: receive || undefined };
 }
 
-/** Flags that etcdctl 3.5 lacks, and later releases of etcd have. */
-const LATER_FLAGS = ["max-request-bytes", "max-recv-bytes", "auth-jwt-token"];
-
-/** Returns whether etcd's own tool accepts the command line. Only such lines keep its mistakes. */
-export function isEtcdCommandLine(command: AnyCommand, flags: Flags): boolean {
-  const isAdded = (each: Flag): boolean =>
-    each.isExtra && flags.isTyped(each.name()) && !LATER_FLAGS.includes(each.name());
-  return (
-    !command.path.some(({ isExtra }) => isExtra) &&
-    ![...command.options, ...command.inheritedFlags].some(isAdded) &&
-    !["yaml", "jsonl"].includes(flags.string("write-out"))
-  );
-}
-
 /**
  * Returns the endpoints from DNS if --discovery-srv is set, else those of --endpoints.
  * @param context name of the saved context in use
@@ -209,7 +197,7 @@ export async function endpointsFromFlags(
   const named = flags.isTyped("endpoints") ? "--endpoints" : `the context ${terminalText(context ?? "")}`;
   const conflict = `ETCDCTL_DISCOVERY_SRV names other members than ${named} (${terminalText(kept.join())})`;
   if (isEtcdCommandLine(command, flags)) {
-    if (context !== undefined || io.err.isTerminal) io.err.write(`Warning: ${conflict}; as in etcd, they are used\n`);
+    if (context !== undefined || usesOwnWords(io)) io.err.write(`Warning: ${conflict}; as in etcd, they are used\n`);
     return kept;
   }
   if (!flags.isTyped("endpoints") && !flags.isTyped("context")) {

@@ -72,7 +72,11 @@ test.each([
   const content = FORMAT_1.replace(from, to);
   const { run, file } = home(content);
   for (const line of ["get k", "context add other"]) {
-    expect(await run(line)).toMatchObject({ exit: 128, err: `Error: ${file}: ${reason}\n`, calls: [] });
+    expect(await run(line)).toMatchObject({
+      exit: 128,
+      err: expect.stringContaining(`Error: ${file}: ${reason}\n`),
+      calls: [],
+    });
   }
   expect(fs.readFileSync(file, "utf8")).toBe(content);
   expect(fs.readdirSync(path.dirname(file))).toEqual(["contexts.json"]);
@@ -187,16 +191,16 @@ test("ETCDCTL_DISCOVERY_SRV yields to the command line, except in those that etc
   const pasted = await run("--endpoints=192.0.2.9:2379 --discovery-srv= member add m --peer-urls=http://m:2380");
   expect(pasted).toMatchObject({ exit: 1, err: expect.stringContaining("shadowed") });
   for (const line of ["--endpoints=192.0.2.9:2379 get k", "--endpoints=a:2379 --context= get k", "--context= get k"]) {
-    expect(await run(line), line).toMatchObject({ exit: 0, err: "" });
+    expect(await run(line), line).toMatchObject({ exit: 0, err: expect.not.stringContaining("Warning") });
   }
 });
 
 test("replacing a context warns if its guard is lost", async () => {
   const replace = (flags: string) => home(FORMAT_1).run(`context add prod --replace --endpoints=a:1${flags}`);
-  expect((await replace("")).err).toBe(
+  expect((await replace("")).err).toContain(
     "Warning: the context prod was protected; without --protected, it permits every change\n",
   );
-  expect(await replace(" --read-only")).toMatchObject({ exit: 0, err: "" });
+  expect(await replace(" --read-only")).toMatchObject({ exit: 0, err: expect.not.stringContaining("Warning") });
 });
 
 test("list warns if the current context is not in the file", async () => {

@@ -1,5 +1,5 @@
 // Says why a cluster does not answer, for every command: while it waits, and after it has failed.
-import { type Colors, type Io, openColors, terminalText, writeLog } from "@etcd-ts/cli";
+import { type Colors, type Io, openColors, terminalText, usesOwnWords, writeLog } from "@etcd-ts/cli";
 import type { Target, Trace } from "../connect/make-context.ts";
 import { distributionHint } from "../contexts/kubernetes-nodes.ts";
 import type { Finding } from "./diagnose.ts";
@@ -19,7 +19,7 @@ export async function explainWait(io: Io, trace: Trace, { target, color, isOver 
   const hasUsable = findings.some((each) => each === undefined || each.silence === "busy");
   if (hasUsable || trace.hasEnded || isOver?.()) return;
 
-  if (io.err.isTerminal) {
+  if (usesOwnWords(io)) {
     io.err.write("Waiting for a usable endpoint:\n");
     writeFindings(io, colors, trace, findings);
   } else {
@@ -32,7 +32,7 @@ function noteExplained(trace: Trace, { endpoint, step }: Finding): void {
   trace.explained = (trace.explained ?? new Map<string, Finding["step"]>()).set(endpoint, step);
 }
 
-/** Prints each finding with its advice for a terminal, unless the screen already has it. */
+/** Prints each finding with its advice, unless it has been printed already. */
 export function writeFindings(io: Io, colors: Colors, trace: Trace, findings: Findings): void {
   const found = findings.filter((each) => each !== undefined);
   if (found.length === 0 && findings.length > 0) {

@@ -1,4 +1,4 @@
-// Reports failures: as etcdctl's text, with advice on a terminal, or as one JSON object (--errors=json).
+// Reports failures: as etcdctl's text, with advice in our own words, or as one JSON object (--errors=json).
 import {
   type AnyCommand,
   BAD_ARGS,
@@ -7,12 +7,12 @@ import {
   FlagError,
   type Flags,
   type Io,
-  isPerson,
   lastCopyAdvice,
   mistakeText,
   openColors,
   otherToolAdvice,
   plainText,
+  remarksOnResult,
   shellCommand,
   shortUsage,
   stackText,
@@ -20,6 +20,7 @@ import {
   terminalText,
   textFor,
   UnknownCommandError,
+  usesOwnWords,
 } from "@etcd-ts/cli";
 import { codeName } from "@etcd-ts/client/wire/internal";
 import { connectionErrorIn, errorText, isTransient, rpcCodeOf } from "../errors.ts";
@@ -28,7 +29,7 @@ import type { Trace } from "../connect/make-context.ts";
 import { writeFindings } from "./connection.ts";
 import { causeOf, type Findings, findingsIn, findingsOf } from "./outage.ts";
 
-/** Advice to print on a terminal if an error message contains the given text. The commands in `loggedBy` always print it. */
+/** Advice to print if an error message contains the given text. The commands in `loggedBy` always print it. */
 const ADVICE: readonly (readonly [text: string, advice: string, loggedBy?: readonly string[]])[] = [
   // A maintenance job that runs under a lock never starts during NOSPACE, so it cannot give this advice itself.
   ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run", ["lock"]],
@@ -114,7 +115,8 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
     error instanceof FlagError && error.command.parent?.name() === "snapshot" && error.command.name() === "restore";
   const word = error instanceof UnknownCommandError ? error.typed : isOfRestore ? "snapshot" : undefined;
   const other = otherToolAdvice("ctl", io.argv, word);
-  if (isUsageError && isPerson(io)) {
+  const isOfOwnCommand = error instanceof FlagError && error.command.path.some(({ isExtra }) => isExtra);
+  if (isUsageError && (isOfOwnCommand || remarksOnResult(io))) {
     io.err.write(`${label} ${mistakeText(error, command, other)}`);
     return exitCode;
   }
@@ -131,15 +133,15 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   }
   // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.
   const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
-  // A terminal gets the cause below. A log has it in the lines about failed attempts, unless the command omits those.
-  const lacksCause = !isReported && !io.err.isTerminal && trace.hasUnloggedAttempt && !findingsIn(error);
+  // Our own words have the cause below. A log has it in the lines about failed attempts, unless the command omits those.
+  const lacksCause = !isReported && !usesOwnWords(io) && trace.hasUnloggedAttempt && !findingsIn(error);
   const cause = lacksCause ? furtherCause(error, await diagnosis()) : undefined;
   const ending = cause === undefined ? "" : `; ${terminalText(cause)}`;
-  if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}${ending}\n`);
+  if (!isReported) io.err.write(`${label} ${usesOwnWords(io) ? plainText(text) : text}${ending}\n`);
   const lastCopy = lastCopyAdvice(error);
   if (lastCopy !== "") io.err.write(lastCopy);
   const [, advice, loggedBy] = ADVICE.find(([part]) => text.includes(part)) ?? [];
-  if (!io.err.isTerminal && !loggedBy?.includes(command.name())) return exitCode;
+  if (!usesOwnWords(io) && !loggedBy?.includes(command.name())) return exitCode;
   if (error instanceof ExitError && error.advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
   } else if (exitCode === BAD_ARGS && trace.step === "arguments") {

@@ -44,7 +44,7 @@ test.each([[DEFRAG], [RECOVER], [["member", "replace", "3"]]])("%s needs root, a
   const answers = fakeCluster({ RoleList: () => Promise.reject(new EtcdError("PermissionDenied")) });
   for (const more of [[], ["--dry-run"]]) {
     const { err, calls } = await etcdctl([...words, ...more], { answers });
-    expect(err).toBe(
+    expect(err).toContain(
       "Error: etcdserver: permission denied: this command needs a --user with the root role; nothing was changed\n",
     );
     expect(changes(calls)).toEqual([]);

@@ -1,6 +1,6 @@
 // `context add`
 import path from "node:path";
-import { badArgs, type Flags, flag, type Io, onlyArgument, terminalText } from "@etcd-ts/cli";
+import { badArgs, flag, type Flags, type Io, onlyArgument, terminalText } from "@etcd-ts/cli";
 import { isWellFormed } from "../../connect/endpoint-form.ts";
 import { passwordFromFile } from "../../connect/passwords.ts";
 import { applyEnvironment, tlsFilesFromFlags } from "../../connect/settings.ts";
@@ -56,7 +56,7 @@ export const contextAdd = () =>
       if (access !== "read-write" && saved.access === undefined) {
         io.err.write(`Warning: the context ${name} was ${access}; without --${access}, it permits every change\n`);
       }
-      if (io.err.isTerminal) io.err.write(`Use it with --context=${name}, or always: etcdctl context use ${name}\n`);
+      io.err.write(`Use it with --context=${name}, or always: etcdctl context use ${name}\n`);
     });
 
 /** Checks the files, so that a mistake shows here and not at the first emergency. @throws ExitError 128 */

@@ -1,6 +1,6 @@
 // Searches a source for deletions, and compares it with the cluster.
 import { parseTime } from "@etcd-ts/backup";
-import { badArgs, fromBytes, isPerson, isRepository, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, fromBytes, isRepository, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
 import { prefixSpan, type Source } from "@etcd-ts/sources";
 import {
   CannotCheckError,
@@ -57,8 +57,9 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
       if (compares) await connect().catch(() => {});
       const progress = await startProgress(io, "Reading the history");
       const cluster = compares ? async () => liveCluster(await connect(), span) : undefined;
-      // A program would not read the warning about the gaps that are left out.
-      const wantsAllGaps = !(isPerson(io) && printer.isForPeople) || flags.bool("all") || sinceMs !== undefined;
+      // Each gap costs a base snapshot. Only a person can be asked to go on with the older ones.
+      const isWatched = io.out.isTerminal && io.err.isTerminal && printer.isForPeople;
+      const wantsAllGaps = !isWatched || flags.bool("all") || sinceMs !== undefined;
       const found = await find(source, cluster, wantsAllGaps).finally(() => progress.stop());
       if (isCompared(found)) {
         const connection = await connect();

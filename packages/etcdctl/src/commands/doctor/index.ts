@@ -1,4 +1,4 @@
-import { badArgs, ERROR, exitSilently, flag, openColors, startProgress, longDuration } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, longDuration, openColors, startProgress } from "@etcd-ts/cli";
 import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { openObserver } from "../../cluster/observer.ts";
 import { type CommandContext, command } from "../../context.ts";
@@ -9,7 +9,7 @@ import { parseRestored } from "./checks/restored-data.ts";
 import { examine } from "./examine.ts";
 import { answers } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
-import { restoredPage, restoredRemark } from "./restored-page.ts";
+import { restoredPage } from "./restored-page.ts";
 import { withCommandLinesForCures, withTargetVersion } from "./target-version/command-lines.ts";
 import { TARGET_VERSIONS } from "./target-version/flags.ts";
 
@@ -72,11 +72,10 @@ export const doctor = () =>
       const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const check = restored && { examination, findings, colors, again: advise(context, "etcdctl doctor").command };
-      const text = check && io.out.isTerminal ? restoredPage(check) : pageText(examination, findings, colors);
+      const text = check ? restoredPage(check) : pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });
-      const isPipedText = !io.out.isTerminal && printer.isForPeople && flags.string("errors") !== "json";
-      if (check && isPipedText) io.err.write(restoredRemark(check));
-      if (io.err.isTerminal && !examination.members.some(answers) && !observer.connected.tls?.cert) {
+      const isExplained = flags.string("errors") !== "json";
+      if (isExplained && !examination.members.some(answers) && !observer.connected.tls?.cert) {
         io.err.write(distributionHint());
       }
       if (findings.some(({ severity }) => severity === "problem"))

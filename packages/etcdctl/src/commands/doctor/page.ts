@@ -27,7 +27,6 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   return withoutSecrets(
     [
       `${problems.length > 0 ? colors.bad(verdict) : isComplete(examination.members) ? colors.good(verdict) : verdict}\n`,
-      restoredText(examination, problems),
       paragraphs(findings, colors),
       ...(isMajorityDown(examination, problems) ? [] : details),
     ].join(""),
@@ -40,14 +39,6 @@ export const uncheckedText = ({ unchecked }: Examination): string =>
 /** Returns undefined without --restored. */
 const isRestored = ({ restored }: Examination, problems: readonly Finding[]): boolean | undefined =>
   restored && !problems.some(({ step }) => step === "restore");
-
-function restoredText(examination: Examination, problems: readonly Finding[]): string {
-  const { restored } = examination;
-  if (!restored || !isRestored(examination, problems)) return "";
-  return wrapped(
-    `Every member belongs to the restored cluster ${hexId(restored.clusterId)}, and has reached revision ${restored.revision}.`,
-  );
-}
 
 /** No timing explains a quorum that is lost because most voters are down. */
 function isMajorityDown({ members }: Examination, problems: readonly Finding[]): boolean {

@@ -5,7 +5,7 @@ import { examined, type MemberChanges } from "../../testing/examination.ts";
 import { checks } from "./checks/index.ts";
 import { bySeverity } from "./finding.ts";
 import type { Examination, Outage } from "./measurements.ts";
-import { restoredPage, restoredRemark } from "./restored-page.ts";
+import { restoredPage } from "./restored-page.ts";
 
 const clusterId = computeClusterId([1n, 2n, 3n]);
 const serving = (memberId: bigint, revision = 100): MemberChanges => ({
@@ -28,11 +28,11 @@ function check(changes: Record<string, MemberChanges>, rest: Partial<Examination
   const findings = bySeverity(checks.flatMap((each) => each(examination)));
   const page = { examination, findings, colors: noColors, again: "AGAIN" };
   const text = restoredPage(page);
-  return { text, commands: text.match(/(?<=\$ ).*/g) ?? [], remark: restoredRemark(page) };
+  return { text, commands: text.match(/(?<=\$ ).*/g) ?? [] };
 }
 
 it("a correct restore takes two lines, and other problems follow apart", () => {
-  expect(check({})).toMatchObject({ text: expect.stringMatching(/^restored: 3 of 3 .*\na, b, c: .*\n$/), remark: "" });
+  expect(check({})).toMatchObject({ text: expect.stringMatching(/^restored: 3 of 3 .*\na, b, c: .*\n$/) });
   const { text } = check({ c: { ...serving(3n), clock: { fromMs: 9000, toMs: 9500 } } });
   expect(text).toMatch(/^restored: .*\n.*\n\nThe other checks have found 1 problem: clock/);
 });
@@ -42,11 +42,10 @@ it.each([
   ["http://c:2379", failing("time-out", { silence: "not serving" })],
   ["http://other-address:2379", failing("tcp")],
 ])("a machine that has not joined, and is silent at %s, appears once with the advice to wait", (endpoint, changes) => {
-  const { text, commands, remark } = check({ c: UNJOINED, d: unlisted(endpoint, changes) });
+  const { text, commands } = check({ c: UNJOINED, d: unlisted(endpoint, changes) });
   expect(text).toMatch(/^not known yet: 2 of 3 .*Wait.*skipped.*--data-dir.*--wal-dir/s);
   expect(text.match(/http:\S+\d/g)).toEqual(["http://c:2380"]);
   expect(commands).toEqual(["AGAIN"]);
-  expect(remark).toMatch(/Wait.*\n {2}AGAIN\n$/);
 });
 
 it("a machine of the old cluster is not restored, and its data is saved first", () => {

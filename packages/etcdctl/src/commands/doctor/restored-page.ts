@@ -1,4 +1,4 @@
-// The page of `doctor --restored` for a terminal: one verdict, each machine with its next step, and then all else.
+// The page of `doctor --restored`: one verdict, each machine with its next step, and then all else.
 import { type Colors, hexId } from "@etcd-ts/cli";
 import { restoreVerdict } from "./checks/restored-data.ts";
 import { isChosen } from "./checks/sides.ts";
@@ -139,12 +139,4 @@ export function restoredPage(page: Page): string {
   ];
   const unchecked = isRestored ? uncheckedText(examination) : "";
   return withoutSecrets(blocks.filter(Boolean).join("\n") + paragraphs(apart, colors) + unchecked);
-}
-
-/** Returns what the page for a pipe lacks. Scripts may match that page, so this goes to standard error. */
-export function restoredRemark({ examination, again }: Page): string {
-  const verdict = restoreVerdict(examination);
-  if (verdict === "restored") return hasOtherVoters(examination) ? `${OTHER_VOTERS}\n` : "";
-  const isAwaited = verdict === "not known yet" && machinesOf(examination).some(({ state }) => state === "awaited");
-  return isAwaited ? withoutSecrets(`${verdict}: ${WAIT}\n  ${again}\n`) : "";
 }

@@ -118,7 +118,7 @@ test.each([
   [["elect", "e"], "no proposal argument but -l not set"],
   [["elect", "-l", "e", "p"], "proposal given but -l is set"],
 ])("%j is rejected", async (words, message) => {
-  expect(await etcdctl(words)).toMatchObject({ exit: 128, err: `Error: ${message}\n` });
+  expect(await etcdctl(words)).toMatchObject({ exit: 128, err: expect.stringContaining(`Error: ${message}\n`) });
 });
 
 test("lock starts no command if its session is lost when the lock arrives", async () => {

@@ -1,4 +1,4 @@
-import { badArgs, flag, type Io, isTty, quote, shellCommand } from "@etcd-ts/cli";
+import { badArgs, flag, type Io, isTty, quote, shellCommand, usesOwnWords } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { checkedUrls } from "./arguments.ts";
@@ -47,7 +47,7 @@ export async function addMember(
   const request = { peerUrls: checkedUrls(urls), isLearner };
   const response = await client.call(Cluster.methods.memberAdd, request, { timeoutMs });
   printer.print("memberAdd", response);
-  if (io.err.isTerminal && !isLearner && response.members.filter((member) => !member.isLearner).length === 2) {
+  if (usesOwnWords(io) && !isLearner && response.members.filter((member) => !member.isLearner).length === 2) {
     io.err.write(
       "Warning: the cluster now has two voters, so it has no quorum until the new member runs at this peer URL.\n" +
         "If the URL is wrong, `etcdctl doctor` says how to go on. A member that is added with --learner has no such risk.\n",

@@ -38,7 +38,7 @@ test("snapshot save --compress leaves no file after a failure", async () => {
   damaged[7] = 0;
   const wrong = await etcdctl(["snapshot", "save", "--compress", file], { stream: () => blobs(damaged) });
   expect(wrong.exit).toBe(5);
-  expect(wrong.err).toMatch(/\nError: sha256 checksum does not match: the download is damaged\n$/);
+  expect(wrong.err).toBe("Error: sha256 checksum does not match: the download is damaged\n");
   const lost = await etcdctl(["snapshot", "save", "--compress", file], {
     *stream() {
       yield* blobs(pages);

@@ -118,9 +118,10 @@ export const space = () =>
           const list = await sumsOf(source, revision);
           const [bytes = 0, count = 0] = list[0]?.sums ?? [];
           const isWhole = prefix === "" && revision === 0;
-          const isRead = io.err.isTerminal && printer.isForPeople;
           const remark =
-            status && isWhole && isRead ? await remainderReport(reader, status, { bytes, keys: count }) : [];
+            status && isWhole && printer.isForPeople
+              ? await remainderReport(reader, status, { bytes, keys: count })
+              : [];
           return { printer, endpoint, dbSize: status?.dbSize, dbSizeInUse: status?.dbSizeInUse, list, remark };
         };
         const members = await memberStatuses(context, connected, client.endpoints).catch((error: unknown) =>

@@ -80,7 +80,10 @@ test.for(["--from=backup.db", "--rev=5", "--to-time=1h ago"])("space recover ref
 
 test("space recover still accepts the flags that only shape the list of space", async () => {
   const { exit, err } = await etcdctl(["space", "recover", "--top=3"], { answers: { Alarm: () => ({}) } });
-  expect({ exit, err }).toEqual({ exit: 0, err: "Warning: --top has no effect on space recover\n" });
+  expect({ exit, err }).toEqual({
+    exit: 0,
+    err: expect.stringMatching(/^Warning: --top has no effect on space recover\n/),
+  });
 });
 
 const withStatus = (changes: object, answers: Answers = {}): Answers => {

@@ -65,7 +65,7 @@ async function recover(context: CommandContext): Promise<void> {
   const isEarly = !hasAlarm && flags.bool("without-alarm");
   if (!hasAlarm && !isEarly && !(await disksNeedRecovery(context))) {
     printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
-    if (io.err.isTerminal) io.err.write("To compact the history and defragment anyway, add --without-alarm.\n");
+    io.err.write("To compact the history and defragment anyway, add --without-alarm.\n");
     return;
   }
 

@@ -1,6 +1,6 @@
 // Opens the source, and serves the page until a signal arrives.
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
-import { aborted, ERROR, ExitError, etcdctlName, keyText, terminalText } from "@etcd-ts/cli";
+import { aborted, ERROR, etcdctlName, ExitError, keyText, terminalText } from "@etcd-ts/cli";
 import { ALL_KEYS, type Selection } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -153,7 +153,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     using server = await listen(options.port, { files, calls, explain });
     const url = options.revision > 0 ? `${server.url}#/keys?rev=${options.revision}` : server.url;
     printer.print("report", { text: `${url}\n`, json: { url } });
-    if (io.err.isTerminal) io.err.write("Open this address in a browser. Ctrl-C stops the server.\n");
+    io.err.write("Open this address in a browser. Ctrl-C stops the server.\n");
     await aborted(stop);
   } finally {
     await connected?.[Symbol.asyncDispose]();
