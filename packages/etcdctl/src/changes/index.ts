@@ -34,6 +34,8 @@ import { failureOf, verdictJson, verdictText } from "./verdict.ts";
 interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstTimeoutMs"> {
   /** Returns the flags with which the user can choose a part of the changes. */
   readonly choosingFlags?: (plan: Plan) => string | undefined;
+  /** The error if a key is skipped for its lease. Without this, such a key counts as expired. */
+  readonly endedLeasesError?: string | undefined;
 }
 
 /**
@@ -131,7 +133,7 @@ export async function makeChanges(
     const verdict = await run.verdict();
     await printPreview(connected.printer, plan, wanted);
     io.err.write(`This would ${summary}.\n`);
-    const failure = verdict && failureOf(verdict);
+    const failure = verdict ? failureOf(verdict) : run.hasEndedLeases && options.endedLeasesError;
     return io.err.write(
       `${verdict ? verdictText(verdict, true) : ""}${failure ? `Warning: afterwards, ${failure}\n` : ""}`,
     );
@@ -157,6 +159,7 @@ export async function makeChanges(
   io.err.write(`${undo?.text ?? ""}${verdict ? verdictText(verdict, false) : ""}`);
   const failure = await failureOfRun(connected, outcome, { signal, isGuarded: options.unchangedSince !== undefined });
   if (failure) throw failure;
+  if (run.hasEndedLeases && options.endedLeasesError) throw new ExitError(ERROR, options.endedLeasesError);
 }
 
 /** Returns why a run has not done all that was wanted, with the next step. */

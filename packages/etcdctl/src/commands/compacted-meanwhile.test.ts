@@ -63,7 +63,8 @@ test("export starts again at a new revision if a compaction overtakes it, unless
   });
   expect(await etcdctl(["export", "--rate=0", "--rev=2"], { answers: answers() })).toMatchObject({
     exit: 1,
-    err: expect.stringContaining("the output is incomplete, with 1 key"),
+    out: "",
+    err: expect.stringContaining("nothing was exported"),
   });
 });
 

@@ -62,8 +62,8 @@ export const exportKeys = () =>
           await warnOfFolder(io.err, source, { key: range.key, verb: "export", revision: wanted });
         return `Exported ${keyCountText(count)} of revision ${revision}.\n`;
       };
-      const incomplete = (error: unknown, advice = ""): unknown =>
-        count === 0 ? error : withConsequence(error, `the output is incomplete, with ${keyCountText(count)}${advice}`);
+      const incomplete = (error: unknown): unknown =>
+        count === 0 ? error : withConsequence(error, `the output is incomplete, with ${keyCountText(count)}`);
       if (selection) {
         const scope = isPrefix ? range : prefixSpan(range.key);
         await using stored = await openStored(io, selection, { scope, use: "state", acceptsDamage: true });
@@ -82,9 +82,10 @@ export const exportKeys = () =>
         } catch (error) {
           // The pauses have let a compaction overtake the export: read a new revision, at full speed.
           if (mayStartAgain && kindOf(error) === "Compacted") return await exportFromCluster(false, false);
+          // `import` could not tell a part from the whole, so the held output is dropped.
           const failure = await explainedFailure(connected, error);
-          held.release();
-          throw incomplete(failure, kindOf(error) === "Compacted" ? "; --rate=0 is faster" : "");
+          const advice = kindOf(error) === "Compacted" ? "; --rate=0 is faster" : "";
+          throw count === 0 ? failure : withConsequence(failure, `nothing was exported${advice}`);
         }
         held.release();
         io.err.write(summary);

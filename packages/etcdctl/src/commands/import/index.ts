@@ -6,6 +6,10 @@ import { command } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
 
+const ENDED_LEASES =
+  "keys are missing, because this cluster does not have their leases: run the command with --ended-leases=grant " +
+  "to create those leases, with =detach to write the keys without a lease, or with =skip to leave them out";
+
 export const importKeys = () =>
   command("import", "[options] <file>")
     .prints("report")
@@ -16,7 +20,8 @@ export const importKeys = () =>
       "Reads the output of export, get -w json or get -w jsonl from a file, or from",
       "standard input if FILE is -. Checks all of it before the first write.",
       "Deletes nothing, and does not overwrite keys that others change meanwhile.",
-      "After an interruption, run the same command again.",
+      "After an interruption, run the same command again. Exits with 1 if it skips",
+      "keys whose leases the cluster does not have, unless --ended-leases is set.",
     )
     .examples(
       "etcdctl import all.jsonl --dry-run",
@@ -27,11 +32,12 @@ export const importKeys = () =>
     .completes("file")
     .extra()
     .run(async (context, args) => {
-      const { io } = context;
+      const { flags, io } = context;
       const file = onlyArgument(args, "import takes one file, or - for standard input");
       const name = file === "-" ? "standard input" : terminalText(file);
       const { changeOptions, connectForChanges, makeChanges } = await import("../../changes/index.ts");
-      const changes = changeOptions(context, { mayAsk: file !== "-" });
+      const endedLeasesError = flags.changed("ended-leases") ? undefined : ENDED_LEASES;
+      const changes = { ...changeOptions(context, { mayAsk: file !== "-" }), endedLeasesError };
       // Connect first: a password may precede the keys on standard input.
       await using connected = await connectForChanges(context, changes);
       const { KeyFile } = await import("./key-file.ts");
