@@ -8,8 +8,9 @@ it("decideMigration() changes no version without the WAL, even with force", () =
   expect(decideMigration(WITHOUT_WAL, { target: { major: 3, minor: 6 }, force: true }).action).toBe("fail");
 });
 
-it("decideMigration() says what it has not checked if a member without a WAL has the target version", () => {
-  expect(decideMigration(WITHOUT_WAL, { target: V3_5, force: false })).toEqual({
+it("decideMigration() asks for the WAL also at the target version, because obstacles may remain", () => {
+  expect(decideMigration(WITHOUT_WAL, { target: V3_5, force: false })).toMatchObject({ action: "fail" });
+  expect(decideMigration(WITHOUT_WAL, { target: V3_5, force: true })).toEqual({
     action: "none",
     unchecked: expect.stringContaining("--wal-dir"),
   });

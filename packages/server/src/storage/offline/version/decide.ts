@@ -38,7 +38,8 @@ export function decideMigration(
   const isAtTarget = versionText(storageVersion) === to;
   if (!state) {
     const reason = `${walDir} has no log: name the member's log with --wal-dir`;
-    return isAtTarget ? { action: "none", unchecked: reason } : { action: "fail", reason };
+    // The storage version does not show whether the member has obstacles.
+    return isAtTarget && goal.force ? { action: "none", unchecked: reason } : { action: "fail", reason };
   }
 
   const unsupported = schemaProblem(storageVersion, goal.target, state.log.entries);
