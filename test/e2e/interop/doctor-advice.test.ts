@@ -41,7 +41,10 @@ it("doctor blames no member while one of etcd-ts repairs itself beside a diverge
   fs.rmSync(path.join(c.dataDir, "member/snap/db.lmdb"));
   await cluster.launch(c);
   const waiting = await finding(b.endpoint, /the other members disagree/);
-  expect([waiting.command, waiting.nextOn]).toEqual([expect.stringMatching(/ doctor --hashes$/), undefined]);
+  expect([waiting.command, waiting.nextOn]).toEqual([
+    expect.stringMatching(/ doctor --hashes --interval \S+$/),
+    undefined,
+  ]);
   const data = await finding(
     b.endpoint,
     /unknown which member is wrong.*stop the wrong member, so that m3 can copy/,
@@ -83,7 +86,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     await diverge(cluster, c);
     const alarm = { action: AlarmAction.Activate, alarm: AlarmType.Corrupt, memberId: c.id };
     await (await cluster.client).call(Maintenance.methods.alarm, alarm, { timeoutMs: 60_000 });
-    expect((await finding(a.endpoint, /CORRUPT/)).command).toMatch(/doctor --hashes$/);
+    expect((await finding(a.endpoint, /CORRUPT/)).command).toMatch(/doctor --hashes --interval \S+$/);
     const hashes = await follow(await finding(a.endpoint, /CORRUPT.*Repair that first/, "--hashes"));
     expect(hashes.trim().split("\n")).toHaveLength(3);
     expect(await replace(cluster, c, await finding(a.endpoint, /its data differs/, "--hashes"))).toContain(
