@@ -60,3 +60,8 @@ export const LEASES_PER_LANE = 8;
 export const RENEWAL_LANES_MAX = 32;
 /** Leases that a session takes in a row, if each has ended before it could be confirmed. */
 export const SESSION_GRANTS_MAX = 10;
+
+/** How long a download that has begun may deliver nothing while its reader waits. */
+export const DOWNLOAD_PAUSE_MS_MAX = 60_000;
+/** How long its first response may take. A member answers none during a defragmentation. */
+export const DOWNLOAD_START_MS_MAX = 60 * 60_000;

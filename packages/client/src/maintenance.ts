@@ -81,7 +81,8 @@ export class MaintenanceClient {
 
   /**
    * Streams the member's database in the format of a snapshot file: a bbolt database followed by its SHA-256 digest.
-   * Throws RpcError with code DataLoss if the digest does not match or the stream ends early. The caller owns the
+   * Throws RpcError with code DataLoss if the digest does not match or the stream ends early, and with code
+   * DeadlineExceeded if the member stops sending for a minute, or does not begin within an hour. The caller owns the
    * yielded bytes.
    */
   snapshot(options: CallOptions = {}): AsyncGenerator<Uint8Array, void, void> {

@@ -101,6 +101,8 @@ export interface CallOptions {
    * are those of `endpoint`, or else of all endpoints, which may share a tunnel. @internal
    */
   readonly waitsBehindOthers?: boolean | undefined;
+  /** For a download: how long its first response may take once the call is sent. Default: an hour. @internal */
+  readonly startTimeoutMs?: number | undefined;
   /** Use only this endpoint. */
   readonly endpoint?: string | undefined;
   /**

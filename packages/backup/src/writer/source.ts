@@ -34,8 +34,8 @@ export interface Cluster {
   refusal(error: unknown): Error | undefined;
 }
 
-/** A snapshot that delivers nothing for this long is given up. */
-const SILENCE_MS_MAX = 60_000;
+/** A member may be silent for this long before it sends a hash, or begins a snapshot. */
+const PREPARATION_MS_MAX = 10 * 60_000;
 
 /** Returns the options of a short call that may be queued behind a snapshot or many changes, as in a tunnel. */
 export const behindTransfers = (timeoutMs: number, signal?: AbortSignal): CallOptions => ({
@@ -72,7 +72,7 @@ export async function readCheckpoint(
   revision = 0,
 ): Promise<Checkpoint> {
   const { endpoint } = await cluster.chooseMember(clusterId, signal);
-  const options = { endpoint, signal, timeoutMs: Math.max(cluster.timeoutMs, 10 * SILENCE_MS_MAX) };
+  const options = { endpoint, signal, timeoutMs: Math.max(cluster.timeoutMs, PREPARATION_MS_MAX) };
   const { header, hash, hashRevision, compactRevision } = await cluster.client.call(
     Maintenance.methods.hashKv,
     { revision },
@@ -119,22 +119,16 @@ export async function saveBase(
   const quota = await cluster.readQuota(endpoint, outer).catch(() => undefined);
   const failed = linkedAbort(outer);
   const { signal } = failed;
-  const awaitMember = (): NodeJS.Timeout =>
-    setTimeout(() => failed.abort(new Error(`the snapshot from ${endpoint} has stalled`)), SILENCE_MS_MAX).unref();
-  let silence: NodeJS.Timeout | undefined;
   let moment: Pick<Base, "revision" | "timeMs"> | undefined;
   async function* download(): AsyncGenerator<Uint8Array> {
     const check = new EndingHash();
-    silence = awaitMember();
-    for await (const { blob } of client.serverStream(Maintenance.methods.snapshot, {}, { endpoint, signal })) {
-      clearTimeout(silence);
+    const streamOptions = { endpoint, signal, startTimeoutMs: PREPARATION_MS_MAX };
+    for await (const { blob } of client.serverStream(Maintenance.methods.snapshot, {}, streamOptions)) {
       // The member has fixed the snapshot's content before it sends the first byte.
       moment ??= { revision: (await cluster.readHeader({ ...options, signal })).revision, timeMs: clock.now() };
       check.update(blob);
       yield blob;
-      silence = awaitMember();
     }
-    clearTimeout(silence);
     if (check.result() !== "matches") throw new Error(`the snapshot from ${endpoint} has a wrong sha256`);
   }
   const hash = createHash("sha256");
@@ -156,7 +150,6 @@ export async function saveBase(
     const stored = await repository.cipher.stream(cluster.compress(download()));
     await repository.store.write(name, measured(readAhead(stored, { onNoRoom })));
   } finally {
-    clearTimeout(silence);
     failed.abort();
   }
   const snapshot = { name, bytes, sha256: hash.digest("hex") };
