@@ -8,15 +8,9 @@ import { type Removal, removalOf } from "./removal.ts";
 import type { Repository } from "./repository.ts";
 import { keptBases, type Policy } from "./retention.ts";
 import { type Refusal, RepositoryError, refusalOf } from "./store/object-store.ts";
-import { DAY_MS, timeText } from "./time.ts";
 import { heldBases } from "./undescribed.ts";
 
-/** A time that may have been meant as months removes nothing older than this. */
-const AMBIGUOUS_AGE_MS_MAX = 3 * DAY_MS;
-
 export interface PruneOptions extends Policy {
-  /** The text of --keep-within, if it has a bare `m`, which is minutes here and months in restic. */
-  readonly ambiguousWithin?: string | undefined;
   readonly isDryRun?: boolean | undefined;
   /** Ends the reading of snapshots, before anything is removed. */
   readonly signal?: AbortSignal | undefined;
@@ -51,8 +45,7 @@ export async function prune(repository: Repository, options: PruneOptions): Prom
     return { removal, bases };
   };
   let { removal, bases } = plan();
-  const removed = bases.flatMap(({ base }) => (kept.has(base) ? [] : base));
-  const problem = obstacle(repository, catalog, options) ?? ambiguity(catalog, options, removed, nowMs);
+  const problem = obstacle(repository, catalog, options);
   if (problem) throw new RepositoryError(problem);
   const warnings = problemLines(catalog);
   let hasDamage = catalog.problems.some(({ name, refusal }) => !refusal && !removal.descriptions.includes(name));
@@ -113,23 +106,6 @@ function obstacle(repository: Repository, catalog: Catalog, { droppedChains = []
   const wrong = droppedChains.find((chain) => chain >= newestChain || chain < 1);
   if (wrong === undefined) return undefined;
   return `--drop-chain=${wrong} must be a chain before the newest, ${newestChain}; nothing was removed`;
-}
-
-function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], nowMs: number): string | undefined {
-  const { ambiguousWithin: text, counts, droppedChains } = options;
-  if (text === undefined) return undefined;
-  const limitMs = nowMs - AMBIGUOUS_AGE_MS_MAX;
-  // In a job that runs regularly, bases leave the other rules one by one, whatever --keep-within means.
-  const isPruned = catalog.chains[0]?.number !== 1 || catalog.chains[0].segments[0]?.firstFrame !== 1;
-  const spans = catalog.spans
-    .map((span) => ({ ...span, bases: span.bases.filter(({ timeMs }) => timeMs <= limitMs) }))
-    .filter(({ bases }) => bases.length > 0);
-  const earlier = keptBases({ ...catalog, spans }, { counts, withinMs: 0 }, limitMs);
-  const hasAged = (base: Base): boolean => isPruned && earlier.has(base);
-  const old = removed.find((base) => base.timeMs < limitMs && !hasAged(base) && !droppedChains?.includes(base.chain));
-  if (!old) return undefined;
-  const problem = `--keep-within ${text} would remove the history from ${timeText(old.timeMs)}`;
-  return `${problem}, and may mean minutes or months; nothing was removed: write min for minutes or mo for months`;
 }
 
 /**

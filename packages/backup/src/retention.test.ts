@@ -50,15 +50,6 @@ it.each([
   expect(bases.map(({ keptAs }) => keptAs.includes(rule))).toEqual([false, false, false, true, true, true, true]);
 });
 
-it("a bare m does not stop a regular job whose bases are a week apart", async () => {
-  const timeline = new Timeline(NOON_MS);
-  const week = () => timeline.pass(7 * DAY_MS).base();
-  for (let count = 0; count < 3; count++) week();
-  await pruneAt(timeline, { counts: { last: 2 } });
-  const { bases } = await pruneAt(week(), { counts: { last: 2 }, withinMs: 1_800_000, ambiguousWithin: "30m" });
-  expect(bases.map(({ keptAs }) => keptAs.length > 0)).toEqual([false, true, true]);
-});
-
 it("a change of users costs an earlier day none of its moments", async () => {
   const timeline = new Timeline(NOON_MS).pass(HOUR_MS).base(AUTH_CHANGED).pass(HOUR_MS).base(AUTH_CHANGED).days(3);
   await pruneAt(timeline, { counts: { daily: 7 } });
@@ -108,19 +99,6 @@ it("--keep-within removes what is older once that time has passed after a jump, 
     await pruneAt(timeline, { withinMs: 7 * DAY_MS });
     expect((await readCatalog(timeline.repository)).spans[0]!.bases[0]!.timeMs).toBeGreaterThan(NOON_MS + 59 * DAY_MS);
   }
-});
-
-it("a bare m removes nothing older than three days, except what a regular job's other rules let go", async () => {
-  const bare = { withinMs: 360_000, ambiguousWithin: "6m" };
-  expect((await pruneAt(new Timeline(NOON_MS).days(2), bare)).objects).toBeGreaterThan(0);
-  const timeline = new Timeline(NOON_MS).days(10);
-  const before = timeline.objects.size;
-  for (const counts of [{}, { daily: 7 }]) {
-    await expect(pruneAt(timeline, { ...bare, counts })).rejects.toThrow("may mean minutes or months");
-  }
-  expect(timeline.objects.size).toBe(before);
-  await pruneAt(timeline, { counts: { daily: 7 } });
-  expect((await pruneAt(timeline.days(1), { ...bare, counts: { daily: 7 } })).objects).toBeGreaterThan(0);
 });
 
 it("prune removes no data while a reader is there, even one that comes after its first look", async () => {

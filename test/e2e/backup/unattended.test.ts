@@ -77,6 +77,16 @@ it("a standby takes over from a killed writer, without a gap", async () => {
   ]);
 });
 
+it("prune keeps what the variables of the backup keep, and removes nothing by them alone", async () => {
+  const repository = inFolder("variables");
+  for (let run = 0; run < 2; run++) await backup(["run", repository, ...flags(), "--once", "--base-interval=1ms"], {});
+  const prune = (env: Record<string, string>, ...rules: string[]) => backup(["prune", repository, ...rules], env);
+  expect((await prune({ ETCDCTL_KEEP_WITHIN: "6m" }, "--keep-last=1")).stdout).toContain("Removed 0 of 2 bases");
+  expect((await prune({ ETCDCTL_KEEP_DAILY: "seven" }, "--keep-last=1")).code).toBe(128);
+  expect((await prune({ ETCDCTL_KEEP_LAST: "1" })).code).toBe(128);
+  expect((await prune({}, "--keep-last=1")).stdout).toContain("Removed 1 of 2 bases");
+});
+
 it("a setting of retention or encryption that has no effect gives a warning", async () => {
   const repository = inFolder("overridden");
   const [one, other] = await Promise.all([0, 1].map(async () => identityToRecipient(await generateIdentity())));
@@ -86,7 +96,7 @@ it("a setting of retention or encryption that has no effect gives a warning", as
     "ETCDCTL_RECIPIENT",
     "ETCDCTL_KEEP_WITHIN",
   ]);
-  expect(await ignored("prune", repository, "--keep-weekly=4")).toEqual(["ETCDCTL_KEEP_WITHIN"]);
+  expect(await ignored("prune", repository, "--keep-within=7d")).toEqual(["ETCDCTL_KEEP_WITHIN"]);
 
   const fromFiles = { ETCDCTL_KEEP_WITHIN: "90d\n", ETCDCTL_RECIPIENT: `${other}\n` };
   const { code, stderr } = await backup(["run", `${repository}\n`, ...flags(), "--once"], fromFiles);

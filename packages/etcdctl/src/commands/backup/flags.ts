@@ -4,10 +4,12 @@ import type { CommandContext } from "../../context.ts";
 
 export const CALENDAR = { hourly: "hours", daily: "days", weekly: "weeks", monthly: "months", yearly: "years" };
 
+export const variableOf = (flag: string): string => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
+
 /** Warns of each variable that the command line overrides. Its author expects it to decide what is kept or encrypted. */
 export function warnOfOverridden({ command, flags, io }: CommandContext, names: readonly string[]): void {
   for (const name of names) {
-    const variable = `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
+    const variable = variableOf(name);
     const value = io.env[variable];
     const used = flags.changed(name) ? flags.text(name).replace(/^\[(.*)\]$/, "$1") : undefined;
     if (!value || value === used || command.getOptionValueSource(name) === "env") continue;

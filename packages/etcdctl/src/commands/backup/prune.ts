@@ -1,36 +1,10 @@
 // `backup prune`
-import { hasRule, type Pruned, type PruneOptions, prune, Repository, timeText } from "@etcd-ts/backup";
-import { badArgs, ERROR, exitSilently, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
+import { hasRule, type Pruned, prune, Repository, timeText } from "@etcd-ts/backup";
+import { badArgs, ERROR, exitSilently, humanBytes, terminalText } from "@etcd-ts/cli";
 import type { Json } from "../../go/json.ts";
 import type { CommandContext } from "../../context.ts";
-import { CALENDAR, warnOfOverridden } from "./flags.ts";
 import { reportPrinter } from "./format.ts";
-
-/** People count up to three years in months, and beyond that only whole years, up to ten. */
-const mayBeMonths = (count: number): boolean => count <= 36 || (count <= 120 && count % 12 === 0);
-
-/** Reads the flags of `keepFlags`. */
-export function retentionOf(context: CommandContext): PruneOptions {
-  const { flags, io } = context;
-  const names = ["last", ...Object.keys(CALENDAR)];
-  warnOfOverridden(
-    context,
-    [...names, "within"].map((name) => `keep-${name}`),
-  );
-  const counts = Object.fromEntries(names.map((name) => [name, flags.number(`keep-${name}`)]));
-  const text = flags.string("keep-within").trim();
-  const withinMs = parseSpan(text);
-  if (flags.changed("keep-within") && withinMs === undefined) {
-    throw badArgs(`--keep-within "${text}" is not a time such as 90min, 36h, 7d or 6mo`);
-  }
-  const [, bare] = /([\d.]+) ?m(?![a-z])/i.exec(text) ?? [];
-  // After hours or before seconds, as in Go's 168h0m0s, m cannot mean months.
-  const isClockTime = /h ?[\d.]+ ?m(?![a-z])|\dm ?[\d.]+ ?s/i.test(text);
-  if (bare === undefined || isClockTime) return { counts, withinMs };
-  const advice = `write ${bare}min, or ${bare}mo for months`;
-  io.err.write(`Warning: in --keep-within ${text}, m means minutes, unlike in restic: ${advice}\n`);
-  return { counts, withinMs, ambiguousWithin: mayBeMonths(Number(bare)) ? text : undefined };
-}
+import { addRulesOfEnvironment, retentionOf } from "./retention.ts";
 
 export async function pruneBackup(context: CommandContext, location: string): Promise<void> {
   const { flags, io } = context;
@@ -38,6 +12,7 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
     if (!/^\d+$/.test(text)) throw badArgs(`--drop-chain "${text}" is not the number of a chain`);
     return Number(text);
   });
+  addRulesOfEnvironment(context);
   const options = { ...retentionOf(context), droppedChains, isDryRun: flags.bool("dry-run") };
   if (!hasRule(options) && droppedChains.length === 0) {
     throw badArgs("say what to keep, for example with --keep-daily=7 or --keep-within=36h");
