@@ -40,6 +40,15 @@ export const AUTH_CHANGED = "users or roles have changed";
 export const CHANGES_OUTGREW = "the changes have outgrown the last base";
 export const CLOCK_JUMPED = "the clock has jumped";
 
+/** The members that a backup with one endpoint has seen there. */
+export interface KnownMembers {
+  readonly clusterId: string;
+  /** The host and port of that endpoint. */
+  readonly endpointKey: string;
+  /** The members' own client URLs; none for a cluster of one. */
+  readonly urls: readonly string[];
+}
+
 /** What the writer says of itself at intervals. */
 export interface WriterState extends Presence {
   /** Random, and the same in all objects that one holder of the lock writes. */
@@ -56,6 +65,7 @@ export interface WriterState extends Presence {
   readonly auth?:
     | { readonly base: string; readonly unchanged: NonNullable<Base["authUnchanged"]>; readonly hasChanged: boolean }
     | undefined;
+  readonly members?: KnownMembers | undefined;
   readonly isStopped: boolean;
   /** The last frame. An idle cluster needs no new frame, so the coverage may go beyond the frame's own. */
   readonly head?: (Coverage & { readonly chain: number; readonly frame: number }) | undefined;

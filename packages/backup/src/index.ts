@@ -6,6 +6,7 @@ export {
   AUTH_CHANGED,
   type Base,
   type Catalog,
+  type KnownMembers,
   type Chain,
   CHANGES_OUTGREW,
   CLOCK_JUMPED,

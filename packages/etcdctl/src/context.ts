@@ -47,6 +47,8 @@ export interface ConnectOptions {
    * whichever answers. Default: "any" for the commands that etcd has too, and otherwise "one".
    */
   readonly cluster?: "one" | "followed" | "any";
+  /** The job may add endpoints later, so it chooses a cluster even if it has only one. */
+  readonly mayAddEndpoints?: boolean;
   /** For a check or a backup, whose success must not rest on an empty etcd that answers alone among several endpoints. */
   readonly refusesEmpty?: boolean;
   /** Reports an endpoint that is left out. Default: a line on standard error. */

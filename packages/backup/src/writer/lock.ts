@@ -84,6 +84,7 @@ export class WriterLock {
   verified: WriterState["verified"];
   auth: WriterState["auth"];
   ages: WriterState["ages"];
+  members: WriterState["members"];
   problem: string | undefined;
 
   private constructor(repository: Repository, name: string, before: WriterState | undefined) {
@@ -92,6 +93,7 @@ export class WriterLock {
     this.#head = before?.head;
     this.verified = before?.verified;
     this.auth = before?.auth;
+    this.members = before?.members;
     this.wasInterrupted = !before?.isStopped;
     this.wasContested = before !== undefined && !before.isStopped && !hasExited(before);
   }
@@ -136,9 +138,20 @@ export class WriterLock {
   }
 
   #state(isStopped: boolean): Uint8Array {
-    const { head, verified, auth, ages, problem } = this;
+    const { head, verified, auth, ages, members, problem } = this;
     const staleMs = this.#isIdle ? IDLE.staleMs : undefined;
-    const state = { ...ownPresence(), holder: this.#holder, isStopped, head, staleMs, verified, auth, ages, problem };
+    const state = {
+      ...ownPresence(),
+      holder: this.#holder,
+      isStopped,
+      head,
+      staleMs,
+      verified,
+      auth,
+      ages,
+      members,
+      problem,
+    };
     return this.#repository.encodeJson(state satisfies WriterState);
   }
 

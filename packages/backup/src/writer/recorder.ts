@@ -42,6 +42,7 @@ const TIMEOUT_SLACK_MS = 500;
 const COMPARISON_MS_MAX = { atStart: 10_000, later: 2_000 };
 /** The question goes through raft, so an idle cluster is asked less often. */
 const AUTH_INTERVAL_MS = { idle: 5_000, busy: 900 };
+const MEMBERS_INTERVAL_MS = 5_000;
 /** An unchanged cluster proves the time between two runs only up to this length: a longer one may be a wrong clock. */
 const BRIDGED_MS_MAX = 2 * DAY_MS;
 const LOSS_CHECK_MS_MAX = 5 * 60_000;
@@ -107,6 +108,7 @@ export class Recorder {
   readonly #lostObjects: LostObjects;
   readonly #startMs = Date.now();
   #checkedMs = performance.now();
+  #membersReadMs = Number.NEGATIVE_INFINITY;
   #current: Current | undefined;
   /** The last hash of the current chain. */
   #lastHash: Checkpoint | undefined;
@@ -313,12 +315,21 @@ export class Recorder {
     current.coveredRevision = follower.revision;
     current.isUninterrupted = true;
     current.raftTerm = header.raftTerm;
+    await this.#readMembers(current, timeoutMs);
     current.alarms = await cluster.readAlarms({ timeoutMs }).catch(() => current.alarms);
     const revisions = { known: current.compactRevision, latest: follower.revision };
     current.compactRevision = await findCompaction(cluster.client, revisions, { timeoutMs }).catch(
       () => revisions.known,
     );
     return true;
+  }
+
+  async #readMembers({ clusterId }: Current, timeoutMs: number): Promise<void> {
+    const { cluster, lock } = this.#options;
+    const isOfOtherCluster = lock.members !== undefined && lock.members.clusterId !== clusterId;
+    if (!isOfOtherCluster && performance.now() - this.#membersReadMs < MEMBERS_INTERVAL_MS) return;
+    this.#membersReadMs = performance.now();
+    lock.members = await cluster.readMembers({ timeoutMs }).catch(() => lock.members);
   }
 
   #beginChain({ clusterId: id, raftTerm, revision }: ResponseHeader): Current {

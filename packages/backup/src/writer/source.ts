@@ -5,7 +5,7 @@ import type { CallOptions, Client } from "@etcd-ts/client";
 import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
 import { ALL_KEYS, type Source, type WatchClient } from "@etcd-ts/sources";
 import { linkedAbort, timerMs } from "@etcd-ts/client/internal";
-import { type Alarm, type Base, baseName, type Checkpoint, type Repository } from "../index.ts";
+import { type Alarm, type Base, baseName, type Checkpoint, type KnownMembers, type Repository } from "../index.ts";
 import type { Clock } from "./clock.ts";
 import { readAhead } from "./read-ahead.ts";
 
@@ -14,7 +14,9 @@ export interface Cluster {
   readonly client: WatchClient & Pick<Client, "call" | "serverStream" | "bytesRead">;
   readonly timeoutMs: number;
   /** Names the cluster of the last chain, which is left only for one that most endpoints belong to, or for a restore. */
-  stayWith(clusterId: string): void;
+  stayWith(clusterId: string, members?: KnownMembers): void;
+  /** Returns what a later run needs to stay with this cluster; undefined if the endpoints are enough for that. */
+  readMembers(options: CallOptions): Promise<KnownMembers | undefined>;
   /** Returns the current revision, confirmed by the leader. */
   readHeader(options: CallOptions): Promise<ResponseHeader>;
   /** Returns a healthy member that has applied everything committed so far, and its revision. */

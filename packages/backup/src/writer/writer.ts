@@ -55,7 +55,7 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
   await repository.store.removeUnfinished().catch(warn);
   const resumption = await findResumption(repository);
   if (resumption.last) log(`continuing after revision ${resumption.last.header.lastRevision}`);
-  if (resumption.last) cluster.stayWith(resumption.last.header.clusterId);
+  if (resumption.last) cluster.stayWith(resumption.last.header.clusterId, lock.members);
   if (repository.descriptionError) warn(repository.descriptionError);
   const onLoss = (loss: string): void => {
     figures.losses++;

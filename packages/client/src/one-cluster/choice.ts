@@ -33,6 +33,12 @@ export class ClusterChoice {
   #left = new AbortController();
   /** How often the job has changed its cluster. */
   moves = 0;
+  /**
+   * Is called before a job with one endpoint follows another cluster that answers there. Returns whether it has added
+   * endpoints of the old cluster, which then get their say.
+   */
+  addEndpoints: ((newcomer: Identity) => boolean) | undefined;
+  #hasAddedEndpoints = false;
 
   constructor(options: ChoiceOptions) {
     this.options = options;
@@ -70,6 +76,12 @@ export class ClusterChoice {
    */
   review(views: readonly View[], { isComplete, leftMs }: { isComplete: boolean; leftMs: number }): boolean {
     const current = this.#cluster;
+    const sole = views.length === 1 ? views[0]?.identity : undefined;
+    if (current && sole && !this.has(sole) && this.addEndpoints?.(sole)) {
+      this.#hasAddedEndpoints = true;
+      return false;
+    }
+
     const { cluster, doubt } = verdictOf(views, current, this.options.refusesEmpty);
     if (!cluster) this.#doubtedMs = undefined;
     else if (doubt === "none") this.#take(cluster);
@@ -110,7 +122,10 @@ export class ClusterChoice {
   refusal(views: readonly View[]): OtherClusterError {
     if (this.#cluster) {
       const problem = `no endpoint answers for cluster ${idText(this.#cluster)}: ${text(views)}`;
-      const advice = "; if that cluster is gone for good, give --endpoints only those of the new one";
+      const step = this.#hasAddedEndpoints
+        ? "stop its remaining members, and write a key to the new one"
+        : "give --endpoints only those of the new one";
+      const advice = `; if that cluster is gone for good, ${step}`;
       return new OtherClusterError(this.options.follows ? problem + advice : problem);
     }
     const problem =

@@ -96,6 +96,7 @@ export class FakeCluster {
       stayWith: (clusterId: string) => {
         this.#chosenId = BigInt(`0x${clusterId}`);
       },
+      readMembers: async () => undefined,
       readHeader: async () => this.#header(),
       chooseMember: async () => ({ endpoint: "member", revision: this.revision }),
       readAlarms: async () => this.alarms,

@@ -5,7 +5,7 @@ import { openCluster } from "./cluster.ts";
 
 test("the backup's client follows restores, and starts from the cluster that its repository names", async () => {
   const clusterChoice = new ClusterChoice({ hasSeveral: true, follows: true, warn() {} });
-  const connectFully = vi.fn(async () => ({ clusterChoice }));
+  const connectFully = vi.fn(async () => ({ clusterChoice, client: { endpoints: ["a:1", "b:1"] } }));
   const context = { flags: { changed: () => true }, connectFully } as unknown as CommandContext;
 
   (await openCluster(context, () => {})).stayWith("cdf818194e3a8c32");

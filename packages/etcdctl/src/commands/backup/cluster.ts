@@ -14,6 +14,7 @@ import type { CommandContext, ConnectOptions } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { compressed } from "../snapshot/gzip.ts";
+import { OtherMembers } from "./other-members.ts";
 import { outageText } from "./outage.ts";
 
 type OpenCluster = Cluster & AsyncDisposable;
@@ -47,17 +48,32 @@ export async function openCluster(context: CommandContext, log: (line: string) =
   if (!flags.changed("max-recv-bytes")) {
     flags.setFromEnvironment("max-recv-bytes", String(Math.max(WATCH_BYTES_MAX, flags.number("max-request-bytes"))));
   }
-  const options: ConnectOptions = { isProbe: true, cluster: "followed", warn: (text) => log(`warning: ${text}`) };
+  const options: ConnectOptions = {
+    isProbe: true,
+    cluster: "followed",
+    mayAddEndpoints: true,
+    warn: (text) => log(`warning: ${text}`),
+  };
   const connected = await context.connectFully(options).catch(async (error: unknown) => {
     if (!(error instanceof ExitError) || !isTransient(error)) throw error;
     throw new ExitError(error.exitCode, outageText(error, await context.endpoints()), { cause: error });
   });
   // `connectFully` always opens the library's client.
   const client = connected.client as Client;
+  const { clusterChoice, tls } = connected;
+  const [endpoint = "", ...further] = new Set(client.endpoints);
+  const others =
+    clusterChoice && further.length === 0
+      ? new OtherMembers(client, clusterChoice, { endpoint, hasTls: tls !== undefined })
+      : undefined;
   return {
     client,
     timeoutMs: connected.timeoutMs,
-    stayWith: (clusterId) => connected.clusterChoice?.assume(BigInt(`0x${clusterId}`)),
+    stayWith(clusterId, members) {
+      if (members) others?.remember(members);
+      clusterChoice?.assume(BigInt(`0x${clusterId}`));
+    },
+    readMembers: async (options) => others?.read(options),
     readHeader: (options) => readHeader(client, options),
     chooseMember: (clusterId, signal) => chooseMember(connected, clusterId, signal),
     // Unlike the list of alarms, the status does not go through raft.
