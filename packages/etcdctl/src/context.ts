@@ -51,6 +51,8 @@ export interface ConnectOptions {
   readonly mayAddEndpoints?: boolean;
   /** For a check or a backup, whose success must not rest on an empty etcd that answers alone among several endpoints. */
   readonly refusesEmpty?: boolean;
+  /** Also refuses a cluster with data, if it has too few members to account for most endpoints. */
+  readonly needsMajority?: boolean;
   /** Reports an endpoint that is left out. Default: a line on standard error. */
   readonly warn?: (text: string) => void;
 }

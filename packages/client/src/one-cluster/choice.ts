@@ -3,7 +3,7 @@ import { RpcError } from "../errors.ts";
 import { CHOICE_PATIENCE_MS } from "../limits.ts";
 import { Code } from "../wire/index.ts";
 import { type Identity, isSameCluster } from "./identity.ts";
-import { sidesOf, type View, verdictOf } from "./verdict.ts";
+import { isTooSmall, sidesOf, type View, verdictOf } from "./verdict.ts";
 
 /** A call was not sent, because it could have reached the wrong cluster. The client does not repeat it. */
 export class OtherClusterError extends RpcError {
@@ -19,6 +19,8 @@ export interface ChoiceOptions {
   readonly follows: boolean;
   /** Whether to refuse an empty cluster of one member while most endpoints are silent, instead of warning about it. */
   readonly refusesEmpty?: boolean | undefined;
+  /** Whether to refuse any cluster that has too few members to account for most endpoints, even if it has data. */
+  readonly needsMajority?: boolean | undefined;
   warn(text: string): void;
 }
 
@@ -82,7 +84,9 @@ export class ClusterChoice {
       return false;
     }
 
-    const { cluster, doubt } = verdictOf(views, current, this.options.refusesEmpty);
+    const { cluster: preferred, doubt } = verdictOf(views, current, this.options.refusesEmpty);
+    const isMinority = preferred !== undefined && doubt !== "none" && isTooSmall(preferred, views);
+    const cluster = isMinority && this.options.needsMajority ? undefined : preferred;
     if (!cluster) this.#doubtedMs = undefined;
     else if (doubt === "none") this.#take(cluster);
     else {
@@ -128,10 +132,12 @@ export class ClusterChoice {
       const advice = `; if that cluster is gone for good, ${step}`;
       return new OtherClusterError(this.options.follows ? problem + advice : problem);
     }
+    const sides = sidesOf(views);
+    const size = sides[0]?.identity.progress?.revision === 1 ? "is empty" : "is too small";
     const problem =
-      sidesOf(views).length > 1
+      sides.length > 1
         ? "the endpoints belong to different clusters"
-        : "the only cluster that answers is empty, and most endpoints are not its members";
+        : `the only cluster that answers ${size}, and most endpoints are not its members`;
     return new OtherClusterError(
       `${problem}: ${text(views)}; give --endpoints only those of the cluster that you mean`,
     );

@@ -44,11 +44,17 @@ const mayBeAlone = ({ members, hasLeader }: Identity): boolean => (members ? mem
 /** Returns whether this looks like the etcd that a package starts on a new machine. */
 const isBlank = ({ identity }: Side): boolean => mayBeAlone(identity) && identity.progress?.revision === 1;
 
-/** Like `isBlank`, but clients may have written to it. Each revision takes a log entry, unless it was restored. */
+/** Returns whether a cluster has made all of its revisions itself. Each takes a log entry, unless it was restored. */
+export const isNeverRestored = ({ revision, logIndex }: NonNullable<Identity["progress"]>): boolean =>
+  revision === 1 || logIndex >= revision + BOOTSTRAP_ENTRIES;
+
+/** Like `isBlank`, but clients may have written to it. */
 const hasStartedBlank = ({ identity, identity: { progress } }: Side): boolean =>
-  mayBeAlone(identity) &&
-  progress !== undefined &&
-  (progress.revision === 1 || progress.logIndex >= progress.revision + BOOTSTRAP_ENTRIES);
+  mayBeAlone(identity) && progress !== undefined && isNeverRestored(progress);
+
+/** Returns whether a cluster has too few members to account for most endpoints. */
+export const isTooSmall = ({ members }: Identity, views: readonly View[]): boolean =>
+  (members?.length ?? views.length) <= views.length / 2;
 
 /** Returns the side with the most endpoints; undefined for a tie. */
 function largest(sides: readonly Side[]): Side | undefined {
@@ -90,8 +96,7 @@ export function verdictOf(views: readonly View[], current?: Identity, refusesEmp
     const isRefused = refusesEmpty && isBlank(only) && only.endpoints.length < views.length / 2;
     if (isRefused) return { cluster: undefined, doubt: "strong" };
     // The silent endpoints may be its members under other names, unless it has too few.
-    const isSmall = (only.identity.members?.length ?? views.length) <= views.length / 2;
-    return { cluster: only.identity, doubt: isSmall ? "strong" : "slight" };
+    return { cluster: only.identity, doubt: isTooSmall(only.identity, views) ? "strong" : "slight" };
   }
 
   const used = sides.filter((side) => !isBlank(side));

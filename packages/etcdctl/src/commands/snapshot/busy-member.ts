@@ -7,8 +7,8 @@ import { isRefused, isTransient } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";
 import type { Finding } from "../../failure/diagnose.ts";
 
-/** A member that hangs must not hold up a nightly job for ever. */
-const WAIT_MINUTES_MAX = 60;
+/** A member that hangs must not hold up a job for ever. Among several, one should serve, because they take turns. */
+const WAIT_MINUTES_MAX = { one: 60, several: 2 };
 /** A member that has started without a quorum looks like one that starts slowly, so only the operator can tell. */
 const RESCUE_ADVICE =
   "To save it without a quorum, stop it, and run `etcdutl snapshot save rescue.db --data-dir DIR` on its machine";
@@ -16,12 +16,14 @@ const RESCUE_ADVICE =
 /** One command's wait for its members. */
 export class Patience {
   readonly #context: CommandContext;
+  readonly #minutesMax: number;
   #endMs: number | undefined;
   #hasAnswered = false;
   /** Why the last endpoint that was examined cannot be used. */
   failure: Finding | undefined;
 
-  constructor(context: CommandContext) {
+  constructor(context: CommandContext, members: keyof typeof WAIT_MINUTES_MAX = "one") {
+    this.#minutesMax = WAIT_MINUTES_MAX[members];
     this.#context = context;
   }
 
@@ -44,12 +46,12 @@ export class Patience {
     const state = terminalText(`${silent.endpoint}: ${silent.problem}`);
     const advice = silent.silence === "busy" ? "" : `. ${RESCUE_ADVICE}`;
     if (this.#endMs === undefined) {
-      this.#endMs = io.now() + WAIT_MINUTES_MAX * 60_000;
-      const text = `${state}; waiting up to ${WAIT_MINUTES_MAX} minutes, unless --command-timeout is set${advice}`;
+      this.#endMs = io.now() + this.#minutesMax * 60_000;
+      const text = `${state}; waiting up to ${this.#minutesMax} minutes, unless --command-timeout is set${advice}`;
       writeLog(io, "warn", "snapshot/v3_snapshot.go:73", text);
     }
     if (io.now() < this.#endMs) return true;
-    throw new ExitError(INTERRUPTED, `no snapshot was saved in ${WAIT_MINUTES_MAX} minutes: ${state}${advice}`);
+    throw new ExitError(INTERRUPTED, `no snapshot was saved in ${this.#minutesMax} minutes: ${state}${advice}`);
   }
 
   /** A learner names a leader too, but serves no linearizable read. The refusal of a user comes after that read. */

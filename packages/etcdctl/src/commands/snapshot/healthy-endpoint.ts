@@ -1,14 +1,12 @@
-// Chooses the source of a snapshot among the endpoints of a saved context.
-import { ExitError, shellCommand, terminalText, withVariables } from "@etcd-ts/cli";
+// Chooses the source of a snapshot among several endpoints.
+import { ExitError, terminalText } from "@etcd-ts/cli";
 import { OtherClusterError } from "@etcd-ts/client/internal";
 import { chooseMember } from "../../cluster/healthy-member.ts";
 import type { CommandContext, Connected } from "../../context.ts";
-import { programWords } from "../../contexts/apply.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
-
-/** How long the advice waits for a follower. */
-const ADVICE_TIMEOUT_MS = 1_000;
+import { saveCommand } from "./save-command.ts";
+import { statusesAt } from "./status-at.ts";
 
 /** @throws ExitError 5 */
 export async function healthyEndpoint(context: CommandContext): Promise<string> {
@@ -22,7 +20,7 @@ export async function healthyEndpoint(context: CommandContext): Promise<string> 
     const text =
       isOtherCluster || isRefused(error) || kindOf(error) === "AuthFailed"
         ? errorText(error)
-        : `no member of the context can give a current snapshot: ${reasonOf(error)}; --endpoints chooses one`;
+        : `no member can give a current snapshot: ${reasonOf(error)}`;
     throw new ExitError(INTERRUPTED, text, { cause: error });
   }
 }
@@ -33,7 +31,7 @@ async function connectPatiently(context: CommandContext): Promise<Connected> {
   let endMs: number | undefined;
   for (;;) {
     try {
-      return await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true });
+      return await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true, needsMajority: true });
     } catch (error) {
       // Counted from the first failure: before it, a person may have been typing the password.
       endMs ??= io.now() + flags.milliseconds("command-timeout") - flags.milliseconds("dial-timeout");
@@ -42,30 +40,17 @@ async function connectPatiently(context: CommandContext): Promise<Connected> {
   }
 }
 
-/** Returns the user's command with one of its endpoints: a healthy follower if that can be found without a login. */
-export async function oneEndpointAdvice(
-  context: CommandContext,
-  endpoints: readonly string[],
-  file: string,
-): Promise<string> {
-  const { flags, io } = context;
-  const follower = async (): Promise<string> => {
-    await using connected = await context.connect({ isProbe: true, isAnonymous: true });
-    const hasty = { ...connected, timeoutMs: ADVICE_TIMEOUT_MS };
-    return (await chooseMember(hasty, undefined, new AbortController().signal)).endpoint;
-  };
-  const endpoint = (await follower().catch(() => endpoints[0] ?? "")).trim();
-  const [program = "", ...words] = programWords(context).filter((word) => !/^--(endpoints|discovery-srv)=/.test(word));
-  // A flag cannot override its variable.
-  const variables = {
-    ...(io.env["ETCDCTL_DISCOVERY_SRV"] && { ETCDCTL_DISCOVERY_SRV: "" }),
-    ...(io.env["ETCDCTL_ENDPOINTS"] && { ETCDCTL_ENDPOINTS: endpoint }),
-  };
-  if (!io.env["ETCDCTL_ENDPOINTS"]) words.push(`--endpoints=${endpoint}`);
-  const given = ["compress", "require-leader"].filter((name) => flags.bool(name));
-  const store = flags.isTyped("s3-endpoint") ? [`--s3-endpoint=${flags.string("s3-endpoint")}`] : [];
-  const rest = ["snapshot", "save", ...given.map((name) => `--${name}`), ...store, file];
-  return withVariables(variables, shellCommand([program, ...words, ...rest]));
+/** Adds the command that saves the member with the latest data, among those that have lost their leader. */
+export async function withSurvivor(context: CommandContext, error: unknown, file: string): Promise<unknown> {
+  if (!(error instanceof ExitError) || error.exitCode !== INTERRUPTED) return error;
+  const answers = await statusesAt(context, await context.endpoints(), context.flags.milliseconds("dial-timeout"));
+  const survivor = answers.find(({ status }) => status.leader === 0n);
+  if (!survivor) return error;
+
+  const command = saveCommand(context, { endpoint: survivor.endpoint, file });
+  const text = `${error.message}. To save what ${survivor.endpoint} has without a leader, run: ${command}`;
+  // The outage has been examined, so its cause must not be appended to the command.
+  return new ExitError(INTERRUPTED, text, { command });
 }
 
 /** Prefers the reason for which no connection could be made to the timeout that followed. */

@@ -12,22 +12,26 @@ import {
   onlyArgument,
   startProgress,
   storeFlag,
+  usesOwnWords,
   writeLog,
 } from "@etcd-ts/cli";
-import { Code, Maintenance } from "@etcd-ts/client/wire";
+import { Code, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";
 import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 import { Patience } from "./busy-member.ts";
+import { checkSuccessor } from "./earlier-snapshot.ts";
 import { compressed } from "./gzip.ts";
-import { healthyEndpoint, oneEndpointAdvice } from "./healthy-endpoint.ts";
+import { healthyEndpoint, withSurvivor } from "./healthy-endpoint.ts";
 import { checkLeader } from "./leader-check.ts";
 import { refuseSpecialFile } from "./special-file.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
 /** Time without any data after which the command checks that the member answers at all. */
 const PROBE_AFTER_MS = 1_000;
+/** A member that was chosen among several has just served a read, so it gets less time to begin than the only one. */
+const CHOSEN_START_MS_MAX = 5 * 60_000;
 
 /** Writes to FILE.part, checks the SHA-256 at the end, syncs and renames; a failure leaves no file behind. */
 export const snapshotSave = () =>
@@ -38,12 +42,16 @@ export const snapshotSave = () =>
     .description(
       "With `-` the snapshot goes to standard output. etcdutl reads compressed snapshots as they are.\n" +
         "With s3://BUCKET/KEY it goes to a bucket, where it appears only after its sha256 has been checked.\n" +
-        "The command warns if the member has no leader, because its data may then be outdated.",
+        "Of several endpoints, it saves a member that has a leader, in the cluster that most of them belong to.\n" +
+        "With one endpoint, it fails if the cluster has gone on without that member, and warns if the quorum is lost.\n" +
+        "It does not replace a snapshot with that of a cluster that has lost its data.",
     )
     .examples("etcdctl snapshot save backup.db", "etcdctl snapshot save --compress - | ssh host 'cat >backup.db.gz'")
     .flags(
       flag.bool("compress", "compress the snapshot with gzip", { isExtra: true }),
-      flag.bool("require-leader", "fail if the member has no leader, instead of warning", { isExtra: true }),
+      flag.bool("require-leader", "fail if the member has no leader; with =false, also save one that is cut off", {
+        isExtra: true,
+      }),
       storeFlag(),
     )
     .completes("file")
@@ -53,25 +61,27 @@ export const snapshotSave = () =>
       if (context.flags.isTyped("s3-endpoint") && !isBucketAddress(file))
         throw badArgs(`--s3-endpoint requires an address such as s3://BUCKET/KEY, but ${file} is not one`);
       const listed = await context.endpoints();
-      if (listed.length !== 1 && !context.savedContext()?.hasOwnEndpoints) {
-        await context.printer();
-        const text = `snapshot must be requested to one selected node, not multiple [${listed.join(" ")}]`;
-        const advice = io.err.isTerminal ? await oneEndpointAdvice(context, listed, file) : undefined;
-        throw new ExitError(INTERRUPTED, text, { advice });
-      }
+      const hasSeveral = listed.length !== 1;
+      // etcd's tool refuses several endpoints, wherever they come from.
+      if (hasSeveral) io.isOwnCommandLine = true;
       if (file === "-") {
         if (isTty(io.out)) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
       } else refuseSpecialFile(file);
       // Scripts get etcd's error, which comes after the download.
-      if (io.err.isTerminal && fs.existsSync(file) && fs.lstatSync(file).isDirectory())
+      if (usesOwnWords(io) && fs.existsSync(file) && fs.lstatSync(file).isDirectory())
         throw new ExitError(INTERRUPTED, `${file} is a directory: name a file in it`);
-      const patience = new Patience(context);
-      const endpoints = listed.length === 1 ? listed : [await patience.retry(listed, () => healthyEndpoint(context))];
+      const patience = new Patience(context, hasSeveral ? "several" : "one");
+      const choose = (): Promise<string> =>
+        patience
+          .retry(listed, () => healthyEndpoint(context))
+          .catch(async (error: unknown) => Promise.reject(await withSurvivor(context, error, file)));
+      const endpoints = hasSeveral ? [await choose()] : listed;
       const check = new EndingHash();
-      const cluster = listed.length === 1 ? "any" : "one";
+      const cluster = hasSeveral ? "one" : "any";
       const options: ConnectOptions = { endpoints, cluster, logger: "client", hasAnswered: () => check.size > 0 };
       await using connected = await patience.retry(endpoints, () => connect(context, options));
-      const source = { ...connected, patience, check };
+      const startTimeoutMs = hasSeveral ? CHOSEN_START_MS_MAX : undefined;
+      const source = { ...connected, patience, check, file, startTimeoutMs };
       if (file === "-") {
         await save(context, source, (piece) => io.out.write(piece));
         return;
@@ -80,27 +90,25 @@ export const snapshotSave = () =>
         const { upload } = await import("./upload.ts");
         const place = { location: file, s3Endpoint: context.flags.string("s3-endpoint") };
         await upload(context, place, (signal) => contentOf(context, { ...source, signal }));
-      } else await saveToFile(context, source, { file, endpoint: endpoints[0] });
+      } else await saveToFile(context, source, endpoints[0]);
       writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       io.out.write(`Snapshot saved at ${file}\n`);
-      if (io.err.isTerminal && /\.(?:t?gz|gzip|zip|zst|xz|bz2)$/i.test(file) && !context.flags.changed("compress"))
+      if (usesOwnWords(io) && /\.(?:t?gz|gzip|zip|zst|xz|bz2)$/i.test(file) && !context.flags.changed("compress"))
         io.err.write("Note: despite its name, the file is not compressed. For gzip, add --compress.\n");
     });
 
 type Source = Connected<CtlClient> & {
   readonly patience: Patience;
   readonly check: EndingHash;
+  readonly file: string;
+  readonly startTimeoutMs: number | undefined;
   readonly signal?: AbortSignal;
 };
 
-async function saveToFile(
-  context: CommandContext,
-  source: Source,
-  { file, endpoint }: { readonly file: string; readonly endpoint: string | undefined },
-): Promise<void> {
+async function saveToFile(context: CommandContext, source: Source, endpoint: string | undefined): Promise<void> {
   const { io } = context;
   const start = io.now();
-  await using part = await PartFile.create(file, { name: "snapshot save", exitCode: INTERRUPTED });
+  await using part = await PartFile.create(source.file, { name: "snapshot save", exitCode: INTERRUPTED });
   writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part.path });
   const size = await save(context, source, (piece) => part.write(piece));
   await part.sync();
@@ -109,9 +117,20 @@ async function saveToFile(
   await part.publish();
 }
 
-function contentOf(context: CommandContext, source: Source): AsyncIterable<Uint8Array> {
-  const pieces = download(context, source);
-  return context.flags.bool("compress") ? compressed(pieces) : pieces;
+/** Ends without an error only if the content may take the place of what the file has. */
+async function* contentOf(context: CommandContext, source: Source): AsyncGenerator<Uint8Array> {
+  const { file, client } = source;
+  let status: StatusResponse | undefined;
+  const pieces = download(context, source, (read) => {
+    status = read;
+  });
+  let bytes = 0;
+  for await (const piece of context.flags.bool("compress") ? compressed(pieces) : pieces) {
+    bytes += piece.length;
+    yield piece;
+  }
+  if (status && file !== "-")
+    await checkSuccessor(context, { file, endpoint: client.endpoints[0] ?? "", status, bytes });
 }
 
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */
@@ -130,13 +149,13 @@ const connect = (context: CommandContext, options: ConnectOptions): Promise<Conn
 /** Yields the snapshot and checks the hash at its end. @throws ExitError 5 */
 async function* download(
   context: CommandContext,
-  { client, timeoutMs, tls, patience, check, signal }: Source,
+  { client, timeoutMs, tls, patience, check, signal, file, startTimeoutMs }: Source,
+  onStatus: (status: StatusResponse | undefined) => void,
 ): AsyncGenerator<Uint8Array> {
   const { flags, io } = context;
-  const isRequired = flags.bool("require-leader");
   const logAsClient = (level: "info" | "warn" | "error", where: string, message: string, fields = {}): void => {
-    // On a terminal, the command's own error says the same.
-    if (!io.err.isTerminal) writeLog(io, level, `v3/${where}`, message, fields, "client");
+    // The command's own error says the same.
+    if (!usesOwnWords(io)) writeLog(io, level, `v3/${where}`, message, fields, "client");
   };
   const reportOpened = (): void => {
     logAsClient("info", "maintenance.go:212", "opened snapshot stream; downloading");
@@ -147,7 +166,7 @@ async function* download(
   const unreachable = new AbortController();
   const hasLimit = flags.changed("command-timeout");
   const limitMs = hasLimit ? timeoutMs : undefined;
-  // The download may take any time, and so may a busy member. Only a failed connection ends the wait.
+  // A busy member may take long to begin, whereas a failed connection ends the wait at once.
   const probe = async (): Promise<void> => {
     while (check.size === 0 && !unreachable.signal.aborted) {
       const error = await client.call(Maintenance.methods.status, {}, { timeoutMs, signal: unreachable.signal }).then(
@@ -162,13 +181,13 @@ async function* download(
   const timer = setTimeout(() => hasLimit || void probe().catch(giveUp), PROBE_AFTER_MS);
   try {
     const stop = signal ? AbortSignal.any([signal, unreachable.signal]) : unreachable.signal;
-    const options = { ...(hasLimit && { timeoutMs }), signal: stop };
+    const options = { ...(hasLimit && { timeoutMs }), startTimeoutMs: limitMs ?? startTimeoutMs, signal: stop };
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       const isFirst = check.size === 0;
       if (isFirst) reportOpened();
       check.update(blob);
       // The member answers by now. The check ends before the first write, which a slow pipe blocks beyond its timeout.
-      if (isFirst) await checkLeader(context, client, { isRequired, limitMs, signal: unreachable.signal });
+      if (isFirst) onStatus(await checkLeader(context, client, { file, limitMs, signal: unreachable.signal }));
       yield blob;
       if (io.now() - shownMs < PROGRESS_INTERVAL_MS) continue;
       shownMs = io.now();
@@ -187,7 +206,7 @@ async function* download(
       logAsClient("error", "retry_interceptor.go:130", text, { error: attemptText(error) });
     }
     const { failure } = patience;
-    if (!io.err.isTerminal || !failure) throw exitWith(INTERRUPTED, error);
+    if (!usesOwnWords(io) || !failure) throw exitWith(INTERRUPTED, error);
     throw exitWith(INTERRUPTED, error, () => `no snapshot was saved: ${failure.endpoint}: ${failure.problem}`);
   } finally {
     clearTimeout(timer);
