@@ -22,7 +22,7 @@ data:
   ETCDCTL_KEEP_WITHIN: 7d
   ETCDCTL_KEEP_WEEKLY: "4"
   ETCDCTL_STANDBY: "true"
-  # Enough for one control plane node. With more, list them all in the Secret, or a pod follows a member that starts empty.
+  # The member on the same node. If it loses its data and starts as a new cluster, the backup turns to the others.
   ETCDCTL_ENDPOINTS: https://127.0.0.1:2379
   ETCDCTL_CACERT: /pki/ca.crt
   ETCDCTL_CERT: /pki/client.crt

@@ -4,6 +4,7 @@ import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { Backup, exported, rangesOf } from "../backup/harness.ts";
+import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { type Slot, TestCluster } from "../harness/test-cluster.ts";
 
@@ -15,12 +16,8 @@ let names = 0;
 const newPath = (): string => path.join(folder.path, String(++names));
 const ctl = (endpoints: readonly string[], ...words: string[]) =>
   run("etcdctl", [`--endpoints=${endpoints}`, ...words], { env: { XDG_STATE_HOME: folder.path } });
-/** Saves a snapshot through a context, as the nightly job does. */
-async function saveSnapshot(endpoints: readonly string[], file: string, ...flags: string[]) {
-  const env = { XDG_CONFIG_HOME: newPath() };
-  await must("etcdctl", ["context", "add", "night", `--endpoints=${endpoints}`], { env });
-  return run("etcdctl", ["--context=night", "snapshot", "save", "--require-leader", ...flags, file], { env });
-}
+const saveSnapshot = (endpoints: readonly string[], file: string, ...flags: string[]) =>
+  ctl(endpoints, "snapshot", "save", ...flags, file);
 const startCluster = () => TestCluster.start({ bins: [bin, bin, bin], flags: ["--unsafe-no-fsync"] });
 const endpointsOf = ({ slots }: TestCluster): string[] => slots.map(({ endpoint }) => endpoint);
 
@@ -208,4 +205,69 @@ it("the backup keeps its chain beside a stray, and follows a restore beside an o
   await put(b, "/restored");
   await until("the new chain can be restored", async () => "/restored" in (await exported([repository])));
   expect([c.member?.isRunning, (await rangesOf(repository)).map(({ chain }) => chain)]).toEqual([true, [1, 2]]);
+});
+
+it("a backup with one endpoint keeps to its cluster, also after a restart, and follows a restore", {
+  tags: ["slow"],
+}, async () => {
+  await using cluster = await startCluster();
+  const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+  const repository = newPath();
+  const put = async ({ endpoint }: Slot, key: string): Promise<number> => {
+    await using client = await connect({ endpoints: [endpoint] });
+    return await until("a write succeeds", async () => (await client.kv.put(key, "value")).header?.revision);
+  };
+  const start = () => new Backup([repository, `--endpoints=${a.endpoint}`, "--flush-interval=100ms"]);
+  await using first = start();
+  await first.logs("saved the base");
+
+  await cluster.kill(a);
+  const stray = await startAlone(a.clientPort);
+  await put(a, "/stray");
+  await first.logs(`${a.endpoint} is not used`);
+  await first.stores(repository, await put(b, "/beside-the-stray"));
+  await first.end("SIGKILL");
+
+  await using second = start();
+  await second.stores(repository, await put(b, "/after-the-restart"));
+  expect(Object.keys(await exported([repository]))).toEqual(["/after-the-restart", "/beside-the-stray"]);
+
+  const [snapshot, dataDir] = [newPath(), newPath()];
+  await must("etcdctl", [`--endpoints=${b.endpoint}`, "snapshot", "save", snapshot], { bin });
+  await must("etcdutl", ["snapshot", "restore", snapshot, `--data-dir=${dataDir}`], { bin });
+  await Promise.all([stray.kill(), cluster.kill(b), cluster.kill(c)]);
+  await startAlone(a.clientPort, dataDir);
+  await put(a, "/restored");
+  await until("the new chain can be restored", async () => "/restored" in (await exported([repository])));
+  expect((await rangesOf(repository)).map(({ chain }) => chain)).toEqual([1, 2]);
+});
+
+it("the commands that a refused save prints give a snapshot with the data", { tags: ["slow"] }, async () => {
+  await using cluster = await TestCluster.start({ bins: [bin, bin, bin], hasProxies: true });
+  const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+  const cwd = cluster.folder.path;
+  const follow = async (endpoints: readonly string[], reason: string, saved = "s.db") => {
+    const { code, stderr } = await runInstalled("etcdctl", [`--endpoints=${endpoints}`, "snapshot", "save", "s.db"], {
+      cwd,
+    });
+    expect([code, stderr]).toEqual([5, expect.stringContaining(reason)]);
+    await followAdvice(stderr, { cwd, only: /snapshot save/ });
+    return (await exported([path.join(cwd, saved)]))["/key"];
+  };
+  const put = (value: string) =>
+    until("a write succeeds", () => must("etcdctl", [`--endpoints=${b.endpoint}`, "put", "/key", value]));
+
+  cluster.network.isolate(a.name, [b.name, c.name], "reset");
+  await until("it has no leader", async () => (await cluster.state(a)).leader === 0n);
+  await put("newer");
+  expect(await follow([a.endpoint], "is cut off from its cluster")).toBe("newer");
+
+  await put("last");
+  await cluster.kill(c);
+  await until("the quorum is lost", async () => (await cluster.state(b)).leader === 0n);
+  expect(await follow(endpointsOf(cluster), "no member can give")).toBe("last");
+
+  const { endpoint } = await startAlone();
+  expect(await follow([endpoint], "has never had a key", "s.db.new")).toBeUndefined();
+  expect(await must("etcdutl", ["get", "s.db", "/key", "--print-value-only"], { cwd })).toBe("last\n");
 });

@@ -21,7 +21,7 @@ it.skipIf(!realBin)("the nightly job and the check of its age print only failure
   await followAdvice(NIGHTLY, { ...options, only: /context add/, values });
 
   fs.writeFileSync(`${cwd}/ssh`, "#!/bin/sh\necho no route to host >&2; exit 255\n", { mode: 0o755 });
-  expect(await job(/ssh/, 1)).toContain("no route to host");
+  expect(await job(/ssh/, 255)).toContain("no route to host");
   expect(await job(/find/, 1)).toContain("No etcd snapshot");
 
   fs.writeFileSync(`${cwd}/ssh`, SSH);
@@ -65,8 +65,12 @@ it
     `--cert=${client.certFile}`,
     `--key=${client.keyFile}`,
   ];
-  for (const name of ["maintenance", "local", "k8s"])
-    await must("etcdctl", ["context", "add", name, ...connection], { env: { XDG_CONFIG_HOME: env.XDG_CONFIG_HOME } });
+  // The nightly job lists several endpoints.
+  const contexts = { maintenance: url, local: url, k8s: `${url},${url}` };
+  for (const [name, endpoints] of Object.entries(contexts)) {
+    const words = ["context", "add", name, `--endpoints=${endpoints}`, ...connection.slice(1)];
+    await must("etcdctl", words, { env: { XDG_CONFIG_HOME: env.XDG_CONFIG_HOME } });
+  }
   const flags = [
     ...[`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, "--client-cert-auth"],
     ...[`--cert-file=${server.certFile}`, `--key-file=${server.keyFile}`, `--trusted-ca-file=${authority.caFile}`],
@@ -87,7 +91,10 @@ it
   await using restarted = fault.includes("restarted") ? await launch() : undefined;
   if (restarted) await until("the port is open", () => restarted.log.includes("now serving peer/client/metrics"));
 
-  const values = { "--command-timeout 1m": "--command-timeout 2s" };
+  const values = {
+    "--command-timeout 1m": "--command-timeout 2s",
+    "snapshot save": "snapshot save --command-timeout 2s",
+  };
   const outputs = await Promise.all(
     JOBS.map(([job, only]) => followAdvice(job, { cwd, env, only, values, exitCodes: [1] })),
   );

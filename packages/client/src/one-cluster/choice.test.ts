@@ -48,3 +48,9 @@ it("review() lets no call of an export go to an empty etcd that answers alone", 
   expect(choice.review(onlyAnswer(1), { isComplete: true, leftMs: 0 })).toBe(false);
   expect(choice.cluster).toBeUndefined();
 });
+
+it("review() with needsMajority refuses a cluster of one that answers alone, even if it has data", () => {
+  const choice = new ClusterChoice({ hasSeveral: true, follows: false, needsMajority: true, warn: () => {} });
+  expect(choice.review(onlyAnswer(20), { isComplete: true, leftMs: 0 })).toBe(false);
+  expect(choice.refusal(onlyAnswer(20)).message).toContain("is too small");
+});

@@ -141,11 +141,6 @@ test.each([
   ],
   [["alarm", "list", "x"], 128, "alarm list command accepts no arguments"],
   [["snapshot", "save"], 128, "snapshot save expects one argument"],
-  [
-    ["snapshot", "save", "x", "--endpoints=a,b"],
-    5,
-    "snapshot must be requested to one selected node, not multiple [a b]",
-  ],
 ])("%j is rejected", async (words, code, message) => {
   const { exit, err } = await etcdctl(words);
   expect({ exit, err }).toEqual({ exit: code, err: `Error: ${message}\n` });

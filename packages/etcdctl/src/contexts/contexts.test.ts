@@ -307,30 +307,27 @@ test.each(["context switch test", "context test", "backup save repository", "bac
   },
 );
 
-test("snapshot save chooses a healthy follower among the endpoints of a context, but not among those of a flag", async () => {
+test("snapshot save chooses a healthy follower among the endpoints of a context or a flag", async () => {
   const endpoints = ["down:1", "learner:1", "leader:1", "follower:1"];
   const { run, folder } = home(JSON.stringify({ version: 1, current: "c", contexts: { c: { endpoints } } }));
-  const Status = (_: unknown, { endpoint = "" }) => {
+  const Status = (_: unknown, { endpoint = "follower:1" }) => {
     if (endpoint === "down:1") throw new Error("connection refused");
     const memberId = BigInt(endpoints.indexOf(endpoint));
-    return { header: { ...header(1), memberId }, leader: 2n, isLearner: endpoint === "learner:1" };
+    return { header: { ...header(2), memberId }, leader: 2n, isLearner: endpoint === "learner:1" };
   };
   const pages = Buffer.alloc(512);
   const stream = () => [{ blob: Buffer.concat([pages, createHash("sha256").update(pages).digest()]) }];
   const save = (flags: string, Range = () => ({ header: header(1) })) =>
     run(`snapshot save ${path.join(folder, "s.db")}${flags}`, { answers: { Status, Range }, stream });
-  expect(await save("")).toMatchObject({
-    exit: 0,
-    err: expect.stringContaining('"fetched snapshot","endpoint":"follower:1"'),
-  });
-  expect(await save(` --endpoints=${endpoints}`)).toMatchObject({
-    exit: 5,
-    err: expect.stringContaining("one selected node"),
-  });
+  for (const flags of ["", ` --endpoints=${endpoints}`]) {
+    const { exit, err, calls } = await save(flags);
+    expect([exit, err]).toEqual([0, ""]);
+    expect(calls).toContainEqual(expect.objectContaining({ method: "Range", endpoint: "follower:1" }));
+  }
   const noLeader = () => {
     throw new Error("no leader");
   };
-  expect(await save("", noLeader)).toMatchObject({ exit: 5, err: expect.stringContaining("--endpoints chooses one") });
+  expect(await save("", noLeader)).toMatchObject({ exit: 5, err: expect.stringContaining("no member can give") });
 });
 
 test("completion offers the names", async () => {

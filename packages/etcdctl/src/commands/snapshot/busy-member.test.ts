@@ -25,20 +25,27 @@ async function listen(server: net.Server, onTestFinished: TestContext["onTestFin
 test.concurrent.for([
   ["has opened its port, but does not serve yet", starting, /without a quorum, stop it/],
   ["is busy", busy, /during a defragmentation$/],
-] as const)("a save waits an hour for a member that %s", async ([, create, error], { expect, onTestFinished }) => {
-  const endpoints = [await listen(create(), onTestFinished)];
-  const waitFor = (minutes: number): Promise<boolean> => {
-    let nowMs = 0;
-    // The time passes after the warning.
-    const write = (): void => {
-      nowMs = minutes * 60_000;
+] as const)(
+  "a save waits an hour for a member that %s, and two minutes among several",
+  async ([, create, error], { expect, onTestFinished }) => {
+    const endpoints = [await listen(create(), onTestFinished)];
+    const waitFor = (minutes: number, members: "one" | "several" = "one"): Promise<boolean> => {
+      let nowMs = 0;
+      // The time passes after the warning.
+      const write = (): void => {
+        nowMs = minutes * 60_000;
+      };
+      const io = { now: () => nowMs, timestamp: () => "", env: {}, err: { write } };
+      const context = { io, flags: { changed: () => false } } as unknown as CommandContext;
+      return new Patience(context, members).shouldWait(endpoints, undefined);
     };
-    const io = { now: () => nowMs, timestamp: () => "", env: {}, err: { write } };
-    const context = { io, flags: { changed: () => false } } as unknown as CommandContext;
-    return new Patience(context).shouldWait(endpoints, undefined);
-  };
-  await Promise.all([expect(waitFor(59)).resolves.toBe(true), expect(waitFor(61)).rejects.toThrow(error)]);
-});
+    await Promise.all([
+      expect(waitFor(59)).resolves.toBe(true),
+      expect(waitFor(61)).rejects.toThrow(error),
+      expect(waitFor(3, "several")).rejects.toThrow(error),
+    ]);
+  },
+);
 
 test.concurrent.for([
   ["goes on waiting beside a learner", () => Promise.reject(new EtcdError("NotSupportedForLearner")), true],

@@ -49,8 +49,7 @@ export async function withSurvivor(context: CommandContext, error: unknown, file
 
   const command = saveCommand(context, { endpoint: survivor.endpoint, file });
   const text = `${error.message}. To save what ${survivor.endpoint} has without a leader, run: ${command}`;
-  // The outage has been examined, so its cause must not be appended to the command.
-  return new ExitError(INTERRUPTED, text, { command });
+  return new ExitError(INTERRUPTED, text, { command, cause: error });
 }
 
 /** Prefers the reason for which no connection could be made to the timeout that followed. */

@@ -5,6 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { gunzipSync } from "node:zlib";
+import type { Source } from "@etcd-ts/sources";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { etcdctl, rpcError } from "../../testing/harness.ts";
 
@@ -46,7 +47,7 @@ test("snapshot save --compress leaves no file after a failure", async () => {
     },
   });
   expect(lost.exit).toBe(5);
-  expect(lost.err).toContain("\nError: rpc error: code = Unavailable desc = gone\n");
+  expect(lost.err).toContain("Error: rpc error: code = Unavailable desc = gone\n");
   expect(fs.readdirSync(folder)).toEqual([]);
 });
 
@@ -136,22 +137,72 @@ test("of two overlapping saves to one name, only the one with a whole file succe
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
 });
 
-test("on a terminal, several endpoints get the command with a follower", async () => {
+test("several endpoints without a leader get the command for the survivor with the latest data", async () => {
   const Status = (_: unknown, { endpoint }: { endpoint?: string | undefined }) => ({
-    header: { memberId: endpoint === "a:1" ? 1n : 2n },
-    leader: 1n,
+    header: { memberId: 1n, revision: endpoint === "a:1" ? 5 : 6 },
   });
-  const options = { answers: { Status, Range: () => ({ header: {} }) }, isTerminal: true };
-  const typed = await etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", "s.db"], {
-    ...options,
-    env: { NO_COLOR: "1" },
-  });
-  expect(typed.err).toContain("try: etcdctl --endpoints=b:1 snapshot save s.db\n");
-  const env = { NO_COLOR: "1", ETCDCTL_ENDPOINTS: "a:1,b:1" };
-  const { err } = await etcdctl(["snapshot", "save", "s.db"], { ...options, env });
-  expect(err).toContain("try: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= snapshot save s.db\n");
+  const answers = { Status, Range: () => Promise.reject(new Error("no leader")) };
+  const typed = await etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", "-"], { answers });
+  expect([typed.exit, typed.out]).toEqual([5, ""]);
+  expect(typed.err).toContain("run: etcdctl --endpoints=b:1 snapshot save rescue.db\n");
+
   const toBucket = ["snapshot", "save", "--s3-endpoint=http://127.0.0.1:1", "s3://backups/s.db"];
-  expect((await etcdctl(toBucket, { ...options, env })).err).toContain(`${toBucket.join(" ")}\n`);
+  const { err } = await etcdctl(toBucket, { answers, env: { ETCDCTL_ENDPOINTS: "a:1,b:1" } });
+  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}\n`);
+});
+
+/** The member at the default endpoint has no leader, and is at revision 5. */
+function besidePeer(peer: { leader: bigint; revision: number; clusterId?: bigint }) {
+  const Status = (_: unknown, { endpoint }: { endpoint?: string | undefined }) =>
+    endpoint === "b:1"
+      ? { leader: peer.leader, header: { memberId: 2n, revision: peer.revision, clusterId: peer.clusterId ?? 1n } }
+      : { header: { memberId: 1n, revision: 5, clusterId: 1n } };
+  return { stream, answers: { Status, MemberList: () => ({ members: [{ id: 2n, clientUrls: ["b:1"] }] }) } };
+}
+
+test("snapshot save refuses a member that its cluster has left behind, before it writes a byte", async () => {
+  let nowMs = 0;
+  using _clock = vi.spyOn(performance, "now").mockImplementation(() => (nowMs += 3_000));
+  const cutOff = besidePeer({ leader: 2n, revision: 9 });
+  const { exit, out, err } = await etcdctl(["snapshot", "save", "-"], cutOff);
+  expect([exit, out, err]).toEqual([5, "", expect.stringContaining("--endpoints=b:1 snapshot save rescue.db\n")]);
+  expect((await etcdctl(["snapshot", "save", "--require-leader=false", "-"], cutOff)).exit).toBe(0);
+});
+
+test.each([
+  ["has no leader either", { leader: 0n, revision: 9 }],
+  ["has no later writes", { leader: 2n, revision: 5 }],
+  ["belongs to another cluster", { leader: 2n, revision: 9, clusterId: 7n }],
+])("snapshot save takes a member without a leader if its peer %s", async (_, peer) => {
+  const { exit, err } = await etcdctl(["snapshot", "save", path.join(folder, "s.db")], besidePeer(peer));
+  expect([exit, err]).toEqual([0, expect.stringContaining("has no leader")]);
+});
+
+test.each([
+  ["refuses a cluster that has never had a key", { revision: 1, raftIndex: 4, earlier: 2 }, 5],
+  ["refuses a wiped cluster that clients have written to", { revision: 20, raftIndex: 30, earlier: 500 }, 5],
+  ["takes a new cluster again", { revision: 1, raftIndex: 4, earlier: 1 }, 0],
+  ["takes a restored cluster", { revision: 20, raftIndex: 4, earlier: 500 }, 0],
+  ["takes a member that lags a little", { revision: 499, raftIndex: 600, earlier: 500 }, 0],
+])("snapshot save over an earlier snapshot %s", async (_, { revision, raftIndex, earlier }, code) => {
+  const file = path.join(folder, "s.db");
+  fs.writeFileSync(file, "earlier");
+  const stored = { about: { kind: "file", name: file }, revisions: async () => ({ first: 1, last: earlier }) };
+  const { exit } = await etcdctl(["snapshot", "save", file], {
+    stream,
+    answers: { Status: () => ({ leader: 1n, header: { revision }, raftIndex }) },
+    source: async () => stored as Source,
+  });
+  expect([exit, fs.readFileSync(file, "utf8") === "earlier"]).toEqual([code, code !== 0]);
+  expect(fs.readdirSync(folder)).toEqual(["s.db"]);
+});
+
+test("an empty snapshot does not replace a larger file that cannot be read", async () => {
+  const file = path.join(folder, "s.db");
+  fs.writeFileSync(file, Buffer.alloc(2 * snapshot.length));
+  const answers = { Status: () => ({ leader: 1n, header: { revision: 1 } }) };
+  const { exit, err } = await etcdctl(["snapshot", "save", file], { stream, answers });
+  expect([exit, err]).toEqual([5, expect.stringContaining("has never had a key")]);
 });
 
 test("on a terminal, snapshot restore with a flag of etcdutl names that tool", async () => {
