@@ -34,7 +34,10 @@ it("a snapshot that stops fails after a minute", async () => {
   await first;
   const second = pieces.next();
   await pass(DOWNLOAD_PAUSE_MS_MAX + 1_000);
-  await expect(second).rejects.toMatchObject({ code: Code.DeadlineExceeded, message: expect.stringContaining("has stalled") });
+  await expect(second).rejects.toMatchObject({
+    code: Code.DeadlineExceeded,
+    message: expect.stringContaining("has stalled"),
+  });
 });
 
 it("a snapshot may begin late, arrive slowly, and wait for its reader", async () => {
