@@ -2,7 +2,7 @@
 export const QUICK_E2E: readonly string[] = [
   "test/promises/*.test.ts",
   "test/e2e/interop/main-job.test.ts",
-  "test/e2e/backup/bucket-commands.test.ts",
+  "test/e2e/backup/{bucket-commands,wrong-source}.test.ts",
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
   "test/e2e/cli/{durable-save,printed-flags,restore-script-guards}.test.ts",
   "test/e2e/harness/environment.test.ts",

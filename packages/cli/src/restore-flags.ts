@@ -74,12 +74,17 @@ export const restoreFlags = ({ isOfEtcdutl = false } = {}) => [
       "leave out the snapshot's alarms, such as NOSPACE; use it for all members or for none. --replace adds it by itself, unless you set both --initial-cluster-token and --bump-revision for several members",
       { isExtra: true },
     ),
+    flag.bool(
+      "drop-short-leases",
+      "leave out leases of at most 5 minutes and their keys, such as old leader keys and locks; use it for all members or for none. --replace and --all add it by themselves if they go back in time",
+      { isExtra: true },
+    ),
   ),
   ...inGroup(
     "Revision and size",
     flag.uint64(
       "bump-revision",
-      "increase the latest revision by this much; for one member, requires --mark-compacted",
+      "increase the latest revision by this much; for one member, requires --mark-compacted. Without it, --replace, --all and a restore of Kubernetes data into a cluster of one choose the amount",
     ),
     flag.bool("mark-compacted", "mark revisions before the bumped revision as compacted; requires --bump-revision"),
     flag.int64("snapshot-revision", "with --replace, refuse a snapshot that has another revision", { isExtra: true }),

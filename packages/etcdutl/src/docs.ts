@@ -45,13 +45,13 @@ whatever its name. \`-\` is standard input. They also take an object at \`s3://B
 | LMDB | the \`db.lmdb\` of etcd-ts |
 | gzip, zip (k3s, RKE), tar, tar.gz | must hold one database; other files are skipped. Of a member's \`db\` and \`db.lmdb\`, the newer one is read |
 | zstd, xz, bzip2, lz4 | refused, with the command that decompresses it |
-| an empty or incomplete file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
+| an empty file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
 
 Input that is packed, piped or in S3 is written to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
 The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions. Those that need no values keep 64 bytes, so that they read each row only once.
 
-A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
+A [damaged source](../operating/sources.md#if-the-snapshot-is-damaged) is an error, although the commands that only read still print what is left of it. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the WAL in \`member/wal\`,
 in a directory or an archive: start and stop the member, or get a snapshot with those writes from \`salvage\`.
 Only \`snapshot restore\` and \`snapshot status\` apply those writes themselves, for [a directory](restore.md#a-copied-directory-as-the-source).

@@ -30,12 +30,33 @@ it("snapshot restore warns if the revision of the data of Kubernetes goes back",
     return /Warning: .*--bump-revision \d+ --mark-compacted/.test(err);
   };
   const all = ["--all", "--initial-cluster=a=http://127.0.0.1:1"];
-  expect(await warns("k8s\0")).toBe(true);
-  expect(await warns("k8s\0", "--dry-run")).toBe(true);
+  const several = "--initial-cluster=default=http://localhost:2380,b=http://127.0.0.1:1";
+  expect(await warns("k8s\0")).toBe(false);
+  expect(await warns("k8s\0", several)).toBe(true);
+  expect(await warns("k8s\0", several, "--dry-run")).toBe(true);
   expect(await warns("k8s\0", ...all, "--bump-revision=0")).toBe(true);
   expect(await warns("k8s\0", ...all)).toBe(false);
   expect(await warns("k8s\0", "--bump-revision=9", "--mark-compacted")).toBe(false);
   expect(await warns("other")).toBe(false);
+});
+
+it("a plain restore raises the revision only of Kubernetes data, and only in a cluster of one", async () => {
+  const revisionAfter = async (words: readonly string[]): Promise<number> => {
+    const dataDir = path.join(temporaryFolder(), "restored");
+    const restored = await run([...words, `--data-dir=${dataDir}`]);
+    expect(restored.code, restored.err).toBe(0);
+    return JSON.parse((await run(["space", dataDir, "-w", "json"])).out).revision;
+  };
+  const restore = ["snapshot", "restore", snapshot([["/x/y", "k8s\0"]])];
+  const several = "--initial-cluster=default=http://localhost:2380,b=http://127.0.0.1:1";
+  expect(await revisionAfter(restore)).toBeGreaterThan(1_000_000_000);
+  expect(await revisionAfter([...restore, "--bump-revision=0"])).toBe(2);
+  expect(await revisionAfter([...restore, several])).toBe(2);
+  expect(await revisionAfter(["snapshot", "restore", snapshot([["/x/y", "other"]])])).toBe(2);
+
+  const unbumped = ["--all", "--print-commands", "--bump-revision=0", "--initial-cluster=a=http://127.0.0.1:1"];
+  const { out } = await run([...restore, ...unbumped, "--data-dir=d"]);
+  expect(await revisionAfter(/(?<=^etcdutl ).*/m.exec(out)![0].split(" "))).toBe(2);
 });
 
 it("get decrypts with --encryption-config, warns or fails without it, and diff compares the content", async () => {

@@ -4,7 +4,7 @@ import { asOperand } from "./print.ts";
 
 export const SALVAGED_FILE = "salvaged.db";
 
-interface SalvagePaths {
+export interface SalvagePaths {
   readonly source: string;
   readonly walDir?: string | undefined;
   readonly s3Endpoint?: string | undefined;

@@ -69,16 +69,22 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
   const status = ["snapshot", "status", "-"];
   const cases: [stdin: Buffer, error: RegExp][] = [
     [Buffer.alloc(0), /^Error: standard input is empty\n$/],
-    [damaged, /^Error: standard input is damaged: its sha256 does not match its content\n$/],
+    [damaged, /^Error: standard input is damaged: its sha256 does not match its content\. To write .* salvage - .*\n$/],
     [gzipSync(damaged), /sha256 does not match/],
-    [bytes.subarray(0, -1), /^Error: standard input is incomplete: it ends within its sha256\n$/],
+    [
+      bytes.subarray(0, -1),
+      /^Error: standard input is incomplete: it ends within its sha256\. To write .* salvage - .*\n$/,
+    ],
     // Truncated input from a pipe usually ends at a page boundary.
-    [bytes.subarray(0, 40_960), /^Error: standard input is incomplete: it is truncated to 40960 bytes of \d+\n$/],
+    [
+      bytes.subarray(0, 40_960),
+      /^Error: standard input is incomplete: it is truncated to 40960 bytes of \d+\. To write .* salvage - .*\n$/,
+    ],
     [
       packed.subarray(0, packed.length >> 1),
-      /^Error: standard input is damaged or incomplete: unexpected end of file\n$/,
+      /^Error: standard input is damaged or incomplete: unexpected end of file\. To write .* salvage - .*\n$/,
     ],
-    [flipped, /^Error: standard input is damaged or incomplete: incorrect data check\n$/],
+    [flipped, /^Error: standard input is damaged or incomplete: incorrect data check\. To write .* salvage - .*\n$/],
     [
       Buffer.from("28b52ffd0000", "hex"),
       /^Error: .* compressed with zstd: unpack it to a file first, with `zstd -dc > unpacked.db`\n$/,

@@ -37,6 +37,8 @@ export interface Needs {
   readonly omitsValues?: boolean;
   /** The command only prints, so it may read what is left of a damaged file. It fails afterwards. */
   readonly acceptsDamage?: boolean;
+  /** The command writes the selected state to a cluster, so it must not take the state after a loss by default. */
+  readonly writes?: boolean;
 }
 
 /** The source as messages name it. */

@@ -107,8 +107,13 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
     };
     await using running = await Member.start({ dataDir: inFolder("running") });
     const inUse = await said("etcdutl", "get", running.dataDir, "any-key");
+    const ctl = (...words: string[]) => said("etcdctl", `--endpoints=${running.endpoint}`, ...words);
+    const [, lease] = (await ctl("lease", "grant", "300")).split(" ");
+    await ctl("put", "leader", "a", `--lease=${lease}`);
+    await ctl("snapshot", "save", inFolder("leased.db"));
+    await ctl("put", "leader", "b");
     await running.stop();
-    const start = ["snapshot", "restore", inFolder("s.db"), "--data-dir", running.dataDir, "--replace"];
+    const start = ["snapshot", "restore", inFolder("leased.db"), "--data-dir", running.dataDir, "--replace"];
     const flags = ["--wal-dir", `${running.dataDir}/member/wal`, "--print-commands", "--any-machine"];
     const plan = (await run("etcdutl", [...start, ...flags])).stdout;
     const command = plan.trimEnd().split("\n").at(-1)!.split(" ").slice(1);
@@ -126,11 +131,13 @@ describe.runIf(process.platform === "linux")("the restore's script", () => {
       CHECK: plan,
       COMMAND: plan,
       WAL_DIR: plan,
+      DROP: plan,
       MEMBER: dryRun,
       RESTORED: dryRun,
       HAS_RUN: afterRun,
       IN_USE: inUse,
       OLD_DATA: restored,
+      LEFT: restored,
       WAIT: await said("etcdctl", "doctor", "--restored=1:1", "-w=json", ...nobody),
     };
     const texts = [...fs.readFileSync(SCRIPT, "utf8").matchAll(/^readonly SAYS_(\w+)='(.*?)'/gm)];

@@ -24,8 +24,9 @@ test.skipIf(!hasScript)("an operator who follows the hints gets a deleted folder
 
   expect(await type("etcdctl import b.gz")).toMatch(/is a snapshot.*revert --from.*\nexit 3/);
   expect(await type("etcdctl revert /app/")).toMatch(/--from.*history.*deletions.*\nexit 1/);
-  for (const words of ["/app/ --from b.gz", "/app --from - <b.gz", "/app/ --rev=2"])
-    expect(await type(`etcdctl revert ${words}`)).toMatch(/add --prefix\.\n.*exit 0/s);
+  for (const words of ["/app/ --from b.gz", "/app --from - <b.gz"])
+    expect(await type(`etcdctl revert ${words}`)).toMatch(/add --prefix\.\n.*exit 1/s);
+  expect(await type("etcdctl revert /app/ --rev=2")).toMatch(/add --prefix\.\n.*exit 0/s);
   expect(await type("etcdctl revert /other/ --from b.gz")).toContain("the source has no such keys");
   expect(await type("etcdctl revert /app/a --from b.gz --dry-run")).toMatch(/^\/app\/a: PUT/m);
   expect(await type("etcdctl revert /app/ --from b.gz --prefix --yes")).not.toContain("Warning");

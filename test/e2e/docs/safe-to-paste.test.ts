@@ -23,8 +23,6 @@ const NEEDED: Record<string, string[]> = {
     'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
-  // A former primary would take over with the restored leader key.
-  "restore-cluster.md": ["etcdctl del --prefix /service/SCOPE/"],
   // The step before it saves the history.
   "loopback.md": [`etcdctl compaction "$(etcdctl endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
   // Both files were written by earlier steps of the page.

@@ -83,7 +83,7 @@ describe.skipIf(!realBin)("a stopped etcd member", () => {
     expect((await run("etcdutl", ["defrag", "--data-dir", dataDir], options)).stderr).toContain("locked by another");
   });
 
-  it("is compared with the WAL of --wal-dir, and gets a warning without that flag", async () => {
+  it("is compared with the WAL of --wal-dir, and is not saved without that flag", async () => {
     const [dataDir, wal] = [at("killed"), `--wal-dir=${at("wal")}`];
     const member = await Member.start({ bin, dataDir, flags: [wal, "--backend-batch-interval=10m"] });
     await ctl(member, "put", "old", "x");
@@ -98,7 +98,8 @@ describe.skipIf(!realBin)("a stopped etcd member", () => {
       ["etcdutl", "diff", at("s.db"), dataDir],
       ["etcdctl", "get", "old", "--from", dataDir],
     ] as const) {
-      expect(await run(program, words)).toMatchObject({ code: 0, stderr: expect.stringContaining("found no WAL") });
+      const code = words[0] === "snapshot" ? 1 : 0;
+      expect(await run(program, words)).toMatchObject({ code, stderr: expect.stringContaining("found no WAL") });
       expect(await run(program, [...words, wal])).toMatchObject({
         code: 1,
         stderr: expect.stringMatching(/is newer.*salvage.*with the same --wal-dir/),

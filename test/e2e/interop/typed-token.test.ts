@@ -1,8 +1,8 @@
 import path from "node:path";
 import { expect, it } from "vitest";
-import { freePort, hashKv, Member, must, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { freePort, hashKv, Member, must, realBin, temporaryFolder } from "../harness/processes.ts";
 
-it.skipIf(!realBin)("members of two runs of --all agree, with the --bump-revision that the warning names", async () => {
+it.skipIf(!realBin)("members of two runs of --all agree, if both have the same token and --bump-revision", async () => {
   using folder = temporaryFolder("typed-token");
   const at = (name: string) => path.join(folder.path, name);
   const bin = realBin!;
@@ -19,9 +19,8 @@ it.skipIf(!realBin)("members of two runs of --all agree, with the --bump-revisio
   ];
   const cluster = peers.map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`).join(",");
   const all = ["snapshot", "restore", at("s.db"), "--all", `--initial-cluster=${cluster}`, "--initial-cluster-token=t"];
-  const { stderr } = await run("etcdutl", [...all, `--data-dir=${at("first")}`]);
-  const [, advised] = /add (--bump-revision \d+) on all/.exec(stderr) ?? expect.unreachable(stderr);
-  await must("etcdutl", [...all, `--data-dir=${at("second")}`, ...advised!.split(" ")]);
+  for (const dir of ["first", "second"])
+    await must("etcdutl", [...all, `--data-dir=${at(dir)}`, "--bump-revision=1000"]);
 
   const started = await Promise.all(
     ["first/a", "second/b"].map((dir, i) => Member.start({ bin, dataDir: at(dir), ...peers[i] })),

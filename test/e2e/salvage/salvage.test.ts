@@ -322,11 +322,16 @@ describe.skipIf(!realBin)("a restored member of etcd", () => {
     expect(await salvage(dataDir, "--dry-run")).toMatchObject({ code: 20, keys: 60 });
   });
 
-  it("is read with a warning if a damaged record hides the later writes", async () => {
+  it("has its keys printed, with exit code 1, if a damaged record hides the later writes", async () => {
     const dataDir = copy("record");
     fs.writeFileSync(databaseOf(dataDir), oldDatabase);
     edit(segmentOf(dataDir), (bytes) => bytes.write("bad", bytes.indexOf("new-10-")));
-    expect((await run("etcdutl", ["get", dataDir, "/old/1"])).stderr).toContain("the log is damaged");
+    const { code, stdout, stderr } = await run("etcdutl", ["get", dataDir, "/old/1"]);
+    expect([code, stdout, stderr]).toEqual([
+      1,
+      expect.stringContaining("old-1-"),
+      expect.stringContaining("is damaged"),
+    ]);
   });
 
   it("has its keys printed past a damaged page, although its log is newer", async () => {

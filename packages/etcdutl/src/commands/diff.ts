@@ -4,6 +4,8 @@ import {
   alignColumns,
   badArgs,
   encryptionFlag,
+  ERROR,
+  ExitError,
   flag,
   humanBytes,
   isRepository,
@@ -17,7 +19,7 @@ import {
 } from "@etcd-ts/cli";
 import type { Selection } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../context.ts";
-import { type DatabaseFacts, withRows } from "../database.ts";
+import { type DatabaseFacts, type VisitedDatabase, withRows } from "../database.ts";
 import { KeyTable } from "@etcd-ts/formats/key-table";
 import { isJson, printJson, requireFormat } from "../print.ts";
 import { refuseMomentFlags, restorePointOf } from "../snapshot-input.ts";
@@ -104,12 +106,15 @@ export const diff = () =>
         config === "" ? undefined : await (await import("@etcd-ts/kubernetes")).readEncryptionConfig(config);
       const open = encryption?.opener(io.err);
       const table = new KeyTable(2 * SECOND);
-      const read = (selection: Selection, offset: number): Promise<DatabaseFacts> =>
-        withRows(context, selection, ({ key, value: stored, isDeletion }) => {
-          const value = open?.(key, stored) ?? stored;
-          const at = table.at(key) + offset;
-          table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
-          table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
+      const read = (selection: Selection, offset: number): Promise<VisitedDatabase> =>
+        withRows(context, selection, {
+          visit({ key, value: stored, isDeletion }) {
+            const value = open?.(key, stored) ?? stored;
+            const at = table.at(key) + offset;
+            table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
+            table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
+          },
+          restart: () => table.forEach((_, at) => void table.numbers.fill(0, at + offset, at + offset + SECOND)),
         });
       const [oldSelection, newSelection] = withWalDirs(await selections(context, before, after), flags.list("wal-dir"));
       const old = await read(oldSelection, 0);
@@ -136,9 +141,9 @@ export const diff = () =>
       if (isJson(context)) {
         const list = prefixes.map(({ cell: _, ...numbers }) => numbers);
         const listed = flags.bool("keys") ? { keys } : {};
-        printJson(context, { old: factsJson(old), new: factsJson(fresh), prefixes: list, ...listed });
+        printJson(context, { old: factsJson(old.facts), new: factsJson(fresh.facts), prefixes: list, ...listed });
       } else if (!flags.bool("keys")) {
-        io.out.write(describe(before, old) + describe(after, fresh));
+        io.out.write(describe(before, old.facts) + describe(after, fresh.facts));
         const rows = prefixes.map(({ growth, added, changed, removed, cell }) => [
           `${growth < 0 ? "-" : "+"}${humanBytes(Math.abs(growth))}`,
           ...[added, changed, removed].map(String),
@@ -146,6 +151,9 @@ export const diff = () =>
         ]);
         io.out.write(`\n${alignColumns([["GROWTH", "ADDED", "CHANGED", "REMOVED", "PREFIX"], ...rows])}`);
       }
+      if (old.damage && fresh.damage) throw new ExitError(ERROR, `${old.damage.message}\n${fresh.damage.message}`);
+      const damage = old.damage ?? fresh.damage;
+      if (damage) throw damage;
     });
 
 const factsJson = ({ sizeBytes, inUseBytes, revision }: DatabaseFacts) => ({ sizeBytes, inUseBytes, revision });

@@ -27,7 +27,7 @@ export const hashKv = () =>
       const { hash, hashRevision, compactRevision } = await withDatabase(
         context,
         { ...restorePointOf(context, file), walDir: walDirOf(context.flags, file) },
-        { takesDataDir: true, wrongHash: "warn" },
+        { takesDataDir: true },
         (readable) => snapshotHashKv(readable, context.flags.number("rev")),
       );
       const row = [String(hash), String(hashRevision), String(compactRevision)];

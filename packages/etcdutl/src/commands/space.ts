@@ -48,8 +48,13 @@ export const space = () =>
       const source = onlyArgument(args, "space requires exactly one argument");
       requireFormat(context);
       const sums = prefixSums(flags, 4);
-      const table = new KeySizes();
-      const facts = await withRows(context, memberSelectionOf(flags, source), (row) => table.add(row));
+      let table = new KeySizes();
+      const { facts, damage } = await withRows(context, memberSelectionOf(flags, source), {
+        visit: (row) => table.add(row),
+        restart() {
+          table = new KeySizes();
+        },
+      });
       const { tombstones } = table;
       const busiest: BusyKey[] = [];
       let keys = 0;
@@ -68,6 +73,7 @@ export const space = () =>
         const list = prefixes.map(({ cell: _, ...sizes }) => sizes);
         const { leases: _, ...sizes } = facts;
         printJson(context, { ...sizes, keys, tombstones, prefixes: list, busiestKeys: busiest });
+        if (damage) throw damage;
         return;
       }
       const all = prefixes[0] as (typeof prefixes)[0];
@@ -81,7 +87,7 @@ export const space = () =>
         cell,
       ]);
       io.out.write(alignColumns([["STORED", "SHARE", "HISTORY", "KEYS", "REVISIONS", "PREFIX"], ...rows]));
-      if (busiest.length === 0) return;
       const busy = busiest.map(({ key, revisions, bytes }) => [humanBytes(bytes), String(revisions), key]);
-      io.out.write(`\n${alignColumns([["STORED", "REVISIONS", "KEY"], ...busy])}`);
+      if (busy.length > 0) io.out.write(`\n${alignColumns([["STORED", "REVISIONS", "KEY"], ...busy])}`);
+      if (damage) throw damage;
     });

@@ -5,6 +5,7 @@ import { createGunzip } from "node:zlib";
 import { quote, shellCommand } from "@etcd-ts/cli";
 import {
   compareWithLog,
+  DamagedFileError,
   DATABASE_HEAD_BYTES,
   databaseHead,
   indexOfDatabase,
@@ -173,6 +174,7 @@ export class Unpacker implements Disposable {
       path: path.join(memberDir, "wal"),
       name: path.posix.join(database.entry, "../../wal"),
       isArchived: true,
+      isOfSource: true,
     };
     await compareWithLog({ path: file, name: database.entry }, log, this.#logger);
     this.#removeLinks();
@@ -192,7 +194,8 @@ export class Unpacker implements Disposable {
     if (!first && this.#unreadable !== undefined) {
       throw beyondLimit(`has a second archive inside, ${quote(this.#unreadable)}: unpack it first`);
     }
-    if (!first) throw new ArchiveError("is an archive without a snapshot or a database of etcd");
+    if (!first)
+      throw new DamagedFileError(`${this.#input.name} is an archive without a snapshot or a database of etcd`);
     if (!second) return first;
     const [lmdbIndex, boltIndex] = [first, second].map(({ file }) => indexOfDatabase(file.path));
     const isBoltNewer = lmdbIndex !== undefined && (boltIndex ?? 0) > lmdbIndex;

@@ -1,5 +1,5 @@
 // A moment of a repository as the source of a command.
-import { report, sentence, terminalText, warning } from "@etcd-ts/cli";
+import { keyCountText, report, sentence, terminalText, warning } from "@etcd-ts/cli";
 import {
   type Base,
   chooseMoment,
@@ -17,6 +17,7 @@ import type { Selection } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
 import type { TemporaryPlace } from "../temporary-place.ts";
 import { runJob } from "../run-job.ts";
+import { pointBeforeLoss } from "./loss.ts";
 import { type Opened, withRepository } from "./open.ts";
 import { remarksOn } from "./remarks.ts";
 import { type Reached, type ReplayOptions, replay, UnusableBaseError } from "./replay.ts";
@@ -46,7 +47,7 @@ export function wantedOf({ time, revision, chain }: Selection): Wanted {
 export function withMoment<T>(
   context: Tool,
   selection: Selection,
-  options: TemporaryPlace & Pick<ReplayOptions, "dropsHistory">,
+  options: TemporaryPlace & Pick<ReplayOptions, "dropsHistory"> & Pick<Announced, "writes">,
   use: (file: string, chosen: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const wanted = wantedOf(selection);
@@ -57,7 +58,7 @@ export function withMoment<T>(
       replay({ ...moment, ...options, repository, base, job }),
     );
     using file = reached.file;
-    announceMoment(context, opened, { wanted, moment, reached });
+    await announceMoment(context, opened, { wanted, moment, reached, writes: options.writes });
     const [{ revision, timeMs }, { chain }] = [reached, moment.span];
     const highestRevision = catalog.spans.reduce((highest, span) => Math.max(highest, span.lastRevision), 0);
     const flags = { ...selectingFlag(opened, moment, revision), chain: `${chain}` };
@@ -82,12 +83,33 @@ function selectingFlag({ repository, catalog }: Opened, moment: Moment, revision
   }
 }
 
-/** Says on standard error which restore point is used, and what the user must know about it. */
-export function announceMoment(
-  { io }: Tool,
-  { repository, catalog }: Opened,
-  { wanted, moment, reached }: { readonly wanted: Wanted; readonly moment: Moment; readonly reached: Reached },
-): void {
+interface Announced {
+  readonly wanted: Wanted;
+  readonly moment: Moment;
+  readonly reached: Reached;
+  /** The command writes this state somewhere, and does not only print it. */
+  readonly writes?: boolean | undefined;
+}
+
+const pointFlags = (chain: number, revision: number): string => `--chain=${chain} --to-revision=${revision}`;
+
+/**
+ * Says on standard error which restore point is used, and what the user must know about it.
+ * @throws RepositoryError if the command would write the state after a loss, which the user has not named
+ */
+export async function announceMoment({ io }: Tool, opened: Opened, announced: Announced): Promise<void> {
+  const { repository, catalog } = opened;
+  const { wanted, moment, reached, writes } = announced;
+  const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
+  const full = isLatest ? await pointBeforeLoss(opened, reached) : undefined;
+  const loss =
+    full && `the latest restore point has ${keyCountText(reached.keys.count)}, far fewer than the ${full.count} before`;
+  if (full && writes) {
+    const before = `add \`${pointFlags(full.chain, full.revision)}\` for the restore point before the loss`;
+    const latest = `\`${pointFlags(moment.span.chain, reached.revision)}\` for the latest`;
+    throw new RepositoryError(`${loss}: ${before}, or ${latest}`);
+  }
+
   const { chain, bases, periods } = moment.span;
   const endMs = (moment.period ?? periods.at(-1)!).untilMs;
   const asOfMs = wanted.revision === undefined ? Math.min(moment.timeMs, endMs) : reached.timeMs;
@@ -95,7 +117,7 @@ export function announceMoment(
   const isLate = wanted.revision !== undefined && reached.earliestMs !== undefined;
   const when = isLate ? `made ${whenText(asOfMs, reached.earliestMs)}` : `as of ${timeText(asOfMs)}`;
   report(io.err, sentence(`Using revision ${reached.revision} of ${source}, ${when} (time zone ${zoneText()}).`));
-  const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
+  if (full) report(io.err, warning(`${loss}: ${pointFlags(full.chain, full.revision)}`));
   for (const line of remarksOn(catalog, moment, reached, isLatest)) report(io.err, warning(`${line}`));
 }
 

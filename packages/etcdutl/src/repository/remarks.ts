@@ -1,5 +1,5 @@
 // What a user must know about a moment before relying on it.
-import { type Catalog, isFarFewer, type Moment, replacedSpans, timeText } from "@etcd-ts/backup";
+import { type Catalog, type Moment, replacedSpans, timeText } from "@etcd-ts/backup";
 import type { Reached } from "./replay.ts";
 
 /** @param isLatest whether the user has named no moment */
@@ -7,7 +7,6 @@ export function remarksOn(catalog: Catalog, moment: Moment, replayed: Reached, i
   const alarms = [...new Set(replayed.alarms?.map(({ alarm }) => alarm))].join(" and ");
   return [
     isLatest && otherCluster(catalog),
-    isLatest && fewerKeys(catalog, replayed),
     unsureUsers(catalog, moment, replayed),
     alarms &&
       `the cluster had the alarm ${alarms} at that restore point; a restored cluster has the alarm too, until you run \`etcdctl alarm disarm\`, unless --replace or --drop-alarms leaves it out`,
@@ -20,18 +19,6 @@ function otherCluster(catalog: Catalog): string | undefined {
   const { chain, lastRevision, periods, bases } = span;
   const last = `the last restore point of cluster ${bases[0]!.clusterId} before that is ${timeText(periods.at(-1)!.untilMs)}`;
   return `the latest restore point belongs to a cluster that was wiped, restored or replaced after chain ${chain}; ${last}: --chain=${chain} --to-revision=${lastRevision}`;
-}
-
-function fewerKeys({ spans }: Catalog, { keys }: Reached): string | undefined {
-  // The newest base may have been saved and compacted after the loss.
-  const bases = spans.flatMap((span) => span.bases).slice(-2);
-  const earlier = [
-    ...bases.map(({ chain, revision, keys: count = 0 }) => ({ chain, revision, count })),
-    ...(keys.full ? [{ chain: spans.at(-1)!.chain, ...keys.full }] : []),
-  ].findLast(({ count }) => isFarFewer(keys.count, count));
-  if (!earlier) return undefined;
-  const { chain, revision, count } = earlier;
-  return `the latest restore point has ${keys.count} ${keys.count === 1 ? "key" : "keys"}, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
 }
 
 /** etcd does not tell when users change, so the backup knows only two times between which they did. */

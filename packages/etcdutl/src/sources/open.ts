@@ -1,6 +1,7 @@
 import type { Needs, Selection, Source } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
-import { withFileOrItsRemains } from "./damaged.ts";
+import { withRemains } from "./damaged.ts";
+import { withFileSource } from "./file.ts";
 import { asRepositoryOrFile } from "../input/bucket.ts";
 
 /** Calls `use` with the source. For a state of a repository, says on standard error which one that is. */
@@ -14,6 +15,30 @@ export function withSource<T>(
     repository: () => withRepositorySource(tool, selection, needs, use),
     file: () => withFileOrItsRemains(tool, selection, needs, use),
   });
+}
+
+async function withFileOrItsRemains<T>(
+  tool: Tool,
+  selection: Selection,
+  needs: Needs,
+  use: (source: Source) => Promise<T>,
+): Promise<T> {
+  let isOpen = false;
+  try {
+    return await withFileSource(tool, selection, needs, (source) => {
+      isOpen = true;
+      return use(source);
+    });
+  } catch (error) {
+    if (isOpen || !needs.acceptsDamage) throw error;
+    return withRemains(tool, selection, error, async ({ selection: salvaged, damage, unlink }) => {
+      await withFileSource(tool, salvaged, needs, (source) => {
+        unlink();
+        return use({ ...source, about: { ...source.about, name: selection.location, damage: damage.message } });
+      });
+      throw damage;
+    });
+  }
 }
 
 async function withRepositorySource<T>(

@@ -91,5 +91,5 @@ it.each([false, true])("get --keys-only=%s reports a row whose damaged revision 
   revisionKey(250, 1).copy(bytes, bytes.indexOf(revisionKey(5, 0)));
   fs.writeFileSync(file, bytes);
   const { code, err } = await run(["get", file, "", "--prefix", `--keys-only=${keysOnly}`]);
-  expect([code, err]).toEqual([1, expect.stringMatching(/the row of revision \d+ is out of order/)]);
+  expect([code, err]).toEqual([1, expect.stringMatching(/keys out of order/)]);
 });

@@ -30,6 +30,7 @@ import {
 } from "@etcd-ts/sources";
 import type { Tool } from "../context.ts";
 import { announceMoment, fromNewestBase } from "../repository/moment.ts";
+import { keyCountMax } from "../repository/key-count.ts";
 import type { Opened } from "../repository/open.ts";
 import { type Rebuilt, rebuild } from "../repository/replay.ts";
 import { RowIndex } from "./row-index.ts";
@@ -155,19 +156,8 @@ export class RepositorySource implements Source {
     return { first: this.#span.firstRevision, last: this.#last };
   }
 
-  async keyCountMax(): Promise<number | undefined> {
-    const base = this.#span.bases.findLast(({ revision }) => revision <= this.#last);
-    if (base?.keys === undefined) return undefined;
-    // The keys were counted between the base's two revisions, so a deletion between those may be in the count already.
-    let count = base.keys;
-    const bounds = { from: base.earliestRevision + 1, to: this.#last, sinceMs: 0, untilMs: Number.POSITIVE_INFINITY };
-    for await (const changes of readChanges(this.#bases.opened.repository, this.#span, bounds)) {
-      for (const { revision, events } of changes) {
-        for (const { isDeletion, stored } of events)
-          count += isDeletion ? -Number(revision > base.revision) : Number(readKeyValue(stored).version === 1);
-      }
-    }
-    return count;
+  keyCountMax(): Promise<number | undefined> {
+    return keyCountMax(this.#bases.opened.repository, this.#span, this.#last);
   }
 
   #check(revision: number): void {
@@ -201,7 +191,7 @@ export class RepositorySource implements Source {
       if (this.#bases.needs.use === "browsing") return;
       loaded = await load(undefined);
     }
-    announceMoment(tool, opened, { wanted, moment, reached: loaded.rebuilt });
+    await announceMoment(tool, opened, { wanted, moment, reached: loaded.rebuilt, writes: this.#bases.needs.writes });
   }
 
   async read(request: KeyRequest): Promise<KeyResponse> {

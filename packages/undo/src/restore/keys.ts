@@ -1,5 +1,5 @@
 // A key or a prefix as it was at a revision.
-import { keyText, shellCommand, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, keyText, shellCommand, toBytes } from "@etcd-ts/cli";
 import type { ReadSource } from "@etcd-ts/kubernetes";
 import {
   comparedKeys,
@@ -78,7 +78,11 @@ export async function earlierKeys(connection: Connection, options: RevertOptions
   const { keys, sourceRevision = revision } = saved ?? {};
   if (saved?.isFolder ?? (mayBeFolder && (await isFolder(connection.keys, span.key, revision))))
     report(folderWarning(span.key, "revert"));
-  else if (keys?.count === 0) report("Warning: the source has no such keys.");
+  // A wrong or empty source looks the same as an order to delete them all.
+  if (keys?.count === 0) {
+    keys[Symbol.dispose]();
+    throw new ExitError(ERROR, "the source has no such keys: choose another one, or use etcdctl del to delete them");
+  }
   const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);
   const checked = skipsChecks
     ? wanted

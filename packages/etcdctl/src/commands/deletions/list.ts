@@ -44,7 +44,7 @@ export async function listDeletions(context: CommandContext, prefix: string): Pr
   if (selection) {
     const printer = await context.printer();
     printer.require("report");
-    await using source = await openStored(io, selection, { scope: span, use: "browsing" });
+    await using source = await openStored(io, selection, { scope: span, use: "browsing", acceptsDamage: true });
     let connecting: Promise<Connected> | undefined;
     const connect = async (): Promise<Connection> => {
       connecting ??= context.connect({ isProbe: true, isOptional: true });

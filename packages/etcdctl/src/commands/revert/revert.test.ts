@@ -158,7 +158,7 @@ test("revert --from opens the source at --rev, for only its keys, and reports it
   const scope = { key: Uint8Array.of(97), rangeEnd: Uint8Array.of(98) };
   expect(opened).toEqual([
     { location: "backup.db", revision: 2 },
-    { scope, use: "state" },
+    { scope, use: "state", writes: true },
   ]);
 });
 

@@ -120,7 +120,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
       });
     }
     const span = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
-    const openSource = stored.opener({ scope: span, use: "state" });
+    const openSource = stored.opener({ scope: span, use: "state", writes: true });
     return earlierKeys(connection, {
       ...kubernetes,
       program: programWords(context),

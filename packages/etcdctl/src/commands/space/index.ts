@@ -16,7 +16,7 @@ import {
   terminalText,
   toBytes,
 } from "@etcd-ts/cli";
-import { type KeySource, type Selection, scanPages } from "@etcd-ts/sources";
+import { type KeySource, type Source, scanPages } from "@etcd-ts/sources";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
 import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
@@ -84,14 +84,11 @@ export const space = () =>
         }
         return sums.finish();
       };
-      const measureStored = async (selected: Selection) => {
+      const needs = { scope: prefixRange(root), use: "state", omitsValues: true, acceptsDamage: true } as const;
+      if (selection) (await context.printer()).require("report");
+      await using stored = selection && (await openStored(io, selection, needs));
+      const measureStored = async (source: Source) => {
         const printer = await context.printer();
-        printer.require("report");
-        await using source = await openStored(io, selected, {
-          scope: prefixRange(root),
-          use: "state",
-          omitsValues: true,
-        });
         const { name, sizeBytes, inUseBytes } = source.about;
         return {
           printer,
@@ -137,8 +134,8 @@ export const space = () =>
           return await measure(reader, endpoint, status);
         });
       };
-      const { printer, endpoint, dbSize, dbSizeInUse, list, remark } = await (selection
-        ? measureStored(selection)
+      const { printer, endpoint, dbSize, dbSizeInUse, list, remark } = await (stored
+        ? measureStored(stored)
         : measureCluster());
       const isMisspelt = !"recover".startsWith(prefix) && nearest(["recover"], prefix).length > 0;
       if (isMisspelt && (list[0]?.sums[1] ?? 0) === 0) {

@@ -12,10 +12,12 @@ export const checkCommand = ({ clusterId, revision }: NewCluster): string =>
   shellCommand(["etcdctl", "doctor", "--restored", `${hex(clusterId)}:${revision}`]);
 
 /** No file tells which tokens a cluster has had: its disk may be new, or the directory wrong. */
-function tokenCaveat({ options, plan: { token, bump, printsCommands } }: Restore): Report {
-  // A dry run makes a typed token unique by appending the revision bump.
+function tokenCaveat({ options, plan: { token, bump, printsCommands, mode } }: Restore): Report {
+  // The plan makes a typed token unique by appending the revision bump.
   const isDerived =
-    (isPrintedCommand(options) || printsCommands) && bump.value > 0n && token.value.endsWith(`-${bump.value}`);
+    (isPrintedCommand(options) || printsCommands || mode === "all") &&
+    bump.value > 0n &&
+    token.value.endsWith(`-${bump.value}`);
   if (isDerived || GENERATED_TOKEN.test(token.value)) return undefined;
   return sentence(
     "If the cluster has had this --initial-cluster-token before, it gets its old ID again, and the following check may pass on the old data too. Then also read a key that differs.",

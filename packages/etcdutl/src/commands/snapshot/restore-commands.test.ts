@@ -62,7 +62,7 @@ it("each flag of a restore is either passed on to the printed commands, or decid
   const decided = [
     ...["data-dir", "name", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-token"],
     ...["bump-revision", "mark-compacted", "snapshot-revision", "rev", "to-time", "to-revision", "chain"],
-    ...["all", "replace", "print-commands", "any-machine", "dry-run", "initial-memory-map-size"],
+    ...["all", "replace", "print-commands", "any-machine", "dry-run", "drop-short-leases", "initial-memory-map-size"],
   ];
   const passed = [...PASSED_ON, ...OF_REPLACE, ...OF_REPOSITORY].map((flag) => flag.slice(2).split("=")[0]);
   const names = restoreFlags().map((flag) => flag.name());

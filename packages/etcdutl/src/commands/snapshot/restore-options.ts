@@ -40,8 +40,8 @@ export function readOptions(context: CommandContext, snapshotName: string) {
   const typed = context.command.options
     .filter((each) => context.flags.isTyped(each.name()))
     .map((each) => ({ each, text: context.flags.text(each.name()) }))
-    // In the other modes, a typed default overrules the plan, as --bump-revision=0 does.
-    .filter(({ each, text }) => mode !== "single" || text !== each.defaultText)
+    // In the other modes, a typed default overrules the plan. --bump-revision=0 does so in all.
+    .filter(({ each, text }) => mode !== "single" || each.name() === "bump-revision" || text !== each.defaultText)
     .map(({ each, text }) => [each.name(), (each.type === "bool" && text === "true") || text]);
   return {
     mode,
@@ -59,6 +59,7 @@ export function readOptions(context: CommandContext, snapshotName: string) {
     token: given("initial-cluster-token", flags.string("initial-cluster-token")),
     bumpRevision: given("bump-revision", flags.bigint("bump-revision")),
     dropsAlarms: given("drop-alarms", flags.bool("drop-alarms")),
+    dropsShortLeases: given("drop-short-leases", flags.bool("drop-short-leases")),
     snapshotRevision: given("snapshot-revision", flags.bigint("snapshot-revision")),
     markCompacted: flags.bool("mark-compacted"),
     compacts: flags.bool("compact"),

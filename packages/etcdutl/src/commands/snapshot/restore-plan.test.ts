@@ -32,7 +32,8 @@ it.each<[Mode, Member[], Partial<Options>, prints: boolean, token: string, bump:
   ["single", TWO, {}, false, "etcd-cluster", 0n, false],
   ["single", TWO, { ...FIXED, dropsAlarms: true }, false, "t", 5n, true],
   ["all", TWO, {}, false, "new", CLOCK, false],
-  ["all", TWO, { token: "t", dropsAlarms: true }, false, "t", CLOCK, true],
+  ["all", TWO, { token: "t", dropsAlarms: true }, false, `t-${CLOCK}`, CLOCK, true],
+  ["all", TWO, FIXED, false, "t", 5n, false],
   ["all", TWO, { bumpRevision: 0n }, false, "new", 0n, false],
   ["all", TWO, { printsCommands: true, token: "t" }, true, `t-${CLOCK}`, CLOCK, false],
   ["all", TWO, { printsCommands: true, ...FIXED }, true, "t", 5n, false],
@@ -55,6 +56,27 @@ it.each<[Mode, Member[], Partial<Options>, prints: boolean, token: string, bump:
     [options.token, options.bumpRevision, options.dropsAlarms].map((value) => value !== undefined),
   );
 });
+
+it.each<[Mode, Member[], Partial<Options>, isAsNewAsOld: boolean, drops: boolean]>([
+  ["single", ONE, FIXED, false, false],
+  ["single", ONE, { ...FIXED, dropsShortLeases: true }, false, true],
+  ["all", TWO, {}, false, true],
+  ["all", TWO, FIXED, false, false],
+  ["replace", ONE, {}, false, true],
+  ["replace", ONE, {}, true, false],
+  ["replace", ONE, { dropsShortLeases: true }, true, true],
+  ["replace", ONE, { dropsShortLeases: false }, false, false],
+  ["replace", ONE, { bumpRevision: 0n }, false, false],
+  ["replace", ONE, FIXED, false, true],
+  ["replace", ONE, { ...FIXED, snapshotRevision: 7n }, false, false],
+  ["replace", TWO, {}, false, true],
+  ["replace", TWO, FIXED, false, false],
+])(
+  "planRestore() follows row %# of its rules for short leases, for the mode %s",
+  (mode, members, options, isAsNewAsOld, drops) => {
+    expect(plan(mode, options, { snapshotMembers: members, isAsNewAsOld })?.dropsShortLeases.value).toBe(drops);
+  },
+);
 
 it("planRestore() takes the members from the flags, else from the old data, else from the snapshot", () => {
   const facts = { old: { members: ONE, own: ONE[0] }, snapshotMembers: membersOf("s") };

@@ -11,7 +11,7 @@ import {
   memberLists,
 } from "./restore-members.ts";
 import type { OldData } from "./restore-old-data.ts";
-import type { Mode, Options } from "./restore-options.ts";
+import { isPrintedCommand, type Mode, type Options } from "./restore-options.ts";
 import { newRevision, type RevisionFacts } from "./restore-revision.ts";
 
 export interface Facts extends RevisionFacts {
@@ -19,6 +19,9 @@ export interface Facts extends RevisionFacts {
   readonly old: Pick<OldData, "members" | "own"> | undefined;
   /** A token that no cluster has had. */
   readonly newToken: string;
+  readonly isOfKubernetes?: boolean | undefined;
+  /** Whether the snapshot has all writes of the old data. */
+  readonly isAsNewAsOld?: boolean | undefined;
 }
 
 export interface Plan {
@@ -34,33 +37,41 @@ export interface Plan {
   /** What is added to the snapshot's revision. Any bump also compacts the history. */
   readonly bump: Decided<bigint> & { readonly aheadUntilMs?: number | undefined };
   readonly dropsAlarms: Decided<boolean>;
+  readonly dropsShortLeases: Decided<boolean>;
 }
 
 const given = <T>(value: T | undefined): Decided<T> | undefined =>
   value === undefined ? undefined : { value, origin: "the flags" };
 const byDefault = <T>(value: T): Decided<T> => ({ value, origin: "the default" });
 
-/** Returns whether the plan will leave out the history. That is known before the snapshot is read. */
+/** Returns whether the plan will leave out the history, whatever the snapshot has. */
 export const leavesOutHistory = ({ compacts, bumpRevision, mode }: Options): boolean =>
   compacts || (bumpRevision === undefined ? mode !== "single" : bumpRevision > 0n);
 
 /** Returns undefined if neither the flags nor any data name the members. A flag always wins. */
 export function planRestore(options: Options, facts: Facts): Plan | undefined {
   const { mode } = options;
-  // As with etcd's tool, only flags raise the revision or drop the alarms.
+  const { amount, aheadUntilMs } = newRevision(facts);
+  const byClock: Plan["bump"] = { value: amount, origin: "the clock", aheadUntilMs };
+
   if (mode === "single") {
+    const members = clusterOf(given(options.initialCluster) ?? byDefault(`${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`));
+    // An API server needs the bump. But several members are restored one by one, perhaps with etcd's tool, and would
+    // not agree on it.
+    const needsBump = facts.isOfKubernetes && members.urlsByName.size === 1;
     return {
       mode,
       printsCommands: false,
-      members: clusterOf(given(options.initialCluster) ?? byDefault(`${DEFAULT_MEMBER_NAME}=${DEFAULT_PEER_URL}`)),
+      members,
       lists: [],
       local: {
         name: given(options.name) ?? byDefault(DEFAULT_MEMBER_NAME),
         peerUrls: given(options.peerUrls) ?? byDefault(DEFAULT_PEER_URL),
       },
       token: given(options.token) ?? byDefault(DEFAULT_TOKEN),
-      bump: given(options.bumpRevision) ?? byDefault(0n),
+      bump: given(options.bumpRevision) ?? (needsBump ? byClock : byDefault(0n)),
       dropsAlarms: given(options.dropsAlarms) ?? byDefault(false),
+      dropsShortLeases: given(options.dropsShortLeases) ?? byDefault(false),
     };
   }
 
@@ -71,8 +82,7 @@ export function planRestore(options: Options, facts: Facts): Plan | undefined {
     mode === "replace" ? chooseLocalMember(options, listed, facts.old?.own) : { local: undefined, members: listed };
 
   // --all and --replace raise the revision, unless --bump-revision is 0.
-  const { amount, aheadUntilMs } = newRevision(facts);
-  const bump = given(options.bumpRevision) ?? { value: amount, origin: "the clock", aheadUntilMs };
+  const bump = given(options.bumpRevision) ?? byClock;
 
   // Several machines get equal members only if the command line fixes both the IDs and the revision.
   const isAlone = members.urlsByName.size === 1;
@@ -82,12 +92,19 @@ export function planRestore(options: Options, facts: Facts): Plan | undefined {
 
   // Members with one token form one cluster even if their revisions differ, so each revision gets its own token.
   const base = given(options.token) ?? byDefault(facts.newToken);
-  const token = printsCommands && needsAgreement ? { ...base, value: `${base.value}-${bump.value}` } : base;
+  const mayBeShared = printsCommands || options.token !== undefined;
+  const token = needsAgreement && mayBeShared ? { ...base, value: `${base.value}-${bump.value}` } : base;
 
   // Only --replace drops the alarms by itself. It keeps them if the other machines may run the same command line with
   // a tool that keeps them, because members with different alarms apply different writes.
   const mayMixTools = !isAlone && isFixed;
   const dropsAlarms = given(options.dropsAlarms) ?? byDefault(mode === "replace" && !mayMixTools);
 
-  return { mode, printsCommands, members, lists, local, token, bump, dropsAlarms };
+  // A former leader takes over if it finds its key again. But the holders of a lease may still run if no write is lost,
+  // and at an unchanged revision no client would notice that a key is gone. A printed command has the flag if it needs it.
+  const goesBack = bump.value > 0n && !facts.isAsNewAsOld;
+  const isDecided = mayMixTools || isPrintedCommand(options);
+  const dropsShortLeases = given(options.dropsShortLeases) ?? byDefault(goesBack && !isDecided);
+
+  return { mode, printsCommands, members, lists, local, token, bump, dropsAlarms, dropsShortLeases };
 }

@@ -226,7 +226,8 @@ it("the check has a caveat for every token that no restore has generated", async
   const caveat = "may pass on the old data";
   const token = "--initial-cluster-token=production";
   expect((await restore(file, `--data-dir=${folder}/new`, "--replace", ...TEST, token)).err).toContain(caveat);
-  expect((await restore(file, `--data-dir=${folder}/each`, "--all", token)).err).toContain(caveat);
+  expect((await restore(file, `--data-dir=${folder}/each`, "--all", token, "--bump-revision=5")).err).toContain(caveat);
+  expect((await restore(file, `--data-dir=${folder}/once`, "--all", token)).err).not.toContain(caveat);
 
   const plan = await restore(file, `--data-dir=${all}/a`, "--replace", "--dry-run", token);
   const printed = await run(/(?<=^etcdutl ).*/m.exec(plan.out)![0].split(" "));

@@ -25,7 +25,8 @@ function staged(value = "v", members: Parameters<typeof writeChanges>[2] = []) {
 }
 
 it.each([
-  [[], true],
+  [[], false],
+  [["--bump-revision=0"], true],
   [BUMP, false],
   [["--all"], false],
   [["--all", "--bump-revision=0"], true],
@@ -34,7 +35,7 @@ it.each([
 ])("a restore with %j warns of Kubernetes data, and advises --compact: %s", async (flags, isUnbumped) => {
   const err = await staged("k8s\0object").warningsOf(CLUSTER, "--quota-backend-bytes=1000", ...flags);
   expect(err).toContain("more than the quota of 1.0 kB");
-  expect([err.includes("Kubernetes data"), err.includes("--compact ")]).toEqual([isUnbumped, isUnbumped]);
+  expect([err.includes("its revision goes back"), err.includes("--compact ")]).toEqual([isUnbumped, isUnbumped]);
 });
 
 it("a restore neither warns of other data than that of Kubernetes, nor advises a flag that it has", async () => {

@@ -2,22 +2,26 @@ import path from "node:path";
 import {
   badArgs,
   compactFlag,
+  ERROR,
+  ExitError,
   flag,
   isBucketAddress,
   momentFlags,
   onlyArgument,
   quotaFlag,
   revisionFlag,
+  shellCommand,
   walDirFlag,
 } from "@etcd-ts/cli";
-import { identifyDatabase, saveSnapshot } from "@etcd-ts/server/storage";
+import { identifyDatabase, MissingLogError, saveSnapshot } from "@etcd-ts/server/storage";
 import { walDirOf } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../../context.ts";
-import { printDone } from "../../print.ts";
+import { asOperand, printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, restorePointOf, withDatabase } from "../../snapshot-input.ts";
 import { reportSize } from "./restore-size.ts";
 import { warnIfSnapshotIsMeant } from "../../input/snapshots-beside.ts";
+import { withSalvageAdvice } from "../../input/damage.ts";
 import { checkForTear } from "../../input/torn.ts";
 
 export const snapshotSave = () =>
@@ -56,19 +60,19 @@ export const snapshotSave = () =>
       const walDir = walDirOf(flags, from || dataDir);
       const checkDatabase = (database: string): Promise<void> => {
         warnIfSnapshotIsMeant(context, { dir: dataDir, database });
-        return checkForTear(context, database, { source: dataDir, walDir, torn: "refuse" });
+        return checkForTear(context, database, { source: dataDir, walDir, checksOriginal: true });
       };
       const options = { dataDir, walDir, snapshotPath, logger, checkDatabase, compacts: flags.bool("compact") };
       const save = (databasePath?: string) => write(context, { ...options, databasePath }, flags.string("s3-endpoint"));
       const ofTarget = isBucketAddress(snapshotPath) ? "s3-endpoint" : undefined;
       if (from === "") refuseMomentFlags(context, dataDir, ofTarget);
-      const { saved, chosen } =
+      const saving =
         from === ""
-          ? { saved: await save(), chosen: undefined }
-          : await withDatabase(
+          ? save().then((saved) => ({ saved, chosen: undefined }))
+          : withDatabase(
               context,
               { ...restorePointOf(context, from, ofTarget), walDir },
-              { wrongHash: "refuse", torn: "refuse", takesDataDir: true },
+              { checksOriginal: true, takesDataDir: true, needsLog: true, writes: true },
               async (file, chosen) => {
                 if (!identifyDatabase(file).hasHash && file === from) {
                   context.io.err.write(`Warning: ${from} has no sha256, so damage to its values cannot be detected.\n`);
@@ -76,9 +80,19 @@ export const snapshotSave = () =>
                 return { saved: await save(file), chosen };
               },
             );
+      const { saved, chosen } = await saving.catch((error: unknown) => {
+        if (error instanceof MissingLogError) throw withWayWithoutLog(error, snapshotPath);
+        throw withSalvageAdvice(context, error, { source: from || dataDir, walDir });
+      });
       reportSize(context, saved.sizeBytes, chosen);
       printDone(context, saved);
     });
+
+function withWayWithoutLog(error: MissingLogError, snapshotPath: string): ExitError {
+  const command = shellCommand(["etcdutl", "snapshot", "save", asOperand(snapshotPath), "--from", error.database]);
+  const text = `${error.message}. If the WAL is lost, save the database alone: ${command}`;
+  return new ExitError(ERROR, text, { cause: error, command });
+}
 
 function write(
   context: CommandContext,

@@ -26,8 +26,11 @@ export class DamagedFileError extends OfflineError {
   override readonly name: string = "DamagedFileError";
 }
 
+/** A database is damaged in a way that leaves something for `salvage` to read. */
+export class SalvageableError extends DamagedFileError {}
+
 /** The end of a database file is missing. */
-export class TruncatedFileError extends DamagedFileError {}
+export class TruncatedFileError extends SalvageableError {}
 
 /** The content of a file is nothing that can be named. */
 export class UnknownFormatError extends DamagedFileError {

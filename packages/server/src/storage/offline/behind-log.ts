@@ -14,7 +14,7 @@ import { validSnapshots, WalError } from "../wal/index.ts";
 import { skimWal } from "../wal/open.ts";
 import { decodeV2Request } from "./backup.ts";
 import { type NamedLog, type NamedPath, refuseIfInstalling, salvageAdvice } from "./installing.ts";
-import { OfflineError, withPathInError } from "../convert/errors.ts";
+import { OfflineError, SalvageableError, withPathInError } from "../convert/errors.ts";
 import { indexOfDatabase } from "../convert/member-dir.ts";
 import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
 
@@ -22,6 +22,20 @@ import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
 export interface LogPlace {
   /** Undefined or empty if the flag is missing. */
   readonly walDir: string | undefined;
+  /** The user has named the member's directory, and not only its database, so a damaged WAL is a damaged source. */
+  readonly isOfSource?: boolean | undefined;
+  /** The result must have the last writes. */
+  readonly isRequired?: boolean | undefined;
+}
+
+/** A data directory has no WAL, and no flag has named one. */
+export class MissingLogError extends OfflineError {
+  readonly database: string;
+
+  constructor(database: string, walDir: string) {
+    super(`found no WAL in ${walDir}, so the last writes may be missing: pass the --wal-dir with which etcd runs`);
+    this.database = database;
+  }
 }
 
 /**
@@ -36,10 +50,11 @@ export async function refuseIfBehindLog(file: string, logger: Logger, place?: Lo
   if (place?.walDir && !hasSegments(walDir)) {
     throw new OfflineError(`${walDir} has no WAL files: pass the --wal-dir with which etcd runs`);
   }
-  const log = { path: walDir, name: walDir, isFromFlag: Boolean(place?.walDir) };
+  const log = { path: walDir, name: walDir, isFromFlag: Boolean(place?.walDir), isOfSource: place?.isOfSource };
   await compare({ path: real, name: file }, log, logger);
 
   if (!place || place.walDir || !fs.existsSync(real) || showsSegments(walDir)) return;
+  if (place.isRequired) throw new MissingLogError(file, walDir);
   logger.warn(
     "found no WAL, so the last writes may be missing if the member was killed; if etcd runs with --wal-dir, pass that flag",
     { path: file, "wal-dir": walDir },
@@ -75,9 +90,13 @@ export const compareWithLog = (database: NamedPath, walDir: NamedLog, logger: Lo
 async function compare(database: NamedPath, walDir: NamedLog, logger: Logger): Promise<void> {
   const index = indexOfDatabase(database.path);
   if (index === undefined) return refuseIfInstalling(database, walDir);
-  // If the log is elsewhere or damaged, the database is all there is.
+  // If the log is elsewhere, the database is all there is.
   const log = await lastRequests(walDir.path).catch((error: unknown) => {
     if (!(error instanceof WalError) || (error.kind !== "crcMismatch" && error.kind !== "badRecord")) return undefined;
+    if (walDir.isOfSource) {
+      const text = `the log in ${walDir.name} is damaged, so ${database.name} may lack the last writes`;
+      throw new SalvageableError(text, { cause: error });
+    }
     const fields = { path: database.name, "wal-dir": walDir.name };
     logger.warn("the log is damaged, so this database may lack the last writes; `etcdutl salvage` reads both", fields);
     return undefined;

@@ -10,8 +10,11 @@ import { CurrentRows } from "./current-rows.ts";
 export const compactionRows = (revision: number): Row[] =>
   [metaKeys.scheduledCompactRevision, metaKeys.finishedCompactRevision].map((key) => [key, revisionKey(revision, 0)]);
 
-/** Reads all rows once before it returns, unless `find` knows the current ones. The view is valid while `store` is open. */
-export function withoutHistory(store: Store, find?: () => CurrentRows): Store {
+/**
+ * Reads all rows once before it returns, unless `find` knows the current ones. The view is valid while `store` is open.
+ * @param omitted the positions of further rows of `key` to leave out
+ */
+export function withoutHistory(store: Store, find?: () => CurrentRows, omitted?: ReadonlySet<number>): Store {
   const revision = currentRevision(store);
   if (revision === 0) return store;
   const current = find?.() ?? new CurrentRows(store, { revision });
@@ -19,9 +22,9 @@ export function withoutHistory(store: Store, find?: () => CurrentRows): Store {
   if (current.hasLaterRows) throw new MalformedError("keys out of order");
   // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
   const keptKeys = (): RowCursor => {
-    let position = 0;
+    let position = -1;
     const isKept = (row: RowCursor): boolean =>
-      current.has(row, position++) || (isTombstoneRow(row) && mainOfRow(row) === revision);
+      current.has(row, ++position) ? !omitted?.has(position) : isTombstoneRow(row) && mainOfRow(row) === revision;
     return new FilterCursor(store.cursor("key"), isKept);
   };
   const changes = { set: new Map([["meta", compactionRows(revision)]]) };

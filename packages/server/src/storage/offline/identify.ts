@@ -10,6 +10,7 @@ import { readFully } from "../pages/page-file.ts";
 import {
   DamagedFileError,
   OfflineError,
+  SalvageableError,
   TruncatedFileError,
   UnknownFormatError,
   withPathInError,
@@ -127,7 +128,7 @@ export function identifyDatabase(file: string, options: IdentifyOptions = {}): I
     }
     if (!isAligned && !options.acceptsDamagedHash) {
       const surplus = size - declaredBytes - HASH_BYTES;
-      throw new DamagedFileError(
+      throw new SalvageableError(
         kind === "lmdb" || declaredBytes === 0 || surplus > DATABASE_HEAD_BYTES
           ? `${file} is incomplete: it ends within a page`
           : surplus < 0

@@ -16,6 +16,8 @@ export interface NamedLog extends NamedPath {
   readonly isFromFlag?: boolean;
   /** It is in an archive, on which no member can be started. */
   readonly isArchived?: boolean;
+  /** It is a part of the source that the user has named. */
+  readonly isOfSource?: boolean | undefined;
 }
 
 export const salvageAdvice = ({ isFromFlag }: NamedLog): string =>

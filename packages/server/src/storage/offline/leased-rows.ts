@@ -1,17 +1,21 @@
 /** Notes the rows that have a short lease, during a pass that reads all rows for another purpose. */
 import type { KeyValue } from "@etcd-ts/client/wire";
+import { Lease } from "../../pb/leasepb.ts";
 import { MalformedError } from "../../pb/malformed.ts";
-import type { Store } from "../convert/store.ts";
-import type { RowCursor } from "../pages/rows.ts";
+import { type Store, withCursors } from "../convert/store.ts";
+import { FilterCursor, type RowCursor } from "../pages/rows.ts";
 import { readKeyValue } from "../schema/key-value.ts";
 import { mainOfRow, revisionKey, subOfRow } from "../schema/revision.ts";
 import type { CurrentRows } from "./current-rows.ts";
 import { storedLeases } from "./rewrite.ts";
 
+/** Elections and locks use leases of seconds. A longer one usually just lets data expire. */
+export const SHORT_LEASE_SECONDS_MAX = 300;
+
 /** Returns none if the leases are damaged, which is for the restore to report. */
-function shortLeasesOf(store: Store, ttlSecondsMax: number): Set<bigint> {
+export function shortLeasesOf(store: Store): Set<bigint> {
   try {
-    return new Set(storedLeases(store).flatMap(({ id, ttl }) => (ttl <= ttlSecondsMax ? id : [])));
+    return new Set(storedLeases(store).flatMap(({ id, ttl }) => (ttl <= SHORT_LEASE_SECONDS_MAX ? id : [])));
   } catch {
     return new Set();
   }
@@ -22,8 +26,8 @@ export class LeasedRows {
   readonly #leases: ReadonlySet<bigint>;
   readonly #rows: Readonly<Record<"position" | "main" | "sub", number>>[] = [];
 
-  constructor(store: Store, ttlSecondsMax: number) {
-    this.#leases = shortLeasesOf(store, ttlSecondsMax);
+  constructor(store: Store) {
+    this.#leases = shortLeasesOf(store);
   }
 
   add(row: RowCursor, position: number): void {
@@ -35,6 +39,20 @@ export class LeasedRows {
       // --skip-hash-check restores damaged rows too.
       if (!(error instanceof MalformedError)) throw error;
     }
+  }
+
+  /** The positions of the rows in the `key` bucket, whether they are current or not. */
+  get positions(): Set<number> {
+    return new Set(this.#rows.map(({ position }) => position));
+  }
+
+  /** Returns a view of `store` without the short leases. Their keys are for the caller to leave out. */
+  withoutLeases(store: Store): Store {
+    if (this.#leases.size === 0) return store;
+    const isKept = (row: RowCursor): boolean => !this.#leases.has(Lease.decode(row.value).id);
+    return withCursors(store, (bucket) =>
+      bucket === "lease" ? new FilterCursor(store.cursor(bucket), isKept) : store.cursor(bucket),
+    );
   }
 
   /** Looks up those of the rows that are current. The bytes of each are valid until the next one is read. */

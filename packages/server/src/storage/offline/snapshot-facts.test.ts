@@ -45,7 +45,7 @@ it.each([
     const { database } = await restoreSnapshot({ ...options, onProgress, ...(!isShared && { facts: undefined }) });
     expect(digest.mock.calls.filter(([bytes]) => bytes.length > 4096)).toHaveLength(times);
     expect(onProgress.mock.calls.filter(([{ what }]) => what === "finding the current keys")).toHaveLength(times);
-    expect(keysOfFile(database)).toBe(7);
+    expect(keysOfFile(database)?.currentKeys).toBe(7);
   },
 );
 
@@ -68,7 +68,7 @@ it("a restore finds the current rows again if the snapshot was replaced after it
   rows.push([tombstoneKey(61, 0), encodeTombstone(Buffer.from("k1"))]);
   await rewriteSnapshot({ base, keyRows: rows, leases: [], compactRevision: -1, path: `${file}.new`, files: plain() });
   fs.renameSync(`${file}.new`, file);
-  expect(keysOfFile((await restoreSnapshot(options)).database)).toBe(6);
+  expect(keysOfFile((await restoreSnapshot(options)).database)?.currentKeys).toBe(6);
 });
 
 it("startKeyCount() counts the keys of a large file, and has no result for a missing one", async () => {
@@ -77,5 +77,5 @@ it("startKeyCount() counts the keys of a large file, and has no result for a mis
   await writeSnapshotFile(file, false);
   fs.truncateSync(file, THREAD_BYTES_MIN);
   await using count = startKeyCount(file);
-  expect(await count.result()).toBe(7);
+  expect(await count.result()).toMatchObject({ currentKeys: 7 });
 });

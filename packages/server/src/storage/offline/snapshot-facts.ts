@@ -5,7 +5,7 @@ import type { Job, JobOptions } from "../convert/job.ts";
 import { currentRevision, type Store } from "../convert/store.ts";
 import { CurrentRows, type SearchOptions } from "./current-rows.ts";
 import { type SnapshotFile, startHashCheck } from "./database-file.ts";
-import { LeasedRows } from "./leased-rows.ts";
+import { LeasedRows, shortLeasesOf } from "./leased-rows.ts";
 
 /** Changes when the file is written or replaced, even if its size and its modification time are kept. */
 function versionOf(file: string): string {
@@ -13,17 +13,22 @@ function versionOf(file: string): string {
   return [stat?.dev, stat?.ino, stat?.size, stat?.mtimeNs, stat?.ctimeNs].join();
 }
 
+interface Leased {
+  readonly noted: LeasedRows;
+  readonly rows: CurrentRows;
+}
+
 interface Known {
   readonly version: string;
   isHashRight?: boolean;
   rows?: CurrentRows;
   /** What the last search has noted, and its result. */
-  leased?: { readonly noted: LeasedRows; readonly rows: CurrentRows };
+  leased?: Leased;
 }
 
 export class SnapshotFacts {
   #known: Known | undefined;
-  #ttlSecondsMax: number | undefined;
+  #notesLeases = false;
 
   #about(file: string): Known | undefined {
     return this.#known?.version === versionOf(file) ? this.#known : undefined;
@@ -60,24 +65,37 @@ export class SnapshotFacts {
     return (rows && !rows.hasLaterRows ? rows : this.#search(store, { onProgress })).countKeys(store, onProgress);
   }
 
-  /** Makes the later searches for current rows note the keys whose lease has at most this TTL. */
-  noteShortLeases(ttlSecondsMax: number): void {
-    this.#ttlSecondsMax = ttlSecondsMax;
+  /** Makes the later searches for current rows note the keys with short leases, so that these need no pass of their own. */
+  noteShortLeases(): void {
+    this.#notesLeases = true;
   }
 
-  /** Returns the current keys that {@link noteShortLeases} has asked for. Call {@link countKeys} first. */
+  /** Returns the current rows, and the rows with a short lease. */
+  leasedRows(store: Store, onProgress?: JobOptions["onProgress"]): Leased {
+    const known: Pick<Known, "rows" | "leased"> = this.#about(store.path) ?? {};
+    if (known.leased) return known.leased;
+    known.leased = searchWithLeases(store, { revision: currentRevision(store), onProgress });
+    known.rows = known.leased.rows;
+    return known.leased;
+  }
+
+  /** Returns the current keys with a short lease. */
   keysWithShortLeases(store: Store): Iterable<KeyValue> {
-    const leased = this.#about(store.path)?.leased;
-    return leased?.noted.current(store, leased.rows) ?? [];
+    if (shortLeasesOf(store).size === 0) return [];
+    const { noted, rows } = this.leasedRows(store);
+    return noted.current(store, rows);
   }
 
   #search(store: Store, options: SearchOptions): CurrentRows {
     const known = this.#about(store.path);
-    if (!known || this.#ttlSecondsMax === undefined) return new CurrentRows(store, options);
-
-    const noted = new LeasedRows(store, this.#ttlSecondsMax);
-    const rows = new CurrentRows(store, { ...options, onRow: (row, position) => noted.add(row, position) });
-    known.leased = { noted, rows };
-    return rows;
+    if (!known || !this.#notesLeases) return new CurrentRows(store, options);
+    const leased = searchWithLeases(store, options);
+    known.leased ??= leased;
+    return leased.rows;
   }
+}
+
+function searchWithLeases(store: Store, options: SearchOptions): Leased {
+  const noted = new LeasedRows(store);
+  return { noted, rows: new CurrentRows(store, { ...options, onRow: (row, position) => noted.add(row, position) }) };
 }

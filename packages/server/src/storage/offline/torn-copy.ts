@@ -28,6 +28,8 @@ export interface Tear {
    */
   readonly kind: "incomplete" | "mixed" | "unknown";
   readonly problem: string;
+  /** Of `mixed`: the tree lacks no key that an older page has, so the later commits may have left its pages alone. */
+  readonly looksWhole?: true;
 }
 
 /** The buckets beside `key` that a restore keeps, and that outgrow the root page. */
@@ -218,6 +220,7 @@ export function findTear(file: string, { log, onProgress }: TearOptions = {}): T
     return {
       kind: "mixed",
       problem: `its root leads to revision ${rows.revision}, but other pages go on to revision ${newest}`,
+      ...(orphans.length === 0 && rows.last.main > rows.compactRevision && { looksWhole: true }),
     };
 
   // The WAL is not replayed here, so it is no witness for a file that was written to after its last commit.

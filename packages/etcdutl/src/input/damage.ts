@@ -1,0 +1,25 @@
+// The refusal of a damaged source, which is the same for every kind of damage and for every command.
+import { ERROR, ExitError, usesOwnWords } from "@etcd-ts/cli";
+import {
+  isAboutDamage,
+  offlineErrorText,
+  SalvageableError,
+  UnknownFormatError,
+  WrongHashError,
+} from "@etcd-ts/server/storage";
+import type { Tool } from "../context.ts";
+import { SALVAGED_FILE, type SalvagePaths, salvageCommand } from "../salvage-command.ts";
+
+export class DamagedSourceError extends ExitError {}
+
+/** Adds the command that goes on to an error about damage. Returns other errors unchanged. */
+export function withSalvageAdvice({ io }: Tool, error: unknown, { source, walDir, s3Endpoint }: SalvagePaths): unknown {
+  const isDatabase = !(error instanceof UnknownFormatError);
+  if (!(error instanceof SalvageableError || (isDatabase && isAboutDamage(error)))) return error;
+  // etcd's tool refuses that too, and its scripts get its text alone.
+  if (error instanceof WrongHashError && !usesOwnWords(io)) return error;
+
+  const command = salvageCommand({ source, walDir, s3Endpoint, output: SALVAGED_FILE });
+  const text = `${offlineErrorText(error)}. To write a snapshot of what can be read, run \`${command}\``;
+  return new DamagedSourceError(ERROR, text, { cause: error });
+}
