@@ -43,7 +43,9 @@ import { spaceAdvice } from "./space-advice.ts";
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
   if (io.argv[0] === SERVE_ARGUMENT && process.send) {
-    return await (await import("./sources/serve.ts")).serveParent({ io, logger: consoleLogger(io) });
+    // No command of etcd's own etcdctl reads a source.
+    const ownIo = { ...io, isOwnCommandLine: true };
+    return await (await import("./sources/serve.ts")).serveParent({ io: ownIo, logger: consoleLogger(ownIo) });
   }
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {

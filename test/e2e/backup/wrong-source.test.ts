@@ -38,6 +38,9 @@ it("revert changes nothing if its source lacks the keys or is damaged", async ()
     code: 1,
     stderr: expect.stringMatching(/etcdutl salvage \S+ --output salvaged.db`/),
   });
+  // These bytes are the versions in the two meta pages.
+  fs.writeFileSync(at("early.db"), fs.readFileSync(at("early.db")).fill(9, 20, 21).fill(9, 4116, 4117));
+  expect((await ctl(member, "revert", "/app/1", "--from", at("early.db"))).stderr).toContain("etcdutl salvage");
   expect(await valuesOf(member)).toBe(ALL_VALUES);
 
   expect(await ctl(member, "space", "--from", at("late.db"))).toMatchObject({

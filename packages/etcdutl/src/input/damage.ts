@@ -16,8 +16,11 @@ export class DamagedSourceError extends ExitError {}
 export function withSalvageAdvice({ io }: Tool, error: unknown, { source, walDir, s3Endpoint }: SalvagePaths): unknown {
   const isDatabase = !(error instanceof UnknownFormatError);
   if (!(error instanceof SalvageableError || (isDatabase && isAboutDamage(error)))) return error;
-  // etcd's tool refuses that too, and its scripts get its text alone.
-  if (error instanceof WrongHashError && !usesOwnWords(io)) return error;
+
+  // etcd's tool also refuses a wrong hash and unreadable pages, and its scripts get the text alone.
+  const isKnownToEtcd = error instanceof WrongHashError || !(error instanceof SalvageableError);
+  if (isKnownToEtcd && !usesOwnWords(io))
+    return new DamagedSourceError(ERROR, offlineErrorText(error), { cause: error });
 
   const command = salvageCommand({ source, walDir, s3Endpoint, output: SALVAGED_FILE });
   const text = `${offlineErrorText(error)}. To write a snapshot of what can be read, run \`${command}\``;
