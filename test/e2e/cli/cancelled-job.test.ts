@@ -1,4 +1,4 @@
-/** Each way to cancel a job of `etcdctl lock --stop-on-loss`, for each kind of job. The member is etcd's if there is one. */
+/** Each way to cancel a job of `etcdctl lock`, for each kind of job. The member is etcd's if there is one. */
 import fs from "node:fs";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -64,7 +64,7 @@ async function start(script: string, ...before: string[]) {
   const dir = `${folder.path}/${name}`;
   fs.mkdirSync(dir);
   const textOf = (file: string) => (fs.existsSync(`${dir}/${file}`) ? fs.readFileSync(`${dir}/${file}`, "utf8") : "");
-  const lock = [`${ourBin}/etcdctl`, `--endpoints=${member.endpoint}`, "lock", "--stop-on-loss", "--ttl=600", name];
+  const lock = [`${ourBin}/etcdctl`, `--endpoints=${member.endpoint}`, "lock", "--ttl=600", name];
   const command = ["sh", "-c", `echo $PPID $$ >pids; ${script}`];
   const terminal = new Terminal(["env", "-C", dir, ...before, ...lock, "--", ...command], {});
   const step = Number(await until("the step runs", () => textOf("step") || undefined));
@@ -117,7 +117,7 @@ const SENDERS: Record<string, (job: Job) => unknown> = {
   "a supervisor that reaches the tool last": async (job) => toolLast(job, "SIGTERM", await job.others()),
 };
 
-describe.runIf(hasScript && process.platform === "linux")("lock --stop-on-loss", () => {
+describe.runIf(hasScript && process.platform === "linux")("lock", () => {
   it.each(Object.entries(SENDERS))("%s ends each kind of job before its lock is free", async (sender, cancel) => {
     const jobs = Object.entries(JOBS).map(async ([kind, script]) => {
       const job = await start(script, ...(sender === "timeout" ? ["timeout", "1h"] : []));

@@ -1,4 +1,6 @@
-/** `etcdctl lock --stop-on-loss` with real processes. The member is etcd's if there is one. */
+/** `etcdctl lock` with real processes. The member is etcd's if there is one. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
@@ -23,7 +25,6 @@ afterAll(async () => {
 const words = (name: string, script: string, ttl = 60) => [
   `--endpoints=${member.endpoint}`,
   "lock",
-  "--stop-on-loss",
   `--ttl=${ttl}`,
   name,
   "--",
@@ -50,6 +51,34 @@ it("a revoked lease stops the command and its children, and is an error although
     stdout: "cleaned\n",
     stderr: expect.stringContaining("was lost, so the command was stopped with SIGTERM"),
   });
+});
+
+it("--stop-on-loss=false leaves the command running, and the loss is still an error", async () => {
+  const script = `${ourBin}/etcdctl --endpoints=${member.endpoint} del "$ETCD_LOCK_KEY"; ${ourBin}/etcdctl --endpoints=${member.endpoint} put after 1`;
+  expect(await run("etcdctl", ["lock", "--stop-on-loss=false", ...words("left", script).toSpliced(1, 1)])).toMatchObject({
+    code: 1,
+    stdout: "1\nOK\n",
+    stderr: expect.stringContaining("was lost while the command ran"),
+  });
+});
+
+it.each([
+  ["lock held", 'Error: the lock "held" was lost.'],
+  ["elect held me", 'Error: the leadership of "held" was lost.'],
+])("%s ends when its key is deleted", async (line, text) => {
+  const holder = spawn(`${ourBin}/etcdctl`, [`--endpoints=${member.endpoint}`, ...line.split(" ")]);
+  onTestFinished(() => void holder.kill());
+  const ended = Promise.all([once(holder, "exit"), once(holder.stderr, "data")]);
+  await once(holder.stdout, "data");
+  await client.kv.delete("held/", { prefix: true });
+  const [[code], [error]] = await ended;
+  expect([code, String(error)]).toEqual([1, expect.stringContaining(text)]);
+});
+
+it.runIf(hasScript && process.platform === "linux")("a job in the background does not read the terminal", async () => {
+  const job = `${ourBin}/etcdctl --endpoints=${member.endpoint} lock background -- sh -c 'cat; echo finished'`;
+  const terminal = new Terminal(["bash", "-c", `set -m; ${job} & wait $!`], {});
+  expect([await terminal.end(), terminal.shown]).toEqual([0, expect.stringContaining("finished")]);
 });
 
 it.each(["TERM", "HUP"])("SIG%s for the tool ends a shell's child, which cleans up under the lock", async (name) => {

@@ -1,7 +1,7 @@
-import { aborted, badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
 import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { warnOfLastError, warnOfLoss } from "../failure/loss.ts";
+import { holdUntilSignal, warnOfLastError } from "../failure/loss.ts";
 import { command } from "../context.ts";
 import type { Printer } from "../print/printer.ts";
 
@@ -35,12 +35,11 @@ export const elect = () =>
       const elected = await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal });
       // A script takes the printed key as the sign to start its work.
       if (!session.checkExpired()) printer.print("get", elected);
-      const lostText = `the leadership of ${JSON.stringify(name)} was lost. Another candidate may lead now.`;
-      const stopWarning = warnOfLoss(context.io, election.signal, lostText, session);
-      await Promise.race([session.lost, aborted(signal)]);
-      stopWarning();
-      warnOfLastError(context.io, session);
-      if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
+      const texts = {
+        expired: "elect: session expired",
+        lost: `the leadership of ${JSON.stringify(name)} was lost. Another candidate may lead now.`,
+      };
+      await holdUntilSignal(context.io, { session, lost: election.signal, texts }, signal);
       await election.resign({ timeoutMs: session.ttlSeconds * 1000 });
     });
 

@@ -54,11 +54,11 @@ test.each([
   expect(outcome).toMatchObject({ exit, err });
 });
 
-test("lock warns that the lock was lost while its command ran, and keeps the command's exit code", async () => {
+test.each([[[]], [["--stop-on-loss=false"]]])("lock %j fails if the lock was lost while its command ran", async (flags) => {
   const answers = { ...alone("l"), Range: () => ({ header: header(4), kvs: [] }) };
-  const { exit, err } = await etcdctl(["lock", "l", "x"], { answers, child: () => ({ kind: "exited", code: 0 }) });
-  expect(exit).toBe(0);
-  expect(err).toBe('Warning: the lock "l" was lost while the command ran. Another process may have taken it.\n');
+  const { exit, err } = await etcdctl(["lock", ...flags, "l", "x"], { answers });
+  expect(exit).toBe(1);
+  expect(err).toMatch(/^Error: the lock "l" was lost while the command ran. Another process may have taken it./);
 });
 
 test("lock without a command prints its key, and releases the lock on a signal", async () => {
@@ -112,7 +112,6 @@ test("elect prints the key when elected, and resigns on a signal", async () => {
 
 test.each([
   [["lock"], "lock takes a lock name argument and an optional command to execute"],
-  [["lock", "--stop-on-loss", "l"], "--stop-on-loss needs a command to run under the lock"],
   [["elect"], "elect takes one election name argument and an optional proposal argument"],
   [["elect", "a", "b", "c"], "elect takes one election name argument and an optional proposal argument"],
   [["elect", "e"], "no proposal argument but -l not set"],

@@ -17,12 +17,14 @@ interface Process {
   /** Tells the process from a later one with the same PID. */
   readonly startedAt: number;
   readonly groupId: number;
+  /** The group that may read the process's terminal. */
+  readonly foregroundId: number;
   readonly name: string;
   /** A stopped process does not act on a signal until it is continued. */
   readonly isStopped: boolean;
 }
 
-export interface JobProcess extends Omit<Process, "groupId"> {
+export interface JobProcess extends Omit<Process, "groupId" | "foregroundId"> {
   readonly isInToolsGroup: boolean;
 }
 
@@ -51,6 +53,7 @@ function processAt(pid: string): Process[] {
       parentPid: Number(fields[1]),
       startedAt: Number(fields[19]),
       groupId: Number(fields[2]),
+      foregroundId: Number(fields[5]),
       name: stat.slice(stat.indexOf("(") + 1, stat.lastIndexOf(")")),
       isStopped: fields[0] === "T",
     },
@@ -64,14 +67,15 @@ const fromProc = (): Process[] =>
     .flatMap(processAt);
 
 export function fromPs(): Process[] {
-  const columns = ["pid=", "ppid=", "pgid=", "stat=", "lstart=", "ucomm="].flatMap((column) => ["-o", column]);
+  const columns = ["pid=", "ppid=", "pgid=", "tpgid=", "stat=", "lstart=", "ucomm="].flatMap((column) => ["-o", column]);
   const { stdout } = spawnSync("/bin/ps", ["-A", ...columns], { encoding: "utf8", env: { LC_ALL: "C" } });
-  const rows = (stdout ?? "").matchAll(/^ *(\d+) +(\d+) +(\d+) +([^Z ])\S* +(.+? \d{4}) +(.*?) *$/gm);
-  return [...rows].map(([, pid, parentPid, groupId, state, start = "", name = ""]) => ({
+  const rows = (stdout ?? "").matchAll(/^ *(\d+) +(\d+) +(\d+) +(-?\d+) +([^Z ])\S* +(.+? \d{4}) +(.*?) *$/gm);
+  return [...rows].map(([, pid, parentPid, groupId, foregroundId, state, start = "", name = ""]) => ({
     pid: Number(pid),
     parentPid: Number(parentPid),
     startedAt: Date.parse(start),
     groupId: Number(groupId),
+    foregroundId: Number(foregroundId),
     name,
     isStopped: state === "T",
   }));
@@ -83,6 +87,12 @@ const hasOwnProc = (): boolean => Number.parseInt(procFile("self", "stat").toStr
 function listProcesses(): Process[] {
   if (process.platform === "linux") return hasOwnProc() ? fromProc() : [];
   return process.platform === "win32" ? [] : fromPs();
+}
+
+/** Returns false if another process group has this process's terminal, as after `&`. */
+export function isInForeground(): boolean {
+  const tool = listProcesses().find(({ pid }) => pid === process.pid);
+  return tool === undefined || tool.foregroundId <= 0 || tool.foregroundId === tool.groupId;
 }
 
 export class ProcessTree {

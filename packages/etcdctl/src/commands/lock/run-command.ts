@@ -1,7 +1,7 @@
 /** Runs the command of `etcdctl lock`, releases the lock, and reports what has happened to it meanwhile. */
 import { type Child, type ChildEnd, ERROR, ExitError, type Io } from "@etcd-ts/cli";
 import type { Mutex, Session } from "@etcd-ts/client";
-import { lastErrorText, warnOfLoss } from "../../failure/loss.ts";
+import { lastErrorText } from "../../failure/loss.ts";
 import type { Stopped } from "./stop-on-loss.ts";
 
 export const CONSEQUENCE = "Another process may have taken it.";
@@ -13,26 +13,14 @@ export interface Held {
   readonly title: string;
   readonly session: Session;
   readonly mutex: Mutex;
+  readonly stopsOnLoss: boolean;
 }
 
-/** Runs the command to its end. As in etcd's tool, a signal is not passed on; on a terminal Ctrl-C reaches both. */
-export async function runToEnd(io: Io, child: Child, { title, session, mutex }: Held): Promise<ChildEnd> {
-  // If the cluster is unavailable for a whole TTL, the lock is left to expire.
-  const releaseMs = session.ttlSeconds * 1000;
-  const stopWarning = warnOfLoss(io, mutex.signal, `${title} was lost while the command ran. ${CONSEQUENCE}`);
-  return await io.run(child).finally(async () => {
-    const deadlineMs = Date.now() + releaseMs;
-    // A loss aborts the mutex's signal, and does not change the exit code.
-    await mutex.confirm().catch(() => {});
-    stopWarning();
-    await mutex.unlock({ timeoutMs: Math.max(deadlineMs - Date.now(), releaseMs / 2) });
-  });
-}
-
-/** Runs the command for `--stop-on-loss`. Throws unless it has ended by itself while the lock was held. */
-export async function runUntilLoss(io: Io, child: Child, held: Held, interrupted: AbortSignal): Promise<ChildEnd> {
+/** Throws unless the command has ended by itself while the lock was held. */
+export async function runUnderLock(io: Io, child: Child, held: Held, interrupted: AbortSignal): Promise<ChildEnd> {
   const { runWhileHeld, untilRenewed } = await import("./stop-on-loss.ts");
-  const { title, session, mutex } = held;
+  const { isInForeground } = await import("./process-tree.ts");
+  const { title, session, mutex, stopsOnLoss } = held;
   const lost = mutex.signal;
   const fail = async (text: string): Promise<never> => {
     const cause = lastErrorText(lost.reason?.cause ?? session.leaseState.lastError);
@@ -44,7 +32,9 @@ export async function runUntilLoss(io: Io, child: Child, held: Held, interrupted
   if (interrupted.aborted) return await fail("interrupted before the command was started.");
   if (lost.aborted) return await fail(`${title} was lost, so the command was not started.`);
 
-  const end = await runWhileHeld(io, { ...child, hasInput: io.input.isTerminal }, { session, lost });
+  // In the background, a read of the terminal would suspend the tool too, and with it the renewals.
+  const hasInput = io.input.isTerminal && isInForeground();
+  const end = await runWhileHeld(io, { ...child, hasInput }, { session, lost, stopsOnLoss });
   if (end.kind === "stopped") return await fail(stoppedText(title, end));
 
   // The watch of the key may lag. But a lease that runs out only now, in an outage, has covered the whole command.
@@ -63,6 +53,6 @@ function stoppedText(title: string, { isExpiry, signal }: Omit<Stopped, "kind">)
   if (signal === undefined) return `${title} was lost while the command ran. ${CONSEQUENCE}`;
   const outcome = `so the command was stopped with ${signal}`;
   return isExpiry
-    ? `${title} could not be renewed in time, ${outcome}.`
+    ? `${title} could not be renewed in time, ${outcome}. A longer --ttl lets it outlast a longer outage.`
     : `${title} was lost, ${outcome}. ${CONSEQUENCE}`;
 }

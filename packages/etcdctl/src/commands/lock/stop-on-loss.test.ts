@@ -7,12 +7,12 @@ import { fromPs, type JobProcess, ProcessTree } from "./process-tree.ts";
 import { runWhileHeld, untilRenewed } from "./stop-on-loss.ts";
 
 /** Runs a shell that ends at the first signal, and whose child ends at `endsAt`. The TTL is 100 s. */
-function setUp(endsAt: string) {
+function setUp(endsAt: string, stopsOnLoss = true) {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const leaseState = { ttlMs: 100_000, expiresAtMs: 100_000 };
   const loss = new AbortController();
-  const holding = { session: { leaseState, ttlSeconds: 100 }, lost: loss.signal };
+  const holding = { session: { leaseState, ttlSeconds: 100 }, lost: loss.signal, stopsOnLoss };
   const job = { pids: [7], sentAtMs: {} as Record<string, number>, end: (_end: ChildEnd) => {} };
   const signal = (name: string) => {
     job.sentAtMs[name] ??= performance.now();
@@ -65,6 +65,15 @@ it("a lock that is gone stops the command at once, and a process that survives i
   job.pids = [];
   await pass(1000);
   expect(await end).toMatchObject({ isExpiry: false });
+});
+
+it("without stopsOnLoss, a command outlasts its lease, and the loss is reported at its end", async () => {
+  const { job, start } = setUp("SIGTERM", false);
+  const end = start();
+  await pass(200_000);
+  job.pids = [];
+  job.end({ kind: "exited", code: 0 });
+  expect([await end, job.sentAtMs]).toEqual([{ kind: "stopped", isExpiry: true, signal: undefined }, {}]);
 });
 
 it("a command does not start while little of the TTL is left", async () => {

@@ -25,6 +25,8 @@ export interface Holding {
   readonly session: Pick<Session, "leaseState" | "ttlSeconds">;
   /** Aborted when the lock is lost. */
   readonly lost: AbortSignal;
+  /** If false, the command runs to its end, and a loss is reported only then. */
+  readonly stopsOnLoss?: boolean;
 }
 
 export interface Stopped {
@@ -64,6 +66,8 @@ export async function runWhileHeld(
     return end;
   };
   const ended = run().finally(() => over.abort());
+  const { stopsOnLoss = true } = holding;
+  if (!stopsOnLoss) await ended;
 
   while (!over.signal.aborted && msUntilLeft(LEFT_AT_SIGTERM, holding) > 0) {
     await sleep(msUntilLeft(LEFT_AT_SIGTERM, holding), over.signal).catch(() => {});
@@ -73,7 +77,7 @@ export async function runWhileHeld(
 
   over.abort();
   const isExpiry = msUntilLeft(LEFT_AT_SIGTERM, holding) <= 0;
-  const signal = await stop(io, tree, holding);
+  const signal = stopsOnLoss ? await stop(io, tree, holding) : undefined;
   await ended;
   return { kind: "stopped", isExpiry, signal };
 }
