@@ -11,7 +11,6 @@ import {
   type Flag,
   type Flags,
   type Io,
-  isEtcdCommandLine,
   nearest,
   terminalText,
   usesOwnWords,
@@ -84,6 +83,9 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
     // commands set their deadline before the variable is read.
     if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
   }
+  // The command line decides. In etcd, ETCDCTL_DISCOVERY_SRV would overrule it.
+  const namesCluster = flags.isTyped("endpoints") || (flags.isTyped("context") && flags.string("context") !== "");
+  if (namesCluster && !flags.isTyped("discovery-srv")) flags.reset("discovery-srv");
   applyBackupSettings(command, flags, io, used);
   for (const [key, value] of Object.entries(io.env)) {
     if (!key.startsWith("ETCDCTL_") || used.has(key) || READ_BY_WATCH.has(key)) continue;
@@ -171,12 +173,7 @@ export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" 
  * @param context name of the saved context in use
  * @throws ExitError
  */
-export async function endpointsFromFlags(
-  command: AnyCommand,
-  flags: Flags,
-  io: Io,
-  context?: string,
-): Promise<readonly string[]> {
+export async function endpointsFromFlags(flags: Flags, io: Io, context?: string): Promise<readonly string[]> {
   const domain = flags.string("discovery-srv");
   const given = flags.list("endpoints");
   if (domain === "") return given;
@@ -188,25 +185,20 @@ export async function endpointsFromFlags(
     return !isIgnored;
   });
   if (kept.length === 0) return given;
-  if (flags.isTyped("discovery-srv") || (context === undefined && !flags.isTyped("endpoints"))) return kept;
+  if (flags.isTyped("discovery-srv") || context === undefined) return kept;
+
   const { isSameAddress } = await import("../contexts/same-cluster.ts");
   const pairs = given.flatMap((own) => kept.map((each) => isSameAddress(own.trim(), each)));
-  if ((await Promise.all(pairs)).includes(true)) return kept;
-
-  // The variable contradicts the user's endpoints. In etcd it wins even over the command line.
-  const named = flags.isTyped("endpoints") ? "--endpoints" : `the context ${terminalText(context ?? "")}`;
-  const conflict = `ETCDCTL_DISCOVERY_SRV names other members than ${named} (${terminalText(kept.join())})`;
-  if (isEtcdCommandLine(command, flags)) {
-    if (context !== undefined || usesOwnWords(io)) io.err.write(`Warning: ${conflict}; as in etcd, they are used\n`);
-    return kept;
-  }
-  if (!flags.isTyped("endpoints") && !flags.isTyped("context")) {
+  if (!(await Promise.all(pairs)).includes(true)) {
+    const conflict = terminalText(
+      `ETCDCTL_DISCOVERY_SRV names other members than the context ${context} (${kept.join()})`,
+    );
     throw new ExitError(
       ERROR,
       `${conflict}: choose with --context=NAME, or with an empty --context= for those members`,
     );
   }
-  io.err.write(`Warning: ${conflict}; the variable is ignored\n`);
+  // Both name one cluster. The context's login is only for the endpoints that it lists.
   flags.reset("discovery-srv");
   return given;
 }

@@ -1,7 +1,8 @@
 // Gives the values of a saved context to the flags that the command line and the environment have not set.
 import path from "node:path";
-import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
+import { badArgs, type Flags, type Io, shellCommand, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
+import { listsEndpoints } from "./own-endpoints.ts";
 import { type Access, type Contexts, contextNamed, contextsPath, readContexts, UnreachableError } from "./file.ts";
 
 /** The saved context that a command uses. */
@@ -40,16 +41,18 @@ export function applySavedContext(flags: Flags, io: Io, isReading = false): Acti
   }
   const name = isChosen ? flags.string("context") : contexts.current;
   if (name === undefined) return undefined;
-  const { access = "read-write", ...values } = contextNamed(contexts, name);
+  const saved = contextNamed(contexts, name);
+  const { access = "read-write", ...values } = saved;
+  const isUnlisted = flags.changed("endpoints") && !listsEndpoints(saved, flags.list("endpoints"));
+  if (isUnlisted && !flags.isTyped("endpoints")) checkVariable(name, flags, io, isReading);
+  const isElsewhere = isUnlisted || flags.isTyped("discovery-srv");
+  if (isElsewhere && saved.user !== undefined && !flags.isTyped("context")) withholdLogin(name, flags, io);
+
   const applied = Object.entries(values).filter(
     ([flag]) => ![flag, ...(RIVALS[flag] ?? [])].some((each) => flags.changed(each)),
   );
   for (const [flag, value] of applied) flags.setFromEnvironment(flag, String(value));
   const endpoints = (): string => flags.string("discovery-srv") || flags.list("endpoints").join(",");
-  // A variable is easily forgotten, and the user would believe to be on the cluster of the context.
-  if (io.env["ETCDCTL_ENDPOINTS"] && flags.list("endpoints").join(",") !== String(values.endpoints)) {
-    io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
-  }
   return {
     name,
     access,
@@ -64,6 +67,36 @@ export function applySavedContext(flags: Flags, io: Io, isReading = false): Acti
   };
 }
 
+/**
+ * Handles an ETCDCTL_ENDPOINTS that the context does not list. A variable is easily forgotten, so a user who names the
+ * context believes to be on its cluster. @throws ExitError 128
+ */
+function checkVariable(name: string, flags: Flags, io: Io, isReading: boolean): void {
+  const isNamed = flags.changed("context") || (!isReading && flags.string("confirm") === name);
+  if (!isNamed) {
+    io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
+    return;
+  }
+  const given = flags.list("endpoints").join(",");
+  const both = shellCommand([`--context=${name}`, `--endpoints=${given}`]);
+  throw badArgs(
+    terminalText(
+      `ETCDCTL_ENDPOINTS has other endpoints than the context ${name}: run \`unset ETCDCTL_ENDPOINTS\`, ` +
+        `or add ${both} if those are members of its cluster`,
+    ),
+  );
+}
+
+/** Keeps the saved password from a server that the user has not tied to it. Printed commands repeat the empty --user. */
+function withholdLogin(name: string, flags: Flags, io: Io): void {
+  if (flags.changed("user")) return;
+  flags.setFromEnvironment("user", "");
+  const endpoints = flags.isTyped("endpoints") || flags.isTyped("discovery-srv") ? [] : [flags.list("endpoints")];
+  const words = [`--context=${name}`, ...endpoints.map((list) => `--endpoints=${list.join(",")}`)];
+  const text = `the context ${name} does not list these endpoints, so its login is not sent. To send it, add ${shellCommand(words)}`;
+  io.err.write(`Note: ${terminalText(text)}\n`);
+}
+
 const FILE_FLAGS = ["cacert", "cert", "key", "password-file"];
 const CONNECTION_FLAGS = ["insecure-transport", "insecure-skip-tls-verify", "user", ...FILE_FLAGS];
 const DISCOVERY_FLAGS = ["discovery-srv", "discovery-srv-name", "insecure-discovery"];
@@ -71,12 +104,8 @@ const DISCOVERY_FLAGS = ["discovery-srv", "discovery-srv-name", "insecure-discov
 /**
  * Returns the first words of a command for pasting, without any password. They always name the endpoints: another shell
  * may have another current context, or ETCDCTL_ENDPOINTS. A variable with other endpoints then makes the command fail.
- * @param isEtcdChange the command is one of etcd's and changes the cluster. Only an empty flag makes it refuse ETCDCTL_DISCOVERY_SRV.
  */
-export function programWords(
-  { savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">,
-  { isEtcdChange = false } = {},
-): string[] {
+export function programWords({ savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">): string[] {
   const active = savedContext();
   const isDiscovered = flags.string("discovery-srv") !== "";
   const isGiven = (name: string): boolean => flags.changed(name) && !active?.applied.includes(name);
@@ -95,6 +124,5 @@ export function programWords(
   // Only with --context may a flag repeat its variable.
   const needsContext = flags.changed("context") || names.some((name) => isGiven(name) && !flags.isTyped(name));
   const context = active || needsContext ? [`--context=${active?.name ?? ""}`] : [];
-  const noDiscovery = isEtcdChange && !isDiscovered && context.length === 0 ? ["--discovery-srv="] : [];
-  return ["etcdctl", ...context, ...names.map((name) => `--${name}=${textOf(name)}`), ...noDiscovery];
+  return ["etcdctl", ...context, ...names.map((name) => `--${name}=${textOf(name)}`)];
 }

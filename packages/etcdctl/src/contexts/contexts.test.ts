@@ -2,12 +2,14 @@ import { createHash } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { Flags } from "@etcd-ts/cli";
+import { exitSilently, Flags } from "@etcd-ts/cli";
 import { machineNames } from "@etcd-ts/client/net";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
+import { makeContext } from "../connect/make-context.ts";
 import { nameBelowRoot } from "../help.ts";
 import { etcdctl as program } from "../program.ts";
-import { etcdctl, type FakeOptions, header } from "../testing/harness.ts";
+import { runCli } from "../run.ts";
+import { etcdctl, type FakeOptions, fakeIo, header } from "../testing/harness.ts";
 import { programWords } from "./apply.ts";
 import { onlyReads } from "./guard.ts";
 
@@ -95,7 +97,7 @@ test("add saves flags and variables, but no password, and chooses no context", a
 
 test.each([
   ["context add prod", "the context prod exists; add --replace"],
-  ["context add prod --replace --read-only", "--replace keeps no saved value"],
+  ["context add prod --replace --read-only", "--replace keeps only the guard"],
   ["context add a/b", "a name has up to 63"],
   ["context add a --cacert=/absent.crt", "open /absent.crt: no such file or directory"],
   ["context add a --from=k3s --cert-dir=/absent", "/absent/"],
@@ -142,9 +144,6 @@ test("a question names the context and the endpoints in use", async () => {
     (await home(FORMAT_1).run(`del --prefix k ${flags}`, { answers, env, isTerminal: true, stdin: "n\n" })).err;
   expect(await ask("--context=test")).toMatch(/^test \(t:2379\): Delete 2 keys/);
   expect(await ask("--endpoints=u:1", { ETCDCTL_CONTEXT: "test" })).toMatch(/^test \(u:1\): Delete/);
-  expect(await ask("--context=test", { ETCDCTL_ENDPOINTS: "v:1" })).toMatch(
-    /^Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context test\ntest \(v:1\): Delete/,
-  );
   expect(await ask("--context=")).toMatch(/^Delete 2 keys/);
 });
 
@@ -166,41 +165,90 @@ test("a command for pasting keeps the choice of no context", () => {
   expect(programWords(context)).toEqual(["etcdctl", "--context=", "--endpoints=127.0.0.1:2379"]);
 });
 
-test("ETCDCTL_DISCOVERY_SRV yields to the command line, except in those that etcd accepts", async () => {
+/** Runs `endpoint status` in a shell whose current context `prod` has a login. DNS names 192.0.2.1. */
+async function statusWith(line: string, env: Record<string, string> = {}, own = "https://192.0.2.8:2379") {
   const records = vi
     .spyOn(machineNames, "resolveSrv")
     .mockResolvedValue([{ name: "192.0.2.1", port: 2379, priority: 0, weight: 0 }]);
   onTestFinished(() => records.mockRestore());
-  const answers = { Range: () => ({ header: header(1) }) };
-  const run = (line: string) => home().run(line, { answers, env: { ETCDCTL_DISCOVERY_SRV: "example.test" } });
-  const reached = async (line: string) => {
-    const Status = () => ({ header: header(1) });
-    const env = { ETCDCTL_DISCOVERY_SRV: "example.test" };
-    const file = { version: 1, current: "prod", contexts: { prod: { endpoints: ["192.0.2.8:2379"] } } };
-    const { exit, out, err } = await home(JSON.stringify(file)).run(`${line} endpoint status`, {
-      answers: { Status },
-      env,
-    });
-    return [exit, out.split(",")[0], err.replace(/.*(ignored|are used|choose with).*/s, "$1")];
-  };
-  expect(await reached("--endpoints=192.0.2.9:2379 --context=")).toEqual([0, "192.0.2.9:2379", "ignored"]);
-  expect(await reached("--endpoints=192.0.2.9:2379 --color=never")).toEqual([0, "192.0.2.9:2379", "ignored"]);
-  expect(await reached("--context=prod")).toEqual([0, "192.0.2.8:2379", "ignored"]);
-  expect(await reached("--color=never")).toEqual([1, "", "choose with"]);
-  expect(await reached("--hex")).toEqual([0, expect.stringContaining("192.0.2.1"), "are used"]);
-  const pasted = await run("--endpoints=192.0.2.9:2379 --discovery-srv= member add m --peer-urls=http://m:2380");
-  expect(pasted).toMatchObject({ exit: 1, err: expect.stringContaining("shadowed") });
-  for (const line of ["--endpoints=192.0.2.9:2379 get k", "--endpoints=a:2379 --context= get k", "--context= get k"]) {
-    expect(await run(line), line).toMatchObject({ exit: 0, err: expect.not.stringContaining("Warning") });
-  }
+  const contexts = { prod: { endpoints: [own], user: "root", "password-file": "/run/pw" } };
+  const { folder } = home(JSON.stringify({ version: 1, current: "prod", contexts }));
+  const words = `${line} endpoint status`.trim().split(" ");
+  const io = fakeIo(words, { env: { HOME: folder, ...env } }, [], [], []);
+  let result = {};
+  const exit = await runCli(io, (command, flags, given, trace) => {
+    const context = makeContext(command, flags, given, trace);
+    const connect = async (): Promise<never> => {
+      const [endpoint] = await context.endpoints();
+      const hasLogin = flags.string("user") !== "" || flags.string("password-file") !== "";
+      result = { endpoint, hasLogin, pasted: programWords(context).slice(1).join(" ") };
+      throw exitSilently(0);
+    };
+    return { ...context, connect };
+  });
+  return { exit, ...result } as { exit: number; endpoint?: string; hasLogin?: boolean; pasted?: string };
+}
+
+const SRV = { ETCDCTL_DISCOVERY_SRV: "example.test" };
+const OTHER = "https://192.0.2.9:2379";
+
+test.each([
+  [`--context= --endpoints=${OTHER}`, { endpoint: OTHER }],
+  [`--endpoints=${OTHER}`, { endpoint: OTHER, hasLogin: false }],
+  ["--context=prod", { endpoint: "https://192.0.2.8:2379", hasLogin: true }],
+  ["--context=", { endpoint: "https://192.0.2.1.:2379", hasLogin: false }],
+  ["", { exit: 1 }],
+])("ETCDCTL_DISCOVERY_SRV does not overrule a context or the command line %j", async (line, outcome) => {
+  expect(await statusWith(line, SRV)).toMatchObject(outcome);
 });
 
-test("replacing a context warns if its guard is lost", async () => {
-  const replace = (flags: string) => home(FORMAT_1).run(`context add prod --replace --endpoints=a:1${flags}`);
-  expect((await replace("")).err).toContain(
-    "Warning: the context prod was protected; without --protected, it permits every change\n",
-  );
-  expect(await replace(" --read-only")).toMatchObject({ exit: 0, err: expect.not.stringContaining("Warning") });
+test("a context that DNS confirms keeps to its own endpoints", async () => {
+  const own = "https://192.0.2.1:2379";
+  expect(await statusWith("", SRV, own)).toMatchObject({ endpoint: own, hasLogin: true });
+});
+
+test.each([
+  ["", {}, true],
+  ["--endpoints=https://192.0.2.8:2379/", {}, true],
+  ["--context=prod", { ETCDCTL_ENDPOINTS: "https://192.0.2.8:2379" }, true],
+  [`--context=prod --endpoints=${OTHER}`, {}, true],
+  [`--endpoints=${OTHER}`, {}, false],
+  [`--endpoints=${OTHER}`, { ETCDCTL_CONTEXT: "prod" }, false],
+  [`--endpoints=https://192.0.2.8:2379,${OTHER}`, {}, false],
+  ["--endpoints=http://192.0.2.8:2379", {}, false],
+  ["--endpoints=192.0.2.8:2379", {}, false],
+  ["--discovery-srv=example.test", {}, false],
+  ["", { ETCDCTL_ENDPOINTS: OTHER }, false],
+])("with %j and %j, a command and its printed form send the context's login: %s", async (line, env, hasLogin) => {
+  const first = await statusWith(line, env);
+  expect(first).toMatchObject({ exit: 0, hasLogin });
+  expect(await statusWith(first.pasted ?? "", env)).toMatchObject({ endpoint: first.endpoint, hasLogin });
+});
+
+test.each([
+  ["--context=test", {}],
+  ["--context=test --confirm=test", {}],
+  ["--confirm=test", {}],
+  ["--hex", { ETCDCTL_CONTEXT: "test" }],
+])("a context that is named by %s %j refuses other endpoints in a variable", async (flags, variables) => {
+  const { run } = home(FORMAT_1.replace('"prod",', '"test",'));
+  const options = { env: { ETCDCTL_ENDPOINTS: "v:1", ...variables }, answers: { DeleteRange: () => ({ deleted: 1 }) } };
+  const refused = await run(`del k ${flags}`, options);
+  expect(refused).toMatchObject({ exit: 128, calls: [], err: expect.stringContaining("unset ETCDCTL_ENDPOINTS") });
+
+  const [, advised] = /add (.*) if those/.exec(refused.err) ?? [];
+  expect(await run(`del k ${flags} ${advised}`, options)).toMatchObject({ exit: 0, out: "1\n" });
+});
+
+test.each([
+  ["", "protected"],
+  [" --read-only=false", "protected"],
+  [" --read-only", "read-only"],
+  [" --protected=false", "read-write"],
+])("a protected context that is replaced with %j is %s", async (flags, access) => {
+  const { run } = home(FORMAT_1);
+  await run(`context add prod --replace --endpoints=a:1${flags}`);
+  expect((await run("context list")).out).toContain(`prod *, a:1, , ${access}\n`);
 });
 
 test("list warns if the current context is not in the file", async () => {

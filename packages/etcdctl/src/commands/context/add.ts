@@ -33,7 +33,7 @@ export const contextAdd = () =>
       }),
       flag.bool("read-only", "refuse commands that change the cluster"),
       flag.bool("protected", "change the cluster only after the name of the context is typed, or given in --confirm"),
-      flag.bool("replace", "replace a context of the same name"),
+      flag.bool("replace", "replace a context of the same name; its guard stays, unless you set that flag to false"),
     )
     .run(async ({ command: self, flags, io }, args) => {
       const name = onlyArgument(args, "context add takes one name");
@@ -42,22 +42,24 @@ export const contextAdd = () =>
       applyEnvironment(self, flags, io);
       const hasAddress = flags.changed("endpoints") || flags.string("from") !== "";
       const saved = await contextFromFlags(flags, io);
-      let replaced: SavedContext | undefined;
       const { changeContexts } = await import("../../contexts/change.ts");
       await changeContexts(io.env, ({ current, byName }) => {
-        replaced = byName.get(name);
+        const replaced = byName.get(name);
         if (replaced && !flags.bool("replace")) throw badArgs(`the context ${name} exists; add --replace`);
         if (replaced && !hasAddress)
-          throw badArgs("--replace keeps no saved value: give --endpoints and all other flags of the context again");
-        return { current, byName: new Map(byName).set(name, saved) };
+          throw badArgs("--replace keeps only the guard: give --endpoints and all other flags of the context again");
+        return { current, byName: new Map(byName).set(name, withGuardOf(replaced, saved, flags)) };
       });
       io.out.write(`Context ${name} saved, for ${terminalText(saved.endpoints.join(","))}\n`);
-      const { access = "read-write" } = replaced ?? {};
-      if (access !== "read-write" && saved.access === undefined) {
-        io.err.write(`Warning: the context ${name} was ${access}; without --${access}, it permits every change\n`);
-      }
       io.err.write(`Use it with --context=${name}, or always: etcdctl context use ${name}\n`);
     });
+
+/** A guard stays until the user chooses another one, or sets its own flag to false. */
+function withGuardOf(replaced: SavedContext | undefined, saved: SavedContext, flags: Flags): SavedContext {
+  const { access = "read-write" } = replaced ?? {};
+  const staysGuarded = access !== "read-write" && saved.access === undefined && !flags.changed(access);
+  return staysGuarded ? { ...saved, access } : saved;
+}
 
 /** Checks the files, so that a mistake shows here and not at the first emergency. @throws ExitError 128 */
 async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {

@@ -173,7 +173,7 @@ test("member replace quotes the new member's name for a shell", async () => {
   const MemberAdd = () => Promise.reject(new Error("refused"));
   const { err } = await replace({ ...clusterOf(3), MemberAdd }, "3", "--name=$(id)");
   expect(err).toContain(
-    "is removed, add the new one: etcdctl --endpoints=127.0.0.1:2379 --discovery-srv= member add '$(id)' --peer-urls=http://m3:2380\n",
+    "is removed, add the new one: etcdctl --endpoints=127.0.0.1:2379 member add '$(id)' --peer-urls=http://m3:2380\n",
   );
 });
 

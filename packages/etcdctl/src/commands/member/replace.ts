@@ -140,7 +140,7 @@ function replaceSteps(
 ): readonly Step[] {
   const { old, name, urls, isLearner } = replacement;
   const { client, printer, timeoutMs } = cluster.connected;
-  const words = [...programWords({ flags, savedContext }, { isEtcdChange: true }), "member", "add"];
+  const words = [...programWords({ flags, savedContext }), "member", "add"];
   const options = [`--peer-urls=${urls}`, ...(isLearner ? ["--learner"] : [])];
   const addCommand = shellCommand(
     name.startsWith("-") ? [...words, ...options, "--", name] : [...words, name, ...options],
