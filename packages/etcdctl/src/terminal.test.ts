@@ -351,7 +351,6 @@ test.each([
   ["member ls", "Did you mean list?"],
   ["move-leader node-1", "first column of `etcdctl member list`"],
   ["member remove 10276657743932975437", "try: 8e9e05c52164694d,"],
-  ["get --prefix k --sort-by=CREATE --limit=1", "Add --order=ASCEND"],
 ])("etcdctl %s gets the working form on a terminal", async (line, hint) => {
   const { err } = await etcdctl(line.split(" "), { isTerminal: true, env: { TERM: "dumb" } });
   expect(err).toContain(hint);

@@ -55,6 +55,12 @@ describe("kv", () => {
     expect([kvs.map((kv) => toText(kv.key)), more, count]).toEqual([["list/c", "list/b"], true, 3]);
   });
 
+  it("a sort target without an order sorts the whole range before the limit applies", async () => {
+    for (const name of "dcba") await client.kv.put(`queue/${name}`, "");
+    const { kvs } = await client.kv.get("queue/", { prefix: true, limit: 1, sortTarget: SortTarget.Create });
+    expect(kvs.map((kv) => toText(kv.key))).toEqual(["queue/d"]);
+  });
+
   it("a transaction runs one of its two branches", async () => {
     await client.kv.put("txn/a", "1");
     const swap = (from: string, to: string) =>

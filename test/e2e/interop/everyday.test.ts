@@ -122,7 +122,18 @@ describe.skipIf(!realBin)("beside etcd", () => {
     );
   });
 
-  it("a grant that leaves a role its write permission warns, and the printed commands remove that", async () => {
+  it("a learner gets new peer URLs and stays one, by member update or by the commands of its refusal", async () => {
+    await using cluster = await start(1);
+    const [slot] = cluster.slots as [Slot];
+    const learner = await cluster.addMember(bin, { isLearner: true });
+    const url = `http://127.0.0.1:${await freePort()}`;
+
+    const { code, stderr } = await ctl(slot, "member", "update", learner.id!.toString(16), `--peer-urls=${url}`);
+    if (code !== 0) await followAdvice(stderr, {});
+    expect((await ctl(slot, "member", "list")).stdout).toContain(`${url}, , true`);
+  });
+
+  it("a narrower grant takes away the write permission that etcd would keep", async () => {
     await using cluster = await start(1, "--bcrypt-cost=4");
     const [slot] = cluster.slots as [Slot];
     const as = (user: string, line: string) => ctl(slot, `--user=${user}:secret`, ...line.split(" "));
@@ -133,10 +144,9 @@ describe.skipIf(!realBin)("beside etcd", () => {
     ])
       await must("etcdctl", [`--endpoints=${slot.endpoint}`, ...line.split(" ")], { bin });
 
+    await as("app", "put /app/k v");
     const { code, stdout, stderr } = await as("root", `${grant} read /app/ --prefix`);
-    expect([code, stdout, (await as("app", "put /app/k v")).code]).toEqual([0, "Role app updated\n", 0]);
-    const output = await followAdvice(stderr, { values: { "--user=root": "--user=root:secret" } });
-    expect(output).not.toContain("Warning");
+    expect([code, stdout, stderr]).toEqual([0, "Role app updated\n", ""]);
     expect((await as("app", "put /app/k w")).stderr).toContain("permission denied");
     expect((await as("app", "get /app/k")).stdout).toBe("/app/k\nv\n");
   });

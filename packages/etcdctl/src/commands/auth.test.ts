@@ -121,29 +121,6 @@ test("role grant-permission and revoke-permission parse ranges the same way", as
   );
 });
 
-test("role grant-permission warns only if the role allows more on the same range, or cannot be read", async () => {
-  const grantRead = (RoleGet: () => unknown) =>
-    etcdctl(["role", "grant-permission", "--", "r", "read", "-a", "b"], {
-      answers: { RoleGrantPermission: done, RoleGet },
-    });
-  const keeping = (permType: number, end: string) => () => ({
-    perm: [{ permType, key: Buffer.from("-a"), rangeEnd: Buffer.from(end) }],
-  });
-  const updated = { exit: 0, out: "Role r updated\n" };
-
-  for (const harmless of [keeping(0, "b"), keeping(2, "")])
-    expect(await grantRead(harmless)).toMatchObject({ ...updated, err: "" });
-  for (const wider of [keeping(1, "b"), keeping(2, "b")])
-    expect(await grantRead(wider)).toMatchObject({
-      ...updated,
-      err: expect.stringContaining("revoke-permission -- r -a b\n"),
-    });
-  expect(await grantRead(() => Promise.reject(new Error("no leader")))).toMatchObject({
-    ...updated,
-    err: expect.stringMatching(/it is unknown .*: no leader/),
-  });
-});
-
 test.each([
   [
     ["grant-permission", "r", "read"],

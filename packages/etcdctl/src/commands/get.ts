@@ -11,7 +11,15 @@ import {
 } from "@etcd-ts/cli";
 import type { Client } from "@etcd-ts/client";
 import { canPage, hasRevisionFilter, rangePages } from "@etcd-ts/client/internal";
-import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
+import {
+  type Init,
+  type KeyValue,
+  KV,
+  type RangeRequest,
+  RangeResponse,
+  SortOrder,
+  SortTarget,
+} from "@etcd-ts/client/wire";
 import type { ValueReader } from "@etcd-ts/kubernetes";
 import { searchFlags, searchPatterns } from "@etcd-ts/sources";
 import type { Printer } from "../print/printer.ts";
@@ -41,7 +49,7 @@ export const get = () =>
     .takesRangeAt(0)
     .flags(
       consistencyFlag(),
-      flag.string("order", "sort order: ASCEND (default) or DESCEND; set it if --sort-by has a --limit", {
+      flag.string("order", "sort order: ASCEND (default) or DESCEND", {
         values: ["ASCEND", "DESCEND"],
       }),
       flag.string("sort-by", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION", {
@@ -110,8 +118,6 @@ export const get = () =>
         }
         return flags.bool("count-only") ? undefined : printResultHint(context, request, first);
       }
-      if (request.limit && request.sortTarget && !request.sortOrder && context.io.err.isTerminal)
-        context.io.err.write("Warning: without --order, etcd may apply --limit before it sorts. Add --order=ASCEND.\n");
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
@@ -229,8 +235,7 @@ export function rangeRequest(flags: Flags, args: readonly string[], own?: { isSe
     ...keyRange(key, end, prefix || (isSearch && !fromKey && !end), fromKey),
     limit: flags.number("limit"),
     revision: Math.max(flags.number("rev"), 0),
-    // Keys are returned in ascending order by default; requesting it explicitly would make the server sort.
-    sortOrder: target === 0 && order === 1 ? 0 : order,
+    sortOrder: sortOrderFor(target, order),
     sortTarget: target,
     serializable,
     keysOnly: flags.bool("keys-only"),
@@ -240,6 +245,15 @@ export function rangeRequest(flags: Flags, args: readonly string[], own?: { isSe
     minModRevision,
     maxModRevision,
   };
+}
+
+/**
+ * Keys come in ascending order anyway, and asking for that would make the server sort. Any other field needs an
+ * explicit order, because without one etcd applies the limit before it sorts.
+ */
+function sortOrderFor(target: number, order: number): number {
+  if (order === SortOrder.Descend) return order;
+  return target === SortTarget.Key ? SortOrder.None : SortOrder.Ascend;
 }
 
 /** Returns --min-KIND-rev and --max-KIND-rev (flags of etcdctl 3.6); 0 is no limit. @throws ExitError if min > max */

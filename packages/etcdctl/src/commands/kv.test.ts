@@ -185,3 +185,13 @@ test("get -w yaml prints readable bytes as text and others as binary", async () 
   expect(out).toContain("    value: !!binary |-\n      /w==\n");
   expect(out).toContain("  member_id: 10276657743932975437\n");
 });
+
+test.each([
+  ["--sort-by=CREATE", 1],
+  ["--sort-by=VALUE --order=DESCEND", 2],
+  ["--sort-by=KEY --order=ASCEND", 0],
+])("get --limit %s sends the order %i, so that etcd sorts before it cuts", async (flags, sortOrder) => {
+  const answers = { Range: () => ({ header: header(1) }) };
+  const { calls } = await etcdctl(`get --prefix k --limit=1 ${flags}`.split(" "), { answers });
+  expect(calls[0]?.request).toMatchObject({ sortOrder });
+});

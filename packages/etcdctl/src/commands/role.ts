@@ -4,7 +4,7 @@ import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { PREFIX_HINT } from "../args/keys.ts";
 import { command } from "../context.ts";
 import { changeAuth } from "./auth.ts";
-import { warnOfLeftover } from "./role-leftover.ts";
+import { grantPermission } from "./role-grant.ts";
 
 export const role = () =>
   command("role", "<subcommand>")
@@ -77,11 +77,10 @@ const roleGrantPermission = () =>
       const { key, rangeEnd } = permissionRange(context.flags, range);
       const perm = { permType, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };
       await using connected = await context.connect();
-      const { header } = await connected.client.call(Auth.methods.roleGrantPermission, { name: role, perm });
+      const header = await grantPermission(context.io, connected, { role, perm });
       connected.printer.print("authChange", { header, message: `Role ${role} updated` });
       if (key.endsWith("*") && usesOwnWords(context.io))
         context.io.err.write(`Note: * is no wildcard, but a part of the key. ${PREFIX_HINT}\n`);
-      await warnOfLeftover(context, connected, { role, perm, range });
     });
 
 /** Accepts a flag with a long dash as a key, because a permission that was granted with one must be revocable. */

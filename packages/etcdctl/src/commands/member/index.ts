@@ -1,10 +1,11 @@
-import { badArgs, flag, hexId } from "@etcd-ts/cli";
+import { badArgs, flag } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../../args/consistency.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { isRpcError, isTimeout } from "../../errors.ts";
 import { memberAdd } from "./add.ts";
 import { checkedUrls, memberId } from "./arguments.ts";
+import { checkLearnerUpdate } from "./learner-update.ts";
 import { memberReplace } from "./replace.ts";
 
 export const member = () =>
@@ -40,16 +41,11 @@ const memberUpdate = () =>
           // The update would only wait as long again.
           if (isRpcError(error) && isTimeout(error)) throw error;
         });
+      const members = before?.members ?? [];
+      const learner = members.find((each) => each.id === id && each.isLearner);
+      if (learner) await checkLearnerUpdate(context, connected, { learner, members, urls });
       const response = await client.call(Cluster.methods.memberUpdate, request, { timeoutMs });
       printer.print("memberUpdate", { ...response, id });
-
-      // A bug of etcd before 3.5.31 and 3.6.12.
-      const wasLearner = before?.members.some((each) => each.id === id && each.isLearner);
-      if (wasLearner && response.members.some((each) => each.id === id && !each.isLearner))
-        context.io.err.write(
-          `Warning: etcd now lists the learner ${hexId(id)} as a voter, but it has no vote, so health checks count one voter too many. ` +
-            "Remove the member, and add it again with an empty data directory.\n",
-        );
     });
 
 const memberList = () =>
