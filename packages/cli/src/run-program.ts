@@ -3,6 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import tty from "node:tty";
 import { ignoreUnusedSignals } from "@etcd-ts/formats/host";
+import { hideSecretsOfProcess } from "@etcd-ts/formats/secrets";
 import { inheritedDescriptors, runChild } from "./child.ts";
 import { ERROR } from "./exit.ts";
 import type { Io } from "./io.ts";
@@ -23,6 +24,7 @@ function crash(error: unknown): never {
 /** Returns the exit code. */
 export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
   const io = processIo(process.argv.slice(2));
+  hideSecretsOfProcess();
   process.on("uncaughtException", crash);
   if (process.platform === "win32") return run(io);
   ignoreUnusedSignals();

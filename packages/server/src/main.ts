@@ -9,7 +9,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { isatty } from "node:tty";
 import { ignoreUnusedSignals, ownAddresses } from "@etcd-ts/formats/host";
-import { hideSecretArguments } from "@etcd-ts/formats/secrets";
+import { hideSecretArguments, hideSecretsOfProcess } from "@etcd-ts/formats/secrets";
 import type { RunningEtcd } from "./boot.ts";
 import {
   adoptDefaultHost,
@@ -315,6 +315,7 @@ function checkFileLimit(logger: ZapLogger): void {
   }
 }
 
+hideSecretsOfProcess();
 serveFailpoints();
 run([process.argv[1] ?? "etcd", ...process.argv.slice(2)]).catch((error: unknown) => {
   process.stderr.write(`etcd: ${(error as Error).message}\n`);

@@ -1,8 +1,19 @@
 /** Passes a marker through every flag and variable that takes a secret, and searches all output for it. */
+import { spawn } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
-import { httpGet, Member, must, type Program, repoRoot, run, temporaryFolder, until } from "../harness/processes.ts";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import {
+  httpGet,
+  Member,
+  must,
+  ourBin,
+  type Program,
+  repoRoot,
+  run,
+  temporaryFolder,
+  until,
+} from "../harness/processes.ts";
 
 const MARKER = "tulip-4711";
 const folder = temporaryFolder("secrets");
@@ -31,6 +42,29 @@ afterAll(async () => {
   await member?.kill();
   folder[Symbol.dispose]();
 });
+
+const procFile = (pid: number | undefined, name: string): string => fs.readFileSync(`/proc/${pid}/${name}`, "utf8");
+
+it
+  .runIf(process.platform === "linux")
+  .each([`--user root:${MARKER}`, `--user=root --password=${MARKER}`, `--auth-jwt-token ${MARKER}`])(
+  "the process list has the program's name and words, but not the secret of %s",
+  async (login) => {
+    const child = spawn(path.join(ourBin, "etcdctl"), [
+      `--endpoints=${member.endpoint}`,
+      "put",
+      "k",
+      ...login.split(" "),
+    ]);
+    onTestFinished(() => void child.kill());
+    await until(
+      "the line is rewritten",
+      () => procFile(child.pid, "comm") === "etcdctl\n" && procFile(child.pid, "cmdline").includes("***"),
+    );
+    expect(procFile(child.pid, "cmdline")).toMatch(/bin\/etcdctl --endpoints=\S+ put k --/);
+    expect(procFile(child.pid, "cmdline") + procFile(member.process.pid, "cmdline")).not.toContain(MARKER);
+  },
+);
 
 const S3 = "AWS_ENDPOINT_URL=http://HOST AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=SECRET AWS_SESSION_TOKEN=SECRET";
 

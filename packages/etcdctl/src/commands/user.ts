@@ -17,7 +17,7 @@ const userAdd = () =>
     .examples("etcdctl user add alice", "etcdctl user add alice --no-password")
     .flags(
       interactiveFlag(),
-      flag.string("new-user-password", "password of the new user; visible in the process list"),
+      flag.string("new-user-password", "password of the new user; the process list shows it for a moment"),
       flag.bool("no-password", "the user has no password and authenticates by client certificate"),
     )
     .run(async (context, args) => {

@@ -53,6 +53,7 @@ test.each([
   "put key",
   "get",
   "get a --user=someone",
+  "get a --user=someone:secret",
   "del a b --cacert=/dev/null",
   `get a --cacert=${import.meta.filename}`,
 ])("`%s` goes to Node before anything has happened", async (line) => {

@@ -3,6 +3,7 @@
 // on Node. Until then nothing may happen that would happen twice: output is held back, and no input is read.
 import { type Io, type Output, SUCCESS } from "@etcd-ts/cli";
 import { parseEndpoint, proxyOf } from "@etcd-ts/client/net";
+import { hasSecretArguments } from "@etcd-ts/formats/secrets";
 import { everyday } from "../commands/everyday.ts";
 import { type ContextMaker, makeContext } from "../connect/make-context.ts";
 import { namesPipe } from "../connect/pipes.ts";
@@ -25,6 +26,8 @@ export async function runOrHandOver(
   contextOf: ContextMaker = makeContext,
 ): Promise<number> {
   if (!everyday.has(rootCommand().commandWord(real.argv) ?? "")) replace();
+  // Only Node can remove a password from the process list.
+  if (hasSecretArguments(real.argv)) replace();
   let held: (() => void)[] | undefined = [];
   let hasCalled = false;
   const handOver = (): void => held && replace();
