@@ -174,11 +174,11 @@ test("SIGHUP does not end a command that nohup has started", async () => {
   }
 });
 
-test("lock does not forward a signal to its command, and releases the lock when the command has ended", async () => {
+test("lock passes a signal on to its command, and releases the lock when the command has ended", async () => {
   using folder = temporaryFolder("etcdctl");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   const go = path.join(folder.path, "go");
-  const script = `echo held; while ! test -e '${go}'; do sleep 0.05; done; echo done`;
+  const script = `trap 'echo signalled' TERM; echo held; until test -e '${go}'; do sleep 0.05; done; echo done`;
   const words = ["--endpoints", member.endpoint, "lock", "l", "--", "sh", "-c", script];
   const child = spawn(path.join(ourBin, "etcdctl"), words, { stdio: ["ignore", "pipe", "inherit"] });
   let out = "";
@@ -188,12 +188,12 @@ test("lock does not forward a signal to its command, and releases the lock when 
   const ended = once(child, "close");
   const keys = () => must("etcdctl", ["--endpoints", member.endpoint, "get", "l/", "--prefix", "--keys-only"]);
   await until("the lock is held", () => out.includes("held"));
-  child.kill("SIGINT");
   child.kill("SIGTERM");
+  await until("the command has the signal", () => out.includes("signalled"));
   expect(await keys()).toContain("l/");
   fs.writeFileSync(go, "");
   expect(await ended).toEqual([0, null]);
-  expect(out).toBe("held\ndone\n");
+  expect(out).toBe("held\nsignalled\ndone\n");
   expect(await keys()).toBe("");
 });
 

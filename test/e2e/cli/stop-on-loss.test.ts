@@ -55,7 +55,9 @@ it("a revoked lease stops the command and its children, and is an error although
 
 it("--stop-on-loss=false leaves the command running, and the loss is still an error", async () => {
   const script = `${ourBin}/etcdctl --endpoints=${member.endpoint} del "$ETCD_LOCK_KEY"; ${ourBin}/etcdctl --endpoints=${member.endpoint} put after 1`;
-  expect(await run("etcdctl", ["lock", "--stop-on-loss=false", ...words("left", script).toSpliced(1, 1)])).toMatchObject({
+  expect(
+    await run("etcdctl", ["lock", "--stop-on-loss=false", ...words("left", script).toSpliced(1, 1)]),
+  ).toMatchObject({
     code: 1,
     stdout: "1\nOK\n",
     stderr: expect.stringContaining("was lost while the command ran"),

@@ -86,7 +86,7 @@ describe("beside an empty etcd at a member's address", () => {
   });
 
   it("the checked defrag examines the cluster", { tags: ["slow"] }, async () => {
-    const { code, stderr } = await ctl(endpoints, "defrag", "--cluster", "--dry-run");
+    const { code, stderr } = await ctl(endpoints, "defrag", "--cluster", "--when=size>0", "--dry-run");
     expect([code, stderr]).toEqual([1, expect.stringContaining("a member of another cluster")]);
   });
 

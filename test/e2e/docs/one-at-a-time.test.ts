@@ -9,7 +9,7 @@ const FLAGS = ["--unsafe-no-fsync", "--strict-reconfig-check=false", "--bcrypt-c
 const startCluster = (): Promise<TestCluster> => TestCluster.start({ bins: Array(3).fill(realBin), flags: FLAGS });
 const etcdctl = ({ endpoint }: Slot, line: string) =>
   runInstalled("etcdctl", [`--endpoints=${endpoint}`, ...line.split(" ")]);
-const CHECK = "endpoint health --voters";
+const CHECK = "endpoint health --cluster";
 
 it.skipIf(!realBin)("the rolling script goes on beside learners, but not beside an unstarted voter", async () => {
   await using cluster = await startCluster();
@@ -38,7 +38,7 @@ it.skipIf(!realBin)(
     for (const line of ["user add root:secret", "user add app:secret", "auth enable"]) await etcdctl(first, line);
     expect(await etcdctl(first, `--user=app:secret ${CHECK}`)).toMatchObject({ code: 0 });
     await etcdctl(first, "--user=root:secret auth disable");
-    expect(await etcdctl(first, `${CHECK} --cluster`)).toMatchObject({ stderr: expect.stringContaining("together") });
+    expect(await etcdctl(first, `${CHECK} --voters`)).toMatchObject({ code: 0 });
 
     await cluster.moveLeader(first);
     await cluster.kill(last);

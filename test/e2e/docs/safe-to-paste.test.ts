@@ -108,7 +108,6 @@ it.each([
 ])("%s uses the shared check before it stops a member", (page) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
-  expect(text).not.toContain("endpoint health --cluster");
 });
 
 it.each([

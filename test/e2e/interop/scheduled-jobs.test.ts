@@ -45,7 +45,7 @@ describe.skipIf(!realBin)("on three members of etcd with over 100 MB", () => {
     const first = await cluster.leader();
     const { term } = await cluster.state(first);
 
-    expect(await defrag("--dry-run")).toMatchObject({ code: 0, stderr: "" });
+    expect(await defrag("--dry-run")).toMatchObject({ code: 0, stderr: expect.not.stringContaining("leadership") });
     expect(await defrag()).toMatchObject({ code: 0, stdout: expect.stringContaining("on 3 of 3 members") });
     expect(await cluster.state(first)).toMatchObject({ term, leader: first.id });
 

@@ -54,9 +54,9 @@ async function runThroughBalancer(command: string, stage: Stage, ...flags: strin
   return etcdctl([`--endpoints=${url}`, command, interval, ...flags], { answers });
 }
 
-async function throughBalancer(command: string, stage: Stage) {
+async function throughBalancer(command: string, stage: Stage, code = 0) {
   const { exit, out } = await runThroughBalancer(command, stage, "-w", "json");
-  expect(exit).toBe(0);
+  expect(exit).toBe(code);
   const report = JSON.parse(out);
   const figures = report.members.map(
     (row: Record<string, number>) => `${row["dbSize"] ?? "-"} of ${row["quota"] ?? row["quotaBytes"] ?? "-"}`,
@@ -70,8 +70,11 @@ test.each(["doctor", "top"])("%s shows each member's own figures behind a round 
   expect((await throughBalancer(command, { calls: roundRobin(), pages: roundRobin() })).figures).toEqual(OWN_FIGURES);
 });
 
-test.each(["doctor", "top"])("%s shows no figures of a member for which another one answers", async (command) => {
-  const { figures, out } = await throughBalancer(command, { calls: () => 1, pages: () => 1 });
+test.each([
+  ["doctor", 1],
+  ["top", 0],
+])("%s shows no figures of a member for which another one answers, and exits with %i", async (command, code) => {
+  const { figures, out } = await throughBalancer(command, { calls: () => 1, pages: () => 1 }, code);
   expect(figures).toEqual(["1 of 1000", "- of -", "- of -"]);
   expect(out).toContain("member 1 answers at its client URL");
 });

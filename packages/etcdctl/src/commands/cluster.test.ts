@@ -234,6 +234,7 @@ test("alarm disarm disarms and prints the active alarms", async () => {
 
 test("defrag continues after an endpoint that fails, and runs etcdutl for --data-dir", async () => {
   const answers = {
+    Status: () => ({}),
     Defragment: (_: unknown, { endpoint }: { endpoint?: string | undefined }) => {
       if (endpoint === "a") throw rpcError(2, "auth: permission denied");
       return {};

@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
+import { DEADLINE_TEXT } from "../errors.ts";
 import { emptyEtcdAlone, fakeCluster, urls } from "../testing/cluster.ts";
-import { type Answers, etcdctl } from "../testing/harness.ts";
+import { type Answers, etcdctl, rpcError } from "../testing/harness.ts";
 
-test("endpoint health --voters fails if one member answers for all", async () => {
+test("endpoint health --cluster fails if one member answers for all", async () => {
   const healthy = fakeCluster({ Alarm: () => ({}), Range: () => ({}) });
   const fromFirstMember =
     (method: string): Answers[string] =>
@@ -12,19 +13,19 @@ test("endpoint health --voters fails if one member answers for all", async () =>
     });
   const answers = { ...healthy, MemberList: fromFirstMember("MemberList"), Status: fromFirstMember("Status") };
 
-  const { exit, out, err } = await etcdctl(["endpoint", "health", "--voters"], { answers });
+  const { exit, out, err } = await etcdctl(["endpoint", "health", "--cluster"], { answers });
   expect(exit).toBe(1);
   expect((out + err).match(/is \w*healthy/g)?.toSorted()).toEqual(["is healthy", "is unhealthy", "is unhealthy"]);
 });
 
-test("endpoint health --voters checks each voter at its endpoint if the advertised URLs lead nowhere", async () => {
+test("endpoint health --cluster checks each voter at its endpoint if the advertised URLs lead nowhere", async () => {
   const members = urls.map((_, i) => ({ id: BigInt(i + 1), clientUrls: [`http://127.0.0.1:${i + 4}`] }));
   const MemberList: Answers[string] = (_, { endpoint = urls[0]! }) => {
     if (!urls.includes(endpoint)) throw new Error("connection refused");
     return { header: { memberId: BigInt(urls.indexOf(endpoint) + 1) }, members };
   };
   const answers = { MemberList, Alarm: () => ({}), Range: () => ({}) };
-  const check = (given: string[]) => etcdctl([`--endpoints=${given}`, "endpoint", "health", "--voters"], { answers });
+  const check = (given: string[]) => etcdctl([`--endpoints=${given}`, "endpoint", "health", "--cluster"], { answers });
 
   const { exit, calls } = await check(urls);
   const reads = calls.filter(({ method }) => method === "Range").map(({ endpoint }) => endpoint);
@@ -46,20 +47,20 @@ function checkBeside(second: object, clusterIdOfSecond = 1n) {
     members,
   });
   const answers = { MemberList, Alarm: () => ({}), Range: () => ({}) };
-  return etcdctl([`--endpoints=${urls[0]}`, "endpoint", "health", "--voters"], { answers });
+  return etcdctl([`--endpoints=${urls[0]}`, "endpoint", "health", "--cluster"], { answers });
 }
 
 test.each([
   ["a voter has never started", { clientUrls: [] }, 1n, "http://b:2380 is unhealthy"],
   ["another cluster answers with a voter's ID", {}, 9n, "a member of another cluster (9) answers there"],
   ["the list is that of a gRPC proxy", { id: 0n }, 1n, "the endpoint is a gRPC proxy"],
-])("endpoint health --voters fails if %s", async (_, second, clusterId, text) => {
+])("endpoint health --cluster fails if %s", async (_, second, clusterId, text) => {
   expect(await checkBeside(second, clusterId)).toMatchObject({ exit: 1, err: expect.stringContaining(text) });
 });
 
-test("endpoint health --voters prints its list for a gRPC proxy too", async () => {
+test("endpoint health --cluster prints its list for a gRPC proxy too", async () => {
   const answers = { MemberList: () => ({ members: [{ id: 0n, clientUrls: [urls[0]] }] }) };
-  const { exit, out } = await etcdctl(["endpoint", "health", "--voters", "-w", "json"], { answers });
+  const { exit, out } = await etcdctl(["endpoint", "health", "--cluster", "-w", "json"], { answers });
 
   expect(exit).toBe(1);
   expect(JSON.parse(out)).toEqual([
@@ -67,12 +68,43 @@ test("endpoint health --voters prints its list for a gRPC proxy too", async () =
   ]);
 });
 
-test("endpoint health --voters ignores a learner", async () => {
+test("endpoint health --cluster ignores a learner", async () => {
   expect(await checkBeside({ isLearner: true, clientUrls: [] })).toMatchObject({ exit: 0 });
 });
 
-test("endpoint health --voters does not vouch for an empty etcd that answers alone", async () => {
+test("endpoint health --cluster does not vouch for an empty etcd that answers alone", async () => {
   const options = { answers: fakeCluster(), onConnect: emptyEtcdAlone };
-  const { exit, err } = await etcdctl([`--endpoints=${urls}`, "endpoint", "health", "--voters"], options);
+  const { exit, err } = await etcdctl([`--endpoints=${urls}`, "endpoint", "health", "--cluster"], options);
   expect([exit, err]).toEqual([1, expect.stringContaining("the only cluster that answers is empty")]);
+});
+
+test.each(["--cluster", "--voters"])("endpoint health %s has etcd's text for a voter that is down", async (flag) => {
+  const members = urls.map((url, i) => ({ id: BigInt(i + 1), clientUrls: [url] }));
+  const MemberList: Answers[string] = (_, { endpoint = urls[0]! }) => {
+    if (endpoint === urls[2]) throw rpcError(4, DEADLINE_TEXT);
+    return { header: { memberId: BigInt(urls.indexOf(endpoint) + 1) }, members };
+  };
+  const answers = { MemberList, Alarm: () => ({}), Range: () => ({}) };
+  const { exit, out } = await etcdctl([`--endpoints=${urls[0]}`, "endpoint", "health", flag, "-w", "json"], {
+    answers,
+  });
+  expect(exit).toBe(1);
+  expect(JSON.parse(out)).toContainEqual({
+    endpoint: urls[2],
+    health: false,
+    took: expect.any(String),
+    error: DEADLINE_TEXT,
+  });
+});
+
+test.each([
+  ["one member answers for all", () => [urls[0]], 1],
+  ["each member also has its own URL", (url: string) => [url, urls[0]], 0],
+])("endpoint hashkv --cluster with a shared URL, if %s", async (_, clientUrlsOf, code) => {
+  const answers: Answers = {
+    MemberList: () => ({ members: urls.map((url, i) => ({ id: BigInt(i + 1), clientUrls: clientUrlsOf(url) })) }),
+    HashKV: (_, { endpoint = "" }) => ({ header: { memberId: BigInt(urls.indexOf(endpoint) + 1) } }),
+  };
+  const { exit, err } = await etcdctl(["endpoint", "hashkv", "--cluster"], { answers });
+  expect([exit, err.includes("no hash is that of 2 or 3")]).toEqual([code, code === 1]);
 });

@@ -1,5 +1,4 @@
 import {
-  badArgs,
   ERROR,
   ExitError,
   flag,
@@ -7,13 +6,14 @@ import {
   hexId,
   remarksOnResult,
   report,
+  usesOwnWords,
   warning,
   writeLine,
 } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member, type MemberListResponse } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
-import { errorText, exitWith } from "../errors.ts";
+import { errorText, exitWith, isRpcError, isTimeout } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../cluster/members.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
@@ -35,22 +35,21 @@ const endpointHealth = () =>
     .suggestedFor("cluster-health")
     .readsOnly()
     .summary("Check endpoint health and latency")
-    .examples(
-      "etcdctl endpoint health",
-      "etcdctl endpoint health --cluster -w table",
-      "etcdctl endpoint health --voters",
-    )
-    .flags(flag.bool("voters", "check that every voter serves, and ignore learners", { isExtra: true }))
+    .description("With --cluster, checks that every voter serves, and ignores learners.")
+    .examples("etcdctl endpoint health", "etcdctl endpoint health --cluster -w table")
+    .flags(flag.bool("voters", "another name of --cluster", { isExtra: true }))
     .run(async (context) => {
       context.prepare();
       const printer = await context.printer();
       const list: Health[] = [];
-      const check = context.flags.bool("voters") ? checkVoters : checkEndpoints;
+      const check = isForCluster(context) ? checkVoters : checkEndpoints;
       await check(context, (health) => list.push(health));
       printer.print("endpointHealth", list);
       const failed = list.find(({ error }) => error !== "");
       if (failed) throw new ExitError(ERROR, "unhealthy cluster", { cause: failed.cause });
     });
+
+const isForCluster = ({ flags }: CommandContext): boolean => flags.bool("cluster") || flags.bool("voters");
 
 interface Health extends EndpointHealth {
   readonly cause?: unknown;
@@ -66,10 +65,11 @@ const unhealthy = (endpoint: string, error: string, took = "", cause?: unknown):
 
 /** Checks each voter. One that has never started has no client URL, but counts towards the quorum. */
 async function checkVoters(context: CommandContext, onResult: (health: Health) => void): Promise<void> {
-  if (context.flags.bool("cluster")) throw badArgs("--voters and --cluster cannot be used together");
   const { isProxy, locate, PROXY_PROBLEM, searchOf } = await import("../maintenance/survey.ts");
   const { OtherClusterError } = await import("../connect/cluster-choice.ts");
-  await using connected = await context.connectFully({ isProbe: true, cluster: "one", refusesEmpty: true });
+  // etcd's tool logs each failed attempt.
+  const isProbe = usesOwnWords(context.io);
+  await using connected = await context.connectFully({ isProbe, cluster: "one", refusesEmpty: true });
   const { client, timeoutMs } = connected;
   const list = await listMembers(connected);
   // Unlike the status, the member list needs no role.
@@ -90,6 +90,9 @@ async function checkVoters(context: CommandContext, onResult: (health: Health) =
     const start = context.io.now();
     const found = await locate(voter, search, connected);
     if ("endpoint" in found) return healthAt(context, connected, found.endpoint);
+    // Scripts know etcd's text for a member that is down.
+    if (isRpcError(found.cause) && isTimeout(found.cause))
+      return unhealthy(url, errorText(found.cause), timeSince(context, start), found.cause);
     const advice =
       found.barrier === "other member"
         ? ", so add its address to --endpoints, or check each voter on its own machine"
@@ -110,7 +113,7 @@ async function checkEndpoints(context: CommandContext, onResult: (health: Health
       return unhealthy(endpoint, errorText(error), "", error);
     }
   };
-  await Promise.all((await chosenEndpoints(context)).map((endpoint) => check(endpoint).then(onResult)));
+  await Promise.all((await context.endpoints()).map((endpoint) => check(endpoint).then(onResult)));
 }
 
 const timeSince = ({ io }: CommandContext, start: number): string =>
@@ -145,7 +148,7 @@ const endpointStatus = () =>
     )
     .examples("etcdctl endpoint status --cluster -w table")
     .run(async (context) => {
-      const endpoints = await chosenEndpoints(context);
+      const { endpoints } = await chosenEndpoints(context);
       await using connected = await context.connect({ endpoints });
       const { client, printer, timeoutMs } = connected;
       const list: EndpointStatus[] = [];
@@ -180,7 +183,7 @@ const endpointHashKv = () =>
     .examples("etcdctl endpoint hashkv --cluster")
     .flags(flag.int64("rev", "hash up to this revision (default: latest)"))
     .run(async (context) => {
-      const endpoints = await chosenEndpoints(context);
+      const { endpoints, members } = await chosenEndpoints(context);
       await using connected = await context.connect({ endpoints });
       const { client, printer, timeoutMs } = connected;
       const request = { revision: context.flags.number("rev") };
@@ -197,21 +200,33 @@ const endpointHashKv = () =>
       }
       printer.print("endpointHash", list);
       if (list.length < endpoints.length) throw exitWith(ERROR, cause);
+      // Equal hashes would otherwise prove nothing, because they may all be those of one member.
+      const hasAnswered = ({ id }: Member): boolean => list.some(({ hash }) => hash.header?.memberId === id);
+      const isShared = ({ clientUrls }: Member): boolean => clientUrls.some((url) => isSharedUrl(url, members));
+      const missing = members.filter((each) => isShared(each) && !hasAnswered(each)).map(({ id }) => hexId(id));
+      if (missing.length === 0) return;
+      const advice = "omit --cluster, and name each member's own address in --endpoints, or ask on its machine";
+      throw new ExitError(
+        ERROR,
+        `no hash is that of ${missing.join(" or ")}, because another member answers at the same URL: ${advice}`,
+      );
     });
 
 /** The endpoints given by flags or, with --cluster, the client URLs of all members, ordered by member ID. */
-export async function chosenEndpoints(context: CommandContext): Promise<readonly string[]> {
-  if (!context.flags.bool("cluster")) return context.endpoints();
+async function chosenEndpoints(
+  context: CommandContext,
+): Promise<{ readonly endpoints: readonly string[]; readonly members: readonly Member[] }> {
+  if (!context.flags.bool("cluster")) return { endpoints: await context.endpoints(), members: [] };
   await using connected = await context.connect();
   const { members } = await listMembers(connected);
   const urls = members.flatMap(({ clientUrls }) => clientUrls);
   // Scripts count on a line for each URL, as etcd's tool prints it.
-  const shared = context.io.err.isTerminal && urls.find((url) => isSharedUrl(url, members));
+  const shared = usesOwnWords(context.io) && urls.find((url) => isSharedUrl(url, members));
   if (shared) report(context.io.err, warning(`several members advertise ${shared}, so any of them may answer there.`));
-  return urls;
+  return { endpoints: urls, members };
 }
 
-async function listMembers({ client, timeoutMs }: Connected): Promise<MemberListResponse> {
+export async function listMembers({ client, timeoutMs }: Connected): Promise<MemberListResponse> {
   try {
     return await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
   } catch (error) {

@@ -102,7 +102,7 @@ const rows: readonly Row[] = [
     `memberID:${MEMBER} alarm:NOSPACE \n`,
   ),
   row(["alarm disarm"], { Alarm: () => ({ alarms: [] }) }, ""),
-  row(["defrag"], { Defragment: done }, "Finished defragmenting etcd member[127.0.0.1:2379]\n"),
+  row(["defrag"], { Status: status, Defragment: done }, "Finished defragmenting etcd member[127.0.0.1:2379]\n"),
   row(
     ["endpoint health"],
     { Range: done, Alarm: () => ({ alarms: [] }) },
@@ -275,7 +275,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   row(["role delete", "r"], { RoleDelete: done }, "Role r deleted\n"),
   row(
     ["role grant-permission", "r", "read", "k"],
-    { RoleGrantPermission: done, RoleGet: () => ({ perm: [] }) },
+    { RoleGet: () => ({ perm: [] }), RoleGrantPermission: done },
     "Role r updated\n",
   ),
   row(

@@ -20,6 +20,7 @@ const CATCH_UP_TIMEOUT_MS = 60_000;
 const SLOW_STEP_MS = 10_000;
 const REMINDER_INTERVAL_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
+export const DEFRAG_METRIC = "etcd_disk_backend_defrag_duration_seconds";
 export const NOTHING_CHANGED = "nothing was changed";
 
 /** Throws if a command must not go on in this cluster. */
@@ -169,7 +170,7 @@ export class MaintainedCluster implements AsyncDisposable {
     ];
     const text = `cannot read the metrics of ${terminalText(at.endpoint)}, so ${lacking.join(" and ")} ${lacking.length > 1 ? "are" : "is"} unknown: ${METRICS_ADVICE}`;
     const unchecked = lacking.length > 0 ? text : undefined;
-    const defragmentations = metrics?.durations("etcd_disk_backend_defrag_duration_seconds");
+    const defragmentations = metrics?.durations(DEFRAG_METRIC);
     return { quota, isOwnServer: isOwnServer(metrics), disks: disksOf(metrics), defragmentations, unchecked };
   }
 
@@ -275,9 +276,9 @@ async function unchangedOnFailure<T>(check: () => Promise<T>): Promise<T> {
  * Some versions of etcd let any user compact and read a status, and refuse only a later step. All let only root list the
  * roles, unless authentication is disabled.
  */
-async function requireRoot({ client, timeoutMs }: Connected): Promise<void> {
+export async function requireRoot({ client, timeoutMs }: Connected, endpoint?: string): Promise<void> {
   try {
-    await client.call(Auth.methods.roleList, {}, { timeoutMs });
+    await client.call(Auth.methods.roleList, {}, { timeoutMs, endpoint });
   } catch (error) {
     if (isRefused(error)) throw rootNeeded(error);
   }

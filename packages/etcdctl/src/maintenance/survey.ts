@@ -32,6 +32,8 @@ export interface Silent {
   readonly member: Member;
   /** Continues a sentence that starts with the member, as in "does not answer at ...". */
   readonly problem: string;
+  /** The error of the call to its first client URL, if that may pass. */
+  readonly cause?: unknown;
   /** Its process accepts connections. */
   readonly isRunning?: boolean;
   /** Set if no call gets as far as the member, so that its silence does not show whether it runs. */
@@ -218,11 +220,12 @@ export async function locate<Answer extends Reply>(
 
     const findings = await diagnoseAll(clientUrls, tls);
     const cause = findings.find((each) => each?.silence) ?? findings.find((each) => each !== undefined);
-    if (!cause) return { member, problem };
+    if (!cause) return { member, problem, cause: errors[0] };
     const isRunning = cause.silence === "busy" || cause.silence === "not serving";
     const hasNoConnection = cause.step === "dns" || cause.step === "tcp" || cause.isMisconfigured;
     return {
       member,
+      cause: errors[0],
       isRunning,
       barrier: hasNoConnection ? "no connection" : undefined,
       problem: `${problem} (${cause.problem})`,

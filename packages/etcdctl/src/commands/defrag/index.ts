@@ -7,8 +7,11 @@ import { runEtcdutl } from "../../etcdutl.ts";
 import { moveLeaderFlag } from "../../maintenance/turn.ts";
 import { defragmentEndpoints } from "./plain.ts";
 import { defragmentByPlan } from "./plan.ts";
+import { previewEndpoints } from "./preview.ts";
 
-const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
+/** Each of these turns on the health checks. */
+const PLAN_FLAGS = ["when", "pause", "move-leader"] as const;
+const ONLINE_FLAGS = [...PLAN_FLAGS, "dry-run"] as const;
 
 export const defrag = () =>
   command("defrag")
@@ -18,12 +21,13 @@ export const defrag = () =>
     .summary("Defragment members and release disk space")
     .descriptionLines(
       "An etcd 3.5 member does not answer while it is defragmented, so --cluster",
-      "waits until one member has finished, even after a timeout. With --when,",
-      "--pause, --move-leader or --dry-run, the command also checks before each",
-      "member that all voters answer, and waits for compactions and snapshot",
-      "downloads. It then defragments the leader last, and skips learners. These",
-      "flags apply to the members in --endpoints, unless you add --cluster. Without",
-      "it, a voter that is out of reach only has to be connected to its peers.",
+      "waits until one member has finished. Unless you set --command-timeout, each",
+      "member may take an hour. With --when, --pause or --move-leader, the command",
+      "also checks before each member that all voters answer, and waits for",
+      "compactions and snapshot downloads. It then defragments the leader last, and",
+      "skips learners. These flags apply to the members in --endpoints, unless you",
+      "add --cluster. Without it, a voter that is out of reach only has to be",
+      "connected to its peers.",
       "With these flags, an etcd leader transfers leadership before a long turn, so",
       "that leases can be renewed. It stays the leader if a lease has a TTL of over",
       "5 minutes, because a new leader restarts every TTL.",
@@ -43,27 +47,31 @@ export const defrag = () =>
       flag.string("when", "defragment only members that match this rule", { isExtra: true }),
       longDuration("pause", "time to wait between two members", { isExtra: true }),
       moveLeaderFlag(),
-      flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
+      flag.bool("dry-run", "only print what the same command would do, and the space that it would free", {
+        isExtra: true,
+      }),
       metricsFlag(),
     )
     .run(async (context) => {
       const { flags, io } = context;
       const dataDir = flags.string("data-dir");
+      const hasOnlineFlag = ONLINE_FLAGS.some((name) => flags.changed(name));
+      if (hasOnlineFlag && dataDir !== "")
+        throw badArgs(`--${ONLINE_FLAGS.join(", --")} are only for running members`, planAdvice(context));
       if (PLAN_FLAGS.some((name) => flags.changed(name))) {
-        if (dataDir !== "")
-          throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for running members`, planAdvice(context));
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
         for (const text of comparisonsWithoutUnit(flags.string("when")))
           report(io.err, warning(`the number in \`${text}\` counts as bytes. Add a unit, as in 80% or 200MiB.`));
         return defragmentByPlan(context, rule);
       }
-      if (flags.changed("metrics-urls")) throw badArgs(`--metrics-urls needs one of --${PLAN_FLAGS.join(", --")}`);
+      if (flags.changed("metrics-urls") && !hasOnlineFlag)
+        throw badArgs(`--metrics-urls needs one of --${ONLINE_FLAGS.join(", --")}`);
       if (dataDir !== "") {
         io.err.write("Use `etcdutl defrag` instead. The --data-dir is going to be decomissioned in v3.6.\n\n");
         return runEtcdutl(context, ["defrag", "--data-dir", dataDir]);
       }
       if (flags.bool("cluster")) await warnOfSeveralClusters(context);
-      await defragmentEndpoints(context);
+      await (flags.bool("dry-run") ? previewEndpoints : defragmentEndpoints)(context);
     });
 
 function ruleOf(text: string): Rule {

@@ -10,30 +10,32 @@ import { isDisarmEnough } from "../space/recover-plan.ts";
 /** A gain below this share of the size counts as almost nothing. */
 const SMALL_GAIN = 0.1;
 
+const ALARM = "the NOSPACE alarm is raised, so the cluster refuses writes, and a defragmentation does not disarm it.";
 const RECOVERY = "To end it, run `etcdctl space recover`, which deletes the history.";
 /** If voters are out of reach, `space recover` only names steps, and this defragmentation may be one of them. */
 const SEPARATE_RECOVERY =
   "`etcdctl space recover --dry-run` names the steps that end it. If you have just compacted and defragmented, " +
   "first delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes.";
 
+export const STANDING_ALARM: Report = warning(`${ALARM} ${RECOVERY}`);
+
 /** Returns undefined if the last health check has seen no NOSPACE alarm. */
 export async function alarmReport(cluster: MaintainedCluster): Promise<Report | undefined> {
   const alarms = alarmsIn(cluster.latest.voters.map(({ status }) => status));
   if (!alarms.some(({ alarm }) => alarm === "NOSPACE")) return undefined;
 
-  const state = "the NOSPACE alarm is raised, so the cluster refuses writes, and a defragmentation does not disarm it.";
   const hasHidden = cluster.latest.linked.length > 0;
   if (!(await isDisarmEnough(cluster, { hasAlarm: true, share: ROOM_PERCENT })))
-    return warning(`${state} ${hasHidden ? SEPARATE_RECOVERY : RECOVERY}`);
+    return warning(`${ALARM} ${hasHidden ? SEPARATE_RECOVERY : RECOVERY}`);
   const condition = hasHidden
     ? "There is room here now. When the members on the other machines have room too,"
     : "The members have room now, so";
-  return warning(`${state} ${condition} run \`etcdctl alarm disarm\`.`);
+  return warning(`${ALARM} ${condition} run \`etcdctl alarm disarm\`.`);
 }
 
 /** @param gainOf the bytes that a voter has released, or could release */
 export async function historyReport(
-  cluster: MaintainedCluster,
+  cluster: Pick<MaintainedCluster, "metrics">,
   voters: readonly Answering[],
   gainOf: (voter: Answering) => number,
 ): Promise<Report> {

@@ -18,8 +18,8 @@ test("a dry run names the rolling defragmentation only for a pause of over five 
   expect(textFor([12], { isOwnServer: true })).toMatch(/keeps answering\n$/);
 });
 
-test.each([true, false])("a dry run says that a pause is unknown if it is on a terminal: %s", async (isTerminal) => {
+test.each([true, false])("a dry run says that a pause is unknown (terminal: %s)", async (isTerminal) => {
   const { out, err } = await etcdctl(["defrag", "--cluster", "--dry-run"], { answers: fakeCluster(), isTerminal });
-  expect(err.includes("unknown, because its metrics")).toBe(isTerminal);
+  expect(err).toContain("unknown, because its metrics");
   expect(out).not.toContain("pause");
 });

@@ -26,12 +26,12 @@ function pauseOf({ isOwnServer, defragmentations }: Facts): { readonly text: str
 
 export function pausesReport(
   chosen: readonly { readonly endpoint: string; readonly facts: Facts }[],
-  voterCount: number,
+  voterCount: number | undefined,
 ): Report {
   if (chosen.length === 0) return [];
   const pauses = chosen.map(({ endpoint, facts }) => ({ endpoint, ...pauseOf(facts) }));
   const advice =
-    voterCount >= 3
+    voterCount === undefined || voterCount >= 3
       ? "A rolling defragmentation avoids that: stop one member at a time, run `etcdutl defrag` on its data directory, and start it again. Wait until it is healthy before you stop the next."
       : "A rolling defragmentation would avoid that, but it needs at least three voters.";
   return [

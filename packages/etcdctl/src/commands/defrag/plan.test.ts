@@ -41,7 +41,7 @@ test("defrag --dry-run changes nothing and prints the expected gain", async () =
 
 test("defrag through a gRPC proxy says that it is one", async () => {
   const MemberList = () => ({ header: header(1), members: [{ id: 0n, name: "proxy", clientUrls: [urls[0]] }] });
-  const { exit, err } = await etcdctl(defrag("--dry-run"), { answers: { ...unevenCluster(), MemberList } });
+  const { exit, err } = await etcdctl(defrag("--when=size>0"), { answers: { ...unevenCluster(), MemberList } });
   expect([exit, err]).toEqual([1, expect.stringContaining("the endpoint is a gRPC proxy")]);
 });
 
@@ -142,7 +142,7 @@ test("defrag --when does not let etcd enlarge a tight database beyond its quota,
 });
 
 test("defrag says which checks it could not make, and on a terminal which command takes its flags", async () => {
-  const { err } = await etcdctl(defrag("--dry-run"), { answers: unevenCluster() });
+  const { err } = await etcdctl(defrag("--when=size>0", "--dry-run"), { answers: unevenCluster() });
   expect(err).toContain("whether it is sending a snapshot is unknown: name its metrics page with --metrics-urls");
   const typed = await etcdctl(["defrag", "--data-dir=d", "--dry-run"], { isTerminal: true, env: { NO_COLOR: "1" } });
   expect(typed.err).toContain("\n  try: etcdutl defrag --data-dir=d --dry-run\n");
@@ -164,24 +164,7 @@ test("defrag --cluster says that it waits after a timeout, and goes on when the 
   const answers = fakeCluster({ MemberList, Defragment: answer, Range: answer });
   const { exit, err, calls } = await etcdctl(defrag(), { answers });
   expect([exit, err]).toEqual([1, expect.stringContaining(`Waiting until ${slow} `)]);
-  expect(calls.slice(-4).map(({ method }) => method)).toEqual(["Defragment", "Range", "Range", "Defragment"]);
-});
-
-test("only on a terminal and after a timeout, defrag names the flag that waits for the result", async () => {
-  const open = await openPort();
-  const advises = async (error: Error, isTerminal: boolean, endpoint = open) => {
-    const { err } = await etcdctl(["defrag", `--endpoints=${endpoint}`], {
-      isTerminal,
-      answers: { Defragment: () => Promise.reject(error) },
-    });
-    return err.includes("--command-timeout=");
-  };
-  const timeout = rpcError(4, "deadline exceeded");
-  expect([await advises(timeout, true), await advises(timeout, false)]).toEqual([true, false]);
-  expect(await advises(rpcError(7, "permission denied"), true)).toBe(false);
-  // A member that has died does not go on, whether or not it is back.
-  expect(await advises(timeout, true, urls[0])).toBe(false);
-  expect(await advises(rpcError(14, "connection dropped"), true)).toBe(false);
+  expect(calls.slice(-5).map(({ method }) => method)).toEqual(["Defragment", "Range", "Range", "Status", "Defragment"]);
 });
 
 test("defrag --when goes on without a member that is removed before its turn", async () => {

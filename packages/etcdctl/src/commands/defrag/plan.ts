@@ -1,4 +1,4 @@
-import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, report, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, exitSilently, humanBytes, report, terminalText } from "@etcd-ts/cli";
 import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import type { CommandContext } from "../../context.ts";
 import { errorText } from "../../errors.ts";
@@ -11,13 +11,14 @@ import { handoverOf } from "../../maintenance/turn.ts";
 import { untilSnapshotsEnd } from "../../maintenance/downloads.ts";
 import { alarmReport, historyReport } from "./outlook.ts";
 import { pausesReport } from "./pauses.ts";
+import { sizesJson, sizesTable } from "./sizes.ts";
 
 const LEARNER_REFUSAL =
   "the member in --endpoints is a learner, which cannot be defragmented while it runs. " +
   "Stop it, run `etcdutl defrag --data-dir DIR` on its machine, and start it again";
 
 /**
- * Runs `defrag` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
+ * Runs `defrag` with --when, --pause or --move-leader: chooses members, prints the plan and,
  * except in a dry run, carries it out.
  */
 export async function defragmentByPlan(context: CommandContext, rule: Rule): Promise<void> {
@@ -64,19 +65,13 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   );
   const chosen = plan.filter(({ isChosen }) => isChosen);
   const expected = chosen.reduce((sum, { free }) => sum + free, 0);
-  const rows = plan.map(({ voter, size, free, isChosen }) => [
-    ...[humanBytes(size), humanBytes(free), percent(free, size), isChosen ? "yes" : "no"],
-    `${voter.endpoint}${voter.isLeader ? " (leader)" : ""}`,
-  ]);
-  printer.note(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
+  printer.note(sizesTable(plan));
   const notChecked = chosen.flatMap(({ unchecked }) => unchecked ?? []);
   if (chosen.length > 0 && found.linked.length > 0) notChecked.push(uncheckedVoters(found));
   const skipped = learnerNotes({ learners: cluster.selected(found.learners), silent: cluster.selected(found.silent) });
   io.err.write([...skipped, ...notChecked.map((text) => `Warning: ${text}\n`)].join(""));
   const json = {
-    members: plan.map(({ voter: { endpoint, isLeader, status }, isChosen }) => {
-      return { endpoint, isLeader, dbSize: status.dbSize, dbSizeInUse: status.dbSizeInUse, isChosen };
-    }),
+    members: sizesJson(plan),
     expectedBytes: expected,
     notChecked,
   };
@@ -86,18 +81,16 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const sayWhatIsLeft = async (): Promise<void> => {
     const alarm = await alarmReport(cluster);
     if (alarm) report(io.err, alarm);
-    else if (io.err.isTerminal) report(io.err, await historyReport(cluster, selected, gainOf));
+    else report(io.err, await historyReport(cluster, selected, gainOf));
   };
   if (flags.bool("dry-run")) {
     await turns.announceHandover(voters, found);
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });
-    if (io.err.isTerminal) {
-      const members = voters.map(async (voter) => ({
-        endpoint: voter.endpoint,
-        facts: await cluster.firstFactsOf(voter),
-      }));
-      report(io.err, pausesReport(await Promise.all(members), found.voters.length + found.linked.length));
-    }
+    const members = voters.map(async (voter) => ({
+      endpoint: voter.endpoint,
+      facts: await cluster.firstFactsOf(voter),
+    }));
+    report(io.err, pausesReport(await Promise.all(members), found.voters.length + found.linked.length));
     return await sayWhatIsLeft();
   }
   await cluster.carryOut(turns.steps(voters, { maySkip: false }), allVotersAnswer);

@@ -7,7 +7,7 @@ import type { Printer } from "../../print/printer.ts";
 import { advise, findingsOf } from "./advice.ts";
 import { parseRestored } from "./checks/restored-data.ts";
 import { examine } from "./examine.ts";
-import { answers } from "./measurements.ts";
+import { answers, isComplete } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
 import { restoredPage } from "./restored-page.ts";
 import { withCommandLinesForCures, withTargetVersion } from "./target-version/command-lines.ts";
@@ -22,8 +22,8 @@ export const doctor = () =>
       "Measures all members and names the member and the step that cause a problem:",
       "disk, network, apply, big requests, clocks, certificates, quota, alarms,",
       "elections, and members whose data differs. Changes nothing. Exits with 1 if",
-      "it finds a problem. The JSON output contains no passwords, so it can be",
-      "attached to a ticket.",
+      "it finds a problem, or cannot examine a member. The JSON output contains no",
+      "passwords, so it can be attached to a ticket.",
     )
     .examples(
       "etcdctl doctor",
@@ -80,6 +80,7 @@ export const doctor = () =>
       }
       if (findings.some(({ severity }) => severity === "problem"))
         throw exitSilently(ERROR, "the cluster has problems");
+      if (!isComplete(examination.members)) throw exitSilently(ERROR, "not every member could be examined");
     });
 
 /** ETCDCTL_WRITE_OUT is set for all commands, so a format in it that has no reports is no mistake. */

@@ -54,12 +54,15 @@ test.each([
   expect(outcome).toMatchObject({ exit, err });
 });
 
-test.each([[[]], [["--stop-on-loss=false"]]])("lock %j fails if the lock was lost while its command ran", async (flags) => {
-  const answers = { ...alone("l"), Range: () => ({ header: header(4), kvs: [] }) };
-  const { exit, err } = await etcdctl(["lock", ...flags, "l", "x"], { answers });
-  expect(exit).toBe(1);
-  expect(err).toMatch(/^Error: the lock "l" was lost while the command ran. Another process may have taken it./);
-});
+test.each([[[]], [["--stop-on-loss=false"]]])(
+  "lock %j fails if the lock was lost while its command ran",
+  async (flags) => {
+    const answers = { ...alone("l"), Range: () => ({ header: header(4), kvs: [] }) };
+    const { exit, err } = await etcdctl(["lock", ...flags, "l", "x"], { answers });
+    expect(exit).toBe(1);
+    expect(err).toMatch(/^Error: the lock "l" was lost while the command ran. Another process may have taken it./);
+  },
+);
 
 test("lock without a command prints its key, and releases the lock on a signal", async () => {
   const stop = new AbortController();

@@ -67,7 +67,10 @@ const fromProc = (): Process[] =>
     .flatMap(processAt);
 
 export function fromPs(): Process[] {
-  const columns = ["pid=", "ppid=", "pgid=", "tpgid=", "stat=", "lstart=", "ucomm="].flatMap((column) => ["-o", column]);
+  const columns = ["pid=", "ppid=", "pgid=", "tpgid=", "stat=", "lstart=", "ucomm="].flatMap((column) => [
+    "-o",
+    column,
+  ]);
   const { stdout } = spawnSync("/bin/ps", ["-A", ...columns], { encoding: "utf8", env: { LC_ALL: "C" } });
   const rows = (stdout ?? "").matchAll(/^ *(\d+) +(\d+) +(\d+) +(-?\d+) +([^Z ])\S* +(.+? \d{4}) +(.*?) *$/gm);
   return [...rows].map(([, pid, parentPid, groupId, foregroundId, state, start = "", name = ""]) => ({

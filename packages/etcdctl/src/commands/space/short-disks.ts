@@ -9,7 +9,7 @@ const REFUSED_METRIC = "etcd_ts_disk_write_refused";
 /**
  * Names the endpoints that are short of disk. If all are, and one has refused a write, that outage counts as an alarm.
  * Returns true if a smaller database can end it.
- * @throws ExitError if it cannot, except in a dry run
+ * @throws ExitError if it cannot
  */
 export async function disksNeedRecovery(context: CommandContext): Promise<boolean> {
   await using connected = await context.connect({ isProbe: true, isAnonymous: true });
@@ -24,7 +24,7 @@ export async function disksNeedRecovery(context: CommandContext): Promise<boolea
   const shortages = (await Promise.all(found)).flat();
   const isOutage = shortages.length === endpoints.length && shortages.some(({ hasRefused }) => hasRefused);
   const canHelp = shortages.some(({ canShrinkEnough }) => canShrinkEnough);
-  if (isOutage && !canHelp && !context.flags.bool("dry-run")) {
+  if (isOutage && !canHelp) {
     throw new ExitError(ERROR, `there is no NOSPACE alarm, but ${shortages.map(({ text }) => text).join("\n")}`);
   }
   for (const { text } of shortages) context.io.err.write(`Warning: ${text}. That keeps the history.\n`);
