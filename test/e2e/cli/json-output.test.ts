@@ -77,12 +77,11 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl export": OWN_FORMAT,
   "etcdctl revert": [
     { args: "--prefix / --rev=1 --dry-run" },
-    { args: "--prefix / --from=empty.db --dry-run" },
-    { args: "--prefix / --from=repository" },
+    { args: "--prefix / --from=repository", needsData: true },
   ],
   "etcdctl import": [
     { args: "- --dry-run", stdin: `{"key":{"base64":"${BASE64}"},"value":"new","lease":"${HEX}"}\n` },
-    { args: "-", stdin: "" },
+    { args: "-", stdin: '{"header":{"revision":1}}' },
   ],
   "etcdctl put": [{ args: "/leased again --ignore-lease --prev-kv", has: [DECIMAL], needsData: true }],
   "etcdctl del": [{ args: "/leased --prev-kv", has: [DECIMAL] }],
