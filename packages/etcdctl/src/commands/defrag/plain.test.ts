@@ -1,3 +1,4 @@
+import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
 import { type Answers, etcdctl, etcdError } from "../../testing/harness.ts";
@@ -53,4 +54,13 @@ test("the dry run of a plain defrag fails for a user who may not defragment", as
   const RoleList = () => Promise.reject(etcdError("etcdserver: permission denied", "PermissionDenied"));
   const { exit, err } = await etcdctl(["defrag", "--cluster", "--dry-run"], { answers: fakeCluster({ RoleList }) });
   expect([exit, err]).toEqual([1, expect.stringContaining("root role")]);
+});
+
+test("defrag --cluster goes on after a learner, and does not wait for it", async () => {
+  const Defragment: Answers[string] = (_, { endpoint }) =>
+    endpoint === urls[0] ? Promise.reject(new EtcdError("NotSupportedForLearner")) : {};
+  const options = { answers: fakeCluster({ Defragment }), isTerminal: true };
+  const { exit, out, err } = await etcdctl(["defrag", "--cluster"], options);
+  expect([exit, out.match(/^Finished/gm)?.length]).toEqual([1, 2]);
+  expect(err).toBe(`Failed to defragment etcd member[${urls[0]}] (etcdserver: rpc not supported for learner)\n`);
 });
