@@ -144,7 +144,25 @@ it("a job refuses two endpoints of two clusters with keys, and etcd's commands d
   for (const endpoint of endpoints) await ctl([endpoint], "put", "/key", "value");
   const { code, stderr } = await ctl(endpoints, "import", exportFile(1));
   expect([code, stderr]).toEqual([1, expect.stringContaining("the endpoints belong to different clusters")]);
+  expect(stderr).not.toContain("try: again");
   expect(await ctl(endpoints, "get", "/key")).toMatchObject({ code: 0, stderr: "" });
+});
+
+it("snapshot save takes one file name for two clusters in turn", { tags: ["slow"] }, async () => {
+  const startWithOwnUrl = async (): Promise<Member> => {
+    const url = `http://127.0.0.1:${await freePort()}`;
+    return startAlone(undefined, newPath(), [
+      "--name=a",
+      `--initial-advertise-peer-urls=${url}`,
+      `--initial-cluster=a=${url}`,
+    ]);
+  };
+  const [main, events] = await Promise.all([startWithOwnUrl(), startWithOwnUrl()]);
+  for (const value of "abcd") await ctl([main.endpoint], "put", "/key", value);
+  await ctl([events.endpoint], "put", "/key", "event");
+  const file = newPath();
+  for (const { endpoint } of [main, events]) expect(await saveSnapshot([endpoint], file)).toMatchObject({ code: 0 });
+  expect((await exported([file]))["/key"]).toBe("event");
 });
 
 it("a user with few rights reads the cluster that has authentication", { tags: ["slow"] }, async () => {

@@ -197,6 +197,31 @@ test.each([
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
 });
 
+test.each([
+  ["takes a cluster of other members", { revision: 20, saved: ["http://a:2380"], live: ["http://a:2382"] }, 0],
+  [
+    "refuses one of its members",
+    { revision: 20, saved: ["http://a:2380", "http://b:2380"], live: ["http://b:2380"] },
+    5,
+  ],
+  ["refuses an empty cluster of other members", { revision: 1, saved: ["http://a:2380"], live: ["http://b:2380"] }, 5],
+  ["refuses if the file names no member", { revision: 20, saved: [], live: ["http://b:2380"] }, 5],
+  ["refuses if the cluster names no member", { revision: 20, saved: ["http://a:2380"], live: [] }, 5],
+])("snapshot save over a snapshot with a far higher revision %s", async (_, { revision, saved, live }, code) => {
+  const file = path.join(folder, "s.db");
+  fs.writeFileSync(file, "earlier");
+  const about: Source["about"] = { kind: "file", name: file, peerUrls: saved };
+  const { exit } = await etcdctl(["snapshot", "save", file], {
+    stream,
+    answers: {
+      Status: () => ({ leader: 1n, header: { revision }, raftIndex: 30 }),
+      MemberList: () => ({ members: live.map((url) => ({ peerUrls: [url] })) }),
+    },
+    source: async () => ({ about, revisions: async () => ({ first: 1, last: 500 }) }) as Source,
+  });
+  expect([exit, fs.readFileSync(file, "utf8") === "earlier"]).toEqual([code, code !== 0]);
+});
+
 test("an empty snapshot does not replace a larger file that cannot be read", async () => {
   const file = path.join(folder, "s.db");
   fs.writeFileSync(file, Buffer.alloc(2 * snapshot.length));

@@ -119,7 +119,7 @@ async function saveToFile(context: CommandContext, source: Source, endpoint: str
 
 /** Ends without an error only if the content may take the place of what the file has. */
 async function* contentOf(context: CommandContext, source: Source): AsyncGenerator<Uint8Array> {
-  const { file, client } = source;
+  const { file } = source;
   let status: StatusResponse | undefined;
   const pieces = download(context, source, (read) => {
     status = read;
@@ -129,8 +129,7 @@ async function* contentOf(context: CommandContext, source: Source): AsyncGenerat
     bytes += piece.length;
     yield piece;
   }
-  if (status && file !== "-")
-    await checkSuccessor(context, { file, endpoint: client.endpoints[0] ?? "", status, bytes });
+  if (status && file !== "-") await checkSuccessor(context, { file, sender: source, status, bytes });
 }
 
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */
