@@ -16,7 +16,7 @@ export class ExitError extends Error {
   readonly exitCode: number;
   /** The error has already been printed: only set the exit code. */
   readonly isReported: boolean;
-  /** What to type next. Only a terminal shows it, so that scripts keep getting etcd's text alone. */
+  /** What to type next. A script that would run with etcd's tool gets that tool's text alone. */
   readonly advice: string | undefined;
   /** The command with which the message ends. A terminal does not wrap it. */
   readonly command: string | undefined;
@@ -31,6 +31,17 @@ export class ExitError extends Error {
 }
 
 export const badArgs = (message: string, advice?: string): ExitError => new ExitError(BAD_ARGS, message, { advice });
+
+/** The command line is well formed, but a file or a variable that it relies on is not. */
+export class SettingError extends ExitError {
+  constructor(message: string) {
+    super(BAD_ARGS, message);
+  }
+}
+
+/** Returns whether a command's usage line may help with the error. */
+export const isAboutUsage = (error: unknown): boolean =>
+  error instanceof ExitError && error.exitCode === BAD_ARGS && !(error instanceof SettingError);
 
 /** Creates an error for a failure that the command has already printed. @param message used in JSON errors */
 export const exitSilently = (exitCode: number, message = "failed"): ExitError =>

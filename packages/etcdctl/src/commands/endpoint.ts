@@ -66,7 +66,7 @@ const unhealthy = (endpoint: string, error: string, took = "", cause?: unknown):
 /** Checks each voter. One that has never started has no client URL, but counts towards the quorum. */
 async function checkVoters(context: CommandContext, onResult: (health: Health) => void): Promise<void> {
   const { isProxy, locate, PROXY_PROBLEM, searchOf } = await import("../maintenance/survey.ts");
-  const { OtherClusterError } = await import("../connect/cluster-choice.ts");
+  const { isOtherCluster } = await import("../connect/cluster-choice.ts");
   // etcd's tool logs each failed attempt.
   const isProbe = usesOwnWords(context.io);
   await using connected = await context.connectFully({ isProbe, cluster: "one", refusesEmpty: true });
@@ -75,7 +75,7 @@ async function checkVoters(context: CommandContext, onResult: (health: Health) =
   // Unlike the status, the member list needs no role.
   const ask = (endpoint: string): Promise<MemberListResponse> =>
     client.call(Cluster.methods.memberList, {}, { timeoutMs, endpoint }).catch((error: unknown) => {
-      throw error instanceof OtherClusterError ? new Error("another cluster answers there") : error;
+      throw isOtherCluster(error) ? new Error("another cluster answers there") : error;
     });
   const search = searchOf(list, client.endpoints, ask);
 

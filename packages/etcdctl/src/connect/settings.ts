@@ -12,6 +12,7 @@ import {
   type Flags,
   type Io,
   nearest,
+  SettingError,
   terminalText,
   usesOwnWords,
   writeLog,
@@ -52,7 +53,7 @@ function applyBackupSettings(command: AnyCommand, flags: Flags, io: Io, used: Se
     if (!applied.includes(name) || flags.changed(name)) continue;
     if (value !== "") flags.setFromEnvironment(name, value);
     if (command === run && !flags.changed(name))
-      throw badArgs(`${key} ${value === "" ? "is empty" : "is not valid"}: correct or remove it`);
+      throw new SettingError(`${key} ${value === "" ? "is empty" : "is not valid"}: correct or remove it`);
   }
 }
 

@@ -1,7 +1,7 @@
 // Reads and checks the certificate files given on the command line, at the same point and with the same errors as the
 // Go tool.
 
-import { badArgs } from "@etcd-ts/cli";
+import { badArgs, SettingError } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
 import { followTlsFiles, TlsFileError } from "@etcd-ts/client/net";
 import { hideSecret } from "@etcd-ts/formats/secrets";
@@ -16,6 +16,6 @@ export function readTlsFiles({ cert, key, cacert }: TlsFiles): Pick<TlsOptions, 
   try {
     return { ...reload(), reload };
   } catch (error) {
-    throw error instanceof TlsFileError ? badArgs(error.goText ?? error.message) : error;
+    throw error instanceof TlsFileError ? new SettingError(error.goText ?? error.message) : error;
   }
 }

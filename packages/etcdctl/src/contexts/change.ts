@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, ERROR, ExitError, type Io, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, type Io, SettingError, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { lastCopyOf, publish } from "@etcd-ts/formats/publish";
 import { type Contexts, contextsPath, FORMAT_VERSION, readContexts } from "./file.ts";
@@ -17,7 +17,9 @@ const LOCK_PAUSE_MS = 20;
 export async function changeContexts(env: Io["env"], change: (before: Contexts) => Contexts): Promise<void> {
   const given = contextsPath(env);
   if (given === undefined)
-    throw badArgs("cannot find a folder for the contexts file: set the environment variable HOME or XDG_CONFIG_HOME");
+    throw new SettingError(
+      "cannot find a folder for the contexts file: set the environment variable HOME or XDG_CONFIG_HOME",
+    );
   // Names a dangling link, on which mkdir would fail without a reason.
   readContexts(given);
   try {

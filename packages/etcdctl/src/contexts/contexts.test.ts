@@ -402,3 +402,14 @@ test("the commands that count as changes are these", () => {
       "user passwd, user revoke-role",
   );
 });
+
+test.each([
+  ["a damaged contexts file", "{", "context add a --endpoints=a:1", false],
+  ["an unknown context", undefined, "context use a", false],
+  ["a missing certificate", undefined, "context add a --endpoints=a:1 --cacert=/missing/ca.crt", false],
+  ["a missing password file", undefined, "context add a --endpoints=a:1 --user=u --password-file=/missing/pw", false],
+  ["a missing argument", undefined, "context add --endpoints=a:1", true],
+])("the usage line follows only a mistake in the command line: %s", async (_, content, line, hasUsage) => {
+  const { exit, err } = await home(content).run(line);
+  expect([exit, err.includes("\nUsage: ")]).toEqual([128, hasUsage]);
+});

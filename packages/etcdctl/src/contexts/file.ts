@@ -1,7 +1,7 @@
 // Reads the file of saved contexts; docs/operating/contexts.md has its format.
 import fs from "node:fs";
 import path from "node:path";
-import { badArgs, ExitError, type Io, terminalText } from "@etcd-ts/cli";
+import { type Io, SettingError, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { decodeText, FileTooLargeError, readSmallFile, TextError } from "@etcd-ts/client/text";
 import { CONTEXTS_FILE_BYTES_MAX } from "../limits.ts";
@@ -35,7 +35,7 @@ class FormatError extends Error {}
 class DanglingLinkError extends FormatError {}
 
 /** It is unknown whether there is a file of contexts. */
-export class UnreachableError extends ExitError {}
+export class UnreachableError extends SettingError {}
 
 /** Returns undefined if there is no home directory. */
 export function contextsPath(env: Io["env"]): string | undefined {
@@ -53,9 +53,9 @@ export function readContexts(file: string | undefined): Contexts {
     return parse(decodeText(readSmallFile(file, CONTEXTS_FILE_BYTES_MAX)));
   } catch (error) {
     const isContent = error instanceof FormatError || error instanceof TextError || error instanceof FileTooLargeError;
-    const refusal = badArgs(terminalText(`${file}: ${isContent ? error.message : errnoText(error)}`));
+    const refusal = new SettingError(terminalText(`${file}: ${isContent ? error.message : errnoText(error)}`));
     if (!(error instanceof DanglingLinkError) && (error as NodeJS.ErrnoException).code !== "EACCES") throw refusal;
-    throw new UnreachableError(refusal.exitCode, `${refusal.message}; --context= uses no context`);
+    throw new UnreachableError(`${refusal.message}; --context= uses no context`);
   }
 }
 
@@ -88,7 +88,7 @@ export function contextNamed({ byName }: Contexts, name: string): SavedContext {
   const found = byName.get(name);
   if (found) return found;
   const known = byName.size === 0 ? "`etcdctl context add` saves one" : `there are: ${[...byName.keys()].join(", ")}`;
-  throw badArgs(terminalText(`no context is named "${name}"; ${known}`));
+  throw new SettingError(terminalText(`no context is named "${name}"; ${known}`));
 }
 
 function parse(text: string): Contexts {

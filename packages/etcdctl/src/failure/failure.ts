@@ -1,12 +1,12 @@
 // Reports failures: as etcdctl's text, with advice in our own words, or as one JSON object (--errors=json).
 import {
   type AnyCommand,
-  BAD_ARGS,
   ERROR,
   ExitError,
   FlagError,
   type Flags,
   type Io,
+  isAboutUsage,
   lastCopyAdvice,
   mistakeText,
   openColors,
@@ -144,7 +144,7 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   if (!usesOwnWords(io) && !loggedBy?.includes(command.name())) return exitCode;
   if (error instanceof ExitError && error.advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
-  } else if (exitCode === BAD_ARGS && trace.step === "arguments") {
+  } else if (isAboutUsage(error) && trace.step === "arguments") {
     io.err.write(`Usage: ${shortUsage(command)}\n`);
   } else if (text.includes("etcdserver: user name is empty") && /^[^:]/.test(flags?.string("user") ?? "")) {
     // As in etcd, the client does not log in without a password, so the server sees no user.
@@ -153,7 +153,10 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
     const program = shellCommand(trace.programWords?.() ?? ["etcdctl"]);
     io.err.write(`  ${colors.faint(`try: ${advice.replace(/^etcdctl\b/, () => program)}`)}\n`);
   } else if (isTransient(error)) {
-    writeFindings(io, colors, trace, await diagnosis());
+    const { isOtherCluster } = await import("../connect/cluster-choice.ts");
+    const findings = await diagnosis();
+    // Endpoints of different clusters all answer, and another attempt would fail in the same way.
+    if (!isOtherCluster(error) || findings.some(Boolean)) writeFindings(io, colors, trace, findings);
   } else if (trace.step === "authentication") {
     const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
     io.err.write(`  ${colors.faint(hint)}\n`);

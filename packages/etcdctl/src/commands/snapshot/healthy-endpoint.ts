@@ -1,7 +1,7 @@
 // Chooses the source of a snapshot among several endpoints.
 import { ExitError, terminalText } from "@etcd-ts/cli";
-import { OtherClusterError } from "@etcd-ts/client/internal";
 import { chooseMember } from "../../cluster/healthy-member.ts";
+import { isOtherCluster } from "../../connect/cluster-choice.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
@@ -16,9 +16,8 @@ export async function healthyEndpoint(context: CommandContext): Promise<string> 
   } catch (error) {
     if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
     // Such a refusal has its own advice.
-    const isOtherCluster = [error, (error as Error).cause].some((each) => each instanceof OtherClusterError);
     const text =
-      isOtherCluster || isRefused(error) || kindOf(error) === "AuthFailed"
+      isOtherCluster(error) || isRefused(error) || kindOf(error) === "AuthFailed"
         ? errorText(error)
         : `no member can give a current snapshot: ${reasonOf(error)}`;
     throw new ExitError(INTERRUPTED, text, { cause: error });

@@ -1,6 +1,6 @@
 // Reads the file of `space --since`: an earlier output of `space -w json`.
 import fs from "node:fs";
-import { badArgs, terminalText } from "@etcd-ts/cli";
+import { SettingError, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { TextError } from "@etcd-ts/client/text";
 import { jsonObjects } from "../../bulk/json-objects.ts";
@@ -20,7 +20,9 @@ export async function earlierSizes(file: string): Promise<ReadonlyMap<string, nu
     }
     if (sizes.size === 0) throw new TextError(1, FOREIGN);
   } catch (error) {
-    throw badArgs(`--since ${terminalText(file)}: ${error instanceof TextError ? error.message : errnoText(error)}`);
+    throw new SettingError(
+      `--since ${terminalText(file)}: ${error instanceof TextError ? error.message : errnoText(error)}`,
+    );
   }
   return sizes;
 }
