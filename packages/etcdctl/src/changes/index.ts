@@ -36,6 +36,8 @@ interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstT
   readonly choosingFlags?: (plan: Plan) => string | undefined;
   /** The error if a key is skipped for its lease. Without this, such a key counts as expired. */
   readonly endedLeasesError?: string | undefined;
+  /** The command makes its first request before the plan, which therefore waits as long as all later requests. */
+  readonly readsFirst?: boolean;
 }
 
 /**
@@ -124,7 +126,9 @@ export async function makeChanges(
   };
   const wanted = await prepare(connection).catch(unchanged);
   using _values = { [Symbol.dispose]: () => wanted[Symbol.dispose]?.() };
-  const all = { ...options, ...surroundingsOf(context), ...listener };
+  const surroundings = surroundingsOf(context);
+  const firstTimeoutMs = options.readsFirst ? connected.timeoutMs : surroundings.firstTimeoutMs;
+  const all = { ...options, ...surroundings, firstTimeoutMs, ...listener };
   using run = await showing("Comparing keys", () => Run.plan(connection, wanted, all)).catch(unchanged);
   const { plan } = run;
   const summary = `put ${keyCountText(plan.counts.put)} and delete ${keyCountText(plan.counts.deleted)}`;

@@ -92,7 +92,9 @@ const rows: readonly Row[] = [
       "Overwritten values, users and roles were not searched. For the values, run: etcdctl --endpoints=127.0.0.1:2379 history --prefix ''\n" +
       "Searched the cluster's history, revisions 2 to 2.\n",
   }),
-  row(["revert", "k", "--rev=2"], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Range", "Range"] }),
+  row(["revert", "k", "--rev=2"], past.answers, "0 keys put, 0 keys deleted\n", {
+    calls: ["Range", "Range", "Range", "Range"],
+  }),
   row(["export"], past.answers, '{"key":"k","value":"1"}\n', { calls: ["Range", "Range"] }),
   row(["import", exported], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Txn"] }),
   row(["compaction", "4"], { Compact: done }, "compacted revision 4\n"),

@@ -48,9 +48,7 @@ export interface SourceOptions extends KubernetesOptions {
 
 /** Returns the line that tells how to keep the cluster's history from the next compaction. */
 export function snapshotAdvice(program: readonly string[]): string {
-  // A snapshot comes from one member.
-  const words = program.map((word) => word.replace(/^(--endpoints=[^,]*),.*/s, "$1"));
-  const command = shellCommand([...words, "snapshot", "save", "history.db"]);
+  const command = shellCommand([...program, "snapshot", "save", "history.db"]);
   return `Without a backup, the cluster's history is the only copy of these keys, and the next compaction removes it. To keep it, run: ${command}`;
 }
 
@@ -66,21 +64,21 @@ interface RevertOptions extends SourceOptions {
   readonly revision: number;
   /** Writes Kubernetes objects without their checks. */
   readonly skipsChecks?: boolean;
-  /** For a single key: warns if that name is only the prefix of other keys. */
-  readonly suggestsPrefix?: boolean;
+  /** For a single key that the cluster lacks: says so if that name is only the prefix of other keys. */
+  readonly mayBeFolder?: boolean;
 }
 
 /** @throws ExitError */
 export async function earlierKeys(connection: Connection, options: RevertOptions): Promise<HeldState> {
-  const { span, openSource, revision, skipsChecks, report } = options;
-  const mayBeFolder = options.suggestsPrefix === true && !(await readKey(connection.keys, span.key, 0));
+  const { span, openSource, revision, skipsChecks, report, mayBeFolder = false } = options;
   const saved = openSource && (await readKeys(openSource, span, revision, mayBeFolder));
   const { keys, sourceRevision = revision } = saved ?? {};
-  if (saved?.isFolder ?? (mayBeFolder && (await isFolder(connection.keys, span.key, revision))))
-    report(folderWarning(span.key, "revert"));
+  const isPrefix = saved?.isFolder ?? (mayBeFolder && (await isFolder(connection.keys, span.key, revision)));
+  if (isPrefix) report(folderWarning(span.key, "revert"));
   // A wrong or empty source looks the same as an order to delete them all.
   if (keys?.count === 0) {
     keys[Symbol.dispose]();
+    if (isPrefix) throw new ExitError(ERROR, "the source has no such key");
     throw new ExitError(ERROR, "the source has no such keys: choose another one, or use etcdctl del to delete them");
   }
   const wanted = keys ? exactState(connection, span, keys) : earlierState(connection, span, revision);

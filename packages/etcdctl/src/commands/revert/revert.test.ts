@@ -42,6 +42,16 @@ test("revert of one key leaves others alone", async () => {
   expect(store.values).toEqual({ a: "1", b: "2", c: "1", d: "2" });
 });
 
+test.each([false, true])(
+  "revert names --prefix for a name that is only a prefix (terminal: %s)",
+  async (isTerminal) => {
+    const store = new Store();
+    store.write({ "app/a": "1" });
+    const { err } = await etcdctl(["revert", "app/", "--rev=2"], { answers: store.answers, isTerminal });
+    expect(err).toContain("app/ is not a key, but the prefix of other keys");
+  },
+);
+
 test("revert does not overwrite keys that other clients change meanwhile", async () => {
   const store = changedStore();
   store.beforeWrite = () => {

@@ -13,6 +13,7 @@ import {
   withoutRescue,
 } from "@etcd-ts/undo";
 import { keyRange, listableRange, requireNotBoth } from "../../args/keys.ts";
+import { firstRead } from "../../bulk/current-header.ts";
 import { changeOptions, connectForChanges, kubernetesOptions, makeChanges } from "../../changes/index.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
@@ -93,7 +94,8 @@ export async function runRevert(context: CommandContext, args: readonly string[]
         showsProgress: true,
       })) as OpenSource,
   });
-  const prepare: Parameters<typeof makeChanges>[2] = (connection) => {
+  const isOneKey = !mode && !flags.bool("prefix");
+  const prepare: Parameters<typeof makeChanges>[2] = async (connection) => {
     if (record) return withoutRescue(connection, { ...kubernetes, ...record, namespace });
     if (mode === "deletion") {
       const span = prefixSpan(toBytes(key));
@@ -127,7 +129,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
       span,
       openSource,
       revision,
-      suggestsPrefix: io.err.isTerminal && !flags.bool("prefix"),
+      mayBeFolder: isOneKey && (await firstRead(context, connected, span.key)).kvs.length === 0,
       skipsChecks: flags.bool("skip-checks"),
     });
   };
@@ -135,5 +137,5 @@ export async function runRevert(context: CommandContext, args: readonly string[]
     if (mode === "deletion") return "--only or --exclude";
     return arrangement && mode !== "undo" ? "--exclude" : undefined;
   };
-  await makeChanges(context, connected, prepare, { ...changes, choosingFlags });
+  await makeChanges(context, connected, prepare, { ...changes, choosingFlags, readsFirst: isOneKey });
 }
