@@ -32,6 +32,13 @@ it.each(["bbolt", "lmdb"])(
   },
 );
 
+it("--timeout tells a pipe that it waits, unless etcd's tool has the command", async () => {
+  const { dataDir } = await restored();
+  await using _lock = await lockMemberDatabase(dataDir);
+  expect((await run(["verify", dataDir, "--timeout=50ms"])).err).toMatch(/^Waiting: /);
+  expect((await run(["defrag", "--data-dir", dataDir, "--timeout=50ms"])).err).not.toContain("Waiting: ");
+});
+
 it("--timeout waits for a data directory in use, and then gives the usual error", async () => {
   const { dataDir } = await restored();
   const defrag = (...flags: string[]) => run(["defrag", "--data-dir", dataDir, ...flags], {}, [], true);

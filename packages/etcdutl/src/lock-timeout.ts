@@ -1,5 +1,5 @@
 // `--timeout` of etcdutl 3.7: waits for a member to stop. Without the flag, commands refuse a directory in use at once.
-import { badArgs, Flags, terminalText } from "@etcd-ts/cli";
+import { badArgs, Flags, isEtcdCommandLine, terminalText, usesOwnWords } from "@etcd-ts/cli";
 import { waitUntilUnused } from "@etcd-ts/server/storage";
 import type { CommandContext, ToolIo } from "./context.ts";
 
@@ -16,10 +16,11 @@ export async function waitForMembers(command: CommandContext["command"], io: Too
   if (command.findFlag("--replace") && flags.bool("replace") && (flags.bool("dry-run") || flags.bool("print-commands")))
     return;
   const dataDir = command.findFlag("--data-dir")?.flag.type === "string" ? [flags.string("data-dir")] : [];
+  const hasOwnWords = usesOwnWords({ ...io, isOwnCommandLine: !isEtcdCommandLine(command, flags) });
   await waitUntilUnused([...dataDir, ...command.args].filter(Boolean), {
     timeoutMs: timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs,
     onWait: (reason) => {
-      if (io.err.isTerminal) io.err.write(`Waiting: ${terminalText(reason)}\n`);
+      if (hasOwnWords) io.err.write(`Waiting: ${terminalText(reason)}\n`);
     },
   });
 }

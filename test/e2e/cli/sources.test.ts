@@ -268,8 +268,7 @@ it("a cluster gives a short history by a watch, and one that would block writes 
   expect(fs.readdirSync(folder.path).sort()).toEqual(["data", "lmdb", "repository", "saved.db"]);
 });
 
-it("a cluster announces its snapshot on a terminal", async () => {
-  using _terminal = vi.spyOn(io.err, "isTerminal", "get").mockReturnValue(true);
+it("a cluster announces its snapshot, also to a pipe", async () => {
   warnings.splice(0);
   await using source = cluster([], { blockedMsMax: 1, showsProgress: true });
   await all(source.changes({ ...ALL_KEYS, from: marks.beforeFiller, to: marks.last }));

@@ -90,7 +90,7 @@ export function clusterSource(
       let next = await stream.next();
       const bytes = next.done ? 0 : next.value.remainingBytes + next.value.blob.length;
       requireRoom(bytes);
-      if (options.showsProgress && io.err.isTerminal) {
+      if (options.showsProgress) {
         const reason = "This history is so long that a watch would block the member's writes for seconds.";
         io.err.write(`${reason} Reading it from a snapshot of ${humanBytes(bytes)} instead.\n`);
       }
