@@ -21,7 +21,7 @@ Every global flag can be set by an environment variable: \`ETCDCTL_\` and the fl
 | 5 | a watch cancelled by the server; a failed snapshot; an interrupted \`revert\` or \`import\` |
 | 128 | wrong arguments, unusable certificate files |
 | 141 | the reader has closed the output; a command that only reports a change goes on instead |
-| the job's; 255 if it was killed | \`lock\` with a job. As in etcd, SIGINT and SIGTERM end neither, and the job runs on if the lock is lost. A warning on standard error reports the loss |
+| the job's; 255 if it was killed | \`lock\` with a job. SIGINT and SIGTERM are passed on to the job. If the lock is lost, the job is stopped, and the exit code is 1 |
 
 With \`--errors=json\`, an error is printed to standard error as one JSON
 object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`. If an endpoint does not answer, \`problem\` says why.
