@@ -343,7 +343,7 @@ it("history tells the changes before and after a restore apart, and reaches behi
 
   const recorded = await must("etcdutl", ["history", "repository", "/app", "--audit", "audit.log"], { cwd });
   expect(recorded).toMatch(
-    /3 {2}DELETE {2}\/app\n {2}by a client without a name from \S+ at \S+ \(DeleteRange on member default\)\n.*4 {2}PUT.*\n {2}by a client/,
+    /3 {2}DELETE {2}\/app {2}\(made between .*\)\n {2}by a client without a name from \S+ at \S+ \(DeleteRange on member default\)\n.*4 {2}PUT.*\n {2}by a client/,
   );
 
   await ctl(member, "del", "/app");
