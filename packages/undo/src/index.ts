@@ -7,7 +7,7 @@ export { type Change, isDelete, type Plan } from "./changes/plan.ts";
 export { type ChangeOptions, type Outcome, Run } from "./changes/run.ts";
 export { SavedKeys } from "./changes/saved-keys.ts";
 export { Transactions } from "./changes/transactions.ts";
-export { isFulfilled, type Verdict, type WantedState } from "./changes/wanted.ts";
+export { inGroups, isFulfilled, type Verdict, type WantedState } from "./changes/wanted.ts";
 export type { Connection, Listener } from "./connection.ts";
 export { type LiveCluster, liveCluster } from "./losses/comparison.ts";
 export {

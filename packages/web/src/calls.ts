@@ -61,6 +61,7 @@ export async function follow(
       if (state.answer || state.problem) {
         changes.dispatchEvent(new CustomEvent("change", { detail: (!state.problem && answer.changed) || null }));
       }
+      if (state.problem) changes.dispatchEvent(new Event("recovered"));
       state = { answer, atMs: Date.now() };
     } catch (error) {
       state = { ...state, problem: (error as Error).message };
@@ -86,6 +87,8 @@ interface Renewal<T> {
   readonly unless?: (answer: T) => boolean;
   /** The call is expensive: it is not repeated after a failure, and the user can cancel it. */
   readonly isScan?: boolean;
+  /** A scan that has failed is repeated after all, at the next change, or when the cluster answers again. */
+  readonly outlastsFailure?: boolean;
 }
 
 interface CallState<T> extends Loaded<T> {
@@ -105,7 +108,7 @@ export interface Called<T> extends CallState<T> {
 export function useCall<Name extends keyof Calls>(
   name: Name,
   request: Request<Name>,
-  { under, everyMs, pauseMs = 0, unless, isScan = false }: Renewal<Answer<Name>> = {},
+  { under, everyMs, pauseMs = 0, unless, isScan = false, outlastsFailure = false }: Renewal<Answer<Name>> = {},
 ): Called<Answer<Name>> {
   const [round, setRound] = useState(0);
   const id = JSON.stringify([name, request, round]);
@@ -130,6 +133,7 @@ export function useCall<Name extends keyof Calls>(
       { signal },
     );
     changes.addEventListener("written", () => under !== undefined && onWrite(), { signal });
+    changes.addEventListener("recovered", () => outlastsFailure && onWrite(), { signal });
     void (async () => {
       while (!signal.aborted) {
         const changed = new Promise<void>((resolve) => {
@@ -147,9 +151,9 @@ export function useCall<Name extends keyof Calls>(
         clearTimeout(answered);
         if (signal.aborted) return;
         setState((old) => ({ ...(old.id === id && old), problem: undefined, ...loaded, id }));
-        if (loaded.answer === undefined ? isScan : unless?.(loaded.answer)) return;
+        if (loaded.answer === undefined ? isScan && !outlastsFailure : unless?.(loaded.answer)) return;
         const rest = pause(Math.max(pauseMs, Math.min(PAUSE_FACTOR * (Date.now() - atMs), PAUSE_MS_MAX)));
-        const repeatMs = everyMs ?? (loaded.problem ? RETRY_MS : 0);
+        const repeatMs = everyMs ?? (loaded.problem && !isScan ? RETRY_MS : 0);
         await (repeatMs ? pause(repeatMs) : Promise.race([written, Promise.all([changed, rest])]));
       }
     })();

@@ -3,7 +3,7 @@ import { humanBytes } from "@etcd-ts/formats/go/strconv";
 import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { formatMs } from "@etcd-ts/etcdctl/page-api";
-import { type Answer, useCall } from "./calls.ts";
+import { type Answer, type Called, useCall } from "./calls.ts";
 import { Button, clockText, count, SCROLLS, Session, Status } from "./parts.tsx";
 import { colour, Plot } from "./plot.tsx";
 import { Treemap } from "./treemap.tsx";
@@ -17,30 +17,36 @@ const COLOURS = 6;
 
 export function ClusterView({ prefix }: { prefix: string }) {
   const { isLive, title } = useContext(Session);
-  const [round, setRound] = useState(0);
   return (
     <main class="cluster" {...SCROLLS}>
       <h1 class="prose">{isLive ? `Cluster ${title}` : title}</h1>
-      {isLive ? (
-        <>
-          <Members />
-          <h2>
-            Findings of doctor <Button onClick={() => setRound(round + 1)}>Check again</Button>
-          </h2>
-          <Findings key={round} />
-        </>
-      ) : (
-        <p class="faint">A snapshot or backup has no running members.</p>
-      )}
+      {isLive ? <Health /> : <p class="faint">A snapshot or backup has no running members.</p>}
       <Treemap key={prefix} prefix={prefix} />
     </main>
   );
 }
 
+/** Checks again whenever a member or an alarm comes or goes, so that the findings never contradict the table. */
+function Health() {
+  const [round, setRound] = useState(0);
+  const loaded = useCall("members", {}, { everyMs: REFRESH_MS });
+  const { members = [], alarms = [], leader } = loaded.answer ?? {};
+  const answering = members.map(({ id, outage }) => [id, !outage]);
+  const state = JSON.stringify([round, !loaded.problem, !leader, answering, alarms]);
+  return (
+    <>
+      <Members loaded={loaded} />
+      <h2>
+        Findings of doctor <Button onClick={() => setRound(round + 1)}>Check again</Button>
+      </h2>
+      {!loaded.isStale && <Findings key={state} />}
+    </>
+  );
+}
+
 const duration = (seconds: number | undefined): string => (seconds === undefined ? "–" : formatMs(seconds * 1000));
 
-function Members() {
-  const loaded = useCall("members", {}, { everyMs: REFRESH_MS });
+function Members({ loaded }: { loaded: Called<Report> }) {
   const report = loaded.answer;
   if (!report) return <Status of={loaded} />;
   const { leader, quorumProblem, alarms, members, leases } = report;
@@ -164,15 +170,13 @@ function Rates({ report }: { report: Report }) {
 }
 
 function Findings() {
-  const { problem } = useContext(Session);
   const loaded = useCall("doctor", {}, { isScan: true });
   if (!loaded.answer) return <Status of={loaded} />;
   const { isHealthy, verdict, findings, notChecked } = loaded.answer;
   return (
     <section aria-label="Findings">
-      <p class={problem ? "faint" : isHealthy ? "added" : "deleted"}>
-        Checked at {clockText(loaded.atMs)}
-        {problem && ", and out of date"}: {verdict}
+      <p class={isHealthy ? "added" : "deleted"}>
+        Checked at {clockText(loaded.atMs)}: {verdict}
       </p>
       {findings.map(({ severity, step, member, text, next, command = next, nextOn }) => (
         <div class="card">

@@ -43,6 +43,7 @@ function useDeletions(search: Request<"deletions">) {
   const loaded = useCall("deletions", search, {
     under: "",
     isScan: true,
+    outlastsFailure: true,
     pauseMs: REFRESH_MS,
     unless: ({ isCheap }) => !isCheap,
   });
@@ -58,7 +59,7 @@ export function LossNotice() {
   const { withCluster } = useContext(Session);
   const loaded = useDeletions({ withCluster });
   const { entries = [], more = 0 } = loaded.answer ?? {};
-  const [newest, ...older] = entries.filter(({ counts }) => counts.missing + counts.terminating + counts.replaced > 0);
+  const [newest, ...older] = entries.filter(({ isAccident }) => isAccident);
   const isFollowing = loaded.answer?.isCheap && !loaded.problem;
   const age = loaded.answer && loaded.isOutdated && !isFollowing && (
     <>
@@ -160,13 +161,15 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
   const loaded = useCall(
     "deletion",
     { ...search, id, part },
-    { under: "", isScan: true, pauseMs: REFRESH_MS, unless: ({ keyCount }) => keyCount > 1_000 },
+    { under: "", isScan: true, outlastsFailure: true, pauseMs: REFRESH_MS, unless: ({ keyCount }) => keyCount > 1_000 },
   );
   const entry = loaded.answer;
-  // The keys beyond the list have no boxes, and go with the box in the heading.
   const [{ isAll, toggled }, setChoice] = useState({ isAll: true, toggled: [] as readonly string[] });
   const isWhole = isAll && toggled.length === 0;
-  const isEmpty = toggled.length === (isAll ? entry?.keyCount : 0);
+  const ticked = entry?.keys.map(({ key }) => key).filter((key) => isAll !== toggled.includes(key)) ?? [];
+  // The keys beyond the list have no boxes. They go with the box in the heading, unless a search hides some.
+  const takesUnlisted = isAll && entry !== undefined && entry.keys.length + entry.more === entry.keyCount;
+  const isEmpty = takesUnlisted ? toggled.length === entry.keyCount : ticked.length === 0;
   const toggle = (name: string): void =>
     setChoice({
       isAll,
@@ -191,7 +194,7 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
           {isEmpty ? (
             <p>Select the keys to bring back.</p>
           ) : (
-            <BringBack target={{ deletion: id, part, ...(isAll ? { except: toggled } : { only: toggled }) }} />
+            <BringBack target={{ deletion: id, part, ...(takesUnlisted ? { except: toggled } : { only: ticked }) }} />
           )}
           {part > 0 && (
             <p class="faint">
@@ -199,11 +202,9 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
               etcdctl ui with --chain={entry.chain} --rev={entry.revision - 1}.
             </p>
           )}
-          {search.find && (
-            <p class="faint">
-              Only the keys that match "{search.find}" are listed.
-              {part === 0 && " Choose one to bring back only that key."}
-            </p>
+          {search.find && <p class="faint">Only the keys that match "{search.find}" are listed, and can come back.</p>}
+          {part === 0 && entry.counts.replaced > 0 && (
+            <p class="faint">A key that was created again stays as it is. To overwrite it, click its name.</p>
           )}
           <table class="lost" aria-label="Deleted keys">
             <thead>
@@ -248,8 +249,8 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
           )}
           {entry.more > 0 && (
             <p class="changed">
-              {keysText(entry.more)} more are not listed, {isAll ? "but are selected" : "and not selected"}. "Find a
-              deleted key" searches them.
+              {keysText(entry.more)} more are not listed, {takesUnlisted ? "but are selected" : "and not selected"}.
+              "Find a deleted key" searches them.
             </p>
           )}
         </>

@@ -14,6 +14,8 @@ export interface Draft {
   language: Language;
   /** Undefined for a new key. */
   readonly of?: { readonly modRevision: number; readonly lease: string | undefined; readonly layout: Layout };
+  /** The text began as a value that the user had revealed. */
+  readonly isSecret?: boolean;
   /** Of a new key. */
   name?: string;
   ttl?: string;
@@ -40,8 +42,16 @@ const LAYOUT_NOTES = {
   spaced: "Valid JSON is saved on one line, as it is stored.",
 };
 
-/** The draft is changed in place. @param props.name the key, or the folder of a new key */
-export function ValueEditor({ name, draft, close }: { name: string; draft: Draft; close: () => void }) {
+interface Props {
+  /** The key, or the folder of a new key. */
+  readonly name: string;
+  /** It is changed in place. */
+  readonly draft: Draft;
+  readonly isRevealed?: boolean;
+  readonly close: () => void;
+}
+
+export function ValueEditor({ name, draft, isRevealed = false, close }: Props) {
   const host = useRef<HTMLDivElement>(null);
   const nameInput = useRef<HTMLInputElement>(null);
   const editor = useRef<Editor>(null);
@@ -120,7 +130,7 @@ export function ValueEditor({ name, draft, close }: { name: string; draft: Draft
         </div>
       ) : of ? (
         <Change
-          edit={{ action: "save", key, text, layout: of.layout, lease: of.lease }}
+          edit={{ action: "save", key, text, layout: of.layout, lease: of.lease, isRevealed }}
           verb={({ revision }) =>
             revision === of.modRevision ? `Save${anyway}` : revision ? "Overwrite" : "Create it again"
           }

@@ -31,13 +31,19 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
   const [action, setAction] = useState<"rename" | "delete">();
   const at = moment || (isLive ? 0 : revision);
   const mayEdit = mayWrite && at === 0 && name.startsWith(root);
-  const { stored, fate, toNow } = loaded.answer ?? {};
+  // Hide must not wait for the cluster.
+  const answer = masks && loaded.answer?.isRevealed ? undefined : loaded.answer;
+  const { stored, fate, toNow } = answer ?? {};
+  const hidesDraft = masks && draft?.isSecret === true;
+  const reveal = <Button onClick={() => setMasks(!masks)}>{masks ? "Reveal" : "Hide"}</Button>;
+  const offersReveal = stored !== undefined && (stored.isMasked || !masks);
   const edit = (value: Stored): void => {
     const { editing, modRevision, lease } = value;
     if (editing)
       setDraft({
         text: editing.text,
         language: languageOf(name, value),
+        isSecret: !masks,
         of: { modRevision, lease, layout: editing.layout },
       });
   };
@@ -48,7 +54,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
         <Fate fate={fate} />
       </Path>
       <Status of={loaded} />
-      {loaded.answer && !stored && <p>This key does not exist{at ? ` at revision ${count(at)}` : ""}.</p>}
+      {answer && !stored && <p>This key does not exist{at ? ` at revision ${count(at)}` : ""}.</p>}
       {stored && (
         <p class="faint">
           {humanBytes(stored.bytes)} · version {count(stored.version)} · created at revision{" "}
@@ -67,7 +73,11 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
           <Lines lines={toNow} />
         </>
       )}
-      {draft && mayEdit && <ValueEditor name={name} draft={draft} close={() => setDraft(undefined)} />}
+      {draft && mayEdit && !hidesDraft && (
+        <ValueEditor name={name} draft={draft} isRevealed={!masks} close={() => setDraft(undefined)} />
+      )}
+      {mayEdit && hidesDraft && <p class="changed">Your unsaved text is masked until you reveal it.</p>}
+      {draft?.isSecret && !offersReveal && reveal}
       {action === "rename" && <Rename name={name} close={close} />}
       {action === "delete" && (
         <Change edit={{ action, key: name }} verb="Delete this key" onDone={close} onBack={close} />
@@ -82,9 +92,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
                 </a>
               ))}
             </nav>
-            {(stored.isMasked || !masks) && (
-              <Button onClick={() => setMasks(!masks)}>{masks ? "Reveal" : "Hide"}</Button>
-            )}
+            {offersReveal && reveal}
             <Export name={name} moment={moment} format={stored.format} />
             {mayEdit && !draft && !action && (
               <>
@@ -102,7 +110,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
           {stored.isCut && <p class="changed">The rest is left out. Copy and Download have all of it.</p>}
         </>
       )}
-      <History name={name} masks={masks} />
+      <History key={masks} name={name} masks={masks} />
     </section>
   );
 }

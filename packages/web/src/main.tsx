@@ -51,7 +51,7 @@ function App() {
       <Header address={address} state={state} wantsCluster={wantsCluster} />
       {address.view === "keys" && <LossNotice />}
       {address.view === "cluster" ? <ClusterView prefix={folder} /> : <KeysView address={address} folder={folder} />}
-      {about.mayWrite && about.isLive && <UndoBar />}
+      {about.mayWrite && <UndoBar />}
     </Session.Provider>
   );
 }

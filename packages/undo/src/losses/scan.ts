@@ -18,7 +18,7 @@ export interface Deleted {
   readonly lease: bigint;
   /** Equal for two deletions in one second-level folder if no key was created there between them. */
   readonly generation: number;
-  /** Known to be routine: an event, a lock, or a substitute that has made way for the original. */
+  /** Known to be routine: an event, a lock, a key that was renamed, or a substitute that has made way for the original. */
   isRoutine: boolean;
   readonly object: ObjectFacts | undefined;
   /** The UID of an object, or else a digest of the value. */
@@ -53,6 +53,8 @@ export class Recorder {
   readonly #terminating = new Map<string, Deleted>();
   /** The number of keys created in each second-level folder since its first deletion. */
   readonly #created = new Map<string, number>();
+  /** What the latest revision has created and deleted. */
+  #step = { revision: 0, created: [] as Uint8Array[], deleted: [] as Deleted[] };
   routineCount = 0;
 
   /** @param keepsRoutine keeps the deletions that are known to be routine before the others are */
@@ -63,6 +65,9 @@ export class Recorder {
 
   async add(change: Change): Promise<void> {
     const { stored, previous } = change;
+    if (change.revision !== this.#step.revision) this.#endStep(change.revision);
+    if (stored?.createRevision === change.revision) this.#step.created.push(stored.value);
+
     const key = fromBytes(change.key);
     const label = labelOf(key);
     const created = this.#created.get(label);
@@ -86,12 +91,24 @@ export class Recorder {
     }
     if (!previous) return;
     const deleted = await this.#record(key, change, previous);
+    this.#step.deleted.push(deleted);
     deleted.isRoutine = isLock(deleted) || deleted.object?.isNeverRestored === true;
     if (deleted.isRoutine && !this.#keepsRoutine) this.routineCount++;
     else {
       this.all.push(deleted);
       this.#open.set(key, [...(this.#open.get(key) ?? []), deleted]);
     }
+  }
+
+  /** A transaction that has created a new key with the value of each key that it deleted has only renamed those. */
+  #endStep(nextRevision: number): void {
+    const { created, deleted } = this.#step;
+    this.#step = { revision: nextRevision, created: [], deleted: [] };
+    if (deleted.length === 0 || deleted.length !== created.length) return;
+
+    const before = deleted.map(({ identity }) => identity).sort();
+    const after = created.map((value) => identityOf(value, undefined)).sort();
+    if (before.join() === after.join()) for (const each of deleted) each.isRoutine = true;
   }
 
   /** Returns whether a key was deleted, and has not been restored. */
@@ -150,6 +167,7 @@ export class Recorder {
   }
 
   finish(): void {
+    this.#endStep(0);
     for (const each of this.#terminating.values()) this.all.push({ ...each, revision: Number.POSITIVE_INFINITY });
   }
 }

@@ -177,6 +177,7 @@ async function withObjects(
     options.report(`Warning: --exclude ${keyText(Buffer.from(listText(others)))} names none of these keys`);
   const wanted = keys.filter(({ key }) => (part?.has(fromBytes(key)) ?? true) && !unwanted.has(fromBytes(key)));
   if (wanted.length === 0) throw new ExitError(ERROR, "--exclude leaves nothing to restore");
+  if (!part && unwanted.size > 0) options.report(`--exclude leaves out ${unwanted.size} of those ${keys.length} keys.`);
   const objects = objectsOf(wanted);
   if (!objects) return { keys: wanted, objects, unwanted };
   await warnOfVolumes(

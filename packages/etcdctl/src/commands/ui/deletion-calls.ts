@@ -131,7 +131,11 @@ export class DeletionFinder {
     };
     const listed = among(this.#latest?.found) ?? among(await this.find(search, signal));
     if (listed) return listed;
-    throw new Error(`no deletion begins at revision ${id} in the history that was searched`);
+    const cause =
+      Number.parseInt(id, 10) < (this.#latest?.found.firstRevision ?? 0)
+        ? ", which a compaction may have shortened"
+        : "";
+    throw new Error(`no deletion begins at revision ${id} in the history that was searched${cause}`);
   }
 
   /** Returns the only key, or the folder that has all. */
@@ -163,6 +167,10 @@ export class DeletionFinder {
 
 type State = DeletedKey["state"] | "present";
 
+/** Returns false for what Kubernetes makes again by itself, and for what has a substitute. */
+const isCounted = ({ etcdPrefix }: Deletion, { isEssential }: DeletedKey, state: State | undefined): boolean =>
+  isEssential || (etcdPrefix === undefined && state !== "replaced");
+
 export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () => Promise<Connected>) {
   const isStored = shown.source.about.kind !== "cluster";
 
@@ -189,6 +197,11 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
     const count = (wanted: State): number =>
       keys.filter(({ isEssential }, at) => isEssential && states[at] === wanted).length;
     const counts = { missing: count("missing"), terminating: count("terminating"), replaced: count("replaced") };
+    const isAccident = counts.missing + counts.terminating + counts.replaced > 0;
+    // A key whose lease has ended raises no alarm, but nothing takes its place either.
+    counts.missing += keys.filter(
+      (each, at) => !each.isEssential && states[at] === "missing" && isCounted(entry, each, "missing"),
+    ).length;
     const timeMs = entry.timeMs ?? shown.timeline.timeOf(revision);
     const head = {
       id,
@@ -200,6 +213,7 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       isCut,
       isUndated,
       counts,
+      isAccident,
       keyCount: keys.length,
     };
     const where = { ...finder.placeOf(entry), part, chain: entry.part.about.chain };
@@ -241,7 +255,7 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       const { head, states } = await described(entry, request.part ?? 0, checksCluster, !isStored || isCompared(found));
       const matches = await matcher(request.find);
       const all = entry.keys
-        .map((each, at) => ({ ...each, state: states[at] }))
+        .map((each, at) => ({ ...each, state: states[at], isEssential: isCounted(entry, each, states[at]) }))
         .filter((_, at) => matches(entry.keys[at]!));
       const keys = all
         .toSorted((a, b) => Number(b.isEssential) - Number(a.isEssential))

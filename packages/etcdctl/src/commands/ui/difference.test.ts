@@ -20,5 +20,6 @@ test("difference() masks a Secret, even beside a value that is none", () => {
   );
   expect(of(secret("1234"), "text", "/k")).toEqual(["(masked)"]);
   expect(of("a", "b", "/db/API_KEY")).toEqual(["(masked)"]);
+  expect(of("a", "b", "secrets/payments")).toEqual(["(masked)"]);
   expect(of("a", "b", "/db/host")).toEqual(["- a", "+ b"]);
 });

@@ -108,6 +108,8 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
 
     async search(part: Search, signal: AbortSignal) {
       const { text, inValues, revision, ignoresCase = false } = part;
+      // An error must quote the expression as it was typed.
+      if (inValues) await openFilter({ grep: text });
       const filter = await openFilter(
         inValues ? { grep: ignoresCase ? `(?i)${text}` : text } : { match: globOf(text, ignoresCase) },
       );

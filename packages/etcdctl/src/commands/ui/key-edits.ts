@@ -22,6 +22,8 @@ export type KeyEdit =
       readonly layout?: Layout;
       /** The lease of the key when the edit began. A key that has been deleted since gets it again. */
       readonly lease?: string | undefined;
+      /** The user has revealed the value, so the preview may show it. */
+      readonly isRevealed?: boolean;
     }
   | { readonly action: "rename"; readonly key: string; readonly to: string }
   | { readonly action: "delete"; readonly key: string };
@@ -37,6 +39,7 @@ interface Step {
 export const KUBERNETES_WARNING =
   "This deletes behind the API server of Kubernetes: no finalizer or webhook runs. Prefer kubectl delete.";
 
+const ESCAPES: Readonly<Record<string, string>> = { "\\t": "a tab", "\\n": "a newline", "\\r": "a carriage return" };
 const NOTHING = Uint8Array.of();
 
 const isSame = (a: State | undefined, b: State | undefined): boolean =>
@@ -44,6 +47,14 @@ const isSame = (a: State | undefined, b: State | undefined): boolean =>
 
 const leaseQuestion = (key: Uint8Array, lease: bigint): string =>
   `The lease ${hex16(lease)} of ${keyText(key)} has ended. Without a lease, the key will never expire.`;
+
+/** A typed name looks the same in the preview, whether its backslashes were meant as escapes or not. */
+function escapesWarning(name: string): string | undefined {
+  const escapes = name.match(/\\(?:x..|u....|U.{8}|.)/g)?.filter((each) => !/^\\["\\]$/.test(each)) ?? [];
+  if (escapes.length === 0) return undefined;
+  const list = [...new Set(escapes)].map((each) => `${each} is ${ESCAPES[each] ?? "one special character"}`);
+  return `In this name, ${list.join(", and ")}. For a backslash, go back and type \\\\.`;
+}
 
 /** Returns false if another client has changed one of the keys. */
 async function commit(connected: Connected, steps: readonly Step[]): Promise<boolean> {
@@ -104,7 +115,12 @@ async function plan(writing: Writing, connected: Connected, edit: KeyEdit): Prom
     const value = toBytes(edit.text);
     const head = `${name}: ${humanBytes(value.length)}${ttlSeconds ? `, expires after ${ttlSeconds} s` : ""}`;
     const lines = [head, ...difference(NOTHING, value)];
-    return { title: `Created ${name}`, steps: [{ key, before, after: { value, lease: 0n } }], lines };
+    return {
+      title: `Created ${name}`,
+      steps: [{ key, before, after: { value, lease: 0n } }],
+      lines,
+      warning: escapesWarning(name),
+    };
   }
   if (edit.action === "save") {
     const value = toBytes(asStored(edit.text, edit.layout ?? EXACT));
@@ -113,7 +129,7 @@ async function plan(writing: Writing, connected: Connected, edit: KeyEdit): Prom
     return {
       title: `Saved ${name}`,
       steps: [{ key, before, after: { value, lease: isDetached ? 0n : lease } }],
-      lines: difference(before?.value ?? NOTHING, value),
+      lines: difference(before?.value ?? NOTHING, value, edit.isRevealed ? undefined : key),
       question: isDetached ? leaseQuestion(key, lease) : undefined,
     };
   }
@@ -129,6 +145,7 @@ async function plan(writing: Writing, connected: Connected, edit: KeyEdit): Prom
     title: `Renamed ${name} to ${keyText(target.key)}`,
     steps: [removal, { ...target, after: before }],
     lines: [`- ${name}`, `+ ${keyText(target.key)}${before.lease ? ` (keeps the lease ${hex16(before.lease)})` : ""}`],
+    warning: escapesWarning(keyText(target.key)),
   };
 }
 

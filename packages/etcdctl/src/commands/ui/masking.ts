@@ -3,7 +3,7 @@ import { isSecret, readKubernetes } from "@etcd-ts/kubernetes";
 import { latin1 } from "./names.ts";
 
 const SENSITIVE_NAME =
-  /(?:passw(?:or)?d|secret|token|credentials?|(?:api|private|secret|access)[-_.]?key)$|\/secrets\//i;
+  /(?:passw(?:or)?d|secret|token|credentials?|(?:api|private|secret|access)[-_.]?key)$|(?:^|\/)secrets\//i;
 /** A private key in PEM, or the manifest of a Secret in YAML. */
 const SENSITIVE_TEXT = /-----BEGIN [A-Z ]*PRIVATE KEY-----|^kind: ["']?Secret["']?\s*$/m;
 

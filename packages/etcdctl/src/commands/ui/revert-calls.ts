@@ -21,8 +21,10 @@ import { sourceWords } from "../../sources/flags.ts";
 import { heldKeys, historyCommand, revertCommand } from "../revert/deletion-command.ts";
 import type { DeletionFinder } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
+import { undoableRevert } from "./revert-undo.ts";
 import { planView, verdictView } from "./run-view.ts";
 import type { Shown } from "./source.ts";
+import type { UndoLog } from "./undo-log.ts";
 import type { Writing } from "./writing.ts";
 
 const NAMESPACE_KEY = new RegExp(`^${DEFAULT_PREFIX}/namespaces/([a-z\\d-]+)$`);
@@ -54,6 +56,7 @@ interface Options {
   readonly writing: Writing;
   readonly shown: Shown;
   readonly finder: DeletionFinder;
+  readonly undoLog: UndoLog;
   /** Undefined if the page shows the cluster. */
   readonly selection: Selection | undefined;
 }
@@ -67,7 +70,15 @@ interface Job {
   prepare(connection: Connection, listener: Listener): Promise<WantedState & Disposable>;
 }
 
-export function revertCalls(context: CommandContext, { writing, shown, finder, selection }: Options) {
+/** To --only, a name that ends with a slash means a folder, although a key may have that name too. */
+function unchosenBelow(only: readonly string[], { keys }: Deletion): string[] {
+  const folders = only.filter((name) => name.endsWith("/"));
+  return keys
+    .map(({ key }) => fromBytes(key))
+    .filter((name) => folders.some((folder) => name.startsWith(folder)) && !only.includes(name));
+}
+
+export function revertCalls(context: CommandContext, { writing, shown, finder, undoLog, selection }: Options) {
   const { root, encryption, stop } = writing.options;
   // The page goes on using its source.
   const opener = (source: Source) => async () => ({ ...source, async [Symbol.asyncDispose]() {} });
@@ -141,6 +152,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
     const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
     const only = request.only?.map((name) => fromBytes(keyOf(name)));
     const except = request.except?.map((name) => fromBytes(keyOf(name))) ?? [];
+    if (only) except.push(...unchosenBelow(only, entry));
     const isChosen = ({ key }: Deletion["keys"][number]): boolean =>
       (only?.includes(fromBytes(key)) ?? true) && !except.includes(fromBytes(key));
     const chosen = { ...entry, keys: entry.keys.filter(isChosen) };
@@ -229,8 +241,10 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
       const [job, connection] = [await jobOf(request, stop), await writing.connectForRun()];
       if (job.isNameable)
         writing.log(`${job.command(...leaseWords(request), "--yes", `--unchanged-since=${unchangedSince}`)}\n`);
-      const result = await withPlan(job, { connection, detaches, unchangedSince }, async (run) => {
-        const { put, deleted, undo, verdict, problem } = await writing.carryOut(connection, run);
+      const result = await withPlan(job, { connection, detaches, unchangedSince, asks: true }, async (run) => {
+        const outcome = await writing.carryOut(connection, run);
+        const { put, deleted, undo, verdict, problem } = outcome;
+        if (undo) undoLog.add(undoableRevert(writing, run.plan, outcome));
         const done = `${keyCountText(put)} put, ${keyCountText(deleted)} deleted`;
         writing.log(`${done}\n${undo?.text ?? ""}${verdict ? verdictText(verdict, false) : ""}`);
         return { done, undo: undo?.text, verdict: verdictView(verdict, false), problem };

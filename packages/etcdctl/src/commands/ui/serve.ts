@@ -4,7 +4,7 @@ import { aborted, ERROR, etcdctlName, ExitError, keyText, terminalText } from "@
 import { ALL_KEYS, type Selection } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
-import { errorText, isDenied, isRefused } from "../../errors.ts";
+import { errorText, isDenied, isRefused, kindOf } from "../../errors.ts";
 import { explainedFailure, findingsIn } from "../../failure/outage.ts";
 import { type ClusterKeys, clusterKeys } from "../../sources/cluster-keys.ts";
 import { openStored } from "../../sources/stored.ts";
@@ -65,6 +65,13 @@ function sourceCalls(context: CommandContext, shown: Shown, { root, separator, m
   };
 }
 
+/** What etcd's refusals of a write mean. */
+const REFUSALS: Readonly<Record<string, string>> = {
+  RequestTooLarge: "the value is larger than the cluster accepts, which is 1.5 MiB by default",
+  NoSpace: "the cluster is full (NOSPACE), and refuses writes: run etcdctl space recover",
+  LeaseTTLTooLarge: "the TTL is too long: etcd accepts up to 9,000,000,000 seconds",
+};
+
 interface Parts {
   readonly shown: Shown;
   readonly writing: Writing;
@@ -86,7 +93,7 @@ function callsOf(context: CommandContext, options: ServeOptions, { shown, writin
     ...timeCalls(shown, root, reach, finder),
     ...deletionCalls(shown, finder, connect),
     ...clusterCalls(context, connect),
-    ...revertCalls(context, { writing, shown, finder, selection }),
+    ...revertCalls(context, { writing, shown, finder, undoLog, selection }),
     ...editCalls(writing, undoLog),
   };
 }
@@ -118,7 +125,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
   const textOf = (error: unknown, explained: unknown): string => {
     if (isRefused(error) && !isDenied(error)) return "this cluster requires a login: start etcdctl ui with --user";
     if (isDenied(error)) return "permission denied: no role of this user grants that access to all of these keys";
-    if (explained === error) return errorText(error);
+    if (explained === error) return REFUSALS[kindOf(error) ?? ""] ?? errorText(error);
     return errorText(explained).replace(errorText(error), "the cluster does not answer");
   };
   const explain = async (error: unknown): Promise<string> => textOf(error, await diagnose(error));

@@ -68,6 +68,7 @@ export function valueCalls(
       const maskedKey = request.masks ? key : undefined;
       return {
         fate,
+        isRevealed: request.masks !== true,
         toNow: fate === "changed" || fate === "added" ? difference(value, opened(now), maskedKey) : undefined,
         stored: then && {
           ...shown,
