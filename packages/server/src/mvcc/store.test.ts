@@ -92,11 +92,11 @@ describe("range()", () => {
     });
   });
 
-  it("sorts only the first limit + 1 keys if a sort target has no sort order", async () => {
+  it("sorts the whole range before it applies the limit, also without a sort order", async () => {
     await using harness = await Harness.open();
     for (const key of ["c", "b", "a"]) put(harness, key);
     const byMod = { sortTarget: SortTarget.Mod, limit: 1 };
-    expect(names((await get(harness, "a", "\0", byMod)).kvs)).toBe("b");
+    expect(names((await get(harness, "a", "\0", byMod)).kvs)).toBe("c");
     expect(names((await get(harness, "a", "\0", { ...byMod, sortOrder: SortOrder.Ascend })).kvs)).toBe("c");
     expect(names((await get(harness, "a", "\0", { sortOrder: SortOrder.Descend })).kvs)).toBe("c b a");
   });

@@ -13,7 +13,7 @@ import { READ_SLICE_BYTES, SORTED_LISTING_BYTES_MAX } from "../limits.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody, writePairFrame } from "./body.ts";
 import type { ReadView } from "./read-view.ts";
-import { type Bounds, countKeys, isFiltered, loadKeyValue, passesFilter, visitPairs } from "./pairs.ts";
+import { type Bounds, isFiltered, loadKeyValue, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, Selection } from "./read.ts";
 
 /** Memory of a candidate, without its value. */
@@ -85,8 +85,6 @@ export function* sortPairs(
 ): Slices<Selection> {
   const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
   const isByValue = request.sortTarget === SortTarget.Value;
-  // Without a sort order, 3.5 reads only the first limit + 1 keys and sorts those.
-  const seenMax = request.sortOrder === SortOrder.None && !isFiltered(request) ? limit + 1 : Number.POSITIVE_INFINITY;
   const compare = comparatorOf(request);
 
   let kept: Candidate[] = [];
@@ -96,9 +94,9 @@ export function* sortPairs(
   let seen = 0;
   let passed = 0;
   let next: Uint8Array | undefined = range.start;
-  while (next && seen < seenMax) {
+  while (next) {
     let sliceBytes = 0;
-    const keysMax = Math.min(seen === 0 ? bounds.firstKeysMax : bounds.keysMax, seenMax - seen);
+    const keysMax = seen === 0 ? bounds.firstKeysMax : bounds.keysMax;
     const slice = visitPairs(view, { ...range, start: next }, keysMax, (_userKey, row) => {
       if (sliceBytes >= READ_SLICE_BYTES) return false;
       if (!passesFilter(request, row)) return true;
@@ -124,10 +122,9 @@ export function* sortPairs(
     view.count(range);
     if (next) yield;
   }
-  const count = next ? (view.count(range) ?? seen + (yield* countKeys(view, { ...range, start: next }))) : seen;
   kept = yield* sortInSlices(kept, compare, weightOf);
   if (kept.length > limit) kept.length = limit;
-  const result = { more: passed > limit, count };
+  const result = { more: passed > limit, count: seen };
   return {
     addTo: (body, partBounds) => addSorted(view, kept, request.keysOnly, body, partBounds),
     result: () => oneSlice(() => result),

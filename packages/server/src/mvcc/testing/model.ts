@@ -106,14 +106,7 @@ export class Model {
         (request.minCreateRevision === 0 || row.createRevision >= request.minCreateRevision) &&
         (request.maxCreateRevision === 0 || row.createRevision <= request.maxCreateRevision),
     );
-    const isFiltered =
-      request.minModRevision !== 0 ||
-      request.maxModRevision !== 0 ||
-      request.minCreateRevision !== 0 ||
-      request.maxCreateRevision !== 0;
     const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
-    let kvs = passed;
-    if (request.sortOrder === SortOrder.None && !isFiltered) kvs = passed.slice(0, limit + 1);
     const by: Record<number, (row: ModelRow) => number | string> = {
       [SortTarget.Key]: (row) => row.key,
       [SortTarget.Version]: (row) => row.version,
@@ -123,7 +116,7 @@ export class Model {
     };
     const of = by[request.sortTarget] as (row: ModelRow) => number | string;
     const sign = request.sortOrder === SortOrder.Descend ? -1 : 1;
-    kvs = [...kvs].sort((a, b) => (of(a) < of(b) ? -sign : of(a) > of(b) ? sign : 0));
+    let kvs = [...passed].sort((a, b) => (of(a) < of(b) ? -sign : of(a) > of(b) ? sign : 0));
     const more = kvs.length > limit;
     if (more) kvs = kvs.slice(0, limit);
     if (request.keysOnly) kvs = kvs.map((row) => ({ ...row, value: "" }));
