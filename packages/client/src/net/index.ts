@@ -2,7 +2,7 @@
  * How all programs reach a host and whom they trust, where Node's defaults differ from Go's. One file decides each
  * matter: trust.ts, pem.ts, address.ts, endpoint.ts, proxy.ts and dns.ts.
  */
-export { alternativeNames, canonicalIp, isCertificateFor, listenHost } from "./address.ts";
+export { alternativeNames, canonicalIp, isCertificateFor, isLoopback, listenHost } from "./address.ts";
 export { Certificate } from "./certificate.ts";
 export { ClientTls, type ClientTlsSettings, clientTlsOf, type TlsOptions } from "./client-tls.ts";
 export { privateKeyOf } from "./credentials.ts";

@@ -24,6 +24,7 @@ import { dataDirPaths, walExists } from "../storage/index.ts";
 import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
+import { withoutForeignPages } from "./http/origins.ts";
 import { type RepairStatus, repairHandler } from "./http/repair-routes.ts";
 import { clientHandler, type HttpDeps, metricsHandler } from "./http/routes.ts";
 import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings, type TlsPortsDeps } from "./tls-ports.ts";
@@ -261,7 +262,7 @@ export class BoundListeners {
     const { onAllPorts } = this.#servicesOf(server);
     const grpc = this.#rpcServer(onAllPorts, server);
     for (const listener of this.#peers) {
-      await listener.serve({ grpc, http });
+      await listener.serve({ grpc, http: withoutForeignPages(http) });
       const { address } = listener;
       logger.info("serving peer traffic", { address });
       logger.info("cmux::serve", { address });

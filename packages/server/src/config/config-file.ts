@@ -4,6 +4,7 @@ import { fileErrorText } from "../lib/go-errors.ts";
 import type { LogFields } from "../lib/log.ts";
 import { flagsAndAliases } from "./flags.ts";
 import { CONFIG_FILE_BYTES_MAX } from "./limits.ts";
+import { flagsMeantBy, placeOf, wouldRestrict } from "./misplaced-keys.ts";
 import { ConfigError, type FlagSet, flagsFromFile, isTextInFile, unmarshalError } from "./parse.ts";
 import { parseYaml, type YamlNode } from "./yaml.ts";
 
@@ -13,17 +14,35 @@ const specByKey = new Map(
 );
 const sections = new Set([...specByKey.keys()].flatMap((key) => (key.includes(".") ? key.split(".", 1) : [])));
 
-/** Returns what to write instead of a key that is spelled like a flag or an environment variable. */
-function adviceFor(key: string): string | undefined {
-  const name = key
-    .toLowerCase()
-    .replace(/^(?:\s+|-+|etcd_)/, "")
-    .replaceAll("_", "-");
-  const spec = flagsAndAliases.find((each) => each.name === name);
-  if (spec?.fileKey === null) return `--${name} cannot be set in a config file`;
-  const [first, second] = (spec?.fileKey ?? name).split(".");
-  if (second !== undefined && sections.has(first ?? "")) return `write ${second}, indented below ${first}`;
-  return spec && `write ${first} at the top level`;
+/** A key that matches no flag, with the keys around it. */
+interface UnknownKey {
+  readonly path: readonly string[];
+  readonly node: YamlNode;
+}
+
+/** Returns the key and all keys below it, as those of a section with a misspelt name. */
+function withInnerKeys({ path, node }: UnknownKey): UnknownKey[] {
+  const { value } = node;
+  if (Array.isArray(value)) {
+    const maps = value.filter((item) => item.value instanceof Map);
+    return [{ path, node }, ...maps.flatMap((item) => withInnerKeys({ path, node: item }))];
+  }
+  if (!(value instanceof Map)) return [{ path, node }];
+  return [...value].flatMap(([key, inner]) => withInnerKeys({ path: [...path, key], node: inner }));
+}
+
+/** Throws if the member would be less protected than the file intends. */
+function refuseLostRestrictions(unknown: UnknownKey, flags: FlagSet, where: (line: number) => string): void {
+  for (const { path, node } of withInnerKeys(unknown)) {
+    const specs = flagsMeantBy(path);
+    const [spec] = specs;
+    if (!spec || !wouldRestrict(spec, node, flags)) continue;
+    // Shared settings have done their job if a section has taken them, even with a value of its own.
+    const isShared = unknown.node.hasAnchor && unknown.node.value instanceof Map;
+    if (isShared && specs.some(({ name }) => flags.isSet(name))) continue;
+    const problem = `${path.join(".")} would restrict access, but has no effect in this place`;
+    throw new ConfigError(`${problem}: ${placeOf(spec)}${where(node.line)}`);
+  }
 }
 
 /** Returns a value as JSON would have it, without the content of maps and inner lists, which no flag accepts. */
@@ -41,6 +60,7 @@ function plainValue({ value, source, line }: YamlNode, isText: boolean, isItem =
 function settingsOf(root: YamlNode, path: string, warn: (message: string, fields: LogFields) => void): FlagSet {
   const lines = new Map<string, number>();
   const where = (line: number | undefined): string => ` (${path}, line ${line})`;
+  const unknownKeys: UnknownKey[] = [];
   const collect = (map: Map<string, YamlNode>, section: string, into: Record<string, unknown>) => {
     // Go matches keys without regard to case, in sorted order.
     for (const [written, node] of [...map].sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -52,9 +72,17 @@ function settingsOf(root: YamlNode, path: string, warn: (message: string, fields
         if (value !== null) into[name] = plainValue(node, isTextInFile(spec));
         lines.set(key, line);
       } else if (!sections.has(key)) {
+        const keyPath = [...section.split(".").filter(Boolean), written];
+        unknownKeys.push({ path: keyPath, node });
+        const [meant] = flagsMeantBy(keyPath);
         // A key that only holds an anchor is the usual way to share settings.
-        if (node.hasAnchor && adviceFor(written) === undefined) continue;
-        warn("ignored unknown key in config file", { path, line, key: section + written, advice: adviceFor(written) });
+        if (node.hasAnchor && !meant) continue;
+        warn("ignored unknown key in config file", {
+          path,
+          line,
+          key: section + written,
+          advice: meant && placeOf(meant),
+        });
       } else if (value instanceof Map) {
         into[name] = collect(value, `${key}.`, { ...(into[name] as object | undefined) });
       } else if (value !== null) {
@@ -64,7 +92,11 @@ function settingsOf(root: YamlNode, path: string, warn: (message: string, fields
     }
     return into;
   };
-  if (root.value instanceof Map) return flagsFromFile(collect(root.value, "", {}), (key) => where(lines.get(key)));
+  if (root.value instanceof Map) {
+    const flags = flagsFromFile(collect(root.value, "", {}), (key) => where(lines.get(key)));
+    for (const unknown of unknownKeys) refuseLostRestrictions(unknown, flags, where);
+    return flags;
+  }
   if (root.value === null) {
     warn("config file has no settings; using the defaults", { path, reason: "the file is empty" });
     return flagsFromFile({});

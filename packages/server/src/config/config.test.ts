@@ -173,7 +173,7 @@ describe("config file", () => {
 
   it("keeps the default of a comma-separated list that is an empty string", async () => {
     expect(await load('{cors: "", host-whitelist: "", listen-peer-urls: ""}')).toMatchObject({
-      cors: ["*"],
+      cors: [],
       hostWhitelist: ["*"],
       listenPeerUrls: ["http://localhost:2380"],
     });

@@ -21,7 +21,9 @@ describe("the table of flags", () => {
       .map(({ name, fileKey }) => ({ name, variable: envName(name), fileKey: fileKey === undefined ? name : fileKey }));
     const byName = (a: { name?: string | undefined }, b: { name?: string | undefined }) =>
       String(a.name) < String(b.name) ? -1 : 1;
-    expect(ours.sort(byName)).toEqual(theirs.sort(byName));
+    // etcd cannot read the revocation lists from a config file.
+    const expected = theirs.map((each) => (each.name.endsWith("-crl-file") ? { ...each, fileKey: each.name } : each));
+    expect(ours.sort(byName)).toEqual(expected.sort(byName));
   });
 });
 

@@ -9,10 +9,12 @@ Every flag of etcd 3.5 to 3.7 can be set on the command line, by an environment 
 checks and messages.
 
 - With \`--config-file\` (YAML or JSON), all other flags and variables are ignored. It is an error to set both a flag and its variable.
-- Defaults are the same as in etcd 3.5. It is an error to set a flag both with and without \`experimental-\`.
+- Defaults are the same as in etcd 3.5, except for those that [compatibility](compatibility.md) lists. It is an error to set a flag both with and without \`experimental-\`.
 - In a config file, a duration is a number of nanoseconds, a list of URLs is one comma-separated string, and any other list is a YAML list.
 - A config file is read as etcd reads it: YAML 1.1 (\`yes\` and \`no\`, \`1_000\`, \`010\` as octal, \`<<\`), keys in any case, UTF-8 or
   UTF-16 with a byte order mark, and only its first document. \`<<\` overrides the keys above it, so write it first. Unknown and overridden keys get a warning.
+- A misplaced key stops the start if it would restrict access in its right place, as \`client-cert-auth: true\` at the top level would. The error says where it belongs.
+  This covers client certificates, CA files, allowed names, revocation lists, cipher suites, the minimum TLS version, listen URLs with TLS, \`cors\`, \`host-whitelist\`, \`enable-grpc-gateway\` and \`auth-token-ttl\`.
 - "no effect": the server checks the value, but the flag changes nothing. The server logs a line if the flag is set.
 - "refused": the server does not start with this flag, because the feature is not implemented.
 `;

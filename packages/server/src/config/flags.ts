@@ -302,7 +302,7 @@ const security = section("Security", [
     withoutEffect: GATEWAY_IN_PROCESS,
   }),
   clientTls("bool", "client-cert-auth", "Require client certificates, and use their common name as the user name."),
-  flag("string", "client-crl-file", "Path to the revocation list for client certificates.", { fileKey: null }),
+  flag("string", "client-crl-file", "Path to the revocation list for client certificates."),
   clientTls(
     "strings",
     "client-cert-allowed-hostname",
@@ -331,7 +331,7 @@ const security = section("Security", [
     "Accept only peer certificates that are valid for one of these host names.",
     { fileKey: "peer-transport-security.allowed-hostname" },
   ),
-  flag("string", "peer-crl-file", "Path to the revocation list for peer certificates.", { fileKey: null }),
+  flag("string", "peer-crl-file", "Path to the revocation list for peer certificates."),
   flag(
     "bool",
     "experimental-peer-skip-client-san-verification",
@@ -340,7 +340,11 @@ const security = section("Security", [
   ),
   flag("uint", "self-signed-cert-validity", "Lifetime of generated certificates, in years.", { default: "1" }),
   flag("strings", "cipher-suites", "Allowed TLS 1.2 cipher suites, named as in Go's crypto/tls."),
-  flag("cors", "cors", "Origins from which browsers may send requests.", { default: "*" }),
+  flag(
+    "cors",
+    "cors",
+    "Origins of web pages that may send requests, or * for all; empty means pages on loopback, and any page while authentication is enabled.",
+  ),
   flag("uniqueStrings", "host-whitelist", "Host names to accept in HTTP requests that do not use TLS.", {
     default: "*",
   }),

@@ -19,6 +19,7 @@ interface State {
   readError?: string;
   damage?: string;
   freeBytes?: number;
+  isAuthEnabled?: boolean;
 }
 
 function fakeServer(state: State): EtcdServer {
@@ -51,6 +52,7 @@ function fakeServer(state: State): EtcdServer {
     disks: { database: { freeBytes, reserveBytes: 1 }, wal: { freeBytes: 1, reserveBytes: 0 } },
     alarms: () => alarms.map((alarm) => ({ memberId: 1n, alarm })),
     reads: {
+      isAuthEnabled: state.isAuthEnabled,
       linearizable: async () => {
         if (readError) throw new Error(readError);
       },
@@ -202,7 +204,37 @@ describe("other HTTP paths", () => {
     const allowed = await ask("/version", { deps, headers: { origin: "http://a.example:80" } });
     const other = await ask("/version", { deps, headers: { origin: "http://b.example" } });
     expect(allowed.headers["access-control-allow-origin"]).toBe("http://a.example:80");
-    expect([other.status, other.headers["access-control-allow-origin"]]).toEqual([200, undefined]);
+    expect([other.status, other.headers["access-control-allow-origin"]]).toEqual([403, undefined]);
+  });
+
+  it.each<[Record<string, string>, Partial<HttpDeps>, number]>([
+    [{}, {}, 200],
+    [{ origin: "http://localhost:3000" }, {}, 200],
+    [{ origin: "https://[::1]" }, {}, 200],
+    [{ origin: "http://10.0.0.1:2379", host: "10.0.0.1:2379" }, {}, 200],
+    [{ origin: "http://a.example:2379", host: "a.example:2379" }, { hostWhitelist: ["a.example"] }, 200],
+    [{ origin: "https://a.example" }, { cors: ["https://a.example:443"] }, 200],
+    [{ origin: "null" }, { cors: ["*"] }, 200],
+    [{ origin: "null" }, {}, 403],
+    [{ origin: "http://a.example" }, {}, 403],
+    [{ origin: "http://127.0.0.1.a.example" }, {}, 403],
+    [{ origin: "http://10.0.0.2:2379", host: "10.0.0.1:2379" }, {}, 403],
+    [{ origin: "http://rebound.example:2379", host: "rebound.example:2379" }, {}, 403],
+  ])("without auth, a gateway request with %j and %j gets %i", async (headers, more, status) => {
+    const deps: Partial<HttpDeps> = { cors: [], gateway: (_request, response) => void response.end(), ...more };
+    expect((await ask("/v3/kv/range", { method: "POST", headers, deps })).status).toBe(status);
+  });
+
+  it("with auth, a foreign page may call, but not with the user's cookie, against --cors or on a metrics port", async () => {
+    const headers = { origin: "http://a.example" };
+    const call = { state: { isAuthEnabled: true }, headers, deps: { cors: [] } };
+    const answers = [
+      await ask("/version", call),
+      await ask("/version", { ...call, headers: { ...headers, cookie: "token=t" } }),
+      await ask("/version", { ...call, deps: { cors: ["http://b.example:80"] } }),
+      await ask("/health", { ...call, isMetrics: true }),
+    ];
+    expect(answers.map(({ status }) => status)).toEqual([200, 403, 403, 403]);
   });
 
   it("hosts that are not on the whitelist are refused, also for /health", async () => {

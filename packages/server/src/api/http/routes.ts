@@ -15,6 +15,7 @@ import { yieldToEventLoop } from "../../lib/wait.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, requestTarget } from "../../rpc/index.ts";
 import { type CheckType, checkHealth, healthChecks } from "./health.ts";
 import { fileDescriptors, memoryUsage, type ServerMetrics } from "./metrics.ts";
+import { borrowsCookie, isFromForeignPage, isListedOrigin, refusePage, withoutForeignPages } from "./origins.ts";
 import { unknownProfile } from "./pprof.ts";
 import {
   allowMethod,
@@ -193,12 +194,12 @@ function monitoringRoutes(deps: HttpDeps): Map<string, Route> {
 /** Handler for `--listen-metrics-urls`. */
 export function metricsHandler(deps: HttpDeps): HttpHandler {
   const routes = monitoringRoutes(deps);
-  return (request, response) => {
+  return withoutForeignPages((request, response) => {
     const target = requestTarget(request);
     if (redirectToCleanPath(request, response, target)) return;
     const route = routes.get(target.path);
     return route ? route(request, response, target) : notFound(response);
-  };
+  });
 }
 
 function rebindingText(host: string): string {
@@ -232,8 +233,8 @@ export function clientHandler(deps: HttpDeps): HttpHandler {
   for (const [path, route] of deps.profiles ?? []) routes.set(path, route);
   const hosts = new Set(deps.hostWhitelist.filter((host) => host !== ""));
   const isAnyHost = hosts.size === 0 || hosts.has("*");
-  const origins = new Set(deps.cors.filter((origin) => origin !== ""));
-  const isAnyOrigin = origins.size === 0 || origins.has("*");
+  const { cors } = deps;
+  const isAnyOrigin = cors.length === 0 || cors.includes("*");
   return (request, response) => {
     const isTls = (request.socket as Partial<TLSSocket>).encrypted === true;
     const host = hostOf(request);
@@ -243,8 +244,13 @@ export function clientHandler(deps: HttpDeps): HttpHandler {
       return;
     }
     const origin = request.headers.origin ?? "";
+    const isListed = isListedOrigin(cors, origin);
+    if (!isListed && isFromForeignPage(request, deps.hostWhitelist)) {
+      const needsOwnLogin = cors.length === 0 && server.reads.isAuthEnabled && !borrowsCookie(request);
+      if (!needsOwnLogin) return refusePage(response, "; to allow this one, add its origin to --cors");
+    }
     if (isAnyOrigin) addCors(response, "*");
-    else if (origins.has(origin)) addCors(response, origin);
+    else if (isListed) addCors(response, origin);
     if (request.method === "OPTIONS") return answer(response, 200, {}, "");
     const target = requestTarget(request);
     const { path } = target;

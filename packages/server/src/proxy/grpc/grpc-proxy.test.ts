@@ -151,6 +151,13 @@ describe("etcd grpc-proxy", () => {
     }
   });
 
+  it("refuses HTTP requests of foreign web pages", async () => {
+    await using member = await FakeServer.start();
+    using proxy = await openProxy(member);
+    const ask = (origin: string) => fetch(`http://${proxy.endpoint}/proxy/metrics`, { headers: { origin } });
+    expect([(await ask("http://a.example")).status, (await ask("http://localhost")).status]).toEqual([403, 200]);
+  });
+
   it("answers serializable reads from the cache until a write changes the key", async () => {
     await using member = await FakeServer.start();
     let value = "1";

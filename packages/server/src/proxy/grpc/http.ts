@@ -5,6 +5,7 @@ import { codeOf } from "@etcd-ts/client/internal";
 import { httpGet, parseEndpoint } from "@etcd-ts/client/net";
 import { Code } from "@etcd-ts/client/wire";
 import type { ServerMetrics } from "../../api/http/metrics.ts";
+import { withoutForeignPages } from "../../api/http/origins.ts";
 import { unknownProfile } from "../../api/http/pprof.ts";
 import { allowMethod, answer, httpError, notFound, type Route, TEXT } from "../../api/http/responses.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -96,10 +97,10 @@ export function proxyHandler(deps: ProxyHttpDeps): HttpHandler {
     ],
     ...(profiles ?? []),
   ]);
-  return (request, response) => {
+  return withoutForeignPages((request, response) => {
     const target = requestTarget(request);
     const route = routes.get(target.path);
     if (route) return route(request, response, target);
     if (!profiles || !unknownProfile(request, response, target.path)) notFound(response);
-  };
+  });
 }
