@@ -13,6 +13,8 @@ import { EMPTY_BYTES, prefixEnd, utf8Bytes } from "./lib/bytes.ts";
 import { systemClock } from "./lib/clock.ts";
 import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
+import { VirtualClock } from "./lib/testing/virtual-clock.ts";
+import { deferred } from "./lib/wait.ts";
 import { MvccStore } from "./mvcc/store.ts";
 import { removeFolders, temporaryFolder } from "./storage/testing/small-members.ts";
 
@@ -22,6 +24,8 @@ const DENIED = { kind: "PermissionDenied" };
 let member: RunningMember;
 let server: Server;
 let names = 0;
+/** Drives only the renewals of waiting calls. */
+const clock = new VirtualClock();
 
 beforeAll(async () => {
   const config = configFromArguments(["--data-dir", temporaryFolder(), "--unsafe-no-fsync"]);
@@ -55,7 +59,7 @@ async function permit(permType: PermissionType, key: Uint8Array = utf8Bytes(`nam
 
 /** Calls a method of the lock or the election service as ann. */
 function call(method: string, request: object, signal = new AbortController().signal) {
-  const deps = { server } as unknown as ApiDeps;
+  const deps = { server, clock } as unknown as ApiDeps;
   const handler = lockService(deps).handlers[method] ?? electionService(deps).handlers[method];
   const context = { signal, metadata: new Map(), peer: { address: "ann", commonName: "ann" }, whenOver() {} };
   const run = handler as (request: unknown, context: unknown) => Promise<{ readonly leader?: LeaderKey }>;
@@ -103,13 +107,63 @@ describe.each(["lock", "campaign"])("%s", (method) => {
     expect(await third.outcome).toBe("granted");
   });
 
-  it("a repeated request keeps its place, and a waiter that gives up leaves the queue", async () => {
+  it("a waiter that gives up leaves the queue", async () => {
+    const { name } = await held();
+    const waiter = await queue(name);
+    waiter.stop.abort();
+    expect(await waiter.outcome).toBe("refused");
+    expect((await new LocalClient(server, ROOT).oldest(prefixOf(name))).count).toBe(1);
+  });
+
+  it("a repeated request keeps its place, also when the first one gives up", async () => {
     const owner = await held();
     const waiter = await queue(owner.name);
     const again = await queue(owner.name, waiter.lease);
     await call(method, owner);
     waiter.stop.abort();
-    expect([await waiter.outcome, await again.outcome]).toEqual(["refused", "refused"]);
+    expect(await waiter.outcome).toBe("refused");
+    await revoke(owner.lease);
+    expect(await again.outcome).toBe("granted");
+  });
+
+  it.each([0, 1])("call %i of two with one lease cannot withdraw after the other was granted", async (late) => {
+    const { name, lease } = await held();
+    const first = await queue(name);
+    const calls = [first, await queue(name, first.lease)];
+    const resumed = deferred();
+    const { withdraw } = LocalClient.prototype;
+    using spy = vi.spyOn(LocalClient.prototype, "withdraw").mockImplementation(async (queued) => {
+      await resumed.promise;
+      await withdraw.call(new LocalClient(server, ROOT), queued);
+    });
+    calls[late]?.stop.abort();
+    await vi.waitUntil(() => spy.mock.calls.length > 0);
+    await revoke(lease);
+    expect(await calls[1 - late]?.outcome).toBe("granted");
+
+    resumed.resolve();
+    await calls[late]?.outcome;
+    expect((await new LocalClient(server, ROOT).oldest(prefixOf(name))).kvs).toMatchObject([{ lease: first.lease }]);
+  });
+
+  it("a call without a lease renews its own while it waits, and for the last time at the grant", async () => {
+    const { name, lease } = await held();
+    const waiter = await queue(name, 0n);
+    using keepAlive = vi.spyOn(server.leases, "keepAlive");
+    clock.advance(10_000);
+    expect(keepAlive).toHaveBeenCalledTimes(1);
+    await revoke(lease);
+    expect(await waiter.outcome).toBe("granted");
+    clock.advance(60_000);
+    expect(keepAlive).toHaveBeenCalledTimes(2);
+  });
+
+  it("a waiter that loses the right to write is refused, and leaves the queue while the owner stays", async () => {
+    const { name } = await held();
+    const waiter = await queue(name);
+    await permit(PermissionType.Read, name);
+    expect(await waiter.outcome).toBe("refused");
+    expect((await new LocalClient(server, ROOT).oldest(prefixOf(name))).count).toBe(1);
   });
 
   it("a user needs the right to write in order to queue, and to read for as long as it waits", async () => {
@@ -163,7 +217,7 @@ it("a former leader cannot proclaim, resign or withdraw for a later term of the 
   await expect(call("proclaim", former)).rejects.toMatchObject({ kind: "ElectionNotLeader" });
   await call("resign", former);
   const { name: prefix, key, rev: createRevision } = former.leader ?? expect.fail("no leader");
-  await new LocalClient(server, ANN).withdraw({ prefix, key, createRevision });
+  await new LocalClient(server, ANN).withdraw({ prefix, key, createRevision, modRevision: createRevision });
   await call("proclaim", current);
   expect(await call("leader", candidate)).toMatchObject({ kv: { createRevision: current.leader?.rev } });
 });
@@ -173,8 +227,7 @@ it("a user can neither release nor observe what is outside its keys", async () =
   await expect(call("unlock", { key })).rejects.toMatchObject(DENIED);
   await expect(call("leader", { name: utf8Bytes("other") })).rejects.toMatchObject(DENIED);
   await expect(new LocalClient(server, ANN).forObserving(utf8Bytes("other"))).rejects.toMatchObject(DENIED);
-  const client = new LocalClient(server, { ...ANN, signal: AbortSignal.abort() });
-  await expect(client.watch([{ key }, { key, rangeEnd: utf8Bytes("z") }], 1).next()).rejects.toMatchObject(DENIED);
+  await expect(new LocalClient(server, ANN).checkObserver(utf8Bytes("other/"))).rejects.toMatchObject(DENIED);
 });
 
 it.each([

@@ -58,6 +58,7 @@ afterAll(async () => {
 it.each([
   "get /app/color",
   "get /app/ --prefix --limit=2 --order=DESCEND --sort-by=MODIFY",
+  "get /app/ --prefix --limit=1 --sort-by=CREATE",
   "get /app/c /app/m --keys-only",
   "get /app/ --grep=replicas:.4",
   "ls /app/ -l",

@@ -1,7 +1,7 @@
 // Tests `etcd grpc-proxy` as a process between etcdctl and a member.
 import { spawn } from "node:child_process";
 import path from "node:path";
-import { connect, toText } from "@etcd-ts/client";
+import { connect, PermissionType, toText } from "@etcd-ts/client";
 import { expect, it } from "vitest";
 import { Authority } from "../harness/certificates.ts";
 import { GrpcProxy } from "../harness/grpc-proxy.ts";
@@ -94,6 +94,33 @@ it("serves 200 identical watchers with one watch on the member, and resumes them
   for (const watcher of watchers) watcher.close();
   const left = () => metric(`${again.clientUrl}/metrics`, "etcd_debugging_mvcc_watcher_total");
   await until("the member has no watch any more", async () => (await left()) === 0);
+});
+
+it("ends the watch of a user who has lost the permission, while another user of the same keys goes on", async () => {
+  using folder = temporaryFolder("grpc-proxy-revoke");
+  const { member: first, proxy: opened } = await startBoth(folder.path, [], { flags: ["--bcrypt-cost=4"] });
+  await using member = first;
+  await using proxy = opened;
+  await using plain = await connect({ endpoints: member.endpoint });
+  await plain.auth.roleAdd("reader");
+  await plain.auth.roleGrantPermission("reader", PermissionType.Read, "a");
+  for (const name of ["root", "ann"]) {
+    await plain.auth.userAdd(name, "pw");
+    await plain.auth.userGrantRole(name, name === "root" ? "root" : "reader");
+  }
+  await plain.auth.enable();
+  await using root = await connect({ endpoints: proxy.endpoint, username: "root", password: "pw" });
+  await using ann = await connect({ endpoints: proxy.endpoint, username: "ann", password: "pw" });
+  const allowed = root.watch("a", { startRevision: 2 });
+  const barred = ann.watch("a", { startRevision: 2 });
+  await root.put("a", "1");
+  for (const changes of [allowed, barred]) expect((await changes.next()).value?.entry?.string()).toBe("1");
+
+  await root.auth.userRevokeRole("ann", "reader");
+  await root.put("a", "2");
+  expect((await allowed.next()).value?.entry?.string()).toBe("2");
+  await expect(barred.next()).rejects.toMatchObject({ kind: "PermissionDenied" });
+  await allowed.return();
 });
 
 it("does not let a client that stops reading delay others, and ends its watch when it is killed", async () => {

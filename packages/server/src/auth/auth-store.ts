@@ -50,6 +50,8 @@ export interface AuthStoreOptions {
   readonly tokens: TokenStore;
   readonly bcryptCost: number;
   readonly logger: Logger;
+  /** Called during apply whenever a permission may have changed. */
+  readonly onChange?: () => void;
 }
 
 interface UserPermissions {
@@ -65,12 +67,14 @@ export class AuthStore {
   readonly #tokens: TokenStore;
   readonly #bcryptCost: number;
   readonly #logger: Logger;
+  readonly #onChange: (() => void) | undefined;
   #reader: BackendReader;
   #isEnabled = false;
   #revision = 0;
   readonly #permissions = new Map<string, UserPermissions>();
 
-  constructor({ backend, leases, tokens, bcryptCost, logger }: AuthStoreOptions) {
+  constructor({ backend, leases, tokens, bcryptCost, logger, onChange }: AuthStoreOptions) {
+    this.#onChange = onChange;
     this.#leases = leases;
     this.#tokens = tokens;
     this.#bcryptCost = bcryptCost;
@@ -98,7 +102,7 @@ export class AuthStore {
     if (!this.#isEnabled || revision !== this.#revision) this.#tokens.disable();
     if (this.#isEnabled) this.#tokens.enable();
     this.#revision = revision;
-    this.#permissions.clear();
+    this.#forgetPermissions();
   }
 
   user(name: string): User | undefined {
@@ -110,6 +114,12 @@ export class AuthStore {
   /** Throws unless the caller may read every key of the range. */
   checkRange(caller: Caller | undefined, key: Uint8Array, rangeEnd: Uint8Array): void {
     this.#checkKeys(caller, key, rangeEnd, "read");
+  }
+
+  /** Returns whether the user may read every key of the range now. Unlike {@link checkRange}, it logs nothing. */
+  mayRead(username: string, key: Uint8Array, rangeEnd: Uint8Array): boolean {
+    const permissions = this.#permissionsOf(username);
+    return permissions !== undefined && (permissions.isRoot || permissions.read.covers(key, rangeEnd));
   }
 
   checkPut(caller: Caller | undefined, request: PutRequest, checkedLeases?: Set<bigint>): void {
@@ -273,10 +283,15 @@ export class AuthStore {
     return {};
   }
 
+  #forgetPermissions(): void {
+    this.#permissions.clear();
+    this.#onChange?.();
+  }
+
   #changed(tx: BackendTxn): void {
     this.#revision++;
     writeRevision(tx, this.#revision);
-    this.#permissions.clear();
+    this.#forgetPermissions();
   }
 
   #enable(tx: BackendTxn): void {
@@ -290,7 +305,7 @@ export class AuthStore {
     writeIsEnabled(tx, true);
     this.#isEnabled = true;
     this.#tokens.enable();
-    this.#permissions.clear();
+    this.#forgetPermissions();
     this.#logger.info("enabled authentication");
   }
 

@@ -9,5 +9,6 @@
 export { Auth } from "./auth.ts";
 export { AuthStore } from "./auth-store.ts";
 export { noTokens } from "./open-tokens.ts";
+export type { PermissionChanges } from "./permission-changes.ts";
 export { checkNewName, isNameTooLong } from "./rows.ts";
-export type { Caller, Credentials } from "./types.ts";
+export type { Caller, Credentials, Identity } from "./types.ts";

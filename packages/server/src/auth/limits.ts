@@ -34,3 +34,9 @@ export const NAME_BYTES_MAX = 1024;
 
 /** Longer tokens are refused without being parsed. A token with the longest user name is under 10,000 characters. */
 export const JWT_CHARS_MAX = 16 * 1024;
+
+/**
+ * Time after the last change of permissions at which quiet streams are checked. A permission that is revoked and
+ * granted anew, as in order to narrow it, thus ends none of them.
+ */
+export const PERMISSIONS_SETTLE_MS = 1000;

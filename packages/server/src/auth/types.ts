@@ -19,8 +19,15 @@ export interface Credentials {
   readonly isFromGateway?: boolean | undefined;
   /** The member itself is the caller and may do everything. Never set for requests from a connection. */
   readonly asRoot?: true | undefined;
-  /** The user that a waiting call was authenticated as when it began; replaces the token. Never set by a client. */
-  readonly authenticatedAs?: string | undefined;
+  /** Who a stream or a waiting call was authenticated as; replaces the token. Never set by a client. */
+  readonly authenticatedAs?: Identity | undefined;
+}
+
+/** The user of a stream or a waiting call. It outlives a token, but not the password that the token was issued for. */
+export interface Identity {
+  readonly username: string;
+  /** Undefined if a certificate names the user. The salt also tells a user from a later one of the same name. */
+  readonly passwordHash: string | undefined;
 }
 
 /** Keys attached to leases, provided by mvcc. */

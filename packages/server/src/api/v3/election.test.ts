@@ -16,7 +16,7 @@ it("an empty leader key is refused before it is proposed", async () => {
 });
 
 it("a follower that lags does not give the turn to a key that the cluster has deleted", async () => {
-  const own = { prefix: Buffer.from("a/"), key: Buffer.from("a/1"), createRevision: 5 };
+  const own = { prefix: Buffer.from("a/"), key: Buffer.from("a/1"), createRevision: 5, modRevision: 5 };
   const range = ({ rangeEnd, serializable }: RangeRequest) => {
     const kvs = serializable && rangeEnd.length === 0 ? [own] : [];
     return { pieces: [RangeResponse.encode({ header: { revision: 5 }, kvs })] };

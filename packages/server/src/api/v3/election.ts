@@ -11,10 +11,10 @@ import {
   type ResponseHeader,
   TxnRequest,
 } from "@etcd-ts/client/wire";
-import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
+import { prefixEnd } from "../../lib/bytes.ts";
 import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
-import { chargeWaitingCall, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
+import { chargeWaitingCall, createdAt, LocalClient, prefixOf } from "./local-client.ts";
 
 /** Returns a transaction that changes the value of a leader key, or deletes it, if its owner is still the leader. */
 export function ifStillLeader(
@@ -47,31 +47,15 @@ function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): Shared
   return new SharedMessage([LeaderResponse.encode({ header }), pair]);
 }
 
-export function electionService({ server }: ApiDeps): ServiceRegistration {
+export function electionService({ server, clock }: ApiDeps): ServiceRegistration {
   return serve(Election, {
     async campaign(request, call) {
       chargeWaitingCall(call, request.name.length + request.value.length);
-      const caller = new LocalClient(server, callerOf(call));
-      const lease = await caller.session(request.lease);
-      const prefix = prefixOf(request.name);
-      const key = keyUnder(prefix, lease);
-      const { value } = request;
-      const { client, response: created } = await caller.enqueue(createOrGet({ key, value, lease, prefix: undefined }));
-      const [existing] = rangeOf(created, 0).kvs;
-      const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
-      const queued = { prefix, key, createRevision: rev };
-      try {
-        if (!created.succeeded && existing && !equalBytes(existing.value, value)) {
-          const changed = await client.txn(ifStillLeader({ key, rev }, value, lease));
-          if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
-        }
-        // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
-        if (!(await client.waitForTurn(queued))) throw new EtcdError("ElectionNotLeader");
-      } catch (error) {
-        await client.withdraw(queued);
-        throw error;
-      }
-      return { header: created.header, leader: { name: request.name, key, rev, lease } };
+      const turn = await new LocalClient(server, callerOf(call)).takeTurn(request, clock);
+      // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
+      if (!turn) throw new EtcdError("ElectionNotLeader");
+      const { key, createRevision: rev, lease } = turn;
+      return { header: turn.queuedHeader, leader: { name: request.name, key, rev, lease } };
     },
     async proclaim(request, call) {
       const leader = requireLeaderKey(request.leader);
@@ -95,6 +79,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
         chargeWaitingCall(call, request.name.length);
         const prefix = prefixOf(request.name);
         const client = await new LocalClient(server, callerOf(call)).forObserving(prefix);
+        const check = () => client.checkObserver(prefix);
         while (!call.signal.aborted) {
           const now = await client.oldest(prefix);
           let { header } = now;
@@ -104,6 +89,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
             for await (const batch of client.watch(
               [{ key: prefix, rangeEnd: prefixEnd(prefix) }],
               now.header?.revision ?? 0,
+              check,
             )) {
               kv = batch.events.find((event) => event.type === EventType.Put)?.kv;
               if (!kv) continue;
@@ -116,7 +102,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
           const ownBytes = 2 * (kv.key.length + kv.value.length);
           call.chargeMemory?.(ownBytes);
           await send(leaderMessage(header, kv));
-          watching: for await (const batch of client.watch([{ key: kv.key }], (header?.revision ?? 0) + 1)) {
+          watching: for await (const batch of client.watch([{ key: kv.key }], (header?.revision ?? 0) + 1, check)) {
             for (const event of batch.events) {
               if (event.type === EventType.Delete) break watching;
               if (event.kv) await send(leaderMessage(batch.header, event.kv));

@@ -21,14 +21,18 @@ import {
   TxnRequest,
   type TxnResponse,
 } from "@etcd-ts/client/wire";
+import type { Identity } from "../../auth/index.ts";
 import { decodeAnswer, type EtcdServer, type RequestContext } from "../../etcdserver/index.ts";
 import { concatBytes, EMPTY_BYTES, prefixEnd, utf8Bytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { deferred } from "../../lib/wait.ts";
 import { checkTxnRequest } from "../../mvcc/index.ts";
 import { type CallContext, type ServiceRegistration, StatusError, statusOf } from "../../rpc/index.ts";
 
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
+/** Interval at which that lease is renewed while its call waits. */
+const SESSION_RENEWAL_MS = 10_000;
 
 /** A waiting call holds at most this many copies of its name and value: in the request, keys, ranges and watcher. */
 const COPIES_PER_CALL = 8;
@@ -53,6 +57,24 @@ export interface QueuedKey {
   readonly prefix: Uint8Array;
   readonly key: Uint8Array;
   readonly createRevision: number;
+  /** Revision at which this call wrote the key. A later one belongs to another call with the same lease. */
+  readonly modRevision: number;
+}
+
+/** A Lock or Campaign request. Only the latter has a value. */
+interface TurnRequest {
+  readonly name: Uint8Array;
+  readonly lease: bigint;
+  readonly value?: Uint8Array;
+}
+
+/** A lock or a leadership that was granted. */
+interface Turn {
+  readonly key: Uint8Array;
+  readonly lease: bigint;
+  readonly createRevision: number;
+  readonly queuedHeader: ResponseHeader | undefined;
+  readonly grantedHeader: ResponseHeader | undefined;
 }
 
 /** Charges the request to the client's memory budget. For calls that may wait forever. */
@@ -86,9 +108,10 @@ export class LocalClient {
 
   /**
    * Returns a client for the rest of a call that waits. Like a watch, the call outlives its token; the user's current
-   * permissions still apply. Use it only after a request with the token has succeeded, which proves it up to date.
+   * password and permissions still apply. Use it only after a request with the token has succeeded, which proves it
+   * up to date.
    */
-  #as(authenticatedAs: string | undefined): LocalClient {
+  #as(authenticatedAs: Identity | undefined): LocalClient {
     if (authenticatedAs === undefined) return this;
     const { signal, client, source } = this.#caller;
     return new LocalClient(this.#server, { authenticatedAs, signal, client, source });
@@ -96,39 +119,85 @@ export class LocalClient {
 
   /** Checks that the caller may read the prefix, and returns a client that can follow it for any length of time. */
   async forObserving(prefix: Uint8Array): Promise<LocalClient> {
-    const username = await this.#server.reads.usernameOf(this.#caller);
+    const identity = await this.#server.reads.identityOf(this.#caller);
     await this.#range({ ...oldestOf(prefix), countOnly: true });
-    return this.#as(username);
+    return this.#as(identity);
+  }
+
+  /**
+   * Queues the caller and waits for its turn. Returns undefined if its key is deleted before that, as with its lease.
+   *
+   * A client may repeat a call with the same lease while the first one still runs on another member, and both then
+   * share a key. The one that fails must not remove the key of the one that is granted. So each call writes the key,
+   * and withdraws it only if nobody has written it since, and never if the key had the turn before the call came.
+   */
+  async takeTurn(request: TurnRequest, clock: Clock): Promise<Turn | undefined> {
+    const lease = await this.session(request.lease);
+    const prefix = prefixOf(request.name);
+    const key = keyUnder(prefix, lease);
+    const { client, response } = await this.#enqueue(createOrClaim({ key, value: request.value, lease, prefix }));
+    const { header: queuedHeader, succeeded: isNew } = response;
+    const modRevision = queuedHeader?.revision ?? 0;
+    const createRevision = isNew ? modRevision : (rangeOf(response, 2).kvs[0]?.createRevision ?? 0);
+    const turn = { key, lease, createRevision, queuedHeader, grantedHeader: queuedHeader };
+
+    const queue = rangeOf(response, 1);
+    const isOwner = queue.count === 1 || queue.kvs[0]?.createRevision === createRevision;
+    // A caller that has gone keeps a turn that it had before, but does not get one.
+    if (isOwner && !(isNew && this.#caller.signal?.aborted)) return turn;
+
+    const queued = { prefix, key, createRevision, modRevision };
+    const wait = () => client.waitForTurn(queued);
+    try {
+      const grantedHeader = await (request.lease === 0n ? this.#keepingAlive(lease, clock, wait) : wait());
+      return grantedHeader && { ...turn, grantedHeader };
+    } catch (error) {
+      await client.withdraw(queued);
+      throw error;
+    }
+  }
+
+  /** Renews a lease that the caller does not know yet, so that it has its whole TTL when the wait ends. */
+  async #keepingAlive<T>(lease: bigint, clock: Clock, wait: () => Promise<T>): Promise<T | undefined> {
+    const renew = async () => this.#server.leases.keepAlive(lease, { asRoot: true, signal: this.#caller.signal });
+    const tick = () => {
+      timer = clock.after(SESSION_RENEWAL_MS, tick, { unref: true });
+      // The next tick tries again, and the wait notices a lease that has ended.
+      renew().catch(() => {});
+    };
+    let timer = clock.after(SESSION_RENEWAL_MS, tick, { unref: true });
+    try {
+      const result = await wait();
+      return result && (await despiteElections(renew)).ttl > 0 ? result : undefined;
+    } finally {
+      timer.cancel();
+    }
   }
 
   /**
    * Runs the transaction that creates the caller's key, also if the call ends meanwhile: only its result tells which
    * key to remove then. Returns it with a client for the wait.
    */
-  async enqueue(request: TxnRequest): Promise<{ readonly client: LocalClient; readonly response: TxnResponse }> {
-    const username = await this.#server.reads.usernameOf(this.#caller);
+  async #enqueue(request: TxnRequest): Promise<{ readonly client: LocalClient; readonly response: TxnResponse }> {
+    const identity = await this.#server.reads.identityOf(this.#caller);
     const { token, certCommonName, isFromGateway, signal, source } = this.#caller;
     signal?.throwIfAborted();
     const detached = new LocalClient(this.#server, { token, certCommonName, isFromGateway, source });
-    return { response: await detached.txn(request), client: this.#as(username) };
+    return { response: await detached.txn(request), client: this.#as(identity) };
   }
 
   /**
    * Removes the key of a call that has failed, so that it does not block those behind it. The member does that itself,
    * as the caller may have lost its permission. Never rejects; the key is deleted with its lease at the latest.
    */
-  async withdraw({ key, createRevision }: QueuedKey): Promise<void> {
+  async withdraw({ key, modRevision }: QueuedKey): Promise<void> {
+    const targetUnion = { kind: "modRevision" as const, value: modRevision };
     const request = TxnRequest.create({
-      compare: [createdAt(key, createRevision)],
+      compare: [{ key, result: CompareResult.Equal, target: CompareTarget.Mod, targetUnion }],
       success: [{ request: { kind: "requestDeleteRange", value: DeleteRangeRequest.create({ key }) } }],
     });
     const member = new LocalClient(this.#server, { asRoot: true, source: this.#caller.source });
     await despiteElections(() => member.txn(request)).catch(() => {});
-  }
-
-  /** Whether the caller has gone. */
-  get isAborted(): boolean {
-    return this.#caller.signal?.aborted === true;
   }
 
   /** Returns the lease for the caller's keys: the given one, renewed once, or a new one that is not kept alive. */
@@ -161,19 +230,37 @@ export class LocalClient {
     return this.#server.keys.txn(request, this.#caller);
   }
 
-  /** Yields the events of keys or ranges. Ends if they are compacted before they are read; throws when the call ends. */
-  async *watch(ranges: readonly WatchedRange[], startRevision: number): AsyncGenerator<LocalEvents> {
+  /** Rejects unless the caller may read the queue under the prefix. */
+  async checkObserver(prefix: Uint8Array): Promise<void> {
+    await this.#server.reads.checkWatch(prefix, prefixEnd(prefix), this.#caller);
+  }
+
+  /**
+   * Yields the events of keys or ranges. Ends if they are compacted before they are read; throws when the call ends.
+   * `check` must reject unless the caller may read them. It runs at the start, and after permissions have changed.
+   */
+  async *watch(
+    ranges: readonly WatchedRange[],
+    startRevision: number,
+    check: () => Promise<void>,
+  ): AsyncGenerator<LocalEvents> {
     const server = this.#server;
-    for (const { key, rangeEnd = EMPTY_BYTES } of ranges) await server.reads.checkWatch(key, rangeEnd, this.#caller);
+    const changes = server.reads.permissionChanges;
+    let checkedChanges = -1;
     const { signal } = this.#caller;
     const stream = server.watch.newStream();
     let wake = deferred();
     const onWake = () => wake.resolve();
     stream.onReadable = onWake;
+    const unsubscribe = changes.subscribe(onWake);
     signal?.addEventListener("abort", onWake, { once: true });
     try {
       for (const { key, rangeEnd = EMPTY_BYTES } of ranges) stream.create({ key, rangeEnd, startRevision });
       for (;;) {
+        while (checkedChanges !== changes.count) {
+          checkedChanges = changes.count;
+          await check();
+        }
         signal?.throwIfAborted();
         const delivery = stream.take();
         if (!delivery) {
@@ -187,13 +274,15 @@ export class LocalClient {
       }
     } finally {
       signal?.removeEventListener("abort", onWake);
+      unsubscribe();
       stream.close();
     }
   }
 
   /** Returns a header once the key is the oldest of its queue; undefined as soon as it is gone, with its lease. */
-  async waitForTurn({ prefix, key, createRevision }: QueuedKey): Promise<ResponseHeader | undefined> {
+  async waitForTurn({ prefix, key, createRevision, modRevision }: QueuedKey): Promise<ResponseHeader | undefined> {
     const request = { ...oldestOf(prefix), sortOrder: SortOrder.Descend, maxCreateRevision: createRevision - 1 };
+    const check = () => this.#server.reads.checkQueued(request, key, this.#caller);
     for (;;) {
       // This member has applied the key's creation, and no older key can appear after that. So an outdated read only
       // prolongs the wait until the watch catches up, and only the read that grants the turn must ask the leader.
@@ -202,11 +291,25 @@ export class LocalClient {
       const own = await this.#range(RangeRequest.create({ key, keysOnly: true, serializable: before !== undefined }));
       if (own.kvs[0]?.createRevision !== createRevision) return undefined;
       this.#caller.signal?.throwIfAborted();
-      if (!before) return own.header;
-      for await (const { events } of this.watch([{ key: before.key }, { key }], (earlier.header?.revision ?? 0) + 1)) {
+      if (!before) {
+        await check();
+        return own.kvs[0].modRevision === modRevision ? own.header : this.#claimAgain(key, createRevision);
+      }
+      for await (const { events } of this.watch(
+        [{ key: before.key }, { key }],
+        (earlier.header?.revision ?? 0) + 1,
+        check,
+      )) {
         if (events.some((event) => event.type === EventType.Delete)) break;
       }
     }
+  }
+
+  /** Writes the key, so that a later call with the same lease cannot withdraw it. Returns undefined if it is gone. */
+  async #claimAgain(key: Uint8Array, createRevision: number): Promise<ResponseHeader | undefined> {
+    const request = TxnRequest.create({ compare: [createdAt(key, createRevision)], success: [claim(key, undefined)] });
+    const { succeeded, header } = await despiteElections(() => this.txn(request));
+    return succeeded ? header : undefined;
   }
 }
 
@@ -239,23 +342,34 @@ export function keyUnder(prefix: Uint8Array, lease: bigint): Uint8Array {
   return concatBytes(prefix, utf8Bytes(lease.toString(16)));
 }
 
-/** Returns a transaction that creates the key, or reads it if it exists. */
-export function createOrGet(options: {
+/** Returns an operation that writes an existing key again, with a new value if one is given. */
+function claim(key: Uint8Array, value: Uint8Array | undefined) {
+  const put = PutRequest.create({ key, value: value ?? EMPTY_BYTES, ignoreValue: !value, ignoreLease: true });
+  return { request: { kind: "requestPut" as const, value: put } };
+}
+
+/**
+ * Returns a transaction that creates the key and counts the queue. If the key exists, it writes the key again, and
+ * reads the oldest key of the queue and then the key itself.
+ */
+function createOrClaim(options: {
   readonly key: Uint8Array;
-  readonly value: Uint8Array;
+  readonly value: Uint8Array | undefined;
   readonly lease: bigint;
-  /** If defined, also count the keys under this prefix, or read the oldest of them if the key exists. */
-  readonly prefix: Uint8Array | undefined;
+  readonly prefix: Uint8Array;
 }): TxnRequest {
   const { key, value, lease, prefix } = options;
   const read = (value: RangeRequest) => ({ request: { kind: "requestRange" as const, value } });
-  // A new key is the oldest only if it is alone, and a count needs no scan of the queue.
-  const count = prefix ? [read({ ...oldestOf(prefix), countOnly: true })] : [];
-  const oldest = prefix ? [read(oldestOf(prefix))] : [];
+  const create = PutRequest.create({ key, value: value ?? EMPTY_BYTES, lease });
   return TxnRequest.create({
     compare: [createdAt(key, 0)],
-    success: [{ request: { kind: "requestPut", value: PutRequest.create({ key, value, lease }) } }, ...count],
-    failure: [read(RangeRequest.create({ key })), ...oldest],
+    // A new key is the oldest only if it is alone, and a count needs no scan of the queue.
+    success: [{ request: { kind: "requestPut", value: create } }, read({ ...oldestOf(prefix), countOnly: true })],
+    failure: [
+      claim(key, value),
+      read({ ...oldestOf(prefix), keysOnly: true }),
+      read(RangeRequest.create({ key, keysOnly: true })),
+    ],
   });
 }
 
@@ -269,7 +383,7 @@ export function createdAt(key: Uint8Array, revision: number) {
 }
 
 /** Returns the result of the range operation at `index` of a transaction response. */
-export function rangeOf(response: TxnResponse, index: number): Pick<RangeResponse, "kvs" | "count"> {
+function rangeOf(response: TxnResponse, index: number): Pick<RangeResponse, "kvs" | "count"> {
   const operation = response.responses[index]?.response;
   return operation?.kind === "responseRange" ? operation.value : { kvs: [], count: 0 };
 }

@@ -93,6 +93,7 @@ function setup({ messageBytesMax = 1 << 20, isSlow = false, isLoginPending = fal
     watch: { newStream: () => stream },
     header: () => ResponseHeader.create({ clusterId: 1n, memberId: 2n, revision: 9, raftTerm: 3 }),
     reads: {
+      permissionChanges: { count: 0, subscribe: () => () => {} },
       checkWatch: isLoginPending ? async (key: Uint8Array, end: Uint8Array) => checkWatch(key, end) : checkWatch,
     },
   } as unknown as EtcdServer;

@@ -8,6 +8,7 @@
  * stays open when the client half-closes it.
  */
 import {
+  Code,
   EtcdError,
   FilterType,
   type ResponseHeader,
@@ -17,6 +18,7 @@ import {
   WatchResponse,
 } from "@etcd-ts/client/wire";
 import { cancelReasonOf, refusedWatch } from "@etcd-ts/client/wire/internal";
+import type { Identity, PermissionChanges } from "../../auth/index.ts";
 import type { EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
@@ -27,6 +29,7 @@ import {
   SharedMessage,
   type ResponseSink,
   type ServiceRegistration,
+  StatusError,
   serve,
 } from "../../rpc/index.ts";
 import { auditCall } from "./audit.ts";
@@ -91,6 +94,11 @@ class WatchSession {
   #isAborted = false;
   readonly #stream: WatchStream;
   readonly #flags = new Map<bigint, WatcherFlags>();
+  readonly #permissionChanges: PermissionChanges;
+  /** Number of permission changes for which all watchers have been checked. */
+  #checkedChanges: number;
+  /** Undefined until a watcher is created while auth is enabled. */
+  #identity: Identity | undefined;
   #wake = deferred();
   #ticker: Timer | undefined;
   readonly #budget: OutputBudget;
@@ -106,6 +114,8 @@ class WatchSession {
     this.#caller = callerOf(call);
     this.#audit = (request, error) => auditCall(deps, "Watch", call, request, error);
     this.#signal = call.signal;
+    this.#permissionChanges = deps.server.reads.permissionChanges;
+    this.#checkedChanges = this.#permissionChanges.count;
     this.#stream = deps.server.watch.newStream();
     this.#stream.onReadable = () => this.#wake.resolve();
     this.#stream.onFailed = (error) => this.#failed.reject(error);
@@ -119,6 +129,7 @@ class WatchSession {
     };
     this.#isAborted = this.#signal.aborted;
     this.#signal.addEventListener("abort", onAbort, { once: true });
+    const unsubscribe = this.#permissionChanges.subscribe(() => this.#wake.resolve());
     this.#startTicker();
     this.#read(requests).catch((error: unknown) => this.#failed.reject(error));
     this.#failed.promise.catch(() => {});
@@ -126,6 +137,7 @@ class WatchSession {
       await Promise.race([this.#sendLoop(), this.#failed.promise]);
     } finally {
       this.#signal.removeEventListener("abort", onAbort);
+      unsubscribe();
       this.#ticker?.cancel();
       this.#stream.close();
     }
@@ -169,7 +181,15 @@ class WatchSession {
     };
     try {
       const checked = server.reads.checkWatch(key, request.rangeEnd, this.#caller);
-      if (checked) return checked.then(() => this.#open(request, key), forbidden);
+      if (checked instanceof Promise) {
+        return checked.then((identity) => {
+          this.#identity = identity ?? this.#identity;
+          // Permissions may have changed since the check.
+          this.#checkedChanges = -1;
+          return this.#open(request, key);
+        }, forbidden);
+      }
+      this.#identity = checked ?? this.#identity;
     } catch (error) {
       return forbidden(error);
     }
@@ -216,8 +236,33 @@ class WatchSession {
     }
   }
 
+  /**
+   * Cancels the watchers whose keys the user may not read any more. If that is all of them, it ends the stream as a
+   * restart does. Clients then log in and create them again, and either resume or get a refusal whose reason they
+   * show, whereas Go's client drops the reason of a cancellation.
+   */
+  #cancelBarred(): void {
+    this.#checkedChanges = this.#permissionChanges.count;
+    const { reads } = this.#deps.server;
+    if (!reads.isAuthEnabled) return;
+    const mayRead = reads.readableBy(this.#identity, this.#caller);
+    const watchers = [...this.#stream.ranges()].filter(({ watchId }) => this.#flags.has(watchId));
+    const barred = watchers.filter(({ key, rangeEnd }) => !mayRead(key, rangeEnd));
+    if (barred.length === 0) return;
+    if (barred.length === watchers.length)
+      throw new StatusError(Code.Unavailable, "etcdserver: permissions have changed");
+
+    const { code, message } = new EtcdError("PermissionDenied");
+    for (const { watchId } of barred) {
+      this.#flags.delete(watchId);
+      this.#stream.cancel(watchId);
+      this.#out.write({ header: this.#header(), watchId, canceled: true, cancelReason: cancelReasonOf(code, message) });
+    }
+  }
+
   /** Sends responses until the outbox is empty, the connection is full, or this stream has used its share. */
   #sendShare(): "empty" | "full" | "more" | Promise<void> {
+    if (this.#checkedChanges !== this.#permissionChanges.count) this.#cancelBarred();
     const { clock, server } = this.#deps;
     const observer = server.observer?.isTiming?.() ? server.observer : undefined;
     for (let sent = 0; sent < UNITS_PER_SHARE; ) {

@@ -57,12 +57,13 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
     read();
     logger.info(`restored ${what}`);
   };
+  // Before the next await, so that no watcher gets the snapshot's events under the old permissions.
+  restore("auth store", () => auth.store.reload(backend));
   restore("lease store", () => lessor.reload(backend));
   restore("cluster configuration", () => cluster.recover(data?.length ? data : storedV2Store(backend), backend));
   await deps.received.release(index + 1);
   failpoint("applyAfterOpenSnapshot");
   restore("alarm store", () => alarms.reload(backend));
-  restore("auth store", () => auth.store.reload(backend));
   apply.restored({ index, confState, consistentIndex });
   snapshotter.installed(index);
   applied.reach(index);

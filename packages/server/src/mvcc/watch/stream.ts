@@ -4,6 +4,7 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
+import { keyBytes } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { isEmptyRange, keyRange } from "../key-range.ts";
 import { OUTBOX_BYTES_MAX } from "../limits.ts";
@@ -151,6 +152,14 @@ export class WatchStream {
   /** Returns the state of each watcher, for tests and debugging. */
   describe(): { readonly watchId: bigint; readonly state: WatcherState; readonly position: number }[] {
     return [...this.#watchers.values()].map(({ id, state, position }) => ({ watchId: id, state, position }));
+  }
+
+  /** Yields the keys of each watcher, as in a request. */
+  *ranges(): Generator<{ readonly watchId: bigint; readonly key: Uint8Array; readonly rangeEnd: Uint8Array }> {
+    for (const { id, start, end, isSingle } of this.#watchers.values()) {
+      const rangeEnd = end === undefined ? new Uint8Array(isSingle ? 0 : 1) : keyBytes(end);
+      yield { watchId: id, key: keyBytes(start), rangeEnd };
+    }
   }
 
   /**

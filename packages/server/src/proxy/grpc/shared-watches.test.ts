@@ -84,6 +84,12 @@ it("charges only one client for a shared watch of the cluster", () => {
   expect([first.chargedBytes, second.chargedBytes]).toEqual([0, 0]);
 });
 
+it("shares a watch only between clients with the same token, because the cluster checks only one", () => {
+  const { sources, watches } = setUp();
+  for (const token of ["ann", "bob", "ann", undefined]) watches.add({ ...slowReceiver().receiver, token });
+  expect([sources.length, watches.sharing]).toEqual([3, 1]);
+});
+
 it("closes a watch that nobody reads, and continues it when its client reads again", async () => {
   const { clock, sources, watches } = setUp();
   const { receiver, reading } = slowReceiver();

@@ -1,12 +1,13 @@
 /**
- * Watches of the cluster, each shared by the clients that watch the same keys.
+ * Watches of the cluster, each shared by the clients that watch the same keys with the same token. The cluster
+ * checks only the token of the watch, so clients with other tokens would keep it after losing their permission.
  *
  * A watcher joins an existing watch if that one will still deliver all events that the watcher needs. Otherwise it gets
  * a watch of its own, which is merged into another one as soon as it has caught up. A client that does not read leaves
  * a shared watch, so that it does not delay the others, and continues later where it left off. If no client of a watch
  * reads, the proxy closes that watch, because the client library would keep receiving its events.
  */
-import { EtcdError, type Keyspace, type Watcher } from "@etcd-ts/client";
+import type { Keyspace, Watcher } from "@etcd-ts/client";
 import { codeOf } from "@etcd-ts/client/internal";
 import { Code, EventType, WatchResponse } from "@etcd-ts/client/wire";
 import { cancelReasonOf } from "@etcd-ts/client/wire/internal";
@@ -87,8 +88,6 @@ export class Batch {
 /** One watch of the cluster. */
 interface SharedWatch {
   readonly source: Watcher;
-  /** Token of the client that it was created for. */
-  readonly token: string | undefined;
   readonly receivers: Set<Receiver>;
   /** The receiver whose client is charged for the memory of the watch. */
   payer?: Receiver | undefined;
@@ -114,13 +113,13 @@ function updatePayer(watch: SharedWatch): void {
   first?.chargeMemory(costOf(first));
 }
 
-const costOf = ({ key, rangeEnd }: Receiver): number =>
-  CLUSTER_WATCH_COST_BYTES + WATCHED_KEY_COPIES * (key.length + rangeEnd.length);
+const costOf = ({ key, rangeEnd, token = "" }: Receiver): number =>
+  CLUSTER_WATCH_COST_BYTES + WATCHED_KEY_COPIES * (key.length + rangeEnd.length + token.length);
 
 export class SharedWatches {
   readonly #keys: Keyspace;
   readonly #clock: Clock;
-  /** By key and range end. */
+  /** By token, key and range end. */
   readonly #groups = new Map<string, Set<SharedWatch>>();
   /** The watch of each watcher; undefined while it waits for its client to read. */
   readonly #watchOf = new Map<Receiver, SharedWatch | undefined>();
@@ -141,7 +140,7 @@ export class SharedWatches {
 
   add(receiver: Receiver): void {
     const { key, rangeEnd, nextRevision, isBehind, token } = receiver;
-    const id = `${key.length} ${keyString(key)}${keyString(rangeEnd)}`;
+    const id = `${token?.length} ${key.length} ${token}${keyString(key)}${keyString(rangeEnd)}`;
     const group = this.#groups.get(id) ?? new Set();
     this.#groups.set(id, group);
     let watch = [...group].find((candidate) => canJoin(candidate, nextRevision));
@@ -149,7 +148,6 @@ export class SharedWatches {
       const request = { key, rangeEnd, startRevision: nextRevision, prevKv: true, progressNotify: true };
       watch = {
         source: this.#keys.kv.watch(request, { token }),
-        token,
         receivers: new Set(),
         nextRevision,
         isBehind,
@@ -190,7 +188,6 @@ export class SharedWatches {
 
   async #run(watch: SharedWatch, group: Set<SharedWatch>): Promise<void> {
     let end: WatchResponse | undefined;
-    let isRestored = false;
     try {
       for await (const response of watch.source) {
         if (response.canceled) {
@@ -208,7 +205,6 @@ export class SharedWatches {
     } catch (error) {
       const cancelReason = cancelReasonOf(codeOf(error) ?? Code.Unknown, (error as Error).message);
       end = WatchResponse.create({ canceled: true, cancelReason });
-      isRestored = error instanceof EtcdError && error.kind === "Restored";
     }
     group.delete(watch);
     const receivers = [...watch.receivers];
@@ -217,9 +213,7 @@ export class SharedWatches {
     if (!end) return;
     const { compactRevision } = end;
     for (const receiver of receivers) {
-      // The watch used one client's token. If that was refused, clients with other tokens may still be allowed.
-      const isOver = compactRevision > 0 ? receiver.nextRevision < compactRevision : receiver.token === watch.token;
-      if (isOver || isRestored) {
+      if (compactRevision === 0 || receiver.nextRevision < compactRevision) {
         this.#watchOf.delete(receiver);
         receiver.cancel(end);
       } else this.add(receiver);
