@@ -52,11 +52,15 @@ export class Entry {
     return toText(this.value);
   }
 
-  /** Parses the value as a number. */
+  /** Parses the value as a number. Throws for an integer that a number cannot hold, such as a 64-bit ID. */
   number(): number {
     const text = toText(this.value);
     const number = text.trim() === "" ? Number.NaN : Number(text);
     if (Number.isNaN(number)) throw new TypeError(`the value of ${quote(this.keyBytes)} is not a number`);
+    if (isRounded(text.trim(), number))
+      throw new TypeError(
+        `the value of ${quote(this.keyBytes)} is too large for a number; use BigInt() on its string()`,
+      );
     return number;
   }
 
@@ -69,6 +73,12 @@ export class Entry {
       throw new TypeError(`the value of ${quote(this.keyBytes)} is not JSON`, { cause });
     }
   }
+}
+
+/** What put() has written for a large number is read back, although its last digits are not exact. */
+function isRounded(text: string, number: number): boolean {
+  if (Number.isSafeInteger(number) || !/^([+-]?\d+|0x[\da-f]+)$/i.test(text) || text === String(number)) return false;
+  return !Number.isFinite(number) || BigInt(text) !== BigInt(number);
 }
 
 const quote = (key: Uint8Array): string => JSON.stringify(toText(key));

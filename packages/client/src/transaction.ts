@@ -10,7 +10,7 @@ import { Entry, type PendingEntry, pendingEntry } from "./entry.ts";
 import { hasKind } from "./errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { compare, deleteOp, type GetOptions, putOp } from "./kv.ts";
-import { checked } from "./option-checks.ts";
+import { checkedWrite } from "./option-checks.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
 import { sleep } from "./retry.ts";
 import { type Init, KeyValue, type RangeResponse, type RequestOp } from "./wire/index.ts";
@@ -104,7 +104,7 @@ export async function runTransaction<T>(
   work: (transaction: Transaction) => Promise<T> | T,
   options: CallOptions,
 ): Promise<T> {
-  const remaining = withDeadline(checked(options));
+  const remaining = withDeadline(checkedWrite(options));
   for (let attempt = 0; ; attempt++) {
     options.signal?.throwIfAborted();
     const transaction = new Transaction(keyspace, remaining);
