@@ -7,6 +7,7 @@ import fc from "fast-check";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { toText } from "../index.ts";
 import { Model } from "../testing/lock-model.ts";
+import { deleteOp } from "../kv.ts";
 import { EtcdError, KV, Lease } from "../wire/index.ts";
 import { Election, Mutex, Session } from "./index.ts";
 
@@ -170,13 +171,50 @@ describe("Mutex", () => {
     expect([store.keys(), second.createRevision]).toEqual([["j/11"], 6]);
   });
 
-  it("lock() called twice with one session acquires one lock", async () => {
+  it("lock() called twice on one object acquires one lock", async () => {
+    const mutex = new Mutex(await Session.open(new Model()), "j");
+    await mutex.lock();
+    await mutex.lock();
+    expect(mutex.createRevision).toBe(2);
+  });
+
+  it("objects that share a session hold the lock one after the other", async () => {
     const store = new Model();
     const session = await Session.open(store);
-    await new Mutex(session, "j").lock();
-    const again = new Mutex(session, "j");
-    await again.lock();
-    expect(again.createRevision).toBe(2);
+    const [first, second, third] = [1, 2, 3].map(() => new Mutex(session, "j")) as [Mutex, Mutex, Mutex];
+    await first.lock();
+    await expect(second.tryLock()).rejects.toMatchObject({ kind: "Locked" });
+    await expect(second.lock({ timeoutMs: 1 })).rejects.toThrow("deadline exceeded");
+    const [next, last] = [tracked(second.lock()), tracked(third.lock())];
+    await settle();
+    expect([next.isDone(), store.keys()]).toEqual([false, ["j/10"]]);
+
+    await first.unlock();
+    await next.promise;
+    await settle();
+    expect([second.createRevision, last.isDone()]).toEqual([4, false]);
+    store.expire(session.leaseId);
+    await expect(last.promise).rejects.toMatchObject({ kind: "SessionExpired" });
+  });
+
+  it("an object that has lost its key, or has failed to unlock, lets the next one of its session in", async () => {
+    const store = new Model();
+    const session = await Session.open(store);
+    const [first, second, third] = [1, 2, 3].map(() => new Mutex(session, "j")) as [Mutex, Mutex, Mutex];
+    await first.lock();
+    await store.call(KV.methods.txn, { success: [deleteOp("j/10")] });
+    await second.lock();
+    await first.unlock();
+    expect(store.keys()).toEqual(["j/10"]);
+
+    const { createRevision } = second;
+    store.before = () => {
+      store.before = () => {};
+      throw new EtcdError("NoLeader");
+    };
+    await expect(second.unlock({ timeoutMs: 0 })).rejects.toThrow();
+    await third.lock();
+    expect(third.createRevision).toBeGreaterThan(createRevision);
   });
 
   it("tryLock() acquires a free lock, and leaves no key if the lock is held", async () => {

@@ -119,8 +119,7 @@ describe.each(Object.entries({ lock, election }))("%s", (_name, contend) => {
   it("an owner neither keeps nor deletes a newer key of the same name", async () => {
     const { session, owner, release } = await held();
     deleteKey(owner);
-    await contend(session).take();
-    await pass(TTL_MS);
+    await Promise.all([contend(session).take(), pass(TTL_MS)]);
     expect(owner.signal.aborted).toBe(true);
     await release();
     expect(model.keys()).toHaveLength(1);

@@ -17,12 +17,13 @@ import { compare, getOp, putOp } from "../kv.ts";
 import { checked } from "../option-checks.ts";
 import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, prefixOf, withdraw } from "../queue-keys.ts";
-import { untilTimeout } from "../retry.ts";
+import { linkedAbort, orAborted, untilTimeout } from "../retry.ts";
 import { type Compare, EtcdError, type Init, type ResponseHeader } from "../wire/index.ts";
 import { enqueue, type Holder, oldestKeyRequest, rangeResultAt, type WaitOptions, waitForTurn } from "./holder.ts";
+import { Place } from "./place.ts";
 import { Tenure } from "./tenure.ts";
 
-/** A named lock, held by a lease. */
+/** A named lock, held by a lease. Each object is one contender, also if several share a session. */
 export class Mutex {
   readonly #holder: Holder;
   readonly #prefix: Uint8Array;
@@ -30,6 +31,9 @@ export class Mutex {
   #createRevision = 0;
   #header: ResponseHeader | undefined;
   #tenure: Tenure | undefined;
+  /** Among the objects with this lease. It is kept while the lock is held, or a call is running. */
+  #place: Place | undefined;
+  #runningCalls = 0;
 
   /** `holder` is usually a session; its lease identifies the owner. */
   constructor(holder: Holder, name: BytesLike) {
@@ -72,18 +76,54 @@ export class Mutex {
 
   /**
    * Waits until the lock is acquired. Throws SessionExpired if the lease ended meanwhile. If the signal is aborted,
-   * deletes the key and throws the signal's reason. Locking twice with the same lease acquires the same lock.
+   * deletes the key and throws the signal's reason. Locking this object twice acquires one lock.
    */
   async lock(options: WaitOptions = {}): Promise<void> {
-    await untilTimeout(checked(options), (own) => this.#lock(own));
+    await untilTimeout(checked(options), (own) => this.#inPlace((place) => this.#lock(place, own)));
   }
 
-  async #lock(options: WaitOptions): Promise<void> {
+  async #inPlace(call: (place: Place) => Promise<void>): Promise<void> {
+    this.#place ??= new Place(this.#holder.client, contenderKey(this.#prefix, this.#holder.leaseId));
+    this.#runningCalls++;
+    try {
+      await call(this.#place);
+    } finally {
+      this.#runningCalls--;
+      this.#leaveIfIdle();
+    }
+  }
+
+  readonly #leaveIfIdle = (): void => {
+    if (this.#runningCalls > 0 || this.#tenure?.isOver === false) return;
+    this.#place?.leave();
+    this.#place = undefined;
+  };
+
+  async #reach(place: Place, options: WaitOptions): Promise<void> {
+    const { lostSignal, leaseState } = this.#holder;
+    const { signal, unlink } = linkedAbort(options.signal, lostSignal?.aborted ? undefined : lostSignal);
+    try {
+      signal.throwIfAborted();
+      await orAborted(place.reached, signal);
+    } catch (error) {
+      throw options.signal?.aborted ? error : new EtcdError("SessionExpired", { cause: leaseState?.lastError });
+    } finally {
+      unlink();
+    }
+  }
+
+  #hold(own: { readonly key: Uint8Array; readonly createRevision: number }): void {
+    this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
+    this.#tenure.onEnd(this.#leaveIfIdle);
+  }
+
+  async #lock(place: Place, options: WaitOptions): Promise<void> {
+    if (!place.isFirst) await this.#reach(place, options);
     if (await this.#tryAcquire(options)) return;
     const own = { prefix: this.#prefix, key: this.#key as Uint8Array, createRevision: this.#createRevision };
     try {
       this.#header = await waitForTurn(this.#holder, own, "SessionExpired", options);
-      this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
+      this.#hold(own);
     } catch (error) {
       await this.#withdraw();
       throw error;
@@ -97,22 +137,27 @@ export class Mutex {
   }
 
   /** Acquires the lock if it is free; otherwise throws Locked without waiting. */
-  async tryLock(options: CallOptions = {}): Promise<void> {
-    if (await this.#tryAcquire(options)) return;
-    await this.unlock(options).catch((error: unknown) => {
-      void this.#withdraw();
-      throw error;
+  tryLock(options: CallOptions = {}): Promise<void> {
+    return this.#inPlace(async ({ isFirst }) => {
+      if (isFirst && (await this.#tryAcquire(options))) return;
+      await this.unlock(options).finally(() => this.#clearKey());
+      throw new EtcdError("Locked");
     });
-    throw new EtcdError("Locked");
   }
 
-  /** Releases the lock by deleting the key. Does nothing if there is no key. */
+  /** Releases the lock by deleting the key. Does nothing if there is no key. If it throws, the deletion continues. */
   async unlock(options: CallOptions = {}): Promise<void> {
-    const key = this.#key;
+    const [key, createRevision] = [this.#key, this.#createRevision];
     if (key === undefined) return;
-    this.#tenure?.end();
-    await deleteQueuedKey(this.#holder.client, { key, createRevision: this.#createRevision }, options);
-    this.#clearKey();
+    await this.#inPlace(async () => {
+      this.#tenure?.end();
+      await deleteQueuedKey(this.#holder.client, { key, createRevision }, options).catch((error: unknown) => {
+        // The next object would otherwise take over a key whose deletion may still arrive.
+        void withdraw(this.#holder.client, { key, createRevision }, options);
+        throw error;
+      });
+      this.#clearKey();
+    });
   }
 
   #clearKey(): void {
@@ -148,8 +193,7 @@ export class Mutex {
     const owner = rangeResultAt(response, 1)[0];
     if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
     this.#header = response.header;
-    const own = { key, createRevision: this.#createRevision };
-    this.#tenure = Tenure.renewed(this.#tenure, this.#holder, own, "SessionExpired");
+    this.#hold({ key, createRevision: this.#createRevision });
     return true;
   }
 }

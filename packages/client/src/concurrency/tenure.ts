@@ -71,6 +71,15 @@ export class Tenure {
     return this.#over.signal;
   }
 
+  get isOver(): boolean {
+    return this.#over.signal.aborted;
+  }
+
+  /** Calls `listener` at the end. Unlike {@link signal}, this opens no watch. */
+  onEnd(listener: () => void): void {
+    this.#over.signal.addEventListener("abort", listener, { once: true });
+  }
+
   #listen(): void {
     if (this.#isWatched) return;
     this.#isWatched = true;
