@@ -9,6 +9,7 @@ import type { CallKind, Connection, Grpc } from "./connection.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { type ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
 import { HealthMonitor, type MemberHealth, type OpenCall } from "./health.ts";
+import { ClusterChoice } from "./one-cluster/choice.ts";
 import { ClusterGate } from "./one-cluster/gate.ts";
 import type { ClientOptions } from "./options.ts";
 import { orAborted, removeListenerLimit } from "./retry.ts";
@@ -31,6 +32,15 @@ export interface Wanted {
   readonly isInquiry?: boolean;
 }
 
+/** The choice of a client that shares none with others. It lasts, so it follows its endpoints to a restored cluster. */
+const ownChoice = (): ClusterChoice =>
+  new ClusterChoice({
+    hasSeveral: true,
+    follows: true,
+    setting: "the option endpoints",
+    warn: (text) => process.emitWarning(`etcdclient: ${text}`),
+  });
+
 export class Channels {
   readonly #grpc: Grpc;
   readonly #options: ClientOptions;
@@ -43,18 +53,34 @@ export class Channels {
   /** Whether any endpoint has been connected so far. */
   hasConnected = false;
   #reconnections = 0;
-  readonly gate: ClusterGate | undefined;
+  readonly #choice: ClusterChoice | undefined;
+  readonly #gate: ClusterGate | undefined;
 
   constructor(grpc: Grpc, options: ClientOptions) {
     this.#grpc = grpc;
     this.#options = options;
     this.#endpoints = [...options.endpoints];
-    this.gate = options.clusterChoice && new ClusterGate(grpc, options.clusterChoice, Boolean(options.username));
+    this.#choice = options.clusterChoice ?? (options.usesAnyCluster ? undefined : ownChoice());
+    this.#gate = this.#choice && new ClusterGate(grpc, this.#choice, Boolean(options.username));
+  }
+
+  /**
+   * Returns what keeps a call in the chosen cluster. A client's own choice concerns only calls that could go to several
+   * endpoints: otherwise the program has chosen.
+   */
+  gateFor(only: string | undefined): ClusterGate | undefined {
+    const hasChoice = only === undefined && this.#endpoints.length > 1;
+    return hasChoice || this.#options.clusterChoice ? this.#gate : undefined;
+  }
+
+  /** Whether the endpoints are asked for their cluster before the first call. */
+  get choosesCluster(): boolean {
+    return this.gateFor(undefined) !== undefined && this.#choice?.options.hasSeveral === true;
   }
 
   /** How often the client has connected again after it had lost all connections, or has changed its cluster. */
   get outages(): number {
-    return this.#reconnections + (this.#options.clusterChoice?.moves ?? 0);
+    return this.#reconnections + (this.#choice?.moves ?? 0);
   }
 
   /** Rises with all that the client receives, and falls when a connection is replaced. */
@@ -83,7 +109,7 @@ export class Channels {
   #members(): MemberHealth[] {
     return (this.#isClosed ? [] : [...new Set(this.#endpoints)]).flatMap((endpoint) => {
       // That another cluster is well is no reason to give up a call.
-      if (this.gate?.isStray(endpoint)) return [];
+      if (this.gateFor(undefined)?.isStray(endpoint)) return [];
       try {
         return this.#pool(endpoint).connectionFor("short").health;
       } catch {
@@ -147,7 +173,6 @@ export class Channels {
   }
 
   async #pick({ kind, deadlineMs, signal, only, isInquiry }: Wanted): Promise<Connection> {
-    const { gate } = this;
     const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
     removeListenerLimit(signal);
     let connectionError: Promise<ConnectionError | undefined> | undefined;
@@ -156,6 +181,7 @@ export class Channels {
       signal?.throwIfAborted();
       const candidates = only !== undefined ? [only] : this.#endpoints;
       if (candidates.length === 0) throw noEndpointsError();
+      const gate = this.gateFor(only);
       const hasCluster = gate?.review(() => this.#connectionsTo(this.#endpoints, "short"), deadlineMs) ?? true;
       const states: { channel: Channel; state: number }[] = [];
       let failed: Connection | undefined;
@@ -210,7 +236,7 @@ export class Channels {
   close(): void {
     this.#isClosed = true;
     this.#monitor.stop();
-    this.gate?.close();
+    this.#gate?.close();
     for (const pool of this.#pools.values()) pool.close();
     this.#pools.clear();
   }

@@ -14,6 +14,7 @@ import {
   KV,
   Lease,
   Lock,
+  Maintenance,
   Watch,
 } from "./wire/index.ts";
 
@@ -193,6 +194,7 @@ describe.each([Code.Unavailable, Code.DataLoss])("beside a member that reports d
     for (const method of [KV.methods.range, KV.methods.put] as const)
       bad.on(method as never, () => Promise.reject(damage));
     bad.onStream(Watch.methods.watch, (stream) => stream.end(damage));
+    for (const each of [bad, good]) each.on(Maintenance.methods.status, () => ({ header: { clusterId: 1n } }));
     good.on(KV.methods.range, () => ({}));
     good.onStream(Watch.methods.watch, (stream) => stream.send({ created: true }));
     return clientOf([bad, good]);

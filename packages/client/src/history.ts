@@ -7,12 +7,28 @@ import { hasKind } from "./errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { HISTORY_CHECK_TIMEOUT_MS } from "./limits.ts";
 import type { CallOptions } from "./options.ts";
-import { EtcdError, type Event, EventType, type KeyValue, KV, type ResponseHeader } from "./wire/index.ts";
+import {
+  EtcdError,
+  type Event,
+  EventType,
+  type Init,
+  type KeyValue,
+  KV,
+  type RangeRequest,
+  type RangeResponse,
+  type ResponseHeader,
+} from "./wire/index.ts";
 
 /** Returns a short text that differs for different states of one key; empty for a key that does not exist. */
 export function fingerprintOf(kv: Pick<KeyValue, "modRevision" | "version" | "value"> | undefined): string {
   return kv ? `${kv.modRevision} ${kv.version} ${crc32(kv.value)}` : "";
 }
+
+/** How many keys of a range stand for it, beside their number. */
+const SAMPLE_KEYS = 100;
+
+const digestOf = ({ count, kvs }: RangeResponse): string =>
+  `${count} ${kvs.map(({ key, modRevision, version }) => `${crc32(key)} ${modRevision} ${version}`)}`;
 
 interface Change {
   readonly key: Uint8Array;
@@ -26,12 +42,30 @@ export class SeenHistory {
   #clusterId = 0n;
   /** The highest revision that is known to have existed. */
   #revision = 0;
+  #term = 0;
   #lastChange: Change | undefined;
+  /** The state of the range at its start, which holds until its first change. */
+  #sample: { readonly request: Init<RangeRequest>; readonly digest: string } | undefined;
+
+  /** Notes the state of a range at a revision, where 0 is the current one. Returns the current revision. */
+  async sample(
+    client: Pick<Keyspace, "call">,
+    { key, rangeEnd }: Pick<Init<RangeRequest>, "key" | "rangeEnd">,
+    revision: number,
+    options: CallOptions,
+  ): Promise<number | undefined> {
+    const request = { key: key?.length ? key : new Uint8Array(1), rangeEnd, limit: SAMPLE_KEYS, keysOnly: true };
+    const response = await client.call(KV.methods.range, { ...request, revision }, options);
+    this.noteHeader(response.header);
+    this.#sample = { request, digest: digestOf(response) };
+    return response.header?.revision;
+  }
 
   noteHeader(header: ResponseHeader | undefined): void {
     // etcd's gRPC proxy makes up headers, with revisions that may not exist yet. They have no cluster ID.
     if (!header?.clusterId) return;
     this.#clusterId = header.clusterId;
+    this.#term = Math.max(this.#term, header.raftTerm);
     this.#revision = Math.max(this.#revision, header.revision);
   }
 
@@ -55,15 +89,17 @@ export class SeenHistory {
   async verify(
     client: Pick<Keyspace, "call">,
     header: ResponseHeader | undefined,
-    range: { readonly key: Uint8Array; readonly revision: number },
+    range: { readonly key: Uint8Array; readonly revision: number; readonly isResumed: boolean },
     options: CallOptions,
   ): Promise<void> {
     if (this.#clusterId === 0n) return;
     const seenRevision = Math.min(this.#revision, range.revision);
     const isOtherCluster = Boolean(header?.clusterId) && header?.clusterId !== this.#clusterId;
     const change = isOtherCluster ? undefined : this.#lastChange;
-    if (!isOtherCluster && !change && (header?.revision ?? 0) >= seenRevision) return;
-    const read = async (key: Uint8Array, revision: number) => {
+    const sample = range.isResumed && !isOtherCluster && !change ? this.#sample : undefined;
+    const isBehind = (header?.revision ?? 0) < seenRevision || this.#hasOlderTerm(header);
+    if (!isOtherCluster && !change && !sample && !isBehind) return;
+    const read = async (request: Init<RangeRequest>, revision: number) => {
       // The answer waits behind the events that the watch has missed.
       const limited = {
         ...options,
@@ -71,14 +107,22 @@ export class SeenHistory {
         timesOutOnSilence: true,
         waitsBehindOthers: true,
       };
-      return client.call(KV.methods.range, { key, revision }, limited).catch((error: unknown) => {
+      return client.call(KV.methods.range, { ...request, revision }, limited).catch((error: unknown) => {
         if (hasKind(error, "Compacted")) return undefined;
         throw hasKind(error, "FutureRevision") ? new EtcdError("Restored") : error;
       });
     };
-    const then = change && (await read(change.key, change.revision));
+    const then = change && (await read({ key: change.key }, change.revision));
     if (then && !change.allows(then.kvs[0])) throw new EtcdError("Restored");
+    const seen = await read(sample?.request ?? { key: range.key }, seenRevision);
     // If the revision is compacted, as after `snapshot restore --mark-compacted`, the watch itself reports that.
-    if ((await read(range.key, seenRevision)) && isOtherCluster) throw new EtcdError("Restored");
+    if (!seen) return;
+    const hasOtherKeys = sample !== undefined && digestOf(seen) !== sample.digest;
+    if (isOtherCluster || hasOtherKeys || this.#hasOlderTerm(seen.header)) throw new EtcdError("Restored");
+  }
+
+  /** A restore starts the raft terms again. */
+  #hasOlderTerm(header: ResponseHeader | undefined): boolean {
+    return Boolean(header?.clusterId && header.raftTerm && header.raftTerm < this.#term);
   }
 }

@@ -6,12 +6,13 @@
 export { AuthClient } from "./auth.ts";
 export { type BytesLike, type KeyRange, toText, type Value } from "./bytes.ts";
 export { Cache } from "./cache.ts";
+export type { Change, ChangeOptions } from "./changes.ts";
 export { Client, connect, type Duplex, type MethodOf } from "./client.ts";
 export { ClusterClient } from "./cluster.ts";
 export { Election, Mutex, Session } from "./concurrency/index.ts";
 export { Entry, type PendingEntry } from "./entry.ts";
 export { ConflictError, ConnectionError, RpcError } from "./errors.ts";
-export { type Change, type ChangeOptions, type ConditionalOptions, Keyspace, type ReadOptions } from "./keyspace.ts";
+export { type ConditionalOptions, Keyspace, type ReadOptions } from "./keyspace.ts";
 export {
   type CompareOperator,
   compare,

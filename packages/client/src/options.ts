@@ -75,6 +75,8 @@ export interface ClientOptions {
   readonly onConnecting?: ((endpoints: readonly string[]) => () => void) | undefined;
   /** Sends calls only to this cluster, whatever else answers at the endpoints. @internal */
   readonly clusterChoice?: ClusterChoice | undefined;
+  /** Without `clusterChoice`: several endpoints may belong to different clusters, as for etcd's client. @internal */
+  readonly usesAnyCluster?: boolean | undefined;
   /** A call does not wait once all its endpoints have refused a connection. @internal */
   readonly failsUnconnected?: boolean | undefined;
 }
@@ -103,7 +105,9 @@ export interface CallOptions {
   readonly waitsBehindOthers?: boolean | undefined;
   /** For a download: how long its first response may take once the call is sent. Default: an hour. @internal */
   readonly startTimeoutMs?: number | undefined;
-  /** Use only this endpoint. */
+  /** The call does not wait for the start of a watch, because it is one. @internal */
+  readonly startsWatch?: boolean | undefined;
+  /** Use only this endpoint, whatever cluster it belongs to. */
   readonly endpoint?: string | undefined;
   /**
    * What to do if the contacted member has no leader. Absent: try the other endpoints; true: the same, but fail with

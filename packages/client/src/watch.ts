@@ -50,6 +50,8 @@ export interface WatchOptions extends Omit<CallOptions, "timeoutMs"> {
   readonly onReconnect?: ((error: unknown) => void) | undefined;
   /** Also deliver the server's response to each initial create request (`created`, without events). */
   readonly createdNotify?: boolean | undefined;
+  /** For a single range: what its caller has seen of the cluster. @internal */
+  readonly history?: SeenHistory | undefined;
 }
 
 /** Pause before a new stream; short at first, because a restarted member is often available at once. */
@@ -93,7 +95,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
       isDone: false,
       progressRequests: 0,
       fragments: [],
-      history: new SeenHistory(),
+      history: options.history ?? new SeenHistory(),
     }));
   }
 
@@ -190,9 +192,14 @@ export class Watcher implements AsyncIterable<WatchResponse> {
   }
 
   /** Throws Restored if the range cannot continue on the cluster that has created it anew. */
-  async #verify({ create, nextRevision, history }: Range, created: WatchResponse, signal: AbortSignal): Promise<void> {
+  async #verify(range: Range, created: WatchResponse, signal: AbortSignal): Promise<void> {
+    const { create, nextRevision, history, stableId } = range;
     const { endpoint, token, requireLeader } = this.#options;
-    const position = { key: create.key?.length ? create.key : new Uint8Array(1), revision: nextRevision - 1 };
+    const position = {
+      key: create.key?.length ? create.key : new Uint8Array(1),
+      revision: nextRevision - 1,
+      isResumed: stableId !== undefined,
+    };
     try {
       await history.verify(this.#client, created.header, position, { endpoint, token, signal });
     } catch (error) {

@@ -21,6 +21,8 @@ export interface ChoiceOptions {
   readonly refusesEmpty?: boolean | undefined;
   /** Whether to refuse any cluster that has too few members to account for most endpoints, even if it has data. */
   readonly needsMajority?: boolean | undefined;
+  /** What an error calls the list of endpoints. Default: --endpoints. */
+  readonly setting?: string | undefined;
   warn(text: string): void;
 }
 
@@ -124,11 +126,12 @@ export class ClusterChoice {
 
   /** Returns why none of these endpoints is used. */
   refusal(views: readonly View[]): OtherClusterError {
+    const { setting = "--endpoints" } = this.options;
     if (this.#cluster) {
       const problem = `no endpoint answers for cluster ${idText(this.#cluster)}: ${text(views)}`;
       const step = this.#hasAddedEndpoints
         ? "stop its remaining members, and write a key to the new one"
-        : "give --endpoints only those of the new one";
+        : `give ${setting} only those of the new one`;
       const advice = `; if that cluster is gone for good, ${step}`;
       return new OtherClusterError(this.options.follows ? problem + advice : problem);
     }
@@ -138,9 +141,7 @@ export class ClusterChoice {
       sides.length > 1
         ? "the endpoints belong to different clusters"
         : `the only cluster that answers ${size}, and most endpoints are not its members`;
-    return new OtherClusterError(
-      `${problem}: ${text(views)}; give --endpoints only those of the cluster that you mean`,
-    );
+    return new OtherClusterError(`${problem}: ${text(views)}; give ${setting} only those of the cluster that you mean`);
   }
 }
 

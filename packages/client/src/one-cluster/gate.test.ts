@@ -105,3 +105,19 @@ it("a job that follows restores moves to the new cluster of its endpoints, and e
   await vi.waitFor(() => expect(read()).resolves.toMatchObject({ header: { clusterId: 2n } }), { timeout: TIMEOUT_MS });
   expect([left.aborted, clusterChoice.left.aborted, clusterChoice.moves]).toEqual([true, false, 1]);
 });
+
+it("a program's client keeps to the cluster of most endpoints, unless a call names its endpoint", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const [other, ...own] = [await startMember(2n), await startMember(1n), await startMember(1n)] as const;
+  await using client = await connect({ endpoints: own[0].server.endpoint });
+  client.setEndpoints([other, ...own].map(({ server }) => server.endpoint));
+
+  await vi.waitUntil(async () => (await client.put("a", "")) && warn.mock.calls.length > 0, { timeout: TIMEOUT_MS });
+  for (const key of ["b", "c", "d"]) await client.put(key, "");
+  await client.put("named", "", { endpoint: other.server.endpoint });
+  client.setEndpoints([other.server.endpoint]);
+  await client.put("only", "");
+  expect(other.keys).toEqual(["named", "only"]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining(`${other.server.endpoint} is not used`)]]);
+});
