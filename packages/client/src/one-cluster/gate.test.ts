@@ -121,3 +121,12 @@ it("a program's client keeps to the cluster of most endpoints, unless a call nam
   expect(other.keys).toEqual(["named", "only"]);
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`${other.server.endpoint} is not used`)]]);
 });
+
+it("a program's watch and write fail with the cause if two clusters have as many endpoints", async () => {
+  const members = [await startMember(1n), await startMember(2n)];
+  await using client = await connect({ endpoints: members.map(({ server }) => server.endpoint), dialTimeoutMs: 500 });
+  const changes = client.watch("a");
+  await expect(client.put("a", "")).rejects.toThrow("give the option endpoints only those of the cluster");
+  await expect(changes.next()).rejects.toThrow();
+  expect(members.flatMap(({ keys }) => keys)).toEqual([]);
+});
