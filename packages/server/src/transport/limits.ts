@@ -41,6 +41,11 @@ export const CLOCK_DRIFT_MS = 1000;
 export const PIPELINE_REQUESTS_MAX = 4;
 export const PIPELINE_WAITING_MAX = 64;
 
+/** Size up to which appends that wait to be posted are joined; raft's own limit for a message. Not from etcd. */
+export const JOINED_APPEND_BYTES = 1024 * 1024;
+/** Upper bound for the encoded size of an entry without its data. */
+export const ENTRY_OVERHEAD_BYTES = 32;
+
 /**
  * Unsent bytes of a stream above which messages are dropped and reported to raft. Not from etcd, which limits the queue
  * to 4096 messages of up to 1 MiB each.

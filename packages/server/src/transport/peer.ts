@@ -2,7 +2,8 @@
  * Connection to one remote member.
  *
  * ```
- *   sending:    MsgApp   -> the msgapp stream that the peer has opened to us; without it, sent like the others
+ *   sending:    MsgApp   -> the msgapp stream that the peer has opened to us; without it, the message stream;
+ *                           without both, POST /raft, one at a time (append-queue.ts)
  *               others   -> the message stream that the peer has opened to us; without it, POST /raft, four at a time
  *               MsgSnap  -> POST /raft/snapshot, one at a time
  *   receiving:  both streams that we open to the peer, and its POST requests (peer-handler.ts)
@@ -19,6 +20,7 @@ import { dialErrorText } from "../lib/go-errors.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { LogFields } from "../lib/log.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
+import { AppendQueue } from "./append-queue.ts";
 import {
   encodeMessageFrame,
   MessageDecoder,
@@ -34,6 +36,7 @@ import {
   BODY_BYTES_MAX,
   CLOCK_DRIFT_MS,
   DIAL_INTERVAL_MS,
+  LINK_HEARTBEATS,
   PIPELINE_REQUESTS_MAX,
   PIPELINE_WAITING_MAX,
   PROBE_INTERVAL_MS,
@@ -67,7 +70,9 @@ export class Peer {
   readonly #outgoing: Record<StreamType, Message[]> = { message: [], msgapp: [] };
   readonly #waiting: Message[] = [];
   #requests = 0;
-  readonly #pool = new PeerPool({ maxSockets: PIPELINE_REQUESTS_MAX });
+  readonly #appends = new AppendQueue((message) => this.#tryPost(message));
+  /** Has one more connection than the pipeline, for the appends. */
+  readonly #pool = new PeerPool({ maxSockets: PIPELINE_REQUESTS_MAX + 1 });
   #snapshot: Promise<void> | undefined;
   readonly #stopping = new AbortController();
   readonly #loops: Promise<void>[] = [];
@@ -144,9 +149,17 @@ export class Peer {
       this.#sendSnapshot(message);
       return;
     }
-    if (message.type === MessageType.MsgApp && this.#writers.msgapp.isWorking) this.#outgoing.msgapp.push(message);
+    if (message.type === MessageType.MsgApp) this.#queueAppend(message);
     else if (this.#writers.message.isWorking) this.#outgoing.message.push(message);
     else this.#post(message);
+  }
+
+  #queueAppend(message: Message): void {
+    const type = this.#writers.msgapp.isWorking ? "msgapp" : "message";
+    if (this.#writers[type].isWorking) {
+      if (!this.#appends.isEmpty) this.#outgoing[type].push(...this.#appends.takeAll());
+      this.#outgoing[type].push(message);
+    } else if (!this.#appends.push(message)) this.#dropped(message, "pipeline");
   }
 
   flush(): void {
@@ -196,17 +209,23 @@ export class Peer {
     this.#requests++;
     for (let message = this.#waiting.shift(); message; message = this.#waiting.shift()) {
       if (this.#stopping.signal.aborted) break;
-      try {
-        await this.#postOne(message);
-        this.activate();
-      } catch (error) {
-        if (this.#stopping.signal.aborted) break;
-        this.deactivate("write", "pipeline", dialErrorText(error));
-        this.#deps.sink.reportUnreachable(this.id);
-        this.#deps.observer?.sendFailed(this.id);
-      }
+      await this.#tryPost(message);
     }
     this.#requests--;
+  }
+
+  async #tryPost(message: Message): Promise<boolean> {
+    try {
+      await this.#postOne(message);
+      this.activate();
+      return true;
+    } catch (error) {
+      if (this.#stopping.signal.aborted) return false;
+      this.deactivate("write", "pipeline", dialErrorText(error));
+      this.#deps.sink.reportUnreachable(this.id);
+      this.#deps.observer?.sendFailed(this.id);
+      return false;
+    }
   }
 
   async #postOne(message: Message): Promise<void> {
@@ -425,6 +444,11 @@ export class Peer {
             reject(error);
           }
         });
+        // The error of the response would say that the connection was reset.
+        stream.socket.once("timeout", () => {
+          reject(new Error("i/o timeout"));
+          if (type === "message") this.#dropSilentStreams();
+        });
         stream.once("end", () => reject(new Error("EOF")));
         stream.once("error", reject);
         stream.once("close", () => reject(new Error("EOF")));
@@ -432,6 +456,14 @@ export class Peer {
     } finally {
       stream.destroy();
     }
+  }
+
+  /** A NAT that has forgotten our stream has forgotten the peer's too, and etcd does not soon open those again. */
+  #dropSilentStreams(): void {
+    const { clock, readTimeoutMs } = this.#deps;
+    // The silence has begun between the last heartbeat that arrived and the next one.
+    const silentSinceMs = clock.monotonicMs() - readTimeoutMs + readTimeoutMs / LINK_HEARTBEATS;
+    for (const writer of Object.values(this.#writers)) writer.dropIfOlder(silentSinceMs);
   }
 
   /**

@@ -18,6 +18,7 @@ interface Connection {
   readonly response: ServerResponse;
   readonly encoder: StreamEncoder;
   readonly queue: StreamQueue;
+  readonly attachedAtMs: number;
   /** The queue's count of writes at its last progress, and the time of that progress. */
   completedWrites: number;
   progressAtMs: number;
@@ -49,6 +50,7 @@ export class StreamWriter {
       response,
       encoder,
       queue,
+      attachedAtMs: clock.monotonicMs(),
       completedWrites: 0,
       progressAtMs: clock.monotonicMs(),
     };
@@ -66,6 +68,12 @@ export class StreamWriter {
     const [from, to] = [hexId(identity.memberId), hexId(this.#peer.id)];
     logger.info("set message encoder", { from, to, "stream-type": STREAM_LABELS[this.#type] });
     logger.info("established TCP streaming connection with remote peer", fields);
+  }
+
+  /** Gives up a connection from before the peer fell silent. Small writes to a dead one succeed for minutes. */
+  dropIfOlder(silentSinceMs: number): void {
+    const connection = this.#connection;
+    if (connection && connection.attachedAtMs <= silentSinceMs) this.#onLost(connection, "i/o timeout");
   }
 
   #onLost(connection: Connection, reason: string): void {

@@ -256,6 +256,40 @@ describe("two transports", () => {
     await until("an answer", () => a.received.length === 1);
   });
 
+  it("a transport gives up the peer's streams when its own time out, and then posts its appends", async () => {
+    const errors: unknown[] = [];
+    const logger = Object.create(silentLogger);
+    logger.warn = (_message: string, fields: { error?: string }) => errors.push(fields.error);
+    const a = await side(0xaan, { logger, readTimeoutMs: 1500 });
+    const b = await side(0xbbn);
+    a.transport.addPeer(b.id, [b.endpoint.url]);
+    const streams: http.ServerResponse[] = [];
+    b.endpoint.handler = (request, response) => {
+      if (request.url?.startsWith("/raft/stream/")) streams.push(response);
+      else void b.transport.handler(request, response);
+    };
+
+    // Like etcd behind a NAT, the peer opens its streams once, and sends nothing on ours.
+    const headers = peerHeaders(b.id, { "X-Raft-To": hexId(a.id) });
+    const closings = ["message", "msgapp"].map(async (type) => {
+      const request = http.get(`${a.endpoint.url}/raft/stream/${type}/${hexId(b.id)}`, { agent: false, headers });
+      const [response] = (await once(request, "response")) as [http.IncomingMessage];
+      expect(response.statusCode).toBe(200);
+      return { closed: new Promise((resolve) => response.on("error", resolve).resume()) };
+    });
+    const opened = await Promise.all(closings);
+    await until("our streams are requested", () => streams.length >= 2);
+    for (const response of streams) response.flushHeaders();
+    await Promise.all(opened.map(({ closed }) => closed));
+    await until("the log has the reason", () => errors.includes("i/o timeout"));
+    expect(errors.join()).not.toContain("connection reset");
+
+    for (let i = 0; i < 200; i++) a.transport.send([append(a, b, i)]);
+    const indexes = () => b.received.flatMap(({ entries }) => entries.map(({ index }) => index));
+    await until("all entries", () => indexes().length === 200);
+    expect(indexes()).toEqual(Array.from({ length: 200 }, (_, i) => i + 1));
+  });
+
   it("a transport drops messages beyond its queue limit and reports them", async () => {
     const a = await side(0xaan);
     const b = await side(0xbbn);
