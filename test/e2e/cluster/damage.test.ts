@@ -274,13 +274,14 @@ describe("a member with peers", () => {
       return health.includes("no majority has the same keys") && health;
     });
     expect(reason).not.toContain("damaged");
-    expect(fs.existsSync(`${databaseOf(b)}.damaged`)).toBe(false);
+    expect(fs.existsSync(`${databaseOf(b)}.diverged.1`)).toBe(false);
     await cluster.launch(c);
     await expectRepaired(cluster, b);
     expect(b.member?.log.split("ready to serve client requests")[0]).toMatch(
       /keys differ from the cluster's.*with the hash/,
     );
     expect(fs.existsSync(marker)).toBe(false);
+    expect(fs.existsSync(`${databaseOf(b)}.diverged.1`)).toBe(true);
 
     // The latest revision is compacted, and has no hash of its own.
     await must("etcdctl", [

@@ -49,6 +49,8 @@ export async function diverge({ dataDir }: Slot): Promise<void> {
   const bolt = path.join(dataDir, "member/snap/db");
   fs.writeFileSync(bolt, fs.readFileSync(bolt, "latin1").replaceAll(BALANCE, "balance=9000"), "latin1");
   await must("etcdutl", ["migrate", "--data-dir", dataDir, "--to", "lmdb"]);
+  // Otherwise, its next start would find the difference.
+  fs.rmSync(path.join(dataDir, "member/snap/db.lmdb.from-import"));
 }
 
 /** Makes a stopped member compare its hash, as if it had been killed after a rebuild. */

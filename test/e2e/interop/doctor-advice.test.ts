@@ -3,6 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
+import { rewriteValue } from "../../../packages/server/src/storage/testing/small-members.ts";
 import { followAdvice, runInstalled } from "../harness/advice.ts";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
@@ -24,19 +25,11 @@ const startRestored = (cluster: TestCluster) =>
 it("doctor blames no member while one of etcd-ts repairs itself beside a diverged leader", async () => {
   await using cluster = await TestCluster.start({ bins: threeOfOurs, flags: ["--unsafe-no-fsync"], electionMs: 2000 });
   const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
-  const folder = cluster.folder.path;
-  for (const value of ["wrong", "right"]) {
-    await using source = await Member.start({ dataDir: path.join(folder, `${value}-source`) });
-    await ctl(source.endpoint, "put", "account", value);
-    await ctl(source.endpoint, "snapshot", "save", path.join(folder, `${value}.db`));
-  }
-  const members = cluster.slots.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-  await restoreEach(cluster, ({ name, dataDir, peerUrl }) =>
-    must("etcdutl", [
-      ...["snapshot", "restore", path.join(folder, name === a.name ? "wrong.db" : "right.db"), `--data-dir=${dataDir}`],
-      ...[`--name=${name}`, `--initial-cluster=${members}`, `--initial-advertise-peer-urls=${peerUrl}`],
-    ]),
-  );
+  await ctl(a.endpoint, "put", "account", "right");
+  await cluster.settledHash();
+  await a.member?.stop();
+  await rewriteValue(a.dataDir, "right", "wrong");
+  await cluster.restart(a);
   await c.member?.stop();
   fs.rmSync(path.join(c.dataDir, "member/snap/db.lmdb"));
   await cluster.launch(c);

@@ -448,8 +448,12 @@ const experimental = section("Experimental", [
   flag("duration", "experimental-compact-hash-check-time", "Time between comparisons of compaction hashes.", {
     default: "1m0s",
   }),
-  flag("bool", "experimental-enable-lease-checkpoint", "Keep the remaining TTL of leases after a leader change."),
-  flag("bool", "experimental-enable-lease-checkpoint-persist", "Keep the remaining TTL of leases on disk."),
+  flag(
+    "bool",
+    "experimental-enable-lease-checkpoint",
+    "Write the remaining TTL of leases in the form that etcd uses too.",
+  ),
+  flag("bool", "experimental-enable-lease-checkpoint-persist", "Store etcd's lease checkpoints in the database."),
   flag(
     "int",
     "experimental-compaction-batch-limit",

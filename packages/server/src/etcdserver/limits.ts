@@ -94,6 +94,13 @@ export const PUBLISH_RETRY_MS = 500;
 /** Pause before a member that has rebuilt its database asks the others for their hashes again. Not from etcd. */
 export const VERIFICATION_RETRY_MS = 500;
 
+/**
+ * Attempts to compare a copied database, after which a member that gets no answer serves anyway. The lower number
+ * applies once they have taken a request timeout. Not from etcd.
+ */
+export const VERIFICATION_ATTEMPTS_MAX = 8;
+export const VERIFICATION_SLOW_ATTEMPTS_MAX = 3;
+
 /** Minimum time between the comparisons of a member that serves. Not from etcd. */
 export const VERIFICATION_PAUSE_MS = 60_000;
 

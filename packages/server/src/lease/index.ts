@@ -8,3 +8,4 @@
  */
 export { Lessor } from "./lessor.ts";
 export { EXPIRED_LEASE_SCAN_MS } from "./limits.ts";
+export { Remainders } from "./remainders.ts";

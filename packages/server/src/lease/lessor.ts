@@ -4,6 +4,7 @@
  *   applied    which leases exist, their TTL and checkpointed remaining TTL. Changed only by applied entries (grant,
  *              revoke, checkpoint), and therefore the same on every member. mvcc stores which keys are attached to a
  *              lease.
+ *              Unless etcd's checkpoints are enabled, the remaining TTLs are in remainders.ts.
  *   primary    deadlines. Only the leader has them; they follow its own clock and never change the applied state.
  *              promote() sets them all and adds an election timeout, because the old leader may have just renewed a
  *              lease; demote() discards them.
@@ -27,6 +28,7 @@ import {
   LEASE_REVOKES_PER_SECOND,
   LEASE_TTL_MAX_SECONDS,
 } from "./limits.ts";
+import { Remainders } from "./remainders.ts";
 
 export interface LessorOptions {
   readonly clock: Clock;
@@ -34,7 +36,7 @@ export interface LessorOptions {
   readonly minTtlSeconds: number;
   /** Time after which takeExpired() returns an expired lease again if it still exists. */
   readonly expiredRetryMs: number;
-  /** Whether the leader schedules checkpoints (`--experimental-enable-lease-checkpoint`). */
+  /** Whether the leader writes etcd's checkpoints (`--experimental-enable-lease-checkpoint`) instead of remainders. */
   readonly checkpoints: boolean;
   /** Whether applied checkpoints are stored. Called for each checkpoint, because it depends on the cluster version. */
   persistsCheckpoints(): boolean;
@@ -62,7 +64,7 @@ export type RenewOutcome =
 interface Lease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** Remaining TTL of the last checkpoint; 0 if there is none and the full TTL applies. */
+  /** Remaining TTL of the last checkpoint, as etcd keeps it; it counts only if it is positive. */
   remainingTtlSeconds: number;
   /** Deadline on the monotonic clock; Infinity unless this member is primary. */
   expiresAtMs: number;
@@ -73,6 +75,10 @@ interface Lease {
   queuedAtMs: number;
   expiry: Deadline | undefined;
   checkpoint: Deadline | undefined;
+  /** Time of the next checkpoint; Infinity if none is queued. The entry in the queue may be earlier. */
+  checkpointAtMs: number;
+  /** Whether this leader has proposed a checkpoint, and has not cleared it. It may not be applied yet. */
+  isCheckpointed: boolean;
   revocation: Deferred | undefined;
   /** Whether a revocation has been proposed, and is not due for a retry yet. */
   isClaimed: boolean;
@@ -82,6 +88,7 @@ interface Lease {
 const QUEUE_LAG_FRACTION = 1 / 16;
 
 export class Lessor {
+  readonly remainders = new Remainders();
   readonly #options: LessorOptions;
   readonly #clock: Clock;
   readonly #leases = new Map<bigint, Lease>();
@@ -100,6 +107,7 @@ export class Lessor {
   reload(reader: BackendReader): void {
     for (const lease of this.#leases.values()) lease.revocation?.resolve();
     this.#leases.clear();
+    this.remainders.clear();
     this.#expiries.clear();
     this.#checkpoints.clear();
     reader.scan("lease", {}, (_key, value) => {
@@ -140,6 +148,7 @@ export class Lessor {
     const lease = this.#leases.get(id);
     if (!lease) throw new EtcdError("LeaseNotFound");
     this.#leases.delete(id);
+    this.remainders.delete(id);
     this.#expiries.delete(lease.expiry);
     this.#checkpoints.delete(lease.checkpoint);
     tx.delete("lease", leaseKey(id));
@@ -150,9 +159,17 @@ export class Lessor {
   checkpoint(tx: BackendTxn, id: bigint, remainingTtlSeconds: number): void {
     const lease = this.#leases.get(id);
     if (!lease) throw new EtcdError("LeaseNotFound");
+    // The row may be from a member that stores its checkpoints.
+    const isCleared = remainingTtlSeconds <= 0 && lease.remainingTtlSeconds > 0;
     lease.remainingTtlSeconds = remainingTtlSeconds;
-    if (this.#options.persistsCheckpoints()) this.#store(tx, lease);
-    if (this.#isPrimary) this.#scheduleCheckpoint(lease);
+    if (remainingTtlSeconds === 0) lease.isCheckpointed = false;
+    if (isCleared || this.#options.persistsCheckpoints()) this.#store(tx, lease);
+  }
+
+  /** Must be called for each checkpoint in the log, also for one that the backend already contains. */
+  noteCheckpoint({ id, remainingTtl }: { readonly id: bigint; readonly remainingTtl: number }, term: number): void {
+    if (remainingTtl < 0 && this.#leases.has(id)) this.remainders.set(id, { seconds: -remainingTtl, term });
+    else this.remainders.delete(id);
   }
 
   lookup(id: bigint): LeaseInfo | undefined {
@@ -179,7 +196,11 @@ export class Lessor {
       return { kind: "expired", settled: lease.revocation.promise };
     }
     failpoint("beforeCheckpointInLeaseRenew");
-    if (this.#options.checkpoints && lease.remainingTtlSeconds > 0) return { kind: "checkpointed" };
+    if (lease.isCheckpointed || this.#remainderOf(lease) > 0) {
+      // No further checkpoint may follow the entry that clears this one.
+      this.#scheduleCheckpoint(lease, CHECKPOINT_INTERVAL_SECONDS);
+      return { kind: "checkpointed" };
+    }
     this.#refresh(lease, 0);
     return { kind: "renewed", ttlSeconds: lease.ttlSeconds };
   }
@@ -195,9 +216,16 @@ export class Lessor {
     this.#checkpoints.clear();
     for (const lease of this.#leases.values()) {
       lease.queuedAtMs = Number.POSITIVE_INFINITY;
+      lease.checkpointAtMs = Number.POSITIVE_INFINITY;
       this.#refresh(lease, extendMs);
     }
     if (this.#leases.size >= LEASE_REVOKES_PER_SECOND) this.#spreadExpiries(extendMs);
+
+    // The next leader uses only the remainders that this one has written.
+    for (const [id] of this.remainders.entries()) {
+      const lease = this.#leases.get(id);
+      if (lease) this.#scheduleCheckpoint(lease, 0);
+    }
   }
 
   /** Discards all deadlines and releases callers that wait for a revocation: on loss of leadership, and at shutdown. */
@@ -209,6 +237,7 @@ export class Lessor {
       lease.expiresAtMs = Number.POSITIVE_INFINITY;
       lease.queuedAtMs = Number.POSITIVE_INFINITY;
       lease.isClaimed = false;
+      lease.isCheckpointed = false;
       this.#wakeWaiters(lease);
     }
   }
@@ -250,7 +279,10 @@ export class Lessor {
     return true;
   }
 
-  /** Returns the due checkpoints, at most as many as fit into one LeaseCheckpointRequest, for the caller to propose. */
+  /**
+   * Returns the due checkpoints, at most as many as fit into one LeaseCheckpointRequest, for the caller to propose at
+   * once. The TTL of a remainder is negative.
+   */
   takeCheckpoints(): { readonly id: bigint; readonly remainingTtlSeconds: number }[] {
     const due: { id: bigint; remainingTtlSeconds: number }[] = [];
     if (!this.#isPrimary) return due;
@@ -260,9 +292,19 @@ export class Lessor {
       if (!next || next.atMs > now) break;
       this.#checkpoints.delete(next);
       const lease = this.#leases.get(next.id);
-      if (!lease || lease.expiresAtMs <= now) continue;
-      const remainingTtlSeconds = Math.ceil((lease.expiresAtMs - now) / 1000);
-      if (remainingTtlSeconds < lease.ttlSeconds) due.push({ id: lease.id, remainingTtlSeconds });
+      if (!lease) continue;
+      if (lease.checkpointAtMs > now) {
+        lease.checkpoint = this.#checkpoints.set(lease.id, lease.checkpointAtMs, lease.checkpoint);
+        continue;
+      }
+
+      lease.checkpointAtMs = Number.POSITIVE_INFINITY;
+      // The extension that a new leader gives must not add up.
+      const seconds = Math.min(Math.ceil((lease.expiresAtMs - now) / 1000), this.#secondsOf(lease));
+      if (seconds > CHECKPOINT_INTERVAL_SECONDS) this.#scheduleCheckpoint(lease, CHECKPOINT_INTERVAL_SECONDS);
+      if (seconds <= 0 || seconds >= lease.ttlSeconds) continue;
+      lease.isCheckpointed = true;
+      due.push({ id: lease.id, remainingTtlSeconds: this.#options.checkpoints ? seconds : -seconds });
     }
     return due;
   }
@@ -277,6 +319,8 @@ export class Lessor {
       queuedAtMs: Number.POSITIVE_INFINITY,
       expiry: undefined,
       checkpoint: undefined,
+      checkpointAtMs: Number.POSITIVE_INFINITY,
+      isCheckpointed: false,
       revocation: undefined,
       isClaimed: false,
     };
@@ -284,13 +328,22 @@ export class Lessor {
     return lease;
   }
 
+  /** Returns the checkpointed remaining TTL of either form, or 0. */
+  #remainderOf(lease: Lease): number {
+    return lease.remainingTtlSeconds > 0 ? lease.remainingTtlSeconds : this.remainders.secondsOf(lease.id);
+  }
+
+  #secondsOf(lease: Lease): number {
+    return this.#remainderOf(lease) || lease.ttlSeconds;
+  }
+
   #refresh(lease: Lease, extendMs: number): void {
-    const seconds = lease.remainingTtlSeconds > 0 ? lease.remainingTtlSeconds : lease.ttlSeconds;
+    const seconds = this.#secondsOf(lease);
     lease.expiresAtMs = this.#clock.monotonicMs() + seconds * 1000 + extendMs;
     const lagMs = lease.expiresAtMs - lease.queuedAtMs;
     if (!(lagMs >= 0 && lagMs < seconds * 1000 * QUEUE_LAG_FRACTION)) this.#enqueue(lease, lease.expiresAtMs);
     this.#wakeWaiters(lease);
-    this.#scheduleCheckpoint(lease);
+    if (seconds > CHECKPOINT_INTERVAL_SECONDS) this.#scheduleCheckpoint(lease, CHECKPOINT_INTERVAL_SECONDS);
   }
 
   #enqueue(lease: Lease, atMs: number): void {
@@ -303,13 +356,11 @@ export class Lessor {
     lease.revocation = undefined;
   }
 
-  #scheduleCheckpoint(lease: Lease): void {
-    if (!this.#options.checkpoints) return;
-    const seconds = lease.remainingTtlSeconds > 0 ? lease.remainingTtlSeconds : lease.ttlSeconds;
-    if (seconds > CHECKPOINT_INTERVAL_SECONDS) {
-      const atMs = this.#clock.monotonicMs() + CHECKPOINT_INTERVAL_SECONDS * 1000;
-      lease.checkpoint = this.#checkpoints.set(lease.id, atMs, lease.checkpoint);
-    }
+  /** Postponing a checkpoint, as each renewal does, leaves the queue as it is. */
+  #scheduleCheckpoint(lease: Lease, inSeconds: number): void {
+    const atMs = this.#clock.monotonicMs() + inSeconds * 1000;
+    if (atMs < lease.checkpointAtMs) lease.checkpoint = this.#checkpoints.set(lease.id, atMs, lease.checkpoint);
+    lease.checkpointAtMs = atMs;
   }
 
   /**

@@ -11,6 +11,7 @@ function appliedInOneTurn(count: number, msPerLook: number): number {
     env: { clock: { monotonicMs: () => (nowMs += msPerLook) } },
     state: {
       auth: {},
+      lessor: { remainders: { beginTerm: ignore } },
       backend: { write: (fn: (tx: object) => void) => fn({}), pressure: ignore },
       store: { endWrite: ignore },
     },

@@ -6,7 +6,7 @@
  * index. Watchers are notified and callers answered after the group.
  *
  * Invariant: appliedIndex >= consistentIndex, except while a restart replays entries that the backend already contains.
- * Such a replay applies only the membership changes, and only in memory.
+ * Such a replay applies only the membership changes and the remaining TTLs of leases, and only in memory.
  */
 import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
@@ -51,7 +51,7 @@ export interface Applied extends ApplyResult {
 
 interface ApplyListener {
   /** The first entry of a new leader was applied, and thus everything from earlier terms. */
-  firstCommitInTerm(): void;
+  firstCommitInTerm(term: number): void;
   /** Called after each batch of committed entries from raft has been applied completely; `bytes` is its size. */
   appliedTo(index: number, confState: ConfState, bytes: number): void;
   /** This member was removed from the cluster. */
@@ -315,7 +315,8 @@ export class ApplyLoop {
   #applyNormal(tx: BackendTxn | undefined, entry: Entry): void {
     const { data } = entry;
     if (!data || data.length === 0) {
-      this.#after.push(() => this.#deps.listener.firstCommitInTerm());
+      this.#deps.state.lessor.remainders.beginTerm(entry.term);
+      this.#after.push(() => this.#deps.listener.firstCommitInTerm(entry.term));
       return;
     }
     const own = this.#deps.proposals.takeOwn(data);
@@ -329,7 +330,7 @@ export class ApplyLoop {
       this.#answer(own?.requestNumber ?? this.#deps.proposals.numberOf(v2.id), { response: {} });
       return;
     }
-    if (!tx && !mayConcernMembership(data)) return;
+    if (!tx && !mayConcernMembership(data) && !concernsRemainders(data)) return;
     const request = InternalRaftRequest.decode(data);
     if (request.v2) {
       this.#applyV2(tx, request.v2);
@@ -352,7 +353,12 @@ export class ApplyLoop {
     requestNumber: number | undefined,
   ): void {
     const deps = this.#applyDeps;
+    const { lessor } = this.#deps.state;
+    if (request.leaseCheckpoint)
+      for (const checkpoint of request.leaseCheckpoint.checkpoints) lessor.noteCheckpoint(checkpoint, entry.term);
     if (!tx) {
+      // The remainder belongs to an earlier lease with this ID.
+      if (request.leaseGrant) lessor.remainders.delete(request.leaseGrant.id);
       applyMembership(deps, undefined, request);
       return;
     }
@@ -511,6 +517,9 @@ function observeApplied(
   if (request.leaseGrant) observer.leaseGranted?.((response as LeaseGrantResponse).ttl);
   else if (request.leaseRevoke) observer.leaseRevoked?.();
 }
+
+/** Returns whether an entry starts with a lease's grant (field 8) or with checkpoints (field 11). */
+const concernsRemainders = (data: Uint8Array): boolean => data[0] === 0x42 || data[0] === 0x5a;
 
 /**
  * Returns whether a replayed entry may be one of the three cluster requests. Their field numbers are above the

@@ -190,7 +190,8 @@ export class Proposals {
     observer?.proposed?.();
     this.#deps.audit?.proposed(number, ctx);
     // The member itself revokes only expired leases. A new leader extends them all, and may have confirmed a renewal.
-    const isLeaderOnly = ctx === undefined && body.leaseRevoke !== undefined;
+    // That would also outdate a checkpoint.
+    const isLeaderOnly = ctx === undefined && (body.leaseRevoke ?? body.leaseCheckpoint) !== undefined;
     raft.propose({ kind: "entry", requestNumber: number, data, isLeaderOnly });
     return applied;
   }

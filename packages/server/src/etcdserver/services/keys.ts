@@ -49,7 +49,9 @@ export class Keys {
   }
 
   put(request: PutRequest, ctx: RequestContext): Answer<PutResponse> {
-    const { proposals, quota } = this.#deps;
+    const { proposals, quota, store } = this.#deps;
+    if (request.prevKv && store.withheld)
+      return orAborted(store.withheld, ctx.signal).then(() => this.put(request, ctx));
     const refusal = refusalForSpace(this.#deps, quota, costOfPut(request));
     if (refusal) return refusal;
     return proposals.ask({ put: request }, ctx);
@@ -61,7 +63,9 @@ export class Keys {
     ctx: RequestContext,
     encoded?: (answer: EncodedAnswer) => T,
   ): Answer<DeleteRangeResponse | T> {
-    const { proposals } = this.#deps;
+    const { proposals, store } = this.#deps;
+    if (store.withheld)
+      return orAborted(store.withheld, ctx.signal).then(() => this.deleteRange(request, ctx, encoded));
     return proposals.ask<DeleteRangeResponse | T>({ deleteRange: request }, ctx, (applied) => {
       const response = proposals.responseOf<DeleteRangeResponse>(applied);
       if (!encoded || !hasManyPreviousPairs(response)) return response;
@@ -94,6 +98,7 @@ export class Keys {
     encoded: (answer: EncodedAnswer) => TxnResponse | T,
   ): Answer<TxnResponse | T> {
     const { proposals, quota, reads, store } = this.#deps;
+    if (store.withheld) return orAborted(store.withheld, ctx.signal).then(() => this.#txn(request, ctx, encoded));
     if (store.longWrite && countsKeys(request)) return store.longWrite.then(() => this.#txn(request, ctx, encoded));
     store.checkCompares(request);
     if (isTxnReadOnly(request)) return reads.txn(request, ctx, encoded);

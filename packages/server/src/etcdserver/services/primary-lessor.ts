@@ -90,7 +90,7 @@ export class PrimaryLessor {
    * of the others: a follower forwards only so many at a time, so live leases would expire behind those that wait.
    */
   async renewAsLeader(leaseId: bigint, ctx: RequestContext, { isForwarded = false } = {}): Promise<number | undefined> {
-    const { leadership, proposals } = this.#deps;
+    const { leadership } = this.#deps;
     if (!leadership.isLocal) return undefined;
     if (!(await leadership.isConfirmed())) throw new EtcdError("NotPrimaryLessor");
     await this.waitBeforeRenewal(leaseId);
@@ -106,8 +106,18 @@ export class PrimaryLessor {
         if (isForwarded) void this.#revokeExpired(leaseId);
         await orAborted(outcome.settled, ctx.signal);
       } else {
-        await proposals.proposeLocally({ leaseCheckpoint: { checkpoints: [{ id: leaseId, remainingTtl: 0 }] } });
+        await this.#clearCheckpoint(leaseId);
       }
+    }
+  }
+
+  async #clearCheckpoint(id: bigint): Promise<void> {
+    try {
+      await this.#deps.proposals.proposeLocally({ leaseCheckpoint: { checkpoints: [{ id, remainingTtl: 0 }] } });
+    } catch (error) {
+      // The next attempt to renew finds out that the lease is gone, or that another member leads.
+      if (!(error instanceof EtcdError) || !["LeaseNotFound", "NotLeader"].includes(error.kind)) throw error;
+      if (error.kind === "NotLeader" && this.#deps.state.lessor.isPrimary) throw error;
     }
   }
 

@@ -11,7 +11,7 @@ it("reads all state from the new database before the snapshot's index counts as 
       get: (_target, key) => Reflect.get(fields, key) ?? (() => void calls.push(`${name}.${String(key)}`)),
     });
   const allRecorded = (...names: string[]) => Object.fromEntries(names.map((name) => [name, recorded(name)]));
-  const deps = allRecorded("applied", "apply", "received", "releases", "snapshotter", "transport");
+  const deps = allRecorded("applied", "apply", "received", "releases", "snapshotter", "transport", "verification");
   const cluster = recorded("cluster", { localId: 1n, members: () => [{ id: 1n }, { id: 2n }] });
   const store = {
     pause: () => calls.push("store.pause"),
@@ -24,6 +24,7 @@ it("reads all state from the new database before the snapshot's index counts as 
   expect(calls.filter((call) => !["backend.peek", "backend.scan"].includes(call))).toEqual([
     "store.pause",
     "received.untilRoom",
+    "verification.beforeInstall",
     "received.install",
     "store.reload",
     "lessor.reload",
@@ -37,5 +38,6 @@ it("reads all state from the new database before the snapshot's index counts as 
     "transport.removeAllPeers",
     "transport.addPeer",
     "releases.changed",
+    "verification.afterInstall",
   ]);
 });

@@ -8,6 +8,7 @@ import type { Snapshot } from "../../pb/raftpb.ts";
 import { readConsistentIndex } from "../../storage/index.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
 import type { PeerReleases } from "../apply/peer-releases.ts";
+import type { Verification } from "../repair/verification.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "../transport.ts";
 import type { ReceivedDatabases } from "./received-databases.ts";
@@ -24,6 +25,7 @@ export interface InstallDeps {
   readonly apply: ApplyLoop;
   readonly releases: Pick<PeerReleases, "changed">;
   readonly snapshotter: Snapshotter;
+  readonly verification: Pick<Verification, "beforeInstall" | "afterInstall">;
 }
 
 export async function installSnapshot({ data, metadata }: Snapshot, deps: InstallDeps): Promise<void> {
@@ -44,6 +46,7 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   await store.pause();
   // Not during the reload: a hash that holds the old file cannot end then.
   await deps.received.untilRoom(logger);
+  await deps.verification.beforeInstall();
   await store.reload(backend, async () => {
     logger.info("closing old backend file");
     await deps.received.install(index, backend);
@@ -74,6 +77,7 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   addPeers(cluster, deps.transport);
   logger.info("added peers from new cluster configuration");
   deps.releases.changed();
+  deps.verification.afterInstall();
   observer?.installing?.(false);
   logger.info("applied snapshot", fields);
 }

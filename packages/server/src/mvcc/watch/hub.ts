@@ -44,9 +44,9 @@ import { encodeWithPrevious, LastPuts } from "./previous.ts";
 import { WatchStream } from "./stream.ts";
 import { type Watcher, WatcherGroup } from "./watcher.ts";
 
-/** Parts of the store's state that watching reads. History must not be read while `longWrite` is set. */
+/** Parts of the store's state that watching reads. History must not be read while `longWrite` or `withheld` is set. */
 type WatchSource = Readonly<
-  Pick<StoreState, "reader" | "currentRevision" | "compactRevision" | "longWrite" | "limits">
+  Pick<StoreState, "reader" | "currentRevision" | "compactRevision" | "longWrite" | "withheld" | "limits">
 >;
 
 /** Change read from history. Its events, with and without the previous pair, are created on demand and shared. */
@@ -393,7 +393,11 @@ export class WatchHub {
   #schedule(): void {
     if (this.#turn || this.#isClosed) return;
     this.#turn = this.#clock.after(0, async () => {
-      while (this.#source.longWrite) await this.#source.longWrite;
+      const source = this.#source;
+      while (source.longWrite || source.withheld) {
+        await (source.longWrite ?? source.withheld?.promise.catch(() => {}));
+        if (source.withheld && this.#failure) return;
+      }
       this.#turn = undefined;
       try {
         this.#catchUp();

@@ -6,6 +6,16 @@ import { systemFiles } from "../file-system.ts";
 /** The database has content that the member derived itself, and has not yet compared with the other members. */
 export const UNVERIFIED_MARKER = "db.lmdb.unverified";
 
+/** The rows came from a bbolt file, which has no checksums, and are not yet compared with the other members. */
+export const FROM_IMPORT_MARKER = "db.lmdb.from-import";
+
+/** The same for the rows of the leader's snapshot, which is sent as a bbolt file. */
+export const FROM_LEADER_MARKER = "db.lmdb.from-leader";
+
+/** Returns the name of a database that was replaced because a majority has other keys. */
+export const divergedName = (number: number): string => `db.lmdb.diverged.${number}`;
+export const isDivergedName = (name: string): boolean => /^db\.lmdb\.diverged\.\d+$/.test(name);
+
 /** The database came from etcd, whose log may have further entries that the member has not applied yet. */
 export const ETCD_LOG_MARKER = "db.lmdb.etcd-log";
 
@@ -14,6 +24,9 @@ export const DISK_FULL_MARKER = "db.lmdb.disk-full";
 
 /** The other members that run etcd: see etcdserver/apply/peer-releases.ts. */
 export const PEER_RELEASES = "etcd-members.state";
+
+/** The remaining TTLs of leases: see etcdserver/snapshots/remainder-file.ts. */
+export const LEASE_REMAINDERS = "lease-remainders.state";
 
 /** Whether the audit log is on: see boot/audit-state.ts. */
 export const AUDIT_STATE = "audit-log.state";
@@ -53,12 +66,16 @@ export class Marker {
 
 export interface Markers {
   readonly unverified: Marker;
+  readonly fromImport: Marker;
+  readonly fromLeader: Marker;
   readonly etcdLog: Marker;
   readonly diskFull: Marker;
 }
 
 export const markersIn = (snapDir: string): Markers => ({
   unverified: new Marker(snapDir, UNVERIFIED_MARKER),
+  fromImport: new Marker(snapDir, FROM_IMPORT_MARKER),
+  fromLeader: new Marker(snapDir, FROM_LEADER_MARKER),
   etcdLog: new Marker(snapDir, ETCD_LOG_MARKER),
   diskFull: new Marker(snapDir, DISK_FULL_MARKER),
 });

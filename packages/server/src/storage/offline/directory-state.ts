@@ -40,7 +40,7 @@ export interface Reading {
 }
 
 /** Raft snapshots and earlier databases. */
-const SIGN_OF_A_PAST = /\.snap|^db\.imported|\.damaged$/;
+const SIGN_OF_A_PAST = /\.snap|^db\.imported|\.damaged$|\.diverged\.\d+$/;
 
 export function judgeDirectory(files: Files, reading: Reading): Judgement {
   const { memberId, removed } = reading;

@@ -4,6 +4,7 @@ import path from "node:path";
 import { mayBeLastCopy } from "../convert/leftovers.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
+import { isDivergedName } from "../data-dir/marker.ts";
 import { MemberSwap } from "./member-swap.ts";
 import { pathExists } from "../file-system.ts";
 
@@ -17,7 +18,7 @@ function leftoverText(snapDir: string, name: string): string | undefined {
   if (/^db(?:\.lmdb)?\.(?:tmp\.|(?:\d+\.)?replacement$)/.test(name) && !mayBeLastCopy(path.join(snapDir, name))) {
     return "left by an interrupted job: delete it while etcd is stopped";
   }
-  const isReplaced = name === IMPORTED_DATABASE || name === "db.lmdb.damaged";
+  const isReplaced = name === IMPORTED_DATABASE || name === "db.lmdb.damaged" || isDivergedName(name);
   return isReplaced ? "an earlier database: move it to another disk" : undefined;
 }
 

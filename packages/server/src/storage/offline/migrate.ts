@@ -24,6 +24,7 @@ import { linkTarget, pathExists, realPath } from "../file-system.ts";
 import { lockForReading, lockForWriting } from "../data-dir/database-lock.ts";
 import { refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { markersIn } from "../data-dir/marker.ts";
+import { memberTableOfFile } from "../members/read.ts";
 import { isBehindLog } from "./behind-log.ts";
 import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
 import { readClusterLog } from "../members/log.ts";
@@ -89,6 +90,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
     if (!options.isDryRun) await updateNote(paths, options);
     return { ...same, hash: await removeLeftover(fresh, old, options, job) };
   }
+  const isAlone = memberTableOfFile(old)?.members.size === 1;
   using store = openStore(old, from);
   const { sizeBytes: beforeBytes } = store;
   refuseUnknownBuckets(store, to);
@@ -108,6 +110,8 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   logger.info("migrating database", { from: old, to: fresh, ...logFields });
   // After a kill, the server must know that the rest of the log is etcd's.
   if (to === "lmdb" && (await isBehindLog(old, paths.walDir))) await markersIn(paths.snapDir).etcdLog.set();
+  // The rows get their first checksums, so the server must compare them with the other members.
+  if (to === "lmdb" && !isAlone) await markersIn(paths.snapDir).fromImport.set();
   const { sizeBytes: afterBytes, hash } = await writeVerified(store, paths, to, job);
   await job.files.removeTree(old);
   // LMDB's lock file is useless without its database.

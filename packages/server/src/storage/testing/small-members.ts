@@ -15,6 +15,7 @@ import { openBolt, summarize } from "../bolt/index.ts";
 import { writeBolt } from "./write-bolt.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
+import { FROM_IMPORT_MARKER } from "../data-dir/marker.ts";
 import { systemFiles } from "../file-system.ts";
 import { type RestoreOptions, restoreSnapshot } from "../offline/index.ts";
 import {
@@ -207,7 +208,12 @@ export async function writeMember(folder: string, backend: "lmdb" | "bbolt"): Pr
 }
 
 export const namesIn = (dir: string): string[] =>
-  fs.readdirSync(dir).filter((name) => !name.endsWith(".snap") && !name.endsWith("-lock") && name !== MIGRATION_NOTE);
+  fs
+    .readdirSync(dir)
+    .filter(
+      (name) =>
+        !name.endsWith(".snap") && !name.endsWith("-lock") && ![MIGRATION_NOTE, FROM_IMPORT_MARKER].includes(name),
+    );
 
 /** Simulates a bug that stores a wrong value: its row has a right checksum, so only the other members can tell. */
 export async function rewriteValue(dataDir: string, from: string, to: string): Promise<void> {
