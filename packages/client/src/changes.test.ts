@@ -1,13 +1,18 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { connect } from "./index.ts";
-import { FakeServer } from "./testing/fake-server.ts";
+import { FakeServer, Status } from "./testing/fake-server.ts";
 import { KV, Watch } from "./wire/index.ts";
 
 /** A member with one key. `breakStream` ends the open watch, so that it resumes with the changed `state`. */
 async function start() {
   const fake = await FakeServer.start();
-  const state = { revision: 10, raftTerm: 5, modRevision: 8 };
-  const header = () => ({ clusterId: 1n, revision: state.revision, raftTerm: state.raftTerm });
+  const state = { revision: 10, memberId: 1n, raftTerm: 5, modRevision: 8 };
+  const header = () => ({
+    clusterId: 1n,
+    memberId: state.memberId,
+    revision: state.revision,
+    raftTerm: state.raftTerm,
+  });
   const starts: number[] = [];
   let breakStream = () => {};
   let reads = 0;
@@ -60,8 +65,25 @@ it("a watch begins at its call, and the client's next write waits for that", asy
   expect(await first).toEqual({ done: true, value: undefined });
 });
 
+it("a write does not wait out an outage in which a watch was asked for", async () => {
+  const { client, fake, state, starts } = await start();
+  fake.on(KV.methods.range, () => {
+    throw new Status(14, "etcdserver: request timed out");
+  });
+  const changes = client.watch("k");
+  await expect(client.put("k", "")).rejects.toThrow("request timed out");
+  expect(state.revision).toBe(10);
+
+  fake.on(KV.methods.range, () => ({ header: { revision: state.revision } }));
+  await client.put("k", "");
+  void changes.next();
+  await vi.waitFor(() => expect(starts).toEqual([11]));
+  await changes.return();
+});
+
 it.each([
   ["an election", { raftTerm: 6 }, 50],
+  ["a move to a member that reports an old term", { memberId: 2n, raftTerm: 2 }, 50],
   ["a restore that has lowered the term", { raftTerm: 2 }, "Restored"],
   ["a restore that has taken the key back", { modRevision: 3 }, "Restored"],
 ])("a quiet watch reconnects after %s", async (_name, change, expected) => {

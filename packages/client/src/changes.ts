@@ -1,7 +1,7 @@
 /** The typed watches. One begins at its call, although its stream is opened only by its loop. */
 import type { BytesLike } from "./bytes.ts";
 import { decodeKey, Entry } from "./entry.ts";
-import { codeOf } from "./errors.ts";
+import { codeOf, isTransient } from "./errors.ts";
 import { SeenHistory } from "./history.ts";
 import { interruptible } from "./iterators.ts";
 import type { Keyspace } from "./keyspace.ts";
@@ -71,7 +71,11 @@ async function nextRevision(
   const { signal, unlink } = linkedAbort(...signals);
   try {
     const revision = await persist({ signal, startsWatch: true }, (options) =>
-      history.sample(keyspace, request, 0, options),
+      history.sample(keyspace, request, 0, options).catch((error: unknown) => {
+        // The watch waits for the end of an outage. The calls behind it would have failed, and so they do.
+        if (isTransient(error)) keyspace.failHeldCalls(error);
+        throw error;
+      }),
     );
     return revision === undefined ? undefined : revision + 1;
   } catch (error) {

@@ -61,7 +61,7 @@ export class Channels {
     this.#options = options;
     this.#endpoints = [...options.endpoints];
     this.#choice = options.clusterChoice ?? (options.usesAnyCluster ? undefined : ownChoice());
-    this.#gate = this.#choice && new ClusterGate(grpc, this.#choice, Boolean(options.username));
+    this.#gate = this.#choice && new ClusterGate(grpc, this.#choice, Boolean(options.username || options.token));
   }
 
   /**

@@ -42,7 +42,8 @@ export class SeenHistory {
   #clusterId = 0n;
   /** The highest revision that is known to have existed. */
   #revision = 0;
-  #term = 0;
+  /** The highest term that each member has reported. One of etcd that has caught up by a snapshot reports an old one. */
+  readonly #terms = new Map<bigint, number>();
   #lastChange: Change | undefined;
   /** The state of the range at its start, which holds until its first change. */
   #sample: { readonly request: Init<RangeRequest>; readonly digest: string } | undefined;
@@ -65,7 +66,7 @@ export class SeenHistory {
     // etcd's gRPC proxy makes up headers, with revisions that may not exist yet. They have no cluster ID.
     if (!header?.clusterId) return;
     this.#clusterId = header.clusterId;
-    this.#term = Math.max(this.#term, header.raftTerm);
+    this.#terms.set(header.memberId, Math.max(this.#terms.get(header.memberId) ?? 0, header.raftTerm));
     this.#revision = Math.max(this.#revision, header.revision);
   }
 
@@ -123,6 +124,6 @@ export class SeenHistory {
 
   /** A restore starts the raft terms again. */
   #hasOlderTerm(header: ResponseHeader | undefined): boolean {
-    return Boolean(header?.clusterId && header.raftTerm && header.raftTerm < this.#term);
+    return Boolean(header?.clusterId && header.raftTerm && header.raftTerm < (this.#terms.get(header.memberId) ?? 0));
   }
 }

@@ -3,7 +3,7 @@ import type { ClientUnaryCall } from "@grpc/grpc-js";
 import type { MethodOf } from "../client.ts";
 import type { Connection, Grpc } from "../connection.ts";
 import type { Status } from "../health.ts";
-import { Cluster, Code, Maintenance, type Member, type ResponseHeader, Watch } from "../wire/index.ts";
+import { Cluster, Code, Maintenance, type Member, Watch, type WatchResponse } from "../wire/index.ts";
 import { outcomeOf, retryPolicy } from "../wire/internal.ts";
 
 /** What an endpoint says about its cluster. With authentication, etcd may tell only the ID and whether it has a leader. */
@@ -11,6 +11,8 @@ export interface Identity {
   /** 0 if the endpoint does not tell, as a gRPC proxy in front of a cluster with authentication. */
   readonly clusterId: bigint;
   readonly hasLeader: boolean;
+  /** The endpoint has told its progress, but has refused a watch without a login. */
+  readonly refusesWatch?: boolean | undefined;
   readonly progress?: { readonly revision: number; readonly logIndex: number } | undefined;
   readonly members?: readonly Pick<Member, "id" | "clientUrls">[] | undefined;
 }
@@ -44,7 +46,7 @@ export async function askIdentity(
     });
   /** The refusal of a watch is the only one that comes with a header. */
   const askWatch = () =>
-    new Promise<Reply<{ readonly header: ResponseHeader | undefined }>>((resolve) => {
+    new Promise<Reply<WatchResponse>>((resolve) => {
       const { path, request, response } = Watch.methods.watch;
       const call = connection.grpc.makeBidiStreamRequest(path, serialize, response.decode);
       supervise(call);
@@ -75,6 +77,7 @@ export async function askIdentity(
     return {
       clusterId: header?.clusterId ?? 0n,
       hasLeader: status.response ? status.response.leader !== 0n : !isLeaderless,
+      refusesWatch: earlyWatch?.response?.canceled,
       progress: status.response && { revision: header?.revision ?? 0, logIndex: status.response.raftIndex },
       // A gRPC proxy lists itself instead of the members.
       members: members?.some(({ id }) => id === header?.memberId) ? members : undefined,
@@ -90,8 +93,10 @@ function isLost({ error }: Reply<unknown>): boolean {
   return error.code === Code.Canceled || outcomeOf(error) !== undefined;
 }
 
+const hasAuth = ({ progress, refusesWatch }: Identity): boolean => progress === undefined || refusesWatch === true;
+
 export function isSameCluster(a: Identity, b: Identity): boolean {
-  if (a.clusterId === 0n || b.clusterId === 0n) return (a.progress === undefined) === (b.progress === undefined);
+  if (a.clusterId === 0n || b.clusterId === 0n) return hasAuth(a) === hasAuth(b);
   // The same restore or --force-new-cluster on two machines makes two clusters of one member with equal IDs.
   const [first, second] = [soleMemberOf(a), soleMemberOf(b)];
   return a.clusterId === b.clusterId && (first === undefined || second === undefined || first === second);

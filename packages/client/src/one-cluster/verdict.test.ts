@@ -33,6 +33,7 @@ it.each([
   ["prefers keys to none, even without a leader", [leaderless, down, blank], "1 strong"],
   ["prefers a cluster with authentication to an empty one", [guarded, blank], "1 strong"],
   ["counts a proxy that tells nothing with the members", [guarded, proxy, blank], "1 none"],
+  ["counts such a proxy with a member that tells more", [{ ...aliased, refusesWatch: true }, proxy], "1 none"],
   ["prefers a restore to an old member", [restored, down, leaderless], "3 strong"],
   ["prefers a small restore to an old member", [{ ...restored, ...at(5, 4) }, down, leaderless], "3 strong"],
   ["prefers the cluster with more endpoints", [restored, aliased, aliased, down, down], "1 strong"],
