@@ -158,11 +158,18 @@ export const recipes = {
     const [from, to] = [`${stage.name}/from`, `${stage.name}/to`];
     await stage.snapshotTaken();
     await write(stage, from, "1");
+    const revisionOfFrom = async () => (await stage.other.get(from))?.modRevision;
+    const first = await revisionOfFrom();
+    const change = async () => {
+      // A restore without a bump uses revisions again, and no comparison can tell two writes at the same one apart.
+      do await write(stage, from, "2");
+      while ((await until("the key is read", async () => [await revisionOfFrom()]))[0] === first);
+    };
     let attempts = 0;
     const outcome = await outcomeOf(
       stage.client.transaction(async (txn) => {
         const value = await txn.get(from).string();
-        if (attempts++ === 0) await stage.event().then(() => write(stage, from, "2"));
+        if (attempts++ === 0) await stage.event().then(change);
         txn.put(to, `${await txn.get(to).string()} ${value}`);
       }),
     );
