@@ -64,7 +64,7 @@ test("a member that was restored from another snapshot serves the majority's key
   const kept = path.join(odd.dataDir, "member/snap/db.lmdb.diverged.1");
   expect(odd.member?.log).toContain(`"path":${JSON.stringify(kept)}`);
   expect(await must("etcdutl", ["get", kept, "key"])).toContain("newer");
-  expect((await run("etcdutl", ["diff", fileOf("older"), kept])).stdout).toContain("~ key");
+  expect((await run("etcdutl", ["diff", "--keys", fileOf("older"), kept])).stdout).toContain("~ key");
   const restored = path.join(cluster.folder.path, "restored");
   await must("etcdutl", ["snapshot", "restore", kept, "--skip-hash-check", `--data-dir=${restored}`]);
 }, 240_000);
