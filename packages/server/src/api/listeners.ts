@@ -288,6 +288,7 @@ export class BoundListeners {
       logger,
       cors: config.cors,
       hostWhitelist: config.hostWhitelist,
+      advertiseClientUrls: config.advertiseClientUrls,
       argv,
       gateway: config.enableGrpcGateway ? this.#openGateway(services, server) : undefined,
       profiles: isProfiled ? pprofRoutes({ clock: this.#deps.clock, argv }) : undefined,

@@ -10,6 +10,8 @@ import { httpError } from "./responses.ts";
 
 const parseUrl = (text: string): URL | undefined => (URL.canParse(text) ? new URL(text) : undefined);
 
+export const hostNamesOf = (urls: readonly string[]): string[] => urls.flatMap((url) => parseUrl(url)?.hostname ?? []);
+
 /** Returns whether `--cors` has this origin. The flag needs a port, whereas browsers omit 80 and 443. */
 export function isListedOrigin(cors: readonly string[], origin: string): boolean {
   if (cors.includes("*") || cors.includes(origin)) return true;
@@ -21,6 +23,8 @@ export function isFromForeignPage({ headers, socket }: HttpRequest, hosts: reado
   if (headers.origin === undefined) return false;
   const page = parseUrl(headers.origin);
   if (!page) return true;
+  // No page is loaded from such a URL, but some WebSocket libraries send the one that they dial.
+  if (page.protocol === "ws:" || page.protocol === "wss:") return false;
   if (isLoopback(page.hostname) || page.hostname.endsWith(".localhost")) return false;
 
   // Some WebSocket libraries send the server's own address. A page can have it too, if its name was rebound.

@@ -15,7 +15,14 @@ import { yieldToEventLoop } from "../../lib/wait.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, requestTarget } from "../../rpc/index.ts";
 import { type CheckType, checkHealth, healthChecks } from "./health.ts";
 import { fileDescriptors, memoryUsage, type ServerMetrics } from "./metrics.ts";
-import { borrowsCookie, isFromForeignPage, isListedOrigin, refusePage, withoutForeignPages } from "./origins.ts";
+import {
+  borrowsCookie,
+  hostNamesOf,
+  isFromForeignPage,
+  isListedOrigin,
+  refusePage,
+  withoutForeignPages,
+} from "./origins.ts";
 import { unknownProfile } from "./pprof.ts";
 import {
   allowMethod,
@@ -34,6 +41,7 @@ export interface HttpDeps {
   readonly logger: Logger;
   readonly cors: readonly string[];
   readonly hostWhitelist: readonly string[];
+  readonly advertiseClientUrls: readonly string[];
   /** Handler for `/v3/...`; undefined if the gateway is disabled. */
   readonly gateway?: HttpHandler | undefined;
   readonly argv: readonly string[];
@@ -233,6 +241,7 @@ export function clientHandler(deps: HttpDeps): HttpHandler {
   for (const [path, route] of deps.profiles ?? []) routes.set(path, route);
   const hosts = new Set(deps.hostWhitelist.filter((host) => host !== ""));
   const isAnyHost = hosts.size === 0 || hosts.has("*");
+  const ownHosts = [...hosts, ...hostNamesOf(deps.advertiseClientUrls)];
   const { cors } = deps;
   const isAnyOrigin = cors.length === 0 || cors.includes("*");
   return (request, response) => {
@@ -245,7 +254,7 @@ export function clientHandler(deps: HttpDeps): HttpHandler {
     }
     const origin = request.headers.origin ?? "";
     const isListed = isListedOrigin(cors, origin);
-    if (!isListed && isFromForeignPage(request, deps.hostWhitelist)) {
+    if (!isListed && isFromForeignPage(request, ownHosts)) {
       const needsOwnLogin = cors.length === 0 && server.reads.isAuthEnabled && !borrowsCookie(request);
       if (!needsOwnLogin) return refusePage(response, "; to allow this one, add its origin to --cors");
     }
