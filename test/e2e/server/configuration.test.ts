@@ -7,6 +7,7 @@ import http from "node:http";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { describe, expect, it } from "vitest";
+import { Authority } from "../harness/certificates.ts";
 import { freePort, httpGet, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
 
 interface HelpFlag {
@@ -136,6 +137,39 @@ describe("all flags at once", () => {
 });
 
 describe("flags with a visible effect", () => {
+  it("allowed-cn below client-transport-security admits only those clients", async () => {
+    using folder = temporaryFolder("flags");
+    const authority = await Authority.create(folder.path);
+    const server = await authority.issue("server", "server");
+    const values = await workingValues(folder.path);
+    const url = `https://127.0.0.1:${await freePort()}`;
+    const metricsUrl = `http://127.0.0.1:${await freePort()}`;
+    const places = ["data-dir", "listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"];
+    const content = {
+      ...Object.fromEntries(places.map((name) => [name, values.get(name)])),
+      "listen-client-urls": url,
+      "advertise-client-urls": url,
+      "listen-metrics-urls": metricsUrl,
+      "client-transport-security": {
+        "cert-file": server.certFile,
+        "key-file": server.keyFile,
+        "trusted-ca-file": authority.caFile,
+        "allowed-cn": ["alice"],
+      },
+    };
+    const file = path.join(folder.path, "etcd.conf.json");
+    fs.writeFileSync(file, JSON.stringify(content));
+
+    const mayWrite = async (name: string): Promise<boolean> => {
+      const { certFile, keyFile } = await authority.issue(name, name);
+      const tls = ["--cacert", authority.caFile, "--cert", certFile, "--key", keyFile];
+      return (await run("etcdctl", ["--endpoints", url, ...tls, "put", "key", name])).code === 0;
+    };
+    await withServer(["--config-file", file], {}, folder.path, metricsUrl, async () => {
+      expect([await mayWrite("alice"), await mayWrite("bob")]).toEqual([true, false]);
+    });
+  });
+
   it("--proxy and --discovery are rejected instead of ignored", async () => {
     using folder = temporaryFolder("flags");
     const proxy = await run("etcd", ["--proxy=on"], { cwd: folder.path });

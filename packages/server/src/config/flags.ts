@@ -303,6 +303,11 @@ const security = section("Security", [
   }),
   clientTls("bool", "client-cert-auth", "Require client certificates, and use their common name as the user name."),
   flag("string", "client-crl-file", "Path to the revocation list for client certificates."),
+  // etcd has this setting only in its config file.
+  clientTls("strings", "client-cert-allowed-cn", "Accept only client certificates with one of these common names.", {
+    ...OWN,
+    fileKey: "client-transport-security.allowed-cn",
+  }),
   clientTls(
     "strings",
     "client-cert-allowed-hostname",

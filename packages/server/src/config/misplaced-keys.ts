@@ -51,6 +51,7 @@ export function wouldRestrict({ name }: FlagSpec, node: YamlNode, flags: FlagSet
     case "peer-crl-file":
     case "client-cert-allowed-hostname":
     case "peer-cert-allowed-hostname":
+    case "client-cert-allowed-cn":
     case "peer-cert-allowed-cn":
     case "cipher-suites":
       return true;
