@@ -16,7 +16,7 @@ function marker(isSet: boolean) {
   return made;
 }
 
-/** Returns member 1 of three voters. A member without a hash is connected but does not answer, like etcd 3.4. */
+/** Returns member 1 of three voters. A member without a hash is connected but does not answer. */
 function setUp(hashes: Record<string, number>, markerName?: string) {
   const clock = new VirtualClock();
   const stop = new AbortController();
