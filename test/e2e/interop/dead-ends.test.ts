@@ -52,8 +52,8 @@ describe.skipIf(!realBin)("a stock member", () => {
       return texts.map((text) => text.includes("history"));
     };
     for (let n = 0; n < 100; n++) await client.put(`key${n % 15}`, "v".repeat(100_000));
-    expect((await runInstalled("etcdctl", [at, "space"])).stderr).toBe("");
-    expect((await runInstalled("etcdctl", [at, "defrag", "--cluster", "--when=free>30%"])).stderr).toBe("");
+    expect((await runInstalled("etcdctl", [at, "space"])).stderr).toContain("history");
+    expect((await runInstalled("etcdctl", [at, "defrag", "--cluster", "--when=free>30%"])).stderr).toContain("history");
     expect(await mentions()).toEqual([true, true, true]);
 
     const values = { "/mnt/spare": cluster.folder.path, "/var/lib/etcd": slot.dataDir };
