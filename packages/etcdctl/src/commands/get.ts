@@ -231,11 +231,13 @@ export function rangeRequest(flags: Flags, args: readonly string[], own?: { isSe
   if (target === undefined) throw new ExitError(BAD_FEATURE, `bad sort target ${flags.string("sort-by")}`);
   const [minCreateRevision, maxCreateRevision] = revisionLimits(flags, "create");
   const [minModRevision, maxModRevision] = revisionLimits(flags, "mod");
+  // RangeStream refuses an explicit order, which only a limit needs.
+  const isWholeStream = flags.bool("stream") && flags.number("limit") === 0 && order === SortOrder.None;
   return {
     ...keyRange(key, end, prefix || (isSearch && !fromKey && !end), fromKey),
     limit: flags.number("limit"),
     revision: Math.max(flags.number("rev"), 0),
-    sortOrder: sortOrderFor(target, order),
+    sortOrder: isWholeStream ? order : sortOrderFor(target, order),
     sortTarget: target,
     serializable,
     keysOnly: flags.bool("keys-only"),
