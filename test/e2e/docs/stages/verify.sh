@@ -17,6 +17,7 @@ mv a/var/lib/etcd/member/wal a/wal
 ln -s $HOME/a/wal a/var/lib/etcd/member/wal
 
 ## Repair a damaged database
+etcdutl get offline.db key4
 [ ! -L a/var/lib/etcd.* ]
 [ ! -L a/var/lib/etcd.*/member/wal ]
 
@@ -24,4 +25,4 @@ ln -s $HOME/a/wal a/var/lib/etcd/member/wal
 #> "/var/lib/etcd/member/snap/db.lmdb (lmdb): 11 rows, revision 6, index "
 #> "\nclean\n"
 #> "exit code 10"
-#> "saved snapshot"
+#> "value 4\n"
