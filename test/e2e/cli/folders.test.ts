@@ -34,5 +34,9 @@ it("each added command names --prefix for a folder, and keeps its exit code", as
     expect.soft(stdout + stderr, line).not.toMatch(/--prefix|\/ab/);
   }
   expect(await typed("etcdutl export s.db /absent")).toMatchObject({ code: 0, stderr: "" });
-  expect(await typed("etcdctl get /config/a / --from=s.db")).toMatchObject({ code: 0, stdout: "", stderr: "" });
+  expect(await typed("etcdctl get /config/a / --from=s.db")).toMatchObject({
+    code: 0,
+    stdout: "",
+    stderr: "No keys found.\n",
+  });
 });
