@@ -15,7 +15,7 @@ export interface BucketReader {
    * Opens a cursor; any other read invalidates it, because they share memory. Users and roles are sorted by their full
    * names, even if LMDB stores them under shortened keys.
    */
-  cursor(bucket: string, options?: Pick<CursorOptions, "allowsNested">): RowCursor;
+  cursor(bucket: string, options?: Pick<CursorOptions, "allowsNested" | "needsOnlyHeads">): RowCursor;
   /** Returns the key of the last row. */
   lastKey(bucket: string): Buffer | undefined;
   /** Adds the cursor's current key and value to the checksum `previous`. */

@@ -25,6 +25,8 @@ import { boltLayout } from "./layout.ts";
 const DEFAULT_PAGE_BYTES = 4096;
 /** The overflow count of a larger page is compared with its content first, because the page is read into memory. */
 const UNCHECKED_BYTES_MAX = 16 * 2 ** 20;
+/** A cloud volume reads this much in the time of one request, so skipping less would gain nothing. */
+const LONG_LEAF_BYTES = 256 * 1024;
 /** Maximum depth of a tree; ends the descent if pages form a cycle. */
 export const DEPTH_MAX = 64;
 
@@ -100,6 +102,7 @@ export class BoltPages {
   bytes = 0;
   flags = 0;
   count = 0;
+  isPartial = false;
 
   constructor(path: string, { refusesRevisits = false, meta }: PagesOptions = {}) {
     const fd = fs.openSync(path, "r");
@@ -114,8 +117,11 @@ export class BoltPages {
     }
   }
 
-  /** Makes a page the current one. Its bytes are valid until the next page is read. */
-  locate(number: number): void {
+  /**
+   * Makes a page the current one. Its bytes are valid until the next page is read.
+   * @param skipsLongRows reads only the first page of a long leaf, and sets `isPartial`
+   */
+  locate(number: number, skipsLongRows = false): void {
     const { meta, file } = this;
     if (!(number >= 2 && number < meta.highWater)) {
       throw new BoltError(`page ${number}: out of bounds (the file ends before page ${meta.highWater})`);
@@ -134,14 +140,17 @@ export class BoltPages {
     if (this.bytes > UNCHECKED_BYTES_MAX && this.bytes > 2 * this.#usedBytes(position, buffer, at)) {
       throw new BoltError(`page ${number}: ${overflow} overflow pages are more than its content needs`);
     }
-    if (overflow > 0) {
+    this.flags = buffer.readUInt16LE(at + 8);
+    this.count = buffer.readUInt16LE(at + 10);
+    const isLongLeaf = this.bytes > LONG_LEAF_BYTES && this.flags === FLAG_LEAF;
+    this.isPartial =
+      skipsLongRows && isLongLeaf && PAGE_HEADER_BYTES + this.count * ELEMENT_BYTES <= meta.pageSizeBytes;
+    if (overflow > 0 && !this.isPartial) {
       if (!file.locate(position, this.bytes)) throw new BoltError(`page ${number}: the file ends inside it`);
       ({ buffer, at } = file);
     }
     this.buffer = buffer;
     this.at = at;
-    this.flags = buffer.readUInt16LE(at + 8);
-    this.count = buffer.readUInt16LE(at + 10);
     for (let n = number; this.#reached && n <= number + overflow; n++) {
       if (!this.#reached.add(n)) throw new BoltError(`page ${n}: multiple references`);
     }

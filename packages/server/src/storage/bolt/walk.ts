@@ -29,6 +29,8 @@ export interface WalkOptions {
   readonly start?: Uint8Array | undefined;
   /** Refuses a branch whose first key is above its parent's key. bbolt reads such a branch, but never writes one. */
   readonly isStrict?: boolean;
+  /** See {@link BoltPages.locate}. */
+  readonly skipsLongRows?: boolean;
 }
 
 /** Cursor over the leaves of one tree, left to right. After a {@link BoltError}, it continues after the damaged page. */
@@ -39,6 +41,7 @@ export class LeafWalk {
   #start: Uint8Array | undefined;
   readonly #branches: Branch[] = [];
   readonly #isStrict: boolean;
+  readonly #skipsLongRows: boolean;
   #isStarted = false;
   #ahead: ReadAhead | undefined;
   // Current leaf, and the bounds that its parents set.
@@ -47,10 +50,12 @@ export class LeafWalk {
   bytes = 0;
   count = 0;
   number = 0;
+  isPartial = false;
   low: Bound = UNBOUNDED;
   high: Bound = UNBOUNDED;
 
-  constructor(pages: BoltPages, root: Root, { start, isStrict = false }: WalkOptions = {}) {
+  constructor(pages: BoltPages, root: Root, { start, isStrict = false, skipsLongRows = false }: WalkOptions = {}) {
+    this.#skipsLongRows = skipsLongRows;
     this.#isStrict = isStrict;
     this.pages = pages;
     this.#root = root;
@@ -102,7 +107,7 @@ export class LeafWalk {
   #descend(number: number, low: Bound, high: Bound): void {
     const { pages } = this;
     if (this.#branches.length >= DEPTH_MAX) throw new BoltError(`page ${number}: the tree is too deep`);
-    pages.locate(number);
+    pages.locate(number, this.#skipsLongRows);
     if (!fitsElements(pages)) throw beyondPage(number);
     if (pages.flags === FLAG_LEAF) {
       this.buffer = pages.buffer;
@@ -110,6 +115,7 @@ export class LeafWalk {
       this.bytes = pages.bytes;
       this.count = pages.count;
       this.number = number;
+      this.isPartial = pages.isPartial;
       this.low = low;
       this.high = high;
       return;
@@ -184,7 +190,11 @@ export interface CursorOptions {
   readonly start?: Uint8Array | undefined;
   /** Whether a nested bucket counts as a row. By default it is an error, because a copy would lose its content. */
   readonly allowsNested?: boolean;
+  /** The caller needs only the first {@link HEAD_BYTES} of each value, so the cursor may cut off the rest. */
+  readonly needsOnlyHeads?: boolean;
 }
+
+const HEAD_BYTES = 4096;
 
 /** Cursor over the rows of one bucket. */
 export class BoltCursor extends RowCursor {
@@ -198,10 +208,14 @@ export class BoltCursor extends RowCursor {
   /** Whether the keys of the current leaf are in order; undefined until that is needed. */
   #isInOrder: boolean | undefined;
 
-  constructor(pages: BoltPages, root: Root, { start, allowsNested = false }: CursorOptions = {}) {
+  constructor(
+    pages: BoltPages,
+    root: Root,
+    { start, allowsNested = false, needsOnlyHeads = false }: CursorOptions = {},
+  ) {
     super();
     this.#allowsNested = allowsNested;
-    this.#walk = new LeafWalk(pages, root, { start });
+    this.#walk = new LeafWalk(pages, root, { start, skipsLongRows: needsOnlyHeads });
     while (start && this.next()) {
       if (compareRanges(this.keyIn, this.keyAt, this.keyEnd, start, 0, start.length) < 0) continue;
       this.#next--;
@@ -233,7 +247,23 @@ export class BoltCursor extends RowCursor {
     if (this.valueEnd > walk.at + walk.bytes) throw beyondPage(walk.number);
     this.#rowBytes += ELEMENT_BYTES + this.valueEnd - this.keyAt;
     if (this.#rowBytes > walk.pages.file.fileBytes) throw new BoltError(`page ${walk.number}: rows overlap`);
+    if (walk.isPartial) this.#readHead();
     return true;
+  }
+
+  /** Reads the current row's key, and the start of its value. */
+  #readHead(): void {
+    const { pages, number, at } = this.#walk;
+    const keyBytes = this.keyEnd - this.keyAt;
+    const bytes = keyBytes + Math.min(this.valueEnd - this.valueAt, HEAD_BYTES);
+    const row = pages.file.copy(number * pages.meta.pageSizeBytes + this.keyAt - at, bytes);
+    if (row.length < bytes) throw new BoltError(`page ${number}: the file ends inside it`);
+    this.keyIn = row;
+    this.valueIn = row;
+    this.keyAt = 0;
+    this.keyEnd = keyBytes;
+    this.valueAt = keyBytes;
+    this.valueEnd = bytes;
   }
 
   /**
@@ -242,7 +272,7 @@ export class BoltCursor extends RowCursor {
    */
   get valuePosition(): number | undefined {
     const walk = this.#walk;
-    this.#isInOrder ??= walk.number > 0 && hasKeysInOrder(walk, this.#view);
+    this.#isInOrder ??= walk.number > 0 && !walk.isPartial && hasKeysInOrder(walk, this.#view);
     return this.#isInOrder ? walk.number * walk.pages.meta.pageSizeBytes + this.valueAt - walk.at : undefined;
   }
 }

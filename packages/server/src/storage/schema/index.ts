@@ -54,6 +54,7 @@ export {
   keyOfKeyValue,
   keyValueLength,
   readKeyValue,
+  startOfValue,
   writeKeyValue,
 } from "./key-value.ts";
 export { nameKey } from "./names.ts";

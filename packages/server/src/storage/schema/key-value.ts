@@ -125,6 +125,20 @@ export function keyOfKeyValue(stored: Uint8Array): Uint8Array {
   return new VarintCursor(stored, 1).nextBytes();
 }
 
+/** Returns as much of the user's value as the first bytes of a stored row have. Throws MalformedError. */
+export function startOfValue(head: Uint8Array): Uint8Array {
+  for (const cursor = new VarintCursor(head, 0); !cursor.isAtEnd; ) {
+    const tag = cursor.next();
+    if (tag !== TAG_VALUE) {
+      skipField(cursor, tag);
+      continue;
+    }
+    const length = cursor.next();
+    return head.subarray(cursor.at, cursor.at + length);
+  }
+  return EMPTY_BYTES;
+}
+
 function skipField(cursor: VarintCursor, tag: number): void {
   switch (tag & 7) {
     case 0:
