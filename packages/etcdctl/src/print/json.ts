@@ -3,6 +3,7 @@ import { hexId, terminalJson } from "@etcd-ts/cli";
 import * as wire from "@etcd-ts/client/wire";
 import { encodeJson, type Json, type JsonObject, omitEmpty } from "../go/json.ts";
 import type { Answers, Format, PagedRange, PrintTarget } from "./answers.ts";
+import { writeKeysJson } from "./keys-json.ts";
 
 /** Returns the fields of a message that are not empty. */
 function messageJson(codec: Pick<wire.Codec<unknown>, "fields">, message: object): JsonObject {
@@ -34,7 +35,7 @@ const jsonBy =
   (message: T): JsonObject =>
     messageJson(codec, message);
 
-/** Faster than `messageJson`: a range may have millions of keys. */
+/** Faster than `messageJson`: a range may have millions of keys. `keys-json.ts` writes the same fields. */
 export const kvJson = (kv: wire.KeyValue): JsonObject => ({
   key: omitEmpty(kv.key),
   create_revision: omitEmpty(kv.createRevision),
@@ -133,8 +134,9 @@ const pagedRange: PagedRange = {
     target.out(`{"header":${encodeJson(headerJson(header) ?? {})}`);
   },
   keys(target, kvs, isFirst) {
-    for (const [at, kv] of kvs.entries())
-      target.out(`${isFirst && at === 0 ? ',"kvs":[' : ","}${encodeJson(kvJson(kv))}`);
+    if (kvs.length === 0) return;
+    target.out(isFirst ? ',"kvs":[' : ",");
+    writeKeysJson(kvs, target.out);
   },
   last(target, { more, count }, hasKeys) {
     target.out(`${hasKeys ? "]" : ""}${more ? ',"more":true' : ""}${count > 0 ? `,"count":${count}` : ""}}\n`);
