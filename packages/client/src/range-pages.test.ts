@@ -16,10 +16,15 @@ function memberWith(data: Data, { bytesMax = Number.POSITIVE_INFINITY, code = 0 
   const kvs = data
     .map(([name, bytes]) => ({ key: Buffer.from(name), value: LARGEST.subarray(0, bytes) }))
     .sort((a, b) => a.key.compare(b.key));
-  const cost = { requests: 0, largest: 0, failures: 0 };
+  const cost = { requests: 0, largest: 0, failures: 0, counted: 0 };
   const positionOf = (key: Uint8Array) => {
-    const at = kvs.findIndex((kv) => kv.key.compare(key) >= 0);
-    return at < 0 ? kvs.length : at;
+    let low = 0;
+    for (let high = kvs.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (kvs[middle]!.key.compare(key) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   };
   const call = async (method: unknown, { key, rangeEnd, limit }: Record<string, never>) => {
     expect(method).toBe(KV.methods.range);
@@ -29,6 +34,7 @@ function memberWith(data: Data, { bytesMax = Number.POSITIVE_INFINITY, code = 0 
     const page = kvs.slice(start, start + Math.min(count, limit!));
     const bytes = page.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
     cost.requests++;
+    cost.counted += count;
     if (bytes > bytesMax && ++cost.failures) throw new RpcError(code, "failed");
     cost.largest = Math.max(cost.largest, bytes);
     return { header: { revision: 7 }, kvs: page, count, more: count > page.length };
@@ -64,6 +70,19 @@ test.each<[string, number, () => Data]>([
   expect((await member.read()).found).toBe(member.keys.join());
   expect(member.cost.requests).toBeLessThanOrEqual(requestsMax);
   expect(member.cost.largest).toBeLessThan(17e6);
+});
+
+test.each<[string, (i: number) => string]>([
+  ["numbered keys", numbered],
+  ["many folders", (i) => `/svc/${i % 997}/node-${i}`],
+])("rangePages() does not make the member count the rest of a long range for each page: %s", async (_, keyOf) => {
+  const member = memberWith(many(400_000, (i) => [keyOf(i), 1_000]));
+  expect((await member.read()).found).toBe(member.keys.join());
+  // Requests that all reach to the end count each key 13 times or more.
+  expect(member.cost.counted).toBeLessThan(10 * member.keys.length);
+  expect(member.cost.requests).toBeLessThan(70);
+  const cut = await member.read({ limit: 150_000 });
+  expect([cut.found, cut.more.at(-1)]).toEqual([member.keys.slice(0, 150_000).join(), true]);
 });
 
 test("rangePages() yields each key of any range once, and says whether the limit has cut it off", async () => {

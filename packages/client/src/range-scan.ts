@@ -1,5 +1,6 @@
 // Reads a range in pages at one revision.
 import { type KeySpan, keyAfter, overlap } from "./key-span.ts";
+import { PageEnd } from "./page-end.ts";
 import { PageSize, type Pair } from "./page-size.ts";
 import { Code } from "./wire/index.ts";
 
@@ -59,16 +60,21 @@ export async function* scanPages<Kv extends Pair>(
   { revision, keysOnly, keysMax = Number.POSITIVE_INFINITY }: PagesOptions,
 ): AsyncGenerator<Page<Kv>> {
   const size = new PageSize(keysOnly);
+  const end = new PageEnd();
   let keysLeft = keysMax;
   /** What the first response has counted, less what has been read. */
   let unread: number | undefined;
   const readPage = async (key: Uint8Array, at: number): Promise<Page<Kv>> => {
     const rest = { key, rangeEnd: range.rangeEnd };
-    const after = size.end && overlap(rest, { ...rest, key: size.end });
+    const limit = Math.min(size.keys, keysLeft);
+    const guess = end.guess({ key, limit, unread: unread ?? 0 });
+    const isGuessed = guess !== undefined && (!size.end || Buffer.compare(guess, size.end) < 0);
+    const bound = isGuessed ? guess : size.end;
+    const after = bound && overlap(rest, { ...rest, key: bound });
     const span = after ? { key, rangeEnd: after.key } : rest;
     let response: KeyResponse<Kv>;
     try {
-      response = await source.read({ ...span, revision: at, limit: Math.min(size.keys, keysLeft), keysOnly });
+      response = await source.read({ ...span, revision: at, limit, keysOnly });
     } catch (error) {
       if (mayBeTooLarge(error) && size.shrink()) return readPage(key, at);
       throw error;
@@ -78,8 +84,9 @@ export async function* scanPages<Kv extends Pair>(
     keysLeft -= kvs.length;
     // A source that reads each page at its latest revision may have gained keys.
     unread = at === 0 || at === response.revision ? (unread ?? count) - kvs.length : Number.POSITIVE_INFINITY;
-    if (last) size.notePage(kvs);
-    else size.noteEndOfFolder();
+    const isTypical = end.notePage(kvs, { limit, isCut: isGuessed && !last });
+    if (!last && !isGuessed) size.noteEndOfFolder();
+    else if (isTypical) size.notePage(kvs);
     const next = last ? keyAfter(last.key) : unread === 0 ? undefined : after?.key;
     return next && kvs.length === 0 ? readPage(next, response.revision) : { revision: response.revision, kvs, next };
   };
