@@ -12,6 +12,8 @@ import { BoltCursor } from "./walk.ts";
 
 /** A caller that has read this many rows of a list in a row gets the next ones read together. */
 const RUN_ROWS_MIN = 64;
+/** How many rows are read ahead for each one that the caller has read, because it may stop at any row. */
+const GROWTH = 16;
 /** A longer row is worth a read of its own. */
 const GATHERED_ROW_BYTES_MAX = 2048;
 
@@ -70,17 +72,16 @@ export class PlacedRows {
 
     const isGathered = index >= this.#firstIndex && index < this.#firstIndex + (this.#gathered?.count ?? 0);
     if (!isGathered && this.#runRows < RUN_ROWS_MIN) return undefined;
-    this.#gathered ??= new GatheredRanges(this.#file);
+    this.#gathered ??= new GatheredRanges(this.#file, list.length);
     if (!isGathered) this.#gatherFrom(this.#gathered, list, index);
     const bytes = this.#gathered.count > 0 ? this.#gathered.bytesOf(index - this.#firstIndex) : undefined;
     return bytes?.length === 0 ? undefined : bytes;
   }
 
-  /** Reads at most a few times what the caller has read so far, because it may stop at any row. */
   #gatherFrom(gathered: GatheredRanges, list: PlaceList, first: number): void {
     gathered.count = 0;
     this.#firstIndex = first;
-    const end = Math.min(list.length, first + 4 * this.#runRows);
+    const end = Math.min(list.length, first + GROWTH * this.#runRows);
     for (let index = first, hasRoom = true; index < end && hasRoom; index++) {
       const place = list.placeAt(index);
       hasRoom =

@@ -4,8 +4,10 @@
  */
 import type { PageFile } from "./page-file.ts";
 
-const RANGES_MAX = 2 ** 16;
-const KEPT_BYTES_MAX = 8 * 2 ** 20;
+/** Scattered ranges cost a pass over the file each time, so many of them get more room: 64 bytes for every second one. */
+const RANGES_MIN = 2 ** 17;
+const RANGES_MAX = 2 ** 19;
+const KEPT_BYTES_PER_RANGE = 64;
 const READ_BYTES_MAX = 256 * 1024;
 /** Copying this much takes about as long as a system call. */
 const GAP_BYTES_MAX = 4096;
@@ -16,20 +18,26 @@ export class GatheredRanges {
   count = 0;
   readonly #file: PageFile;
   /** The last read, followed by the kept ranges. */
-  readonly #buffer = new ArrayBuffer(READ_BYTES_MAX + KEPT_BYTES_MAX);
-  readonly #memory = Buffer.from(this.#buffer);
+  readonly #buffer: ArrayBuffer;
+  readonly #memory: Buffer;
   /** Where each range starts in the memory; the next one starts at its end. */
-  readonly #starts = new Uint32Array(RANGES_MAX + 1).fill(READ_BYTES_MAX, 0, 1);
-  readonly #order = new Float64Array(RANGES_MAX);
+  readonly #starts: Uint32Array;
+  readonly #order: Float64Array;
 
-  constructor(file: PageFile) {
+  /** @param expected the number of ranges that the caller may need in all */
+  constructor(file: PageFile, expected: number) {
+    const ranges = Math.min(Math.max(Math.ceil(expected / 2), RANGES_MIN), RANGES_MAX);
     this.#file = file;
+    this.#buffer = new ArrayBuffer(READ_BYTES_MAX + ranges * KEPT_BYTES_PER_RANGE);
+    this.#memory = Buffer.from(this.#buffer);
+    this.#starts = new Uint32Array(ranges + 1).fill(READ_BYTES_MAX, 0, 1);
+    this.#order = new Float64Array(ranges);
   }
 
   /** Returns false if there is no room for the range. It may be empty. */
   add(position: number, length: number): boolean {
     const end = (this.#starts[this.count] as number) + length;
-    const fits = this.count < RANGES_MAX && length <= READ_BYTES_MAX && end <= this.#memory.length;
+    const fits = this.count < this.#order.length && length <= READ_BYTES_MAX && end <= this.#memory.length;
     if (!fits || position >= POSITION_MAX) return false;
     this.#order[this.count] = position * RANGES_MAX + this.count;
     this.#starts[++this.count] = end;
