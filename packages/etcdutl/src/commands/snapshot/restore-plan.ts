@@ -38,6 +38,8 @@ export interface Plan {
   readonly bump: Decided<bigint> & { readonly aheadUntilMs?: number | undefined };
   readonly dropsAlarms: Decided<boolean>;
   readonly dropsShortLeases: Decided<boolean>;
+  /** Undefined if the plan does not depend on it. */
+  readonly isOfKubernetes?: boolean | undefined;
 }
 
 const given = <T>(value: T | undefined): Decided<T> | undefined =>
@@ -72,6 +74,7 @@ export function planRestore(options: Options, facts: Facts): Plan | undefined {
       bump: given(options.bumpRevision) ?? (needsBump ? byClock : byDefault(0n)),
       dropsAlarms: given(options.dropsAlarms) ?? byDefault(false),
       dropsShortLeases: given(options.dropsShortLeases) ?? byDefault(false),
+      isOfKubernetes: facts.isOfKubernetes,
     };
   }
 
