@@ -2,7 +2,7 @@
 import { utf8Text } from "../../lib/bytes.ts";
 import { compareRanges, viewOf } from "../pages/page-file.ts";
 import { ReadAhead } from "../pages/read-ahead.ts";
-import { RowCursor } from "../pages/rows.ts";
+import { type HeadOptions, RowCursor } from "../pages/rows.ts";
 import { BoltError, ELEMENT_BYTES, ELEMENT_IS_BUCKET, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_BYTES } from "./format.ts";
 import { type BoltPages, beyondPage, bucketRoot, DEPTH_MAX, leafElement, quotedName, type Root } from "./pages.ts";
 
@@ -185,16 +185,17 @@ function hasKeysInOrder({ buffer, at: page, bytes, count, low, high }: LeafWalk,
 
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
-export interface CursorOptions {
+export interface CursorOptions extends HeadOptions {
   /** Rows before this key are skipped. */
   readonly start?: Uint8Array | undefined;
   /** Whether a nested bucket counts as a row. By default it is an error, because a copy would lose its content. */
   readonly allowsNested?: boolean;
-  /** The caller needs only the first {@link HEAD_BYTES} of each value, so the cursor may cut off the rest. */
-  readonly needsOnlyHeads?: boolean;
 }
 
 const HEAD_BYTES = 4096;
+
+/** Counts for all cursors, so that a chain of them repeats no serial. */
+let leavesRead = 0;
 
 /** Cursor over the rows of one bucket. */
 export class BoltCursor extends RowCursor {
@@ -207,6 +208,9 @@ export class BoltCursor extends RowCursor {
   #rowBytes = 0;
   /** Whether the keys of the current leaf are in order; undefined until that is needed. */
   #isInOrder: boolean | undefined;
+  // In a partial leaf: where the current row is in the file, and the length of its whole value.
+  #position = 0;
+  #valueBytes = 0;
 
   constructor(
     pages: BoltPages,
@@ -232,6 +236,8 @@ export class BoltCursor extends RowCursor {
       this.valueIn = walk.buffer;
       this.#view = viewOf(walk.buffer);
       this.#next = 0;
+      this.pageEnd = walk.isPartial ? 0 : walk.at + walk.bytes;
+      this.pageSerial = ++leavesRead;
       this.#isInOrder = undefined;
     }
     const view = this.#view;
@@ -247,16 +253,24 @@ export class BoltCursor extends RowCursor {
     if (this.valueEnd > walk.at + walk.bytes) throw beyondPage(walk.number);
     this.#rowBytes += ELEMENT_BYTES + this.valueEnd - this.keyAt;
     if (this.#rowBytes > walk.pages.file.fileBytes) throw new BoltError(`page ${walk.number}: rows overlap`);
-    if (walk.isPartial) this.#readHead();
+    if (walk.isPartial) {
+      this.#position = walk.number * walk.pages.meta.pageSizeBytes + this.keyAt - walk.at;
+      this.#valueBytes = this.valueEnd - this.valueAt;
+      this.#readRow(Math.min(this.#valueBytes, HEAD_BYTES));
+    }
     return true;
   }
 
-  /** Reads the current row's key, and the start of its value. */
-  #readHead(): void {
-    const { pages, number, at } = this.#walk;
+  override readWhole(): void {
+    if (this.#walk.isPartial && this.valueEnd - this.valueAt < this.#valueBytes) this.#readRow(this.#valueBytes);
+  }
+
+  /** Reads the current row of a partial leaf: its key, and this much of its value. */
+  #readRow(valueBytes: number): void {
+    const { pages, number } = this.#walk;
     const keyBytes = this.keyEnd - this.keyAt;
-    const bytes = keyBytes + Math.min(this.valueEnd - this.valueAt, HEAD_BYTES);
-    const row = pages.file.copy(number * pages.meta.pageSizeBytes + this.keyAt - at, bytes);
+    const bytes = keyBytes + valueBytes;
+    const row = pages.file.copy(this.#position, bytes);
     if (row.length < bytes) throw new BoltError(`page ${number}: the file ends inside it`);
     this.keyIn = row;
     this.valueIn = row;

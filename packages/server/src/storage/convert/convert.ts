@@ -14,7 +14,7 @@ import { type OpenFile, writeFully } from "../file-system.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import { LmdbWriter } from "../lmdb/writer.ts";
 import { PageOutput, writeAndSync } from "../pages/page-output.ts";
-import type { RowCursor, SizeVisitor } from "../pages/rows.ts";
+import { FilterCursor, type RowCursor, type SizeVisitor } from "../pages/rows.ts";
 import { IndexBuilder } from "./index-build.ts";
 import type { Job } from "./job.ts";
 import type { BackendKind } from "./member-dir.ts";
@@ -50,7 +50,8 @@ export interface Converted {
   readonly dbSize: number;
   /** Hash of etcd's buckets as in `snapshot status`; 0 if not requested. */
   readonly hash: number;
-  readonly rows: number;
+  /** Counted only for an LMDB file. */
+  readonly rows?: number;
 }
 
 export async function convert(store: Store, options: ConvertOptions): Promise<Converted> {
@@ -81,15 +82,19 @@ async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Pr
   try {
     const metas: Uint8Array[] = [];
     const writer = new BoltWriter({ output, write: (bytes) => metas.push(bytes) }, { pageSizeBytes: BOLT_PAGE_BYTES });
-    const totals = await eachRow(store, allBuckets(store), output, options, (bucket, rows) => {
+    const hashed = new HashedRows(store, options);
+    for (const bucket of allBuckets(store)) {
+      const rows = hashed.cursor(bucket);
       const into = writer.bucket(bucket);
-      return { put: () => into.putRow(rows), finish: () => into.finish() };
-    });
+      while (into.putBatch(rows)) if (output.isFull) await drain(output, store, options);
+      into.finish();
+    }
+    options.job.signal?.throwIfAborted();
     const sizeBytes = writer.finish();
     await output.finish();
     const head = Buffer.concat(metas);
     await writeFully(file, head, head.length, 0);
-    return { ...totals, sizeBytes, dbSize: sizeBytes };
+    return { hash: hashed.hash, sizeBytes, dbSize: sizeBytes };
   } finally {
     await output.settle();
   }
@@ -101,21 +106,25 @@ async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Pr
   const builder = new IndexBuilder(path, job.files);
   const thread = job.hasThreads ? new SortThread(path) : undefined;
   try {
-    const totals = await eachRow(store, BUCKETS, writer.output, options, (bucket, rows) => {
+    const hashed = new HashedRows(store, options);
+    let rowCount = 0;
+    for (const bucket of BUCKETS) {
+      const hasNames = bucket === "authUsers" || bucket === "authRoles";
+      const rows = hasNames ? withBoundedNames(hashed.cursor(bucket)) : hashed.cursor(bucket);
+      const index = bucket === "key" ? (thread ?? builder) : undefined;
       const into = writer.table(bucket, store.pageFile);
-      if (bucket === "authUsers" || bucket === "authRoles") {
-        const bounded = withBoundedNames(changedCursor(store, bucket, options.changes ?? {}));
-        while (bounded.next()) into.putRow(bounded);
-        return { put: () => {}, finish: () => into.finish() };
-      }
-      const put = () => {
+      for (; rows.next(); rowCount++) {
         into.putRow(rows, store.rowCrc(rows, 0));
-        return bucket === "key" ? (thread ?? builder).add(rows) : undefined;
-      };
-      return { put, finish: () => into.finish() };
-    });
+        const backpressure = index?.add(rows);
+        if (backpressure) await backpressure;
+        if (writer.output.isFull) await drain(writer.output, store, options);
+      }
+      into.finish();
+    }
+    job.signal?.throwIfAborted();
     await builder.write(writer, thread);
-    return { ...totals, sizeBytes: await writer.finish(), dbSize: countedInUse(writer.rowBytes) };
+    const sizeBytes = await writer.finish();
+    return { hash: hashed.hash, rows: rowCount, sizeBytes, dbSize: countedInUse(writer.rowBytes) };
   } finally {
     await thread?.stop();
     await writer.output.settle();
@@ -123,37 +132,26 @@ async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Pr
   }
 }
 
-interface BucketTarget {
-  /** Adds the cursor's current row. */
-  put(): Promise<void> | undefined | void;
-  finish(): void;
-}
+/** The rows to write. If the hash is wanted, it covers those that have been read. */
+class HashedRows {
+  hash = 0;
+  readonly #store: Store;
+  readonly #options: ConvertOptions;
 
-async function eachRow<Bucket extends string>(
-  store: Store,
-  buckets: readonly Bucket[],
-  output: PageOutput,
-  options: ConvertOptions,
-  open: (bucket: Bucket, rows: RowCursor) => BucketTarget,
-): Promise<{ readonly hash: number; readonly rows: number }> {
-  const { job, wantsHash = false, changes = {} } = options;
-  let hash = 0;
-  let count = 0;
-  for (const bucket of buckets) {
-    const rows = changedCursor(store, bucket, changes);
-    const target = open(bucket, rows);
-    if (wantsHash) hash = crc32c(utf8Bytes(bucket), hash);
-    while (rows.next()) {
-      if (wantsHash) hash = store.rowCrc(rows, hash);
-      count++;
-      const backpressure = target.put();
-      if (backpressure) await backpressure;
-      if (output.isFull) await drain(output, store, options);
-    }
-    target.finish();
+  constructor(store: Store, options: ConvertOptions) {
+    this.#store = store;
+    this.#options = options;
   }
-  job.signal?.throwIfAborted();
-  return { hash, rows: count };
+
+  cursor(bucket: string): RowCursor {
+    const rows = changedCursor(this.#store, bucket, this.#options.changes ?? {});
+    if (!this.#options.wantsHash) return rows;
+    this.hash = crc32c(utf8Bytes(bucket), this.hash);
+    return new FilterCursor(rows, (row) => {
+      this.hash = this.#store.rowCrc(row, this.hash);
+      return true;
+    });
+  }
 }
 
 type Work = Pick<ConvertOptions, "path" | "job" | "what">;

@@ -35,7 +35,7 @@ export interface KeyRows extends RowStore {
 export interface SearchOptions extends Pick<JobOptions, "onProgress"> {
   /** The search ends at the first row after this revision. */
   readonly revision?: number;
-  /** Sees each row of the first pass, so that another search needs no pass of its own. */
+  /** Sees each row of the first pass, so that another search needs no pass of its own. It must call `readWhole`. */
   readonly onRow?: ((row: RowCursor, position: number) => void) | undefined;
   /** Replaces {@link FIRST_KEYS_BYTES} in tests. */
   readonly firstKeysBytes?: number;
@@ -71,7 +71,7 @@ export class CurrentRows {
     const { sizeBytes = 0 } = source;
     const report = progressOf(source, "finding the current keys", onProgress);
     this.#firstKeysBytesLeft = firstKeysBytes;
-    const rows = source.cursor("key");
+    const rows = source.cursor("key", { needsOnlyHeads: true });
     let hasRow = rows.next();
     for (; hasRow && (revision === undefined || mainOfRow(rows) <= revision); hasRow = rows.next()) {
       if (this.#rows % ROWS_PER_REPORT === 0) report();
@@ -134,7 +134,7 @@ export class CurrentRows {
   /** Reads `source` only if the second pass is needed, and calls of {@link has} have not completed it. */
   countRows(source: KeyRows, onProgress?: JobOptions["onProgress"]): number {
     const report = progressOf(source, "counting keys", onProgress);
-    const rows = source.cursor("key");
+    const rows = source.cursor("key", { needsOnlyHeads: true });
     for (let position = 0; this.#uncheckedFrom < this.#uncheckedTo && rows.next(); position++) {
       if (position % ROWS_PER_REPORT === 0) report();
       this.has(rows, position);
@@ -177,11 +177,12 @@ export class UserKey {
     this.end = this.start + length;
     const isShortFirstField = this.end <= valueEnd && valueIn[valueAt] === TAG_KEY && length < 0x80;
     if (!isShortFirstField && !this.#decode(row)) return false;
-    this.hash = hashOfKey(this.#view.of(valueIn), this.start, this.end);
+    this.hash = hashOfKey(this.#view.of(row.valueIn), this.start, this.end);
     return true;
   }
 
   #decode(row: RowCursor): boolean {
+    row.readWhole();
     try {
       const key = keyOfKeyValue(row.value);
       this.start = key.length === 0 ? 0 : key.byteOffset - row.valueIn.byteOffset;

@@ -32,6 +32,7 @@ export class LeasedRows {
 
   add(row: RowCursor, position: number): void {
     if (this.#leases.size === 0) return;
+    row.readWhole();
     try {
       const { lease } = readKeyValue(row.value);
       if (this.#leases.has(lease)) this.#rows.push({ position, main: mainOfRow(row), sub: subOfRow(row) });

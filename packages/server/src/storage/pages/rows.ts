@@ -8,6 +8,11 @@ const EMPTY_BUFFER: Buffer = Buffer.from(EMPTY_BYTES);
 
 export type Row = readonly [key: Uint8Array, value: Uint8Array];
 
+export interface HeadOptions {
+  /** The cursor may cut off each value after its first 4 KiB, until `readWhole` is called. */
+  readonly needsOnlyHeads?: boolean;
+}
+
 export type SizeVisitor = (keyBytes: number, valueBytes: number) => void;
 
 export abstract class RowCursor {
@@ -17,9 +22,16 @@ export abstract class RowCursor {
   valueIn: Buffer = EMPTY_BUFFER;
   valueAt = 0;
   valueEnd = 0;
+  /** Where the row's page ends in `valueIn`, if each value in it directly follows its key; otherwise 0. */
+  pageEnd = 0;
+  /** Differs for each such page that is read. */
+  pageSerial = 0;
 
   /** Moves to the next row, initially to the first; returns false after the last. */
   abstract next(): boolean;
+
+  /** Reads the rest of the current value, if the cursor was allowed to cut it off. */
+  readWhole(): void {}
 
   /** Views, valid until the next step. */
   get key(): Buffer {
@@ -70,6 +82,8 @@ function follow(cursor: RowCursor, other: RowCursor): true {
   cursor.valueIn = other.valueIn;
   cursor.valueAt = other.valueAt;
   cursor.valueEnd = other.valueEnd;
+  cursor.pageEnd = other.pageEnd;
+  cursor.pageSerial = other.pageSerial;
   return true;
 }
 
@@ -111,5 +125,5 @@ export class FilterCursor extends RowCursor {
 /** Source of rows: etcd's buckets by name, independent of the file format. */
 export interface RowStore {
   /** A missing bucket has no rows. */
-  cursor(bucket: string): RowCursor;
+  cursor(bucket: string, options?: HeadOptions): RowCursor;
 }
