@@ -9,6 +9,8 @@
 // database. Uses the bundles in dist/, so build first; --ours names the programs of another build.
 // The saves read a member of the original etcd. `restore --replace` also runs on --keys small keys, and on a terminal,
 // for which it needs `script`. A further row adds the time until the original etcd has taken a write on its result.
+// The restores and `defrag` also run on three snapshots of 100 to 250 MB: aged, tiny (keys) and large (values). Their
+// rows have the limit: the time to read, hash, write and sync the bytes, without any parsing and without Node's start.
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
@@ -16,6 +18,7 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { importBundled } from "../../scripts/bundled.mjs";
 import { root } from "../../scripts/ensure.mjs";
+import { limitSeconds } from "./limit.mjs";
 import { measureIn } from "./measure.mjs";
 
 const { values: options } = parseArgs({
@@ -35,6 +38,7 @@ const real = path.join(options.real, "etcdutl");
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
 process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
 const { productionSnapshot, smallKeysSnapshot } = await importBundled("test/e2e/harness/production-snapshot.ts");
+const { SHAPES, shapedSnapshot } = await importBundled("test/e2e/harness/shaped-snapshots.ts");
 const snapshot = await productionSnapshot(path.resolve(options.dir ?? folder), {
   bin: options.real,
   bytes: Number(options.megabytes) * 1e6,
@@ -59,9 +63,9 @@ const status = ["snapshot", "status", snapshot];
 
 const nothing = () => {};
 /** Lays out a member with the snapshot's database as it is, with its free and half-empty pages. */
-function boltMember() {
+function boltMember(file = snapshot) {
   fs.mkdirSync(path.dirname(database), { recursive: true });
-  fs.copyFileSync(snapshot, database);
+  fs.copyFileSync(file, database);
   fs.truncateSync(database, fs.statSync(database).size - HASH_BYTES);
 }
 const restoredMember = (backend) => () =>
@@ -87,13 +91,19 @@ async function packedSnapshot() {
     await measure(...commandOf(ours, save("--compress", "packed.gz")));
 }
 
+const input = path.join(folder, "input.db");
+/** Returns a function that makes `input` a link to a snapshot. That is created only if a row needs it. */
+const linkerOf = (findSnapshot) => async () => {
+  fs.rmSync(input, { force: true });
+  fs.symlinkSync(await findSnapshot(), input);
+};
+
+const restoreLimit = (from) => ({ from, isRestore: true });
+const DEFRAG_LIMIT = { from: database, isRestore: false };
+
 /** Returns the rows of a restore in place. The old member has the snapshot's data, as after a recent backup. */
 function replaceRows(suffix, findSnapshot) {
-  const input = path.join(folder, "input.db");
-  const linkInput = async () => {
-    fs.rmSync(input, { force: true });
-    fs.symlinkSync(await findSnapshot(), input);
-  };
+  const linkInput = linkerOf(findSnapshot);
   const oldMember = async () => {
     await linkInput();
     execFileSync(real, [...restoreOf(input), "--skip-hash-check"], { cwd: folder, stdio: "ignore" });
@@ -101,8 +111,19 @@ function replaceRows(suffix, findSnapshot) {
   const replace = [...restoreOf(input), "--replace"];
   const theirs = [linkInput, [...restoreOf(input), ...BUMP]];
   return {
-    [`restore --replace${suffix}`]: [[oldMember, replace], theirs],
+    [`restore --replace${suffix}`]: [[oldMember, replace], theirs, restoreLimit(input)],
     [`restore --replace on a terminal${suffix}`]: [[oldMember, ["script", ...replace]], theirs],
+  };
+}
+
+function shapeRows(shape) {
+  const findSnapshot = () => shapedSnapshot(path.resolve(options.dir ?? folder), { bin: options.real, shape });
+  const restoreRun = [linkerOf(findSnapshot), restoreOf(input)];
+  const defragRun = [async () => boltMember(await findSnapshot()), defrag];
+  return {
+    [`restore, ${shape}`]: [restoreRun, restoreRun, restoreLimit(input)],
+    ...replaceRows(`, ${shape}`, findSnapshot),
+    [`defrag, ${shape}`]: [defragRun, defragRun, DEFRAG_LIMIT],
   };
 }
 
@@ -125,11 +146,11 @@ function commandOf(etcdutl, words) {
     const quoted = [etcdutl, ...words.slice(1)].map((word) => `'${word.replaceAll("'", "'\\''")}'`);
     return ["script", ["-qec", `stty cols 120; exec ${quoted.join(" ")}`, "/dev/null"]];
   }
-  const program = { gzip: "gzip", etcdctl: path.join(etcdutl, "..", "etcdctl") }[words[0]];
+  const program = { gzip: "gzip", sha256sum: "sha256sum", etcdctl: path.join(etcdutl, "..", "etcdctl") }[words[0]];
   return program ? [program, words.slice(1)] : [etcdutl, words];
 }
 
-/** For each row, how to prepare and run our tool and the original. */
+/** For each row, how to prepare and run our tool and the original, and for some the work of the limit. */
 const rows = {
   "save (plain)": [
     [runningMember, save(`${DATA_DIR}/s`)],
@@ -147,10 +168,11 @@ const rows = {
     [nothing, status],
     [nothing, status],
   ],
-  "restore (bbolt)": [
-    [nothing, restore()],
-    [nothing, restore()],
+  "status, against status and sha256sum": [
+    [nothing, status],
+    [nothing, status, ["sha256sum", snapshot]],
   ],
+  "restore (bbolt)": [[nothing, restore()], [nothing, restore()], restoreLimit(snapshot)],
   ...replaceRows("", () => snapshot),
   ...replaceRows(", small keys", () =>
     smallKeysSnapshot(path.resolve(options.dir ?? folder), { bin: options.real, keys: Number(options.keys) }),
@@ -163,10 +185,7 @@ const rows = {
     [nothing, restore("--all", cluster)],
     [nothing, ...restoreEach],
   ],
-  "defrag (bbolt)": [
-    [boltMember, defrag],
-    [boltMember, defrag],
-  ],
+  "defrag (bbolt)": [[boltMember, defrag], [boltMember, defrag], DEFRAG_LIMIT],
   "defrag (lmdb)": [
     [restoredMember("lmdb"), defrag],
     [boltMember, defrag],
@@ -179,6 +198,7 @@ const rows = {
     [restoredMember("bbolt"), migrate("lmdb")],
     [boltMember, defrag],
   ],
+  ...Object.assign({}, ...SHAPES.map(shapeRows)),
 };
 
 /** Returns the size without the space that etcd allocates in advance; 0 if the command has written no database. */
@@ -204,25 +224,36 @@ async function runOnce(program, [prepare, ...commands], startsEtcd) {
   return { ...total, fileBytes, servedSeconds: startsEtcd ? total.seconds + (await secondsToFirstWrite()) : 0 };
 }
 
+async function runLimit([prepare], work, resultBytes) {
+  const to = path.join(folder, "limit.out");
+  for (const each of [to, path.join(folder, DATA_DIR)]) fs.rmSync(each, { recursive: true, force: true });
+  await prepare();
+  execFileSync("sync");
+  return limitSeconds({ from: work.from, to, resultBytes, isRestore: work.isRestore });
+}
+
 const timeCells = ([mine, theirs]) => [mine.toFixed(2), theirs.toFixed(2), `${(mine / theirs).toFixed(2)}x`];
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
 
 const { size } = fs.statSync(snapshot);
 console.log(`snapshot of ${(size / 1e6).toFixed(0)} MB, ${options.rounds} rounds, load ${os.loadavg()[0].toFixed(1)}`);
 console.log(
-  "| command | ours, s | real, s | ratio | CPU s ours, real | MB resident ours, real | MB of the file ours, real |",
+  "| command | ours, s | real, s | ratio | CPU s ours, real | MB resident ours, real | MB of the file ours, real | limit, s | its ratio |",
 );
-console.log("|---|--:|--:|--:|--:|--:|--:|");
-for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
+console.log("|---|--:|--:|--:|--:|--:|--:|--:|--:|");
+for (const [name, [ourRun, realRun, leastWork]] of Object.entries(rows)) {
   if (!new RegExp(options.only).test(name)) continue;
   const startsEtcd = name.includes("--replace");
   const [mine, theirs] = [[], []];
+  const limits = [];
   for (let round = 0; round < Number(options.rounds); round++) {
     mine.push(await runOnce(ours, ourRun, startsEtcd));
     theirs.push(await runOnce(real, realRun, startsEtcd));
+    if (leastWork) limits.push(await runLimit(ourRun, leastWork, mine[round].fileBytes));
   }
   const both = (field, pick = median) => [mine, theirs].map((runs) => pick(runs.map((run) => run[field])));
   const megabytes = (bytes) => bytes.map((each) => (each / 1e6).toFixed(0)).join(", ");
+  const [limit = "", , limitRatio = ""] = leastWork ? timeCells([median(limits), both("seconds")[1]]) : [];
   const cells = [
     ...timeCells(both("seconds")),
     both("cpuSeconds")
@@ -230,9 +261,11 @@ for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
       .join(", "),
     megabytes(both("peakBytes", (peaks) => Math.max(...peaks))),
     megabytes(both("fileBytes")),
+    limit,
+    limitRatio,
   ];
   console.log(`| ${[name, ...cells].join(" | ")} |`);
   if (startsEtcd)
-    console.log(`| the same, until etcd takes a write | ${timeCells(both("servedSeconds")).join(" | ")} | | | |`);
+    console.log(`| the same, until etcd takes a write | ${timeCells(both("servedSeconds")).join(" | ")} | | | | | |`);
 }
 await member?.kill();

@@ -38,7 +38,8 @@ export function smallKeysSnapshot(
   });
 }
 
-async function snapshotOf(
+/** Returns `file`, and first saves a member that `fill` has filled to it if it is missing. */
+export async function snapshotOf(
   { file, bin }: { readonly file: string; readonly bin: string },
   fill: (client: Client) => Promise<unknown>,
 ): Promise<string> {
