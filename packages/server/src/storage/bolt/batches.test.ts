@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { afterEach, expect, it } from "vitest";
 import { openStore } from "../convert/store.ts";
 import { CurrentRows } from "../offline/current-rows.ts";
+import { hashKeyValues } from "../offline/hash-kv.ts";
 import { SnapshotFacts } from "../offline/snapshot-facts.ts";
 import { Lease } from "../../pb/leasepb.ts";
 import { ChainCursor, FilterCursor, ListCursor, type Row } from "../pages/rows.ts";
@@ -67,6 +68,13 @@ it("putBatch() refuses keys that are out of order within a leaf", () => {
   revisionKey(3, 0).copy(bytes, bytes.indexOf(revisionKey(50, 0)));
   using store = storeOf(bytes);
   expect(() => fileWith((bucket) => bucket.putBatch(store.cursor("key")))).toThrow("keys out of order");
+});
+
+it.each([0, 5])("hashKeyValues() at revision %i refuses a last leaf that was overwritten with zeros", (revision) => {
+  const bytes = fileOf(Array.from({ length: 500 }, (_, i) => [revisionKey(i + 1, 0), Buffer.from("value")]));
+  const leaf = 4096 * Math.floor(bytes.indexOf(revisionKey(500, 0)) / 4096);
+  using store = storeOf(bytes.fill(0, leaf + 8, leaf + 4096));
+  expect(() => hashKeyValues(store, revision, -1)).toThrow("neither branch nor leaf");
 });
 
 it("the search for current rows skips long values, but sees whole keys and the leases behind the values", () => {
