@@ -18,3 +18,9 @@ it.each([
   expect(await isOfKubernetes(file)).toBe(isFound);
   expect(disk.callBytes).toBeLessThan(3e6);
 });
+
+it.each([4_082, 9_000])("isOfKubernetes() finds a long object behind a key of %i bytes", async (keyBytes) => {
+  const file = `${temporaryFolder()}/s.db`;
+  writeChanges(file, [["/registry/".padEnd(keyBytes, "k"), "k8s\0".padEnd(LONG_BYTES, "o")]]);
+  expect(await isOfKubernetes(file)).toBe(true);
+});
