@@ -5,7 +5,7 @@ import { type Io, remarksOnResult } from "./io.ts";
 declare const __ETCD_TS_VERSION__: string | undefined;
 
 /** Defined when the tool is bundled. */
-const OWN_VERSION: string = typeof __ETCD_TS_VERSION__ === "string" ? __ETCD_TS_VERSION__ : "0.0.0";
+export const OWN_VERSION: string = typeof __ETCD_TS_VERSION__ === "string" ? __ETCD_TS_VERSION__ : "0.0.0";
 
 /** Returns this project's release and the runtime's. */
 export function releaseText(): string {

@@ -156,8 +156,13 @@ export class Encryption {
 
   /** Returns the key with which the API server writes a resource. @param group empty for the core group */
   currentKey(plural: string, group: string): EncryptionKey {
+    return this.keysOf(plural, group)[0] ?? { label: IDENTITY };
+  }
+
+  /** Returns the keys with which the API server reads a resource. @param group empty for the core group */
+  keysOf(plural: string, group: string): readonly EncryptionKey[] {
     const names = [group === "" ? plural : `${plural}.${group}`, `*.${group}`, "*.*"];
-    const rule = this.#rules.find(({ resources }) => resources.some((each) => names.includes(each)));
-    return rule?.keys[0] ?? { label: IDENTITY };
+    const rules = this.#rules.filter(({ resources }) => resources.some((each) => names.includes(each)));
+    return rules.length === 0 ? [{ label: IDENTITY }] : rules.flatMap(({ keys }) => keys);
   }
 }

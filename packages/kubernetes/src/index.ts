@@ -9,6 +9,7 @@ export { type DeletedObject, GAP_REVISIONS, type Lookups } from "./accidents/cau
 export type { ObjectFacts } from "./accidents/facts.ts";
 export { ObjectReader } from "./accidents/object-reader.ts";
 export type { Encryption } from "./encryption.ts";
+export { auditEncryption } from "./encryption-audit.ts";
 export { readEncryptionConfig } from "./encryption-config.ts";
 export {
   DEFAULT_PREFIX,
@@ -45,4 +46,4 @@ export { deletableVolumes, volumesAtRisk, volumeWarning } from "./rescue/volumes
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";
 export { findTarget, holdsOthers, type Selection, select, stillTerminating, withContents } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";
-export { jsonText, parseJson } from "./values.ts";
+export { fieldAt, jsonText, type KubernetesJson, listAt, parseJson, textAt } from "./values.ts";

@@ -8,8 +8,11 @@ import type { Restore } from "./restore-source.ts";
 
 type NewCluster = Pick<Restored, "clusterId" | "revision" | "members">;
 
-export const checkCommand = ({ clusterId, revision }: NewCluster): string =>
-  shellCommand(["etcdctl", "doctor", "--restored", `${hex(clusterId)}:${revision}`]);
+/** Returns the value of `doctor --restored`. */
+export const restoredText = ({ clusterId, revision }: NewCluster): string => `${hex(clusterId)}:${revision}`;
+
+export const checkCommand = (cluster: NewCluster): string =>
+  shellCommand(["etcdctl", "doctor", "--restored", restoredText(cluster)]);
 
 /** No file tells which tokens a cluster has had: its disk may be new, or the directory wrong. */
 function tokenCaveat({ options, plan: { token, bump, printsCommands, mode } }: Restore): Report {

@@ -1,0 +1,79 @@
+// The JSON in which `etcdutl` on a member's host answers `etcdctl cluster`. Both are of the same release.
+
+/** `check stopped` */
+export interface StoppedAnswer {
+  readonly isStopped: boolean;
+  /** Of etcd-ts. */
+  readonly release: string;
+}
+
+/** `check member` */
+export interface MemberAnswer {
+  readonly isRunning: boolean;
+  /** Absent if the directory has no member, or does not tell which. */
+  readonly member?: { readonly id: string; readonly name: string; readonly peerURLs: readonly string[] } | undefined;
+  /** Those of all members that the directory knows. */
+  readonly clusterURLs: readonly string[];
+}
+
+/** The values that are stored with one key, and that the configuration treats alike. */
+export interface EncryptionGroup {
+  /** Such as `aescbc:v1:key1`, or `identity`. */
+  readonly key: string;
+  /** `unknown` means that only the KMS can tell. */
+  readonly state: "readable" | "unknown" | "missing key" | "wrong key";
+  readonly secrets: number;
+  readonly otherObjects: number;
+  /** The keys in etcd of the values that cannot be read. */
+  readonly unreadable: readonly string[];
+}
+
+/** `check encryption` */
+export interface EncryptionAnswer {
+  readonly groups: readonly EncryptionGroup[];
+}
+
+/** One restore command for all machines. It comes from a single dry run, so that they form one cluster. */
+export interface AnyMachinePlan {
+  /** Sorted. */
+  readonly members: readonly string[];
+  /** All but `--data-dir`. */
+  readonly flags: readonly string[];
+  readonly walDir?: string | undefined;
+  /** For `doctor --restored`. */
+  readonly restored: string;
+  readonly dropsShortLeases: boolean;
+}
+
+export interface DataSummary {
+  readonly revision?: number | undefined;
+  readonly currentKeys?: number | undefined;
+}
+
+/** `snapshot restore --replace --print-commands --any-machine` */
+export interface PlanAnswer {
+  readonly anyMachine: AnyMachinePlan;
+  readonly snapshotData: DataSummary;
+  readonly oldData?: DataSummary | undefined;
+}
+
+/** The dry run of the plan's command. */
+export interface MemberState {
+  readonly name: string;
+  readonly dataDir: string;
+  /** `served` means that etcd has run on the plan's result. */
+  readonly state: "old" | "none" | "restored" | "served";
+}
+
+/** The plan's command. */
+export interface ReplacedAnswer {
+  readonly keptDir?: string | undefined;
+  readonly earlierKeptDir?: string | undefined;
+  readonly droppedKeys?: number | undefined;
+}
+
+/** `defrag` */
+export interface DefragAnswer {
+  readonly beforeBytes: number;
+  readonly afterBytes: number;
+}
