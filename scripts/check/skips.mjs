@@ -22,7 +22,7 @@ const CAUSES = [
   ["this machine has no cgroups of version 1", /e2e\/containers\//, !fs.existsSync("/sys/fs/cgroup/memory")],
   [
     "this machine allows no network namespace",
-    /own-machines\.test|restore-script\.test.*over SSH/,
+    /own-machines\.test|cluster-over-ssh\.test.*over SSH/,
     spawnSync("unshare", ["--net", "true"]).status !== 0,
   ],
   ["this copy is no git repository", /tools of the git URL/, !fs.existsSync(new URL("../../.git", import.meta.url))],

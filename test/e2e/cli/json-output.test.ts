@@ -34,6 +34,7 @@ interface Use {
 const TEXT = "prints text in every format, as etcd's tools do";
 const NO_RESULT = "has no result to print";
 const OWN_FORMAT = "prints the lines of export";
+const OVER_SSH = "needs hosts; cluster-restore.test.ts and cluster-defrag.test.ts read its JSON";
 const SECOND_MEMBER = "needs a second member; prints a response with the printer of the other commands of its group";
 
 /** Every command, in the order in which they run; those of etcdutl run after the member has stopped. */
@@ -104,6 +105,8 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl role delete": [{ args: "r" }],
   "etcdctl auth status": [{}],
   "etcdctl defrag": [{ args: "--cluster --when=free>0 --dry-run" }],
+  "etcdctl cluster restore": OVER_SSH,
+  "etcdctl cluster defrag": OVER_SSH,
   "etcdctl member add": [{ args: "l --learner --peer-urls=http://127.0.0.1:1", has: ["DECIMAL_MEMBER"] }],
   "etcdctl member remove": SECOND_MEMBER,
   "etcdctl member promote": SECOND_MEMBER,
@@ -131,6 +134,9 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdutl space": [{ args: "s.db" }, { args: "data" }],
   "etcdutl hashkv": [{ args: "s.db" }],
   "etcdutl inspect": [{ args: "data", has: ['"MEMBER"'] }],
+  "etcdutl check member": [{ args: "--data-dir=data", has: ['"MEMBER"'] }],
+  "etcdutl check stopped": [{ args: "--data-dir=data" }],
+  "etcdutl check encryption": [{ args: "s.db" }],
   "etcdutl verify": [{ args: "s.db" }, { args: "--data-dir=data" }],
   "etcdutl salvage": [{ args: "data --output=salvaged.db", has: ['"MEMBER"'] }, { args: "s.db --dry-run" }],
   "etcdutl snapshot status": [{ args: "s.db" }],

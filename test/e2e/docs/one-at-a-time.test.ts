@@ -1,7 +1,6 @@
 /** The check that the manual makes before it stops a member, on stock members. */
-import fs from "node:fs";
 import { expect, it } from "vitest";
-import { followAdvice, indentedScript, runInstalled } from "../harness/advice.ts";
+import { runInstalled } from "../harness/advice.ts";
 import { Member, realBin, until } from "../harness/processes.ts";
 import { type Slot, TestCluster } from "../harness/test-cluster.ts";
 
@@ -10,25 +9,6 @@ const startCluster = (): Promise<TestCluster> => TestCluster.start({ bins: Array
 const etcdctl = ({ endpoint }: Slot, line: string) =>
   runInstalled("etcdctl", [`--endpoints=${endpoint}`, ...line.split(" ")]);
 const CHECK = "endpoint health --cluster";
-
-it.skipIf(!realBin)("the rolling script goes on beside learners, but not beside an unstarted voter", async () => {
-  await using cluster = await startCluster();
-  const [first, cwd] = [cluster.slots[0]!, cluster.folder.path];
-  fs.writeFileSync(`${cwd}/ssh`, '#!/bin/sh\ncase "$2" in *stop*) echo "stopped $1"; exit 1; esac\n', { mode: 0o755 });
-  const script = [indentedScript("docs/operating/defragment.md", /ssh /)];
-  const roll = () => followAdvice(script, { env: { PATH: cwd, ETCDCTL_ENDPOINTS: first.endpoint }, exitCodes: [1] });
-
-  const learner = await cluster.addMember(realBin!, { isLearner: true });
-  expect(await roll()).toContain("stopped root@10.0.0.1");
-  await cluster.launch(learner);
-  await until("the learner has started", async () => (await etcdctl(first, "member list")).stdout.includes("m4"));
-  expect(await roll()).toContain("stopped root@10.0.0.1");
-
-  const voter = await cluster.addMember(realBin!);
-  const refusal = await roll();
-  expect(refusal).toContain(`voter ${voter.id!.toString(16)} has never started`);
-  expect(refusal).not.toContain("stopped");
-});
 
 it.skipIf(!realBin)(
   "the check needs no role, and finds a voter that is down or replaced by a new cluster",

@@ -1,4 +1,4 @@
-/** deploy/restore-cluster.sh, through a real sshd, on three stock members with TLS. */
+/** `etcdctl cluster`, through a real sshd, on three stock members with TLS. */
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -6,17 +6,21 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { indentedScript } from "../harness/advice.ts";
 import { realBin, repoRoot, runFile, until } from "../harness/processes.ts";
 import { hasSshHosts, type SshHosts, SUDO_PASSWORD, startSshHosts } from "../harness/ssh-hosts.ts";
+import { staticPod } from "../harness/static-pod.ts";
 
 const SCRIPT = path.join(repoRoot, "deploy/restore-cluster.sh");
 const PAGE = "docs/operating/restore-cluster.md";
 const ALL = "10.0.0.1 10.0.0.2 10.0.0.3";
 const TWO = "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380";
 
-it.skipIf(spawnSync("shellcheck", ["--version"]).status !== 0)("the restore's script passes ShellCheck", async () => {
-  expect(await runFile("shellcheck", [SCRIPT])).toMatchObject({ code: 0, stdout: "" });
-});
+it.skipIf(spawnSync("shellcheck", ["--version"]).status !== 0)(
+  "the launcher etcd-restore-cluster passes ShellCheck",
+  async () => {
+    expect(await runFile("shellcheck", [SCRIPT])).toMatchObject({ code: 0, stdout: "" });
+  },
+);
 
-describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
+describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
   let site: SshHosts;
   const sh = (line: string, stdin = "") =>
     runFile("env", [...site.enter, "bash", "-c", line], { env: site.env, cwd: site.folder, stdin });
@@ -39,15 +43,18 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     );
   const keptCounts = async () => (await everywhere("find /var/lib -name 'member.replaced-*' | wc -l")).map(Number);
 
-  const leftovers = async () => (await everywhere("find /var/lib -path '/var/lib/etcd-restore*'")).join("");
+  const leftovers = async () => (await everywhere("find /var/lib -path '/var/lib/etcd-*'")).join("");
 
-  /** On a busy machine, `doctor` may find a slow disk. */
   async function expectRestored({ code, stdout, stderr }: Awaited<ReturnType<typeof sh>>) {
-    expect(stdout, stderr).toMatch(/^restored: (\d) of \1 machines? serves? the restored data$/m);
-    const isHealthy = !stdout.includes("The other checks have found");
-    expect(code).toBe(isHealthy ? 0 : 1);
-    expect(stderr).toMatch(isHealthy ? /The cluster is restored.*\n$/ : /doctor .*--restored \S+\n$/);
+    expect([code, stdout], stderr).toEqual([0, expect.stringMatching(/The cluster is restored.*\n$/)]);
     expect(await leftovers()).toBe("");
+  }
+
+  /** The hosts take each step together, so only a connection that is lost before a step leaves one behind. */
+  async function cutBefore(pattern: string, words: string, answers: string) {
+    fs.writeFileSync(`${site.folder}/refuse`, pattern);
+    expect((await restore(words, answers)).stderr).toContain("The restore is not finished");
+    fs.rmSync(`${site.folder}/refuse`);
   }
 
   /** Writes after the snapshot, and forgets the earlier tests' events and old data. */
@@ -74,13 +81,16 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     fs.writeFileSync(`${site.folder}/cut.db.gz`, whole.subarray(0, whole.length - 20));
     const usual = "backup.db.gz /var/lib/etcd";
     const refusals = [
-      [`${usual} 10.0.0.1 10.0.0.2 10.0.0.4`, /cannot log in to 10.0.0.4.*your endpoints.*--initial-cluster/s],
+      [
+        `${usual} 10.0.0.1 10.0.0.2 10.0.0.4`,
+        /cannot log in to 10.0.0.4.*--initial-cluster a=\S+,b=\S+\n.*your endpoints/s,
+      ],
       [`--unit etcd-member ${usual} ${ALL}`, /has no unit etcd-member/],
       [`--stop patrony ${usual} ${ALL}`, /no host has the unit patrony/],
       [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1/],
-      [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\./],
+      [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\n/],
       [`${usual} ${ALL} -- --initial-cluster ${TWO}`, /failed on 10.0.0.3.*members a b\..*reinstalled host last/s],
-      [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\./],
+      [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\n/],
     ] as const;
     for (const [words, error] of refusals)
       expect(await restore(words)).toMatchObject({ code: 1, stderr: expect.stringMatching(error) });
@@ -91,9 +101,6 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await on("b", "touch /run/etcd.disabled");
     const declined = await restore(`${usual} ${ALL}`, "\n");
     expect(declined).toMatchObject({ code: 1, stdout: expect.stringMatching(/member b .*\n.*etcd is not enabled/) });
-    await on("c", "mv /usr/local/bin/etcdutl-ts /run");
-    expect((await restore(`${usual} ${ALL}`)).stderr).toMatch(/cannot run a current etcdutl-ts on 10.0.0.3/);
-    await on("c", "mv /run/etcdutl-ts /usr/local/bin");
     expect(site.events()).toEqual([]);
     expect(await leftovers()).toBe("");
     expect(await colors()).toEqual(["later", "later", "later"]);
@@ -117,14 +124,52 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await begin();
     await on("a", "systemctl stop etcd; rm -r /var/lib/etcd; mkdir /var/lib/etcd");
     await on("b", "systemctl stop etcd");
-    const result = await sh(indentedScript(PAGE, /etcd-restore-cluster/), "y\n");
+    const result = await sh(indentedScript(PAGE, /cluster restore/), "y\n");
     expect(result.stdout).toMatch(/10.0.0.1: member a in \/var\/lib\/etcd HAS NO MEMBER/);
-    expect(result.stdout).toContain(indentedScript(PAGE, /Go on\?/).trim());
+    expect(indentedScript(PAGE, /Go on\?/)).toContain(result.stderr.trim());
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
 
-    expect(result.stdout).toContain("The restore has left out 1 key");
+    expect(result.stdout).toContain("Restored 10.0.0.1, without 1 key");
     expect(await etcdctl("get --prefix '' --keys-only")).toBe("color");
+  });
+
+  it("brings the tools to hosts that lack them and Node, and removes them", async () => {
+    await begin();
+    await on("b", "mv /usr/local/bin/etcdutl-ts /run");
+    await on("c", "mkdir /run/away; mv /usr/local/bin/* /run/away");
+    const result = await restore(
+      `backup.db.gz /var/lib/etcd 10.0.0.1 10.0.0.2 careful@10.0.0.3`,
+      `${SUDO_PASSWORD}\ny\n`,
+    );
+    await on("b", "mv /run/etcdutl-ts /usr/local/bin");
+    await on("c", "mv /run/away/* /usr/local/bin");
+    expect(result.stdout.match(/^Copying the tools/gm)).toHaveLength(2);
+    await expectRestored(result);
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+  });
+
+  it("defragments one stopped member at a time, with the manual's command", async () => {
+    await begin();
+    await sh(`for i in 1 2 3; do head -c 1000000 /dev/zero | tr '\\0' v | ${realBin}/etcdctl put large; done`);
+    await etcdctl("del large");
+    const { header } = JSON.parse(await etcdctl("put color kept -w json"));
+    await etcdctl(`compaction --physical ${header.revision}`);
+    const sizes = async (): Promise<number[]> =>
+      [...(await etcdctl("endpoint status -w json")).matchAll(/"dbSize":(\d+)/g)].map(([, bytes]) => Number(bytes));
+    expect((await sizes()).filter((bytes) => bytes > 3e6)).toHaveLength(3);
+
+    const line = indentedScript("docs/operating/defragment.md", /cluster defrag/).trim();
+    const { code, stderr } = await sh(`${line} --pause 0s`, "y\n");
+    expect(code, stderr).toBe(0);
+    const order = site
+      .events()
+      .filter((event) => event.includes("stop"))
+      .map((event) => event[0]);
+    expect(order.toSorted()).toEqual(["a", "b", "c"]);
+    expect(site.events()).toEqual(order.flatMap((name) => [`${name} stop etcd`, `${name} start etcd`]));
+    expect((await sizes()).filter((bytes) => bytes < 1e6)).toHaveLength(3);
+    expect(await colors()).toEqual(["kept", "kept", "kept"]);
   });
 
   it("goes on with its plan after a cut at each step, and never starts an old member", async () => {
@@ -138,23 +183,25 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
       expect([code === 0, fs.existsSync(`${site.folder}/cut`)], stderr).toEqual([false, false]);
     };
 
-    for (const step of ["2 .*cat >", "--print-commands", "sync .*plan"]) await cutAfter(step);
+    for (const step of ["2 .*cat >", "--print-commands", "1 .*sync .*plan"]) await cutAfter(step);
     expect(site.events()).toEqual([]);
-    for (const step of ["1 .*stop --no-block", "2 .*stop etcd", "1 .*output="]) await cutAfter(step);
-    expect(site.events().slice(0, 2)).toEqual(["a stop patroni", "b stop patroni"]);
+    for (const step of ["1 .*stop -- patroni", "2 .*stop -- etcd"]) await cutAfter(step);
+    await cutBefore("0[.][23] .*--yes", words, answers);
+    expect(site.events().slice(0, 2).sort()).toEqual(["a stop patroni", "b stop patroni"]);
     expect(site.events().slice(2).sort()).toEqual(["a stop etcd", "b stop etcd", "c stop etcd"]);
     expect(await keptCounts()).toEqual([1, 0, 0]);
 
     // After a reboot of all hosts, the old majority serves again.
     await everywhere("systemctl start etcd");
     fs.writeFileSync(`${site.folder}/events`, "");
-    for (const step of ["2 .*output=", "3 .*output="]) await cutAfter(step);
+    await cutBefore("0[.]3 .*--yes", words, answers);
+    await cutAfter("0[.]3 .*--yes");
     expect(site.events().sort()).toEqual(["b stop etcd", "c stop etcd"]);
-    await cutAfter("2 .*start --no-block");
+    await cutBefore("0[.]3 .*start --no-block", words, answers);
     await etcdctl("put color newest");
 
     const declined = await restore(words, `${SUDO_PASSWORD}\nn\n`);
-    expect(declined.stdout).toMatch(/unfinished restore of .* \d{4}, and .*\n.*\nGo on\?/);
+    expect(declined.stdout).toMatch(/unfinished restore of \d{4}-\S+, and /);
     expect(declined.stderr).toMatch(/may be half restored.\n$/);
     await expectRestored(await restore(words, answers));
     expect(site.events().slice(2)).toEqual(["b start etcd", "c start etcd"]);
@@ -165,7 +212,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
 
   it("restores anew if a reboot has completed an interrupted restore, even if a member is down again", async () => {
     await begin();
-    fs.writeFileSync(`${site.folder}/cut`, "3 .*output=");
+    fs.writeFileSync(`${site.folder}/cut`, "0[.]3 .*--yes");
     expect((await restore(`backup.db.gz /var/lib/etcd ${ALL}`)).stderr).toContain("The restore is not finished");
     await everywhere("systemctl start etcd");
     await etcdctl("put color later");
@@ -173,22 +220,22 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await on("c", "systemctl stop etcd");
 
     const result = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
-    expect(result.stdout).toMatch(/is complete, so this is a new one.\n.* doctor --restored \S+\n/);
+    expect(result.stdout).toMatch(/is complete, so this is a new one.\n.*\n.* doctor --restored \S+\n/);
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
 
   describe("on kubeadm's nodes, which also have an unused unit etcd", () => {
     const CONTAINERS = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
-    /** The operator has sudo, but no endpoints, no certificates and no etcdctl. */
-    const asOperator = (words: string) =>
-      sh(`unset \${!ETCDCTL_@}; etcdctl-ts() { false; }; export -f etcdctl-ts; ${words}`, "y\n");
-    const command = () => indentedScript("docs/operating/restore-kubernetes.md", /etcd-restore-cluster/);
+    /** The operator has sudo, but no endpoints and no certificates. */
+    const asOperator = (words: string) => sh(`unset \${!ETCDCTL_@}; ${words}`, "y\n");
+    const command = () => indentedScript("docs/operating/restore-kubernetes.md", /cluster restore/);
 
     beforeAll(() =>
       everywhere(`mkdir -p /etc/kubernetes/manifests /etc/kubernetes/pki/etcd && cd /etc/kubernetes
-        printf '  - hostPath:\\n      path: "/var/lib/etcd"\\n' >manifests/etcd.yaml
-        echo "    - --advertise-client-urls=$(sed 's/.*ADVERTISE_CLIENT_URLS=//; s/ .*//' /run/etcd.env)" >>manifests/etcd.yaml
+        url=$(sed 's/.*ADVERTISE_CLIENT_URLS=//; s/ .*//' /run/etcd.env)
+        echo '${staticPod({ "advertise-client-urls": "URL" }, ["/var/lib/etcd"])}' | sed "s,URL,$url," >manifests/etcd.yaml
+        echo '${staticPod({})}' >manifests/kube-apiserver.yaml
         install -m 600 /run/share/ca.crt pki/etcd
         for kind in crt key; do install -m 600 /run/share/all.$kind pki/etcd/healthcheck-client.$kind; done
         systemctl start kubelet`),
@@ -206,15 +253,16 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
 
     it("stops the kubelets and the control planes, goes on after a cut, and checks on a node", async () => {
       await begin();
-      fs.writeFileSync(`${site.folder}/cut`, "crictl stop");
+      fs.writeFileSync(`${site.folder}/cut`, "0[.]1 .*crictl stop .* etcd");
       const cut = await asOperator(command());
-      expect(cut.stdout).toMatch(/This is a kubeadm node.*endpoints: https:..10.0.0.1:2379\nGo on\?/s);
+      expect(cut.stdout).toMatch(/This is a kubeadm node.*endpoints: https:..10.0.0.1:2379\n/s);
       expect(cut.stderr).toMatch(/The restore is not finished.*\n$/);
 
       const words = "--unit kubelet backup.db.gz /var/lib/etcd operator1@10.0.0.1 10.0.0.2 10.0.0.3";
       await expectRestored(await asOperator(`etcd-restore-cluster ${words}`));
       const ofB = site.events().filter((event) => event.startsWith("b "));
-      expect(ofB).toEqual([...["kubelet", ...CONTAINERS].map((name) => `b stop ${name}`), "b start etcd"]);
+      expect([ofB[0], ...ofB.slice(5)]).toEqual(["b stop kubelet", "b start etcd", "b ready"]);
+      expect(ofB.slice(1, 5).sort()).toEqual(CONTAINERS.map((name) => `b stop ${name}`).sort());
       expect(await colors()).toEqual(["saved", "saved", "saved"]);
     });
 
@@ -231,13 +279,13 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
       await on("a", "mv /etc/kubernetes/manifests/etcd.yaml /run");
       const { stdout } = await restore(`--unit kubelet backup.db.gz /var/lib/etcd ${ALL}`, "n\n");
       await on("a", "mv /run/etcd.yaml /etc/kubernetes/manifests");
-      expect(stdout).toMatch(/Warning: 10.0.0.1 has no \S+etcd.yaml. Put it back.*Go on\?/s);
+      expect(stdout).toMatch(/Warning: 10.0.0.1 has no \S+etcd.yaml. Put it back.*final check/s);
     });
 
     it("leaves the control plane alone if the directory is that of another etcd, which has a unit", async () => {
-      await everywhere("sed -i s,lib/etcd,lib/other, /etc/kubernetes/manifests/etcd.yaml");
+      await everywhere("sed -i s,lib/etcd,lib/other,g /etc/kubernetes/manifests/etcd.yaml");
       const { stdout } = await restore(`backup.db.gz /var/lib/etcd ${ALL}`, "n\n");
-      expect(stdout).toMatch(/Warning: no hostPath .* only if the unit etcd starts.*Go on\?/s);
+      expect(stdout).toMatch(/Warning: no hostPath .* only if the unit etcd starts.*final check/s);
       expect(stdout).not.toContain("This is a kubeadm node");
     });
   });
@@ -248,7 +296,7 @@ describe.skipIf(!hasSshHosts)("the restore's script over SSH", () => {
     await begin();
     await colors();
     const refused = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
-    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/uses \/var\/lib\/fast.*on 10.0.0.3/s) });
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/on 10.0.0.3.*uses \/var\/lib\/fast/s) });
     expect(site.events()).toEqual([]);
 
     await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast`));

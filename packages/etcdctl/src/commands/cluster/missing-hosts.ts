@@ -1,0 +1,72 @@
+// What to do about a host that is lost, or a kubeadm node that was reinstalled: restore the others, and add it afterwards.
+import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
+import type { Machine } from "../../hosts/machine.ts";
+import type { Unreached } from "../../hosts/session.ts";
+import { HostError } from "../../hosts/steps.ts";
+
+/** Returns the command line of this run for other hosts, and with more flags for etcdutl. */
+export type CommandFor = (machines: readonly Machine[], flags: readonly string[]) => string[];
+
+function entriesOf({ data, controlPlane, name: given }: Machine): string[] {
+  const name = given || controlPlane?.etcd.flag("name") || data.member?.name || "NAME";
+  const advertised = controlPlane?.etcd.flag("initial-advertise-peer-urls");
+  const urls = advertised ? advertised.split(",") : (data.member?.peerURLs ?? ["PEER_URL"]);
+  return urls.map((url) => `${name}=${url}`);
+}
+
+function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Report {
+  const restore = commandLine(
+    shellCommand(commandFor(others, ["--initial-cluster", others.flatMap(entriesOf).join()])),
+  );
+  const node = others.find(({ controlPlane }) => controlPlane);
+  if (!node)
+    return [
+      restore,
+      sentence("Take it out of your endpoints first. Add its successor afterwards, with `etcdctl member add`."),
+    ];
+  return [
+    restore,
+    sentence(`To add it afterwards, run these as root on ${node.address}. NODE is its name in \`kubectl get nodes\`:`),
+    commandLine("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node NODE"),
+    commandLine(
+      'kubeadm token create --print-join-command --certificate-key "$(kubeadm init phase upload-certs --upload-certs | tail -n 1)"',
+    ),
+    sentence(
+      "Give the new node the other files that the API server reads, such as its encryption configuration, and run the printed `kubeadm join` there.",
+    ),
+  ];
+}
+
+/** @throws HostError if a host does not answer, or is no longer a node of the control plane */
+export function requireAllHosts(
+  machines: readonly Machine[],
+  unreached: readonly Unreached[],
+  commandFor: CommandFor,
+): void {
+  const isKubeadm = machines.some(({ controlPlane }) => controlPlane);
+  const isReinstalled = ({ controlPlane, data, unit }: Machine): boolean =>
+    isKubeadm && !controlPlane && !data.member && (unit.name === "kubelet" || !unit.isRunning);
+  const others = machines.filter((machine) => !isReinstalled(machine));
+
+  if (unreached.length > 0) {
+    throw new HostError(
+      `cannot log in to ${unreached.map(({ operand }) => operand.address).join(", ")}`,
+      unreached.map(({ error }) => error.details),
+      others.length > 0 && [
+        sentence(
+          "Repeat this command when the login works. If a host is lost, keep etcd from starting there, and restore the others:",
+        ),
+        stepsWithout(others, commandFor),
+      ],
+    );
+  }
+
+  const reinstalled = machines.filter(isReinstalled).map(({ address }) => address);
+  if (reinstalled.length === 0) return;
+  throw new HostError(
+    `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
+    sentence("A reinstalled node cannot start a restored member, so restore the others:"),
+    stepsWithout(others, commandFor),
+  );
+}

@@ -1,0 +1,76 @@
+// Only the running cluster shows that a restore has worked.
+import { commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
+import { awaitApiServer, hasApiServer, markControlPlane } from "../../hosts/api-server.ts";
+import type { Checker } from "../../hosts/checker.ts";
+import { answerOf, linesOf } from "../../hosts/execute.ts";
+import type { Machine } from "../../hosts/machine.ts";
+import type { Session } from "../../hosts/session.ts";
+import { errorsOf, HostError, onAll, poll } from "../../hosts/steps.ts";
+import { inactiveOf } from "../../hosts/systemd.ts";
+import type { restoreVerdict } from "../doctor/checks/restored-data.ts";
+import type { Finding } from "../doctor/finding.ts";
+import type { Clients } from "./clients.ts";
+
+const MEMBERS_WAIT_MS = 120_000;
+const API_WAIT_MS = 300_000;
+const UNITS_WAIT_MS = 10_000;
+
+interface DoctorAnswer {
+  readonly restoreVerdict: ReturnType<typeof restoreVerdict>;
+  readonly findings: readonly Finding[];
+}
+
+/** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
+export async function awaitMembers(session: Session, checker: Checker, restored: string): Promise<readonly Finding[]> {
+  session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
+  const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
+  const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
+  const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
+  const answer = await poll(ask, (each) => each?.restoreVerdict !== "not known yet", wait);
+  if (answer?.restoreVerdict === "restored") return answer.findings;
+
+  const page = await checker.run(...doctor, "--write-out=simple");
+  throw new HostError(
+    "the check has not shown that all members serve the restored data",
+    table(linesOf(page.stdout)),
+    errorsOf(page),
+  );
+}
+
+/** The clients are loading their caches, so the speed of the members says little. */
+export function findingsReport(findings: readonly Finding[], checker: Checker): Report {
+  const firsts = findings.filter((finding) => finding === findings.find(({ step }) => step === finding.step));
+  return (
+    firsts.length > 0 && [
+      sentence(`doctor has other findings. When the clients have settled, run it ${checker.place}:`),
+      commandLine(checker.text("doctor")),
+      firsts.map(({ step, member, text }) =>
+        sentence(`${step}${member ? ` (${member})` : ""}: ${text.split("\n")[0]}`, { lead: "- " }),
+      ),
+    ]
+  );
+}
+
+/** @throws HostError unless all API servers become ready */
+export async function awaitKubernetes(session: Session, machines: readonly Machine[]): Promise<void> {
+  const nodes = machines.filter(hasApiServer);
+  if (nodes.length > 0) session.say(sentence(`Waiting up to ${API_WAIT_MS / 1000} s for the API servers`));
+  await onAll(nodes, async (node) => {
+    await awaitApiServer(node, { timeoutMs: API_WAIT_MS, signal: session.signal });
+    session.say(sentence(`The API server on ${node.address} is ready.`));
+    session.say(await markControlPlane(node, session.signal));
+  });
+}
+
+/** Returns a warning for each host on which a unit has not come back. */
+export function checkUnits({ signal }: Session, hosts: readonly Clients[]): Promise<Report> {
+  return onAll(hosts, async ({ machine: { host }, restarted }) => {
+    const wait = { timeoutMs: UNITS_WAIT_MS, signal };
+    const inactive = await poll(
+      () => inactiveOf(host, restarted),
+      ({ length }) => length === 0,
+      wait,
+    );
+    return inactive.length > 0 && warning(`started on ${host.address}, but not active yet: ${inactive.join(", ")}`);
+  });
+}

@@ -1,0 +1,138 @@
+// All that a restore does before its question. The cluster keeps running, and only the copies are written.
+import {
+  alignColumns,
+  blankLine,
+  commandLine,
+  type DataSummary,
+  type Report,
+  sentence,
+  table,
+  warning,
+} from "@etcd-ts/cli";
+import type { Checker } from "../../hosts/checker.ts";
+import type { Machine } from "../../hosts/machine.ts";
+import { HostError, onAll } from "../../hosts/steps.ts";
+import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
+import { makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
+import { checkSecrets, type Secrets } from "./secrets.ts";
+import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
+
+const STATES = {
+  old: "will be replaced, and its old data is kept",
+  none: "HAS NO MEMBER: go on only if this disk is new, and etcd uses this directory",
+  restored: "is restored already",
+  served: "is restored already",
+} as const;
+
+export interface PreviewOptions {
+  readonly snapshot: Snapshot;
+  /** The values of --stop. */
+  readonly stopUnits: readonly string[];
+  readonly allowsUnreadableSecrets: boolean;
+  /** For `etcdutl snapshot restore`. */
+  readonly flags: readonly string[];
+}
+
+interface Planned extends Omit<KeptPlan, "units"> {
+  readonly targets: readonly Target[];
+  readonly warnings: readonly string[];
+  readonly isResumed: boolean;
+  /** A kept plan that is outdated, because etcd has run on its result on all hosts, as after their reboot. */
+  readonly finished?: KeptPlan | undefined;
+}
+
+export interface Preview extends Planned {
+  readonly clients: AllClients;
+  readonly secrets: Secrets;
+  /** Whether an unfinished restore has another snapshot, or other flags. */
+  readonly replacesPlan: boolean;
+}
+
+async function choosePlan(
+  machines: readonly Machine[],
+  options: PreviewOptions,
+  kept: readonly KeptPlan[],
+): Promise<Planned> {
+  const key = JSON.stringify([options.snapshot.sha256, ...options.flags]);
+  const same = kept.find((each) => each.key === key);
+  if (same) {
+    const targets = await onAll(machines, (machine) => targetOf(machine, same.plan.anyMachine));
+    if (targets.some(({ state }) => state !== "served"))
+      return { key, since: same.since, plan: same.plan, targets, warnings: [], isResumed: true };
+  }
+
+  const { plan, warnings } = await makePlan(machines[0]!, options.flags);
+  const targets = await onAll(machines, (machine) => targetOf(machine, plan.anyMachine));
+  const since = new Date().toISOString().replace(/\.\d+/, "");
+  return { key, since, plan, targets, warnings, isResumed: false, finished: same };
+}
+
+/** @param kept the plans that the hosts have, the newest first @throws HostError if the restore must not begin */
+export async function preview(
+  machines: readonly Machine[],
+  options: PreviewOptions,
+  { kept, checker }: { readonly kept: readonly KeptPlan[]; readonly checker: Checker },
+): Promise<Preview> {
+  const planning = choosePlan(machines, options, kept);
+  const finding = findClients(machines, options.stopUnits, checker);
+  const checking = checkSecrets(machines, options.allowsUnreadableSecrets);
+  // The dry run comes first, because it explains a damaged snapshot best.
+  await onAll<Promise<unknown>, unknown>([planning, finding, checking], (step) => step);
+  const planned = await planning;
+  const clients = await finding;
+
+  const { members } = planned.plan.anyMachine;
+  const found = planned.targets.map(({ name }) => name).sort();
+  if (JSON.stringify(found) !== JSON.stringify(members))
+    throw new HostError(
+      `the plan has the members ${members.join(" ")}, but the hosts have ${found.join(" ")}`,
+      OTHER_MEMBERS,
+    );
+
+  const earlierOf = (i: number) => kept[0]?.units.find(({ member }) => member === planned.targets[i]?.name);
+  const hosts = clients.hosts.map((each, i) => withEarlier(each, earlierOf(i)));
+  const replacesPlan = kept.some(({ key }) => key !== planned.key);
+  return { ...planned, clients: { ...clients, hosts }, secrets: await checking, replacesPlan };
+}
+
+export function previewReport(previewed: Preview, { file }: Snapshot, checker: Checker): Report {
+  const { plan, targets, warnings, clients, secrets, since, isResumed, finished } = previewed;
+  const first = targets[0]!.machine;
+  const row = (data: DataSummary | undefined, title: string): string[] =>
+    data
+      ? [`${data.revision ?? "unknown"}`, `${data.currentKeys ?? "unknown"}`, title]
+      : ["-", "-", `${first.address} has no member`];
+  const rows = [row(plan.snapshotData, `the snapshot, ${file}`), row(plan.oldData, `the old data on ${first.address}`)];
+
+  const hostReport = ({ machine, name, state, warnings: own }: Target, i: number): Report => [
+    sentence(`${machine.address}: member ${name} in ${machine.dataDir} ${STATES[state]}`),
+    // Most hosts only repeat the warnings of the plan.
+    own.some((line) => !warnings.includes(line)) && own.map((line) => commandLine(line)),
+    machine.warnings.map((text) => warning(text, { lead: "  " })),
+    machine.controlPlane &&
+      sentence("This is a kubeadm node, so its kubelet and its control plane will be stopped.", { lead: "  " }),
+    clientsReport(clients.hosts[i]!),
+  ];
+
+  return [
+    table(alignColumns([["REVISION", "CURRENT KEYS", "DATA"], ...rows])),
+    table(warnings),
+    blankLine,
+    targets.map(hostReport),
+    blankLine,
+    secrets.warnings,
+    elsewhereReport(clients),
+    finished && [
+      sentence(`The restore of ${finished.since} is complete, so this is a new one.`),
+      sentence(`To only check the earlier one, answer no, and run ${checker.place}:`),
+      commandLine(checker.text("doctor", "--restored", finished.plan.anyMachine.restored)),
+    ],
+    isResumed && [
+      sentence(
+        `This run goes on with the unfinished restore of ${since}, and leaves the restored members as they are.`,
+      ),
+      sentence(`For a new restore of all members, answer no, and delete ${PLAN} on each host.`),
+    ],
+    sentence(`The final check runs ${checker.place}. Its endpoints: ${checker.endpoints}`),
+  ];
+}

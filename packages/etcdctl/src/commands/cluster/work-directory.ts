@@ -1,0 +1,132 @@
+// Each host gets a copy of the snapshot. While the cluster is half restored, each also keeps the plan.
+import { createHash } from "node:crypto";
+import fs from "node:fs";
+import { pipeline } from "node:stream/promises";
+import {
+  commandLine,
+  ERROR,
+  ExitError,
+  isBucketAddress,
+  type PlanAnswer,
+  type Report,
+  sentence,
+  shellCommand,
+} from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/formats/go/errno";
+import { answerOf, linesOf } from "../../hosts/execute.ts";
+import { makeRoom } from "../../hosts/room.ts";
+import { type Host, shell } from "../../hosts/ssh.ts";
+import { HostError } from "../../hosts/steps.ts";
+
+export const WORK = "/var/lib/etcd-restore";
+export const COPY = `${WORK}/snapshot`;
+export const PLAN = `${WORK}/plan.json`;
+
+export interface Snapshot {
+  readonly file: string;
+  readonly bytes: number;
+  readonly sha256: string;
+}
+
+/** The units of one host that a restore has stopped. */
+export interface StoppedUnits {
+  readonly member: string;
+  /** Started again with etcd. */
+  readonly restarted: readonly string[];
+  /** Left for the operator to start. */
+  readonly held: readonly string[];
+}
+
+/** Without it, a repeated run would discard the writes that a restored majority has accepted. */
+export interface KeptPlan {
+  /** A plan belongs to one snapshot and one set of flags. */
+  readonly key: string;
+  readonly since: string;
+  readonly plan: PlanAnswer;
+  /** A repeated run would find them stopped, and take that for their usual state. */
+  readonly units: readonly StoppedUnits[];
+}
+
+export async function readSnapshot(file: string): Promise<Snapshot> {
+  const hash = createHash("sha256");
+  try {
+    const stats = isBucketAddress(file) ? undefined : fs.statSync(file);
+    if (!stats?.isFile()) {
+      const advice = shellCommand(["etcdutl", "snapshot", "save", "backup.db", "--from", file]);
+      const text = `${file} is not a snapshot file. If it is a backup repository or in a bucket, write a file from it first`;
+      throw new ExitError(ERROR, text, { advice });
+    }
+    await pipeline(fs.createReadStream(file), hash);
+    return { file, bytes: stats.size, sha256: hash.digest("hex") };
+  } catch (error) {
+    throw error instanceof ExitError ? error : new ExitError(ERROR, `cannot read ${file}: ${errnoText(error)}`);
+  }
+}
+
+/** @throws HostError if this machine is the host, and the snapshot is the copy that the restore deletes */
+export async function refuseOwnCopy(host: Host, { file }: Snapshot): Promise<void> {
+  const { dev, ino, size } = fs.statSync(file, { bigint: true });
+  const { stdout } = await host.run(["stat", "-c", "%d %i %s", COPY]);
+  if (stdout.trim() === `${dev} ${ino} ${size}`)
+    throw new HostError(`this command deletes ${COPY} when it ends: copy that file elsewhere first`);
+}
+
+export async function copyTo(
+  host: Host,
+  { file, bytes, sha256 }: Snapshot,
+  say: (line: Report) => void,
+): Promise<void> {
+  const hasCopy = async (): Promise<boolean> => (await host.run(["sha256sum", COPY])).stdout.startsWith(sha256);
+  if (await hasCopy()) return;
+
+  await host.must(["rm", "-f", COPY], `cannot remove ${COPY}`);
+  await makeRoom(host, WORK, { title: "the snapshot's copy", bytes });
+  say(sentence(`Copying ${file} to ${host.address}`));
+  await host.must(shell('umask 077 && cat >"$1"', COPY), `cannot store ${file}`, fs.createReadStream(file));
+  if (!(await hasCopy())) throw new HostError(`the copy in ${host.address}:${WORK} differs from ${file}`);
+}
+
+/** A copy has all secrets of the cluster. Returns whether it is gone. */
+export const removeCopy = (host: Host): Promise<boolean> =>
+  host.uninterrupted
+    .succeeds(shell('rm -f "$1" && { rmdir "$2" 2>/dev/null || true; }', COPY, WORK))
+    .catch(() => false);
+
+/** @throws HostError if the script of 0.13.0 has left a plan, which is text for a shell */
+export async function refuseScriptPlan(host: Host): Promise<void> {
+  const name = linesOf((await host.run(["ls", WORK])).stdout).find((each) => /^plan-\d+$/.test(each));
+  if (name === undefined) return;
+
+  const file = `${WORK}/${name}`;
+  const command = linesOf((await host.read(file)) ?? "").findLast((line) => !line.startsWith("#")) ?? "";
+  throw new HostError(
+    `etcd-restore-cluster of release 0.13.0 has left its plan on ${host.address}, so the cluster may be half restored`,
+    sentence("To finish that restore, repeat it with the script of that release. Or take these steps as root:"),
+    sentence("Stop etcd on all hosts.", { lead: "1. " }),
+    sentence("Run this on each, with its own --data-dir. It leaves a restored member as it is:", { lead: "2. " }),
+    commandLine(command),
+    sentence(`Start etcd on all hosts, and delete ${WORK} on each.`, { lead: "3. " }),
+    sentence(`For a new restore of all members instead, delete ${host.address}:${file}, and repeat this command.`),
+  );
+}
+
+export async function readKept(host: Host): Promise<KeptPlan | undefined> {
+  const result = await host.run(["cat", PLAN]);
+  if (result.code !== 0) return undefined;
+  const kept = answerOf<Partial<KeptPlan> | null>(result);
+  if (kept?.plan?.anyMachine && kept.units) return kept as KeptPlan;
+  throw new HostError(
+    `${host.address}:${PLAN} is not the plan of a restore`,
+    sentence("For a new restore of all members, delete that file, and repeat this command."),
+  );
+}
+
+/** Neither a lost connection nor a power cut leaves half a plan. */
+export async function keep(host: Host, kept: KeptPlan): Promise<void> {
+  const program = `printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
+  await host.must(shell(program, PLAN, WORK, JSON.stringify(kept)), "cannot keep the plan");
+}
+
+export async function forget(host: Host): Promise<void> {
+  await host.must(["rm", "-f", PLAN, `${PLAN}.new`], "cannot remove the plan");
+}

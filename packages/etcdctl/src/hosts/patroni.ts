@@ -1,0 +1,113 @@
+// Finds Patroni. If it runs through a restore, a former primary can win the next election, and PostgreSQL loses rows.
+import { fieldAt, type KubernetesJson, textAt } from "@etcd-ts/kubernetes";
+import { answerOf, type Result } from "./execute.ts";
+import { readYaml } from "./settings.ts";
+import type { Host } from "./ssh.ts";
+import { listServices, type Unit } from "./systemd.ts";
+
+export const DEFAULT_NAMESPACE = "/service/";
+const OTHER_STORES = ["consul", "zookeeper", "exhibitor", "kubernetes", "raft"];
+
+/** The texts are empty if its configuration does not tell. */
+export interface Patroni {
+  readonly unit: Unit;
+  /** With a slash at both ends. */
+  readonly namespace: string;
+  readonly scope: string;
+  readonly name: string;
+  readonly dataDir: string;
+  readonly binDir: string;
+  /** The host names of its etcd. Empty if it uses another kind of store, and undefined if they are unknown. */
+  readonly etcdHosts: readonly string[] | undefined;
+}
+
+/** A member as etcd's data has it. */
+export interface PatroniMember {
+  readonly namespace: string;
+  readonly scope: string;
+  readonly name: string;
+}
+
+export const isPatroni = ({ name, execStart }: Unit): boolean =>
+  /^(?:\w+-)?patroni(?:$|@)/.test(name) || /argv\[\]=(?:\S+ )?\S*\/patroni(?:\.py)? /.test(execStart);
+
+export const hostOf = (address: string): string => {
+  const url = address.includes("://") ? address : `http://${address}`;
+  return URL.canParse(url) ? new URL(url).hostname : address;
+};
+
+function etcdHostsOf(config: KubernetesJson | undefined): string[] | undefined {
+  const section = fieldAt(config, "etcd3") ?? fieldAt(config, "etcd");
+  if (section === undefined) return OTHER_STORES.some((name) => fieldAt(config, name)) ? [] : undefined;
+  const addresses = ["host", "hosts", "url"].flatMap((name) => String(fieldAt(section, name) ?? "").split(/[\s,]+/));
+  const hosts = addresses.filter(Boolean).map(hostOf);
+  return hosts.length > 0 ? hosts : undefined;
+}
+
+async function readPatroni(host: Host, unit: Unit): Promise<Patroni> {
+  const file = /argv\[\]=[^;]* (\/\S+\.ya?ml) /.exec(unit.execStart)?.[1];
+  const config = file === undefined ? undefined : await readYaml(host, file);
+  return {
+    unit,
+    namespace: `/${textAt(config, "namespace") || DEFAULT_NAMESPACE}/`.replace(/\/+/g, "/"),
+    scope: textAt(config, "scope"),
+    name: textAt(config, "name"),
+    dataDir: textAt(config, "postgresql", "data_dir"),
+    binDir: textAt(config, "postgresql", "bin_dir"),
+    etcdHosts: etcdHostsOf(config),
+  };
+}
+
+/** Returns those that run, or that are set up. @param others units that may be Patroni under any name */
+export async function findPatronis(host: Host, others: readonly Unit[]): Promise<Patroni[]> {
+  const candidates = [...(await listServices(host, "*patroni*")), ...others].filter(isPatroni);
+  const found: Patroni[] = [];
+  for (const unit of new Map(candidates.map((each) => [each.name, each])).values())
+    found.push(await readPatroni(host, unit));
+  return found.filter(({ unit, scope }) => unit.isRunning || scope !== "");
+}
+
+/** Returns the members in the JSON of a `get` of a namespace. */
+export function membersIn(result: Result, namespace: string): PatroniMember[] {
+  const decoded = (base64 = ""): string => Buffer.from(base64, "base64").toString();
+  const kvs = answerOf<{ kvs?: { key: string; value?: string }[] }>(result)?.kvs ?? [];
+  return kvs.flatMap(({ key, value }) => {
+    // Citus has a group between the scope and the members.
+    const [, scope, name] = /^([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(decoded(key).slice(namespace.length)) ?? [];
+    return scope && name && /"(?:conn|api)_url"/.test(decoded(value)) ? { namespace, scope, name } : [];
+  });
+}
+
+export const isOfScope = (patroni: Patroni, { namespace, scope }: PatroniMember): boolean =>
+  patroni.namespace === namespace && patroni.scope === scope;
+
+/** Without a sign that it uses another store, it counts as a client. A load balancer may hide the members' addresses. */
+export function mayUseCluster(
+  patroni: Patroni,
+  clusterHosts: readonly string[],
+  members: readonly PatroniMember[],
+): boolean {
+  const { etcdHosts } = patroni;
+  if (etcdHosts === undefined) return true;
+  if (etcdHosts.length === 0) return false;
+  const isOwn = (name: string): boolean => clusterHosts.includes(name) || /^(?:localhost|127\.|\[::1\])/.test(name);
+  return etcdHosts.some(isOwn) || members.some((member) => isOfScope(patroni, member));
+}
+
+/** PostgreSQL has the second file before release 12. */
+export const isReplica = (host: Host, { dataDir }: Patroni): Promise<boolean> =>
+  host.succeeds(["test", "-e", `${dataDir}/standby.signal`, "-o", "-e", `${dataDir}/recovery.conf`]);
+
+/** Returns a text that sorts highest for the last primary; undefined if PostgreSQL does not tell. */
+export async function progressOf(host: Host, patroni: Patroni): Promise<string | undefined> {
+  const { dataDir, binDir } = patroni;
+  if (dataDir === "") return undefined;
+  const program = binDir === "" ? "pg_controldata" : `${binDir}/pg_controldata`;
+  const { stdout } = await host.run(["env", "LC_ALL=C", program, "-D", dataDir]);
+  const [, timeline] = /^Latest checkpoint's TimeLineID: *(\d+)/m.exec(stdout) ?? [];
+  const [, high, low] = /^Latest checkpoint location: *(\w+)\/(\w+)/m.exec(stdout) ?? [];
+  if (!timeline || !high || !low) return undefined;
+
+  const role = (await isReplica(host, patroni)) ? "0" : "1";
+  return [timeline, high, low, role].map((part) => part.padStart(10, "0")).join();
+}

@@ -1,0 +1,21 @@
+import { humanBytes, sentence } from "@etcd-ts/cli";
+import { linesOf } from "./execute.ts";
+import { type Host, shell } from "./ssh.ts";
+import { HostError } from "./steps.ts";
+
+/** A running etcd on the same disk needs this for its WAL. */
+const SPARE_BYTES = 128 * 2 ** 20;
+
+/** Creates a directory that only root can read. @throws HostError if a copy into it would fill the disk */
+export async function makeRoom(host: Host, directory: string, copy: { title: string; bytes: number }): Promise<void> {
+  const words = shell('mkdir -pm 700 "$1" && df -Pk "$1"', directory);
+  const { stdout } = await host.must(words, `cannot create ${directory}`);
+  const freeBytes = 1024 * Number(linesOf(stdout).at(-1)?.split(/ +/)[3]);
+  if (freeBytes >= copy.bytes + SPARE_BYTES) return;
+
+  throw new HostError(
+    `${host.address}:${directory} has ${humanBytes(freeBytes)} free, but ${copy.title} takes ${humanBytes(copy.bytes)}, ` +
+      `and must leave ${humanBytes(SPARE_BYTES)} for a running etcd`,
+    sentence("Make room there, or mount another disk on that directory."),
+  );
+}

@@ -1,0 +1,160 @@
+// One run of a procedure on several hosts: its connections, its output, its question, and the clean-up after any end.
+import {
+  aborted,
+  answersYes,
+  ERROR,
+  ExitError,
+  exitCodeAfter,
+  exitSilently,
+  type Output,
+  type Report,
+  renderReport,
+  report,
+  sentence,
+  warning,
+} from "@etcd-ts/cli";
+import type { CommandContext } from "../context.ts";
+import type { Json } from "../go/json.ts";
+import { examine, type Machine, type Operand } from "./machine.ts";
+import { Connections, type Host, LoginError } from "./ssh.ts";
+import { HostError, onAll } from "./steps.ts";
+import { BROUGHT, provideTools, removeTools } from "./tools.ts";
+
+const ANSWER_BYTES_MAX = 1024;
+
+export interface Reached {
+  readonly operand: Operand;
+  readonly host: Host;
+}
+
+export interface Unreached {
+  readonly operand: Operand;
+  readonly error: LoginError;
+}
+
+export interface Outcome {
+  /** The closing words. */
+  readonly text: Report;
+  readonly json: Json;
+}
+
+export class Session {
+  readonly context: CommandContext;
+  /** Aborted by Ctrl-C. */
+  readonly signal: AbortSignal;
+  /** The state of the cluster if the run fails now. */
+  lastWords: Report;
+  readonly #output: Output;
+  readonly #connections: Connections;
+  readonly #cleanUps: (() => Promise<unknown>)[] = [];
+
+  private constructor(context: CommandContext, isJson: boolean) {
+    this.context = context;
+    this.signal = context.io.catchInterruption();
+    this.#output = isJson ? context.io.err : context.io.out;
+    this.#connections = new Connections(context.io, this.signal);
+  }
+
+  static async run(context: CommandContext, procedure: (session: Session) => Promise<Outcome>): Promise<void> {
+    const { flags, io } = context;
+    if (process.platform === "win32") throw new ExitError(ERROR, "Windows' ssh cannot share a connection: use WSL");
+    context.prepare();
+    const printer = await context.printer();
+    printer.require("report");
+    if (!flags.bool("dry-run")) await context.permitChange();
+
+    const session = new Session(context, flags.string("write-out") !== "simple");
+    try {
+      const { text, json } = await procedure(session).finally(() => session.#close());
+      printer.print("report", { text: renderReport(io.out, text), json });
+    } catch (error) {
+      throw session.#explain(error);
+    }
+  }
+
+  get isDryRun(): boolean {
+    return this.context.flags.bool("dry-run");
+  }
+
+  say(...parts: readonly Report[]): void {
+    report(this.#output, ...parts);
+  }
+
+  /** Adds a step that runs however the procedure ends. It must not throw. */
+  atEnd(cleanUp: () => Promise<unknown>): void {
+    this.#cleanUps.unshift(cleanUp);
+  }
+
+  async logIn(operands: readonly Operand[]): Promise<{ reached: Reached[]; unreached: Unreached[] }> {
+    const reached: Reached[] = [];
+    const unreached: Unreached[] = [];
+    for (const operand of operands) {
+      try {
+        reached.push({ operand, host: await this.#connections.open(operand.address) });
+      } catch (error) {
+        if (!(error instanceof LoginError) || this.signal.aborted) throw error;
+        unreached.push({ operand, error });
+      }
+    }
+    return { reached, unreached };
+  }
+
+  /** Provides the tools, and finds out what runs etcd. */
+  async examine(reached: readonly Reached[], unit: string): Promise<Machine[]> {
+    const hosts = reached.map(({ host }) => host);
+    this.atEnd(() =>
+      onAll(hosts, async (host) => {
+        if (await removeTools(host)) return;
+        report(this.context.io.err, warning(`a copy of the tools may be left in ${host.address}:${BROUGHT}.`));
+      }),
+    );
+    const tools = await provideTools(this.context.io, hosts, (line) => this.say(line));
+    return onAll([...reached.entries()], ([i, { operand, host }]) => examine(operand, host, tools[i]!, unit));
+  }
+
+  /** @throws ExitError unless the user agrees */
+  async confirm(question: string): Promise<void> {
+    const { flags, io } = this.context;
+    if (flags.bool("yes")) return;
+    const input = { isTerminal: io.input.isTerminal, readLine: () => this.#readAnswer() };
+    const isYes = await answersYes({ input, err: io.err }, question);
+    if (!io.input.isTerminal || this.signal.aborted) io.err.write("\n");
+    if (!isYes) throw new HostError("the answer was not yes");
+  }
+
+  /** `readLine` blocks the process, so Ctrl-C could not start the clean-up. */
+  #readAnswer(): Promise<string> {
+    const read = async (): Promise<string> => {
+      let text = "";
+      for await (const piece of this.context.io.input.pieces()) {
+        text += Buffer.from(piece).toString();
+        if (text.includes("\n") || text.length > ANSWER_BYTES_MAX) break;
+      }
+      return text.split("\n")[0] ?? "";
+    };
+    return Promise.race([read(), aborted(this.signal).then(() => "")]);
+  }
+
+  async #close(): Promise<void> {
+    for (const cleanUp of this.#cleanUps) await cleanUp();
+    await this.#connections[Symbol.asyncDispose]();
+  }
+
+  /** Prints the error, its details and the last words, and returns the error that ends the command. */
+  #explain(error: unknown): unknown {
+    const { flags, io } = this.context;
+    const { aborted: isInterrupted, reason } = this.signal;
+    if (!isInterrupted && !(error instanceof HostError)) {
+      report(io.err, this.lastWords);
+      return error;
+    }
+
+    const failure = error instanceof HostError && !isInterrupted ? error : new HostError("interrupted");
+    const exitCode = isInterrupted ? exitCodeAfter(reason) : ERROR;
+    const rest = [failure.details, this.lastWords];
+    if (flags.string("errors") === "json")
+      return new ExitError(exitCode, `${failure.message}\n${renderReport({}, rest)}`.trimEnd());
+    report(io.err, sentence(`Error: ${failure.message}`), rest);
+    return exitSilently(exitCode);
+  }
+}

@@ -1,0 +1,42 @@
+// What the procedures for several hosts are made of: steps on all hosts at once, waits, and failures with advice.
+import { setTimeout as delay } from "node:timers/promises";
+import { commandLine, ERROR, ExitError, type Report } from "@etcd-ts/cli";
+import { linesOf, type Result } from "./execute.ts";
+
+const POLL_MS = 500;
+
+/** An error of one line, with the lines that follow it. */
+export class HostError extends ExitError {
+  readonly details: Report;
+
+  constructor(message: string, ...details: readonly Report[]) {
+    super(ERROR, message);
+    this.details = details;
+  }
+}
+
+/** Returns the error output of a program as part of a report. */
+export const errorsOf = ({ stderr }: Result): Report => linesOf(stderr).map((line) => commandLine(line.trimEnd()));
+
+/** Takes a step for all at once. Fails only when all have ended, so that no step goes on unseen. */
+export async function onAll<Each, T>(all: readonly Each[], step: (each: Each) => Promise<T>): Promise<T[]> {
+  const results = await Promise.allSettled(all.map((each) => step(each)));
+  return results.map((result) => {
+    if (result.status === "rejected") throw result.reason;
+    return result.value;
+  });
+}
+
+/** Repeats an attempt until its result is final, or the time is up. Returns the last result. */
+export async function poll<T>(
+  attempt: () => Promise<T>,
+  isFinal: (result: T) => boolean,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
+): Promise<T> {
+  const endMs = performance.now() + timeoutMs;
+  for (;;) {
+    const result = await attempt();
+    if (isFinal(result) || performance.now() >= endMs) return result;
+    await delay(POLL_MS, undefined, { signal });
+  }
+}

@@ -1,0 +1,108 @@
+// Asks systemd about units, and stops and starts them.
+import { linesOf } from "./execute.ts";
+import type { Host } from "./ssh.ts";
+
+/** systemd stops these together with a unit, and does not start them with it. */
+const STOPPED_WITH = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
+/** These start the unit whenever they restart. */
+const STARTING = ["WantedBy", "UpheldBy"];
+
+export interface Unit {
+  /** Without `.service`. */
+  readonly name: string;
+  readonly isLoaded: boolean;
+  /** A failing service between two attempts counts too. */
+  readonly isRunning: boolean;
+  readonly isActive: boolean;
+  readonly isEnabled: boolean;
+  readonly user: string;
+  readonly execStart: string;
+  readonly stoppedWith: readonly string[];
+  readonly startedBy: readonly string[];
+}
+
+const shortName = (unit: string): string => unit.replace(/\.service$/, "");
+
+export async function showUnit(host: Host, name: string): Promise<Unit> {
+  const wanted = ["Id", "LoadState", "ActiveState", "UnitFileState", "User", "ExecStart", ...STOPPED_WITH, ...STARTING];
+  const words = ["systemctl", "show", `--property=${wanted.join()}`, "--", name];
+  const lines = linesOf((await host.must(words, `cannot ask systemd about ${name}`)).stdout);
+  const value = (property: string): string =>
+    lines.find((line) => line.startsWith(`${property}=`))?.slice(property.length + 1) ?? "";
+  // systemd quotes a name that has an escape, such as that of a mount.
+  const unquoted = (unit: string): string => unit.replace(/^"(.*)"$/, (_, inner) => inner.replaceAll("\\\\", "\\"));
+  const units = (properties: readonly string[]): string[] =>
+    properties.flatMap((property) => value(property).split(" ").filter(Boolean).map(unquoted));
+
+  const state = value("ActiveState");
+  return {
+    name: shortName(value("Id") || name),
+    isLoaded: value("LoadState") === "loaded",
+    isRunning: state !== "inactive" && state !== "failed",
+    isActive: state === "active",
+    isEnabled: !["disabled", "linked"].includes(value("UnitFileState")),
+    user: value("User"),
+    execStart: value("ExecStart"),
+    stoppedWith: units(STOPPED_WITH).map(shortName),
+    // A target, such as multi-user.target, never restarts.
+    startedBy: units(STARTING)
+      .filter((unit) => unit.endsWith(".service"))
+      .map(shortName),
+  };
+}
+
+/** Returns the services whose names match a pattern, also the stopped ones that systemd has loaded. */
+export async function listServices(host: Host, pattern: string): Promise<Unit[]> {
+  const words = [
+    "systemctl",
+    "list-units",
+    "--all",
+    "--plain",
+    "--no-legend",
+    "--full",
+    "--type=service",
+    "--",
+    pattern,
+  ];
+  const { stdout } = await host.must(words, "cannot list systemd's units");
+  const units: Unit[] = [];
+  for (const line of linesOf(stdout)) units.push(await showUnit(host, /\S+\.service/.exec(line)?.[0] ?? line));
+  return units.filter(({ isLoaded }) => isLoaded);
+}
+
+/**
+ * Returns the running units that depend on these, also through others.
+ * @param kind `stopped`: only those that systemd stops with them. `all`: also those that would start them again.
+ */
+export async function dependentsOf(host: Host, units: readonly Unit[], kind: "stopped" | "all"): Promise<Unit[]> {
+  const found = [...units];
+  const seen = new Set(units.map(({ name }) => name));
+  // The loop also visits the units that it appends.
+  for (const { stoppedWith, startedBy } of found) {
+    for (const name of kind === "all" ? [...stoppedWith, ...startedBy] : stoppedWith) {
+      if (seen.has(name)) continue;
+      seen.add(name);
+      found.push(await showUnit(host, name));
+    }
+  }
+  return found.slice(units.length).filter(({ isRunning }) => isRunning);
+}
+
+export const namesOf = (units: readonly Unit[]): string[] => units.map(({ name }) => name);
+
+export async function stopUnits(host: Host, names: readonly string[]): Promise<void> {
+  if (names.length > 0) await host.must(["systemctl", "stop", "--", ...names], `cannot stop ${names.join(", ")}`);
+}
+
+/** Does not wait, because etcd's unit is ready only when it has a quorum. */
+export async function startUnits(host: Host, names: readonly string[]): Promise<void> {
+  await host.run(["systemctl", "reset-failed", "--", ...names]);
+  await host.must(["systemctl", "start", "--no-block", "--", ...names], `cannot start ${names.join(", ")}`);
+}
+
+/** Returns those of the units that are not active. */
+export async function inactiveOf(host: Host, names: readonly string[]): Promise<string[]> {
+  const inactive: string[] = [];
+  for (const name of names) if (!(await showUnit(host, name)).isActive) inactive.push(name);
+  return inactive;
+}

@@ -1,0 +1,101 @@
+// Finds this release of the tools on each host, or brings the running ones along.
+import fs from "node:fs";
+import os from "node:os";
+import { type Io, OWN_VERSION, type Report, type StoppedAnswer, sentence } from "@etcd-ts/cli";
+import { answerOf } from "./execute.ts";
+import { type OwnFiles, readOwnFiles } from "./own-files.ts";
+import { makeRoom } from "./room.ts";
+import { type Host, shell } from "./ssh.ts";
+import { errorsOf, HostError, onAll } from "./steps.ts";
+
+/** Not in /tmp, where programs often may not run. The name is fixed, so that a run removes what a power cut has left. */
+export const BROUGHT = "/var/lib/etcd-ts-tools";
+
+/** A host may lack tar. */
+const UNPACK = `const fs = require("fs"), path = require("path");
+for (const [name, data] of Object.entries(JSON.parse(fs.readFileSync(0, "utf8")))) {
+  const file = path.join(process.argv[1], name);
+  fs.mkdirSync(path.dirname(file), { recursive: true });
+  fs.writeFileSync(file, data, "base64");
+}`;
+
+/** The first words of each tool's commands. */
+export interface Tools {
+  readonly etcdctl: readonly string[];
+  readonly etcdutl: readonly string[];
+  readonly isBrought: boolean;
+}
+
+const probe = (host: Host, { etcdutl }: Tools) =>
+  host.run([...etcdutl, "check", "stopped", `--data-dir=${BROUGHT}/none`, "--write-out=json"]);
+
+async function findInstalled(host: Host): Promise<Tools | undefined> {
+  for (const suffix of ["-ts", ""]) {
+    const tools = { etcdctl: [`etcdctl${suffix}`], etcdutl: [`etcdutl${suffix}`], isBrought: false };
+    if (answerOf<StoppedAnswer>(await probe(host, tools))?.release !== OWN_VERSION) continue;
+    const { stdout } = await host.run([...tools.etcdctl, "version", "--verbose"]);
+    if (stdout.includes(`etcd-ts ${OWN_VERSION},`)) return tools;
+  }
+  return undefined;
+}
+
+async function copyTools(host: Host, { program, scripts }: OwnFiles): Promise<Tools> {
+  const packed = scripts && JSON.stringify(scripts);
+  await host.must(["rm", "-rf", BROUGHT], `cannot remove ${BROUGHT}`);
+  await makeRoom(host, BROUGHT, {
+    title: "the copy of the tools",
+    bytes: fs.statSync(program).size + (packed?.length ?? 0),
+  });
+
+  const file = `${BROUGHT}/${packed ? "node" : "etcdctl-ts"}`;
+  const failure = "cannot store the tools";
+  await host.must(shell('cat >"$1" && chmod 700 "$1"', file), failure, fs.createReadStream(program));
+  // If Node cannot run, the probe says so.
+  if (packed) await host.run([file, "-e", UNPACK, BROUGHT], [packed]);
+  else await host.must(["ln", file, `${BROUGHT}/etcdutl-ts`], failure);
+
+  const wordsOf = (name: string): string[] => [
+    "env",
+    `XDG_CACHE_HOME=${BROUGHT}/cache`,
+    ...(packed ? [file, `${BROUGHT}/bin/${name}-ts`] : [`${BROUGHT}/${name}-ts`]),
+  ];
+  return { etcdctl: wordsOf("etcdctl"), etcdutl: wordsOf("etcdutl"), isBrought: true };
+}
+
+type Provided = { readonly tools: Tools } | { readonly obstacle: Report };
+
+/** @throws HostError that names all hosts on which the tools are missing, and cannot run */
+export async function provideTools(io: Io, hosts: readonly Host[], say: (line: Report) => void): Promise<Tools[]> {
+  let own: OwnFiles | undefined;
+  const provide = async (host: Host): Promise<Provided> => {
+    const installed = await findInstalled(host);
+    if (installed) return { tools: installed };
+
+    const system = (await host.run(["uname", "-sm"])).stdout.trim();
+    const ownSystem = `${os.type()} ${os.machine()}`;
+    if (system !== ownSystem)
+      return { obstacle: sentence(`${host.address} runs ${system}, and these tools are for ${ownSystem}.`) };
+
+    say(sentence(`Copying the tools to ${host.address}, for this run only`));
+    own ??= readOwnFiles(io);
+    const tools = await copyTools(host, own);
+    const result = await probe(host, tools);
+    if (answerOf<StoppedAnswer>(result)) return { tools };
+    return { obstacle: [sentence(`The copy of these tools fails on ${host.address}:`), errorsOf(result)] };
+  };
+
+  const provided = await onAll(hosts, provide);
+  const lacking = hosts.filter((_, i) => provided[i] && "obstacle" in provided[i]).map(({ address }) => address);
+  if (lacking.length === 0) return provided.flatMap((each) => ("tools" in each ? each.tools : []));
+  throw new HostError(
+    `release ${OWN_VERSION} of the tools is missing on ${lacking.join(", ")}, and those of this machine cannot run there`,
+    provided.map((each) => "obstacle" in each && each.obstacle),
+    sentence(
+      `Install etcd-ts-tools ${OWN_VERSION} on one of them, from its .deb, .rpm or archive, and run this command there. Or install it on all.`,
+    ),
+  );
+}
+
+/** Returns whether they are gone. */
+export const removeTools = (host: Host): Promise<boolean> =>
+  host.uninterrupted.succeeds(["rm", "-rf", BROUGHT]).catch(() => false);

@@ -1,0 +1,300 @@
+/** The guards of `etcdctl cluster restore`, with stand-ins for ssh, systemd and the containers. */
+import { createCipheriv } from "node:crypto";
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { type Ended, type RunOptions, runFile, until } from "../harness/processes.ts";
+import { StandInHosts } from "../harness/stand-in-hosts.ts";
+
+const SLOW = { tags: ["slow"] };
+const SECRET = "/registry/secrets/default/token";
+const secretOf = (name: string): Buffer => Buffer.from(name.padEnd(32));
+
+function encrypted(keyName: string): Buffer {
+  const nonce = Buffer.alloc(16, 1);
+  const cipher = createCipheriv("aes-256-cbc", secretOf(keyName), nonce);
+  return Buffer.concat([Buffer.from(`k8s:enc:aescbc:v1:${keyName}:`), nonce, cipher.update("k8s\0"), cipher.final()]);
+}
+
+function encryptionConfig(...names: readonly string[]): string {
+  const keys = names.map((name) => ({ name, secret: secretOf(name).toString("base64") }));
+  const resources = [{ resources: ["secrets"], providers: [{ aescbc: { keys } }] }];
+  return JSON.stringify({ kind: "EncryptionConfiguration", resources });
+}
+
+/** Registers the hooks of a cluster whose key `color` is `saved` in the snapshot, and `later` before each test. */
+function useHosts(count: number) {
+  let hosts: StandInHosts;
+  const etcdctl = (args: readonly string[], stdin: string | Buffer = ""): Promise<string> =>
+    until(`etcdctl ${args[0]} succeeds`, async () => {
+      const { code, stdout } = await hosts.etcdctl(args, { stdin });
+      return code === 0 && (stdout.trim() || "nothing");
+    });
+
+  beforeAll(async () => {
+    hosts = await StandInHosts.start(count);
+    const client = await hosts.cluster.client;
+    await client.put("color", "saved");
+    await client.put(SECRET, encrypted("january"));
+    for (const { name } of hosts.cluster.slots) await client.put(`/service/shop/members/${name}`, '{"conn_url":""}');
+    await etcdctl(["snapshot", "save", "s.db"]);
+  });
+  beforeEach(async () => {
+    await hosts.reset();
+    await etcdctl(["put", "color", "later"]);
+  });
+  afterAll(() => hosts?.[Symbol.asyncDispose]());
+
+  const restore = (flags: readonly string[] = [], options?: RunOptions): Promise<Ended> =>
+    hosts.etcdctl(["cluster", "restore", "s.db", ...hosts.operands(), ...flags], options);
+  const leftovers = (): string[] =>
+    hosts.cluster.slots
+      .flatMap(({ name }) => [`${name}/work`, `${name}/tools`])
+      .filter((name) => fs.existsSync(hosts.path(name)));
+  return {
+    restore,
+    leftovers,
+    hosts: () => hosts,
+    color: () => etcdctl(["get", "color", "--print-value-only"]),
+    put: (key: string, value: string) => etcdctl(["put", key, value]),
+    expectRefusal({ code, stderr }: Ended, error: RegExp): void {
+      expect(stderr).toMatch(error);
+      expect(stderr).toMatch(/This run has stopped and restored nothing.\n$/);
+      expect([code, hosts.events(), leftovers()]).toEqual([1, [], []]);
+    },
+  };
+}
+
+describe.runIf(process.platform === "linux")("cluster restore of one member", () => {
+  const { hosts, restore, leftovers, color, put, expectRefusal } = useHosts(1);
+
+  it("copies nothing to a disk that the copy would fill", async () => {
+    hosts().write("m1/free-kb", "100000");
+    const result = await restore();
+    expectRefusal(result, /has 102 MB free/);
+    expect(result.stdout).toBe("");
+  });
+
+  it("stops nothing, and leaves no copy, if the operator says no", async () => {
+    expectRefusal(await restore([], { stdin: "n\n" }), /Go on\?.*not yes/s);
+  });
+
+  it("stops nothing, and leaves no copy, after Ctrl-C at the question", async () => {
+    const line = `exec 3<>${hosts().path("silent")}; exec etcdctl-ts cluster restore s.db ${hosts().operands().join(" ")} <&3`;
+    const options = { env: hosts().env, cwd: hosts().cluster.folder.path, interruptAt: /Go on\?.* \[y.N\] $/ };
+    const { code, stderr } = await runFile("sh", ["-c", `mkfifo ${hosts().path("silent")}; ${line}`], options);
+    expect([code, hosts().events(), leftovers()], stderr).toEqual([130, [], []]);
+  });
+
+  it("only describes the hosts in a dry run, even with --yes", async () => {
+    const { code, stdout } = await restore(["--dry-run", "--yes", "-w", "json"]);
+    expect([code, hosts().events(), leftovers()]).toEqual([0, [], []]);
+    expect(JSON.parse(stdout)).toMatchObject({
+      dryRun: true,
+      hosts: [{ host: "m1", member: "m1", stateBefore: "old" }],
+    });
+    expect(await restore(["--yes", "--", "--dry-run"])).toMatchObject({ code: 128 });
+  });
+
+  it("refuses its own copy as the snapshot, because it would delete that", async () => {
+    const snapshot = hosts().path("m1/work/snapshot");
+    fs.cpSync(path.join(hosts().cluster.folder.path, "s.db"), snapshot);
+    const { code, stderr } = await hosts().etcdctl(["cluster", "restore", snapshot, ...hosts().operands()]);
+    expect([code, stderr]).toEqual([1, expect.stringContaining("copy that file elsewhere first")]);
+    expect(fs.readdirSync(hosts().path("m1/work"))).toEqual(["snapshot"]);
+  });
+
+  it("changes nothing beside a plan of 0.13.0, and prints its command", async () => {
+    hosts().write("m1/work/plan-123", "# members: m1\netcdutl snapshot restore snapshot --any-machine\n");
+    hosts().write("m1/work/snapshot", "");
+    const { code, stderr } = await restore();
+    expect(stderr).toMatch(/0.13.0 has left its plan.*\n {2}etcdutl snapshot restore snapshot --any-machine\n/s);
+    expect([code, hosts().events(), fs.readdirSync(hosts().path("m1/work"))]).toEqual([
+      1,
+      [],
+      ["plan-123", "snapshot"],
+    ]);
+  });
+
+  it("refuses a unit that the host lacks", async () => {
+    expectRefusal(await restore(["--unit", "etcd-member"]), /m1 has no unit etcd-member/);
+  });
+
+  it("refuses a unit of --stop that no host has, and keeps its name text", async () => {
+    const name = "a'; touch made; echo '$(touch made)\\\n!";
+    expectRefusal(await restore([`--stop=${name}`]), /no host has the unit a'; touch made; echo '\$\(touch made\)\\/);
+    expect(fs.existsSync(path.join(hosts().cluster.folder.path, "made"))).toBe(false);
+  });
+
+  it("restores nothing while etcd has its database open", async () => {
+    hosts().write("m1/other.unit", "active\n");
+    const { code, stdout, stderr } = await restore(["--unit", "other"]);
+    expect(stderr).toMatch(/is not etcd's.*\n {2}on m1: systemctl start other\n$/s);
+    expect([code, stdout.includes("Restoring"), hosts().events(), leftovers()]).toEqual([
+      1,
+      false,
+      ["m1 stop other"],
+      [],
+    ]);
+  });
+
+  it("keeps no plan after a failed check, and prints the command that repeats only the check", SLOW, async () => {
+    const { code, stderr } = await restore(["--cacert", "missing.crt"]);
+    expect(stderr).toMatch(/would restore the cluster again.*\n {2}etcdctl .* doctor --restored [0-9a-f]+:\d+\n$/s);
+    expect([code, leftovers(), await color()]).toEqual([1, [], "saved"]);
+  });
+
+  it("goes on with a kept plan only until etcd has run on its result, and starts the units that an earlier run stopped", async () => {
+    hosts().write("m1/etcd.show", "RequiredBy=flannel.service\nWantedBy=multi-user.target api.service\n");
+    for (const name of ["flannel", "api"]) hosts().write(`m1/${name}.unit`, "active\n");
+    hosts().write("m1/failing", "^start");
+    const failed = await restore();
+    expect(failed.stdout).toContain("Stopped with etcd, and started again: flannel, api\n");
+    expect(failed.stderr).toContain("The restore is not finished.");
+    expect(hosts().events()).toEqual(["m1 stop flannel", "m1 stop api", "m1 stop etcd"]);
+    fs.rmSync(hosts().path("m1/failing"));
+    expect((await restore(["--dry-run"])).stdout).toContain("goes on with the unfinished restore");
+
+    await hosts().cluster.restart(hosts().cluster.slots[0]!);
+    await put("color", "after the reboot");
+    const anew = await restore();
+    expect(anew.stdout).toMatch(/is complete, so this is a new one.*The cluster is restored.*\n$/s);
+    expect([anew.code, await color(), leftovers()]).toEqual([0, "saved", []]);
+    for (const name of ["flannel", "api"])
+      expect(fs.readFileSync(hosts().path(`m1/${name}.unit`), "utf8")).toBe("active\n");
+  });
+
+  describe("under kubeadm", () => {
+    const useKeys = (...names: readonly string[]) => {
+      hosts().write("m1/kube/keys.yaml", encryptionConfig(...names));
+      return hosts().useKubeadm({ "encryption-provider-config": "/etc/kubernetes/keys.yaml" });
+    };
+
+    it("refuses a snapshot whose Secrets need a retired key, even with --yes", async () => {
+      await useKeys("february");
+      expectRefusal(await restore(["--yes"]), /1 Secret with the key aescbc:v1:january, but m1:\S+ lacks that key/);
+    });
+
+    it("restores it with a flag, and prints the commands that delete those Secrets", SLOW, async () => {
+      await useKeys("february");
+      const { code, stderr } = await restore(["--allow-unreadable-secrets"]);
+      expect([code, await color()]).toEqual([1, "saved"]);
+
+      const line = /^ {2}(.* del .*)$/m.exec(stderr)![1]!.replaceAll("/etc/kubernetes", hosts().path("m1/kube"));
+      const env = { PATH: hosts().env["PATH"]! };
+      expect(await runFile("sh", ["-c", line], { env })).toMatchObject({ code: 0, stdout: "1\n" });
+    });
+
+    it("refuses an expired certificate, and prints the command that renews it", async () => {
+      const authority = await useKeys("january");
+      const { certFile } = await authority.issue("old", "old", { notBefore: new Date(0), notAfter: new Date(1e12) });
+      hosts().write("m1/kube/pki/etcd/peer.crt", fs.readFileSync(certFile, "utf8"));
+      hosts().write("m1/kube/scheduler.conf", `    client-certificate-data: ${fs.readFileSync(certFile, "base64")}\n`);
+      expectRefusal(await restore(), /peer.crt expired at 2001.*renew etcd-peer\n.*renew scheduler.conf\n/s);
+    });
+
+    it("restores nothing if a container of the control plane survives its stop", async () => {
+      await useKeys("january");
+      hosts().write("m1/kube-apiserver.stubborn", "");
+      const { code, stdout, stderr } = await restore();
+      expect([code, stdout.includes("Restoring")]).toEqual([1, false]);
+      expect(stderr).toContain("cannot stop the control plane's containers on m1");
+      await hosts().reset();
+      expect(await color()).toBe("later");
+    });
+
+    it("waits for the API server, and gives a new node its role and taint", SLOW, async () => {
+      await useKeys("february", "january");
+      hosts().write("m1/unready", "\n\n");
+      hosts().write("m1/unmarked", "");
+      const { code, stderr } = await restore();
+      expect(code, stderr).toBe(0);
+      expect(hosts().events().slice(-3)).toEqual([
+        "m1 ready",
+        "m1 taint node m1 node-role.kubernetes.io/control-plane:NoSchedule",
+        "m1 label node m1 node-role.kubernetes.io/control-plane=",
+      ]);
+    });
+  });
+});
+
+describe.runIf(process.platform === "linux")("cluster restore of two members", () => {
+  const { hosts, restore, leftovers, color, expectRefusal } = useHosts(2);
+  const first = () => hosts().operands(hosts().cluster.slots.slice(0, 1));
+
+  it("names all hosts on which the tools are missing and cannot run", async () => {
+    for (const name of ["m1", "m2"]) hosts().write(`${name}/system`, "Linux s390x\n");
+    expectRefusal(await restore(), /missing on m1, m2.*m2 runs Linux s390x.*Install etcd-ts-tools/s);
+  });
+
+  it("refuses hosts that are not all the members", async () => {
+    const result = await hosts().etcdctl(["cluster", "restore", "s.db", ...first()]);
+    expectRefusal(result, /the plan has the members m1 m2, but the hosts have m1\n/);
+  });
+
+  it.each([
+    ["lost", "m2", /cannot log in to m2/],
+    ["reinstalled", "m2/kube", /no \S+etcd.yaml and no member on m2/],
+  ])("prints the command for the other nodes if one is %s, and how to join it", async (_, removed, error) => {
+    await hosts().useKubeadm();
+    fs.rmSync(hosts().path(removed), { recursive: true });
+    const result = await hosts().etcdctl(["cluster", "restore", "s.db", ...first(), `m2:${hosts().path("empty")}`]);
+    expectRefusal(result, error);
+    const { peerUrl } = hosts().cluster.slots[0]!;
+    expect(result.stderr).toContain(
+      `etcdctl cluster restore s.db ${first().join(" ")} -- --initial-cluster m1=${peerUrl}\n`,
+    );
+    expect(result.stderr).toContain("kubeadm token create --print-join-command");
+  });
+
+  it("keeps the plan, and advises no start, if one member is restored and another still has its database open", async () => {
+    hosts().write("m2/lost", "--yes");
+    expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
+    fs.rmSync(hosts().path("m2/lost"));
+    await hosts().cluster.launch(hosts().cluster.slots[1]!);
+    for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
+
+    const { code, stderr } = await restore(["--unit", "other"]);
+    expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
+    expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
+      1,
+      false,
+      true,
+    ]);
+
+    const finished = await restore();
+    expect(finished.stdout).toMatch(/m1: .* is restored already/);
+    expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
+  });
+
+  function runPatroni(name: string, { timeline, store = "etcd3" }: { timeline: number; store?: string }): void {
+    const [directory, config] = [hosts().path(`${name}/pg`), hosts().path(`${name}/patroni.yml`)];
+    const postgresql = { data_dir: directory, bin_dir: directory };
+    hosts().write(
+      `${name}/patroni.yml`,
+      JSON.stringify({ scope: "shop", name, [store]: { hosts: "balancer:2379" }, postgresql }),
+    );
+    hosts().write(`${name}/patroni@17-main.unit`, "active\n");
+    hosts().write(`${name}/patroni@17-main.show`, `ExecStart={ argv[]=/usr/bin/patroni ${config} ; }\n`);
+    const lines = ["Latest checkpoint location: 0/A0", `Latest checkpoint's TimeLineID: ${timeline}`];
+    hosts().write(`${name}/pg/pg_controldata`, `#!/bin/sh\necho "${lines.join("\n")}"\n`);
+  }
+
+  it("stops Patroni without a flag, replicas first, and names the last primary", async () => {
+    runPatroni("m1", { timeline: 9 });
+    runPatroni("m2", { timeline: 10 });
+    hosts().write("m1/pg/standby.signal", "");
+    const { code, stdout, stderr } = await restore();
+    expect(code, stderr).toBe(0);
+    expect(hosts().events().slice(0, 2)).toEqual(["m1 stop patroni@17-main", "m2 stop patroni@17-main"]);
+    expect(stdout).toMatch(/last primary first.*\n {2}on m2: systemctl start patroni@17-main\n.*\n {2}on m1: /);
+    expect(fs.readFileSync(hosts().path("m2/patroni@17-main.unit"), "utf8")).toBe("inactive\n");
+  });
+
+  it("asks about Patroni's members on other hosts, and leaves alone one that uses another store", async () => {
+    runPatroni("m1", { timeline: 1, store: "consul" });
+    const result = await restore([], { stdin: "" });
+    expect(result.stdout).toContain("patroni@17-main keeps running");
+    expectRefusal(result, /Is Patroni stopped on m2\? Go on\?/);
+  });
+});
