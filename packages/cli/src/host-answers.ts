@@ -65,6 +65,14 @@ export interface MemberState {
   readonly state: "old" | "none" | "restored" | "served";
 }
 
+/** Each continues a sentence that names the member. */
+export const MEMBER_STATES = {
+  old: "will be replaced, and its old data is kept",
+  none: "HAS NO MEMBER: go on only if this disk is new, and etcd uses this directory",
+  restored: "is restored already",
+  served: "is restored already",
+} as const;
+
 /** The plan's command. */
 export interface ReplacedAnswer {
   readonly keptDir?: string | undefined;

@@ -113,6 +113,12 @@ test.skipIf(!hasScript)("a time-out that is too short is reported as such", asyn
   );
 });
 
+test.skipIf(!hasScript)("a login that times out is reported with the flag that limits it", async () => {
+  const screen = terminal(["get", "k", "--user=root:secret", "--dial-timeout=1ns"]);
+  expect(await screen.end()).toBe(2);
+  expect(screen.shown).toContain("try: again, or with a longer --dial-timeout\n");
+});
+
 test.skipIf(!hasScript)("watch says why it waits if no endpoint is usable", async () => {
   const port = await freePort();
   const screen = new Terminal([etcdctl, `--endpoints=127.0.0.1:${port}`, "watch", "k"], { TERM: "dumb" });

@@ -36,7 +36,8 @@ function noteExplained(trace: Trace, { endpoint, step }: Finding): void {
 export function writeFindings(io: Io, colors: Colors, trace: Trace, findings: Findings): void {
   const found = findings.filter((each) => each !== undefined);
   if (found.length === 0 && findings.length > 0) {
-    io.err.write(`  all endpoints answer now\n    ${colors.faint("try: again, or with a longer --command-timeout")}\n`);
+    const limit = trace.step === "authentication" ? "--dial-timeout" : "--command-timeout";
+    io.err.write(`  all endpoints answer now\n    ${colors.faint(`try: again, or with a longer ${limit}`)}\n`);
   }
 
   // Print "no leader" only once: the reason is the same for all members.

@@ -1,4 +1,5 @@
 // One run of a procedure on several hosts: its connections, its output, its question, and the clean-up after any end.
+import { setMaxListeners } from "node:events";
 import {
   aborted,
   answersYes,
@@ -51,6 +52,8 @@ export class Session {
   private constructor(context: CommandContext, isJson: boolean) {
     this.context = context;
     this.signal = context.io.catchInterruption();
+    // Each running ssh listens.
+    setMaxListeners(0, this.signal);
     this.#output = isJson ? context.io.err : context.io.out;
     this.#connections = new Connections(context.io, this.signal);
   }

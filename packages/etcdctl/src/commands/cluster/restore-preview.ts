@@ -4,6 +4,7 @@ import {
   blankLine,
   commandLine,
   type DataSummary,
+  MEMBER_STATES,
   type Report,
   sentence,
   table,
@@ -16,13 +17,6 @@ import { type AllClients, clientsReport, elsewhereReport, findClients, withEarli
 import { makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
 import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
-
-const STATES = {
-  old: "will be replaced, and its old data is kept",
-  none: "HAS NO MEMBER: go on only if this disk is new, and etcd uses this directory",
-  restored: "is restored already",
-  served: "is restored already",
-} as const;
 
 export interface PreviewOptions {
   readonly snapshot: Snapshot;
@@ -105,7 +99,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
   const rows = [row(plan.snapshotData, `the snapshot, ${file}`), row(plan.oldData, `the old data on ${first.address}`)];
 
   const hostReport = ({ machine, name, state, warnings: own }: Target, i: number): Report => [
-    sentence(`${machine.address}: member ${name} in ${machine.dataDir} ${STATES[state]}`),
+    sentence(`${machine.address}: member ${name} in ${machine.dataDir} ${MEMBER_STATES[state]}`),
     // Most hosts only repeat the warnings of the plan.
     own.some((line) => !warnings.includes(line)) && own.map((line) => commandLine(line)),
     machine.warnings.map((text) => warning(text, { lead: "  " })),
