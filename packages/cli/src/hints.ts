@@ -55,8 +55,10 @@ function meantCommands(group: AnyCommand, typed: string): readonly string[] {
   const leavesNamed = (name: string): string[] =>
     namesOf(group.leaves.filter((each) => each.name() === name || each.otherNames.includes(name)));
   const names = namesOf(group.commands);
+  // cluster-health is another name of endpoint health, and has nothing to do with the command cluster.
+  const isKnownCompound = word.includes("-") && leavesNamed(word).length > 0;
   const longestBeginning = names
-    .filter((name) => word.startsWith(name))
+    .filter((name) => word.startsWith(name) && !isKnownCompound)
     .toSorted()
     .slice(-1);
   const guesses = [

@@ -19,6 +19,10 @@ const FOLDERS = [
 const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-]|\.[\w#]|":)/g;
 /** Flags of other programs. */
 const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--norc", "--wait"];
+/** Those of kubeadm, kubectl, crictl, systemctl and sudo, which `etcdctl cluster` runs or prints. */
+const OF_HOSTS = `--certificate-key --client-name --node-name --org --print-join-command --upload-certs
+  --client --ignore-not-found --kubeconfig --request-timeout --selector --server --tls-server-name --label
+  --full --no-block --no-legend --plain --property --type --prompt`.split(/\s+/);
 /** A family of flags, a field of the web page, and a mistake in a message of etcd. */
 const OTHER_WORDS = ["--keep", "--time", "--revision-bump"];
 
@@ -35,7 +39,13 @@ const flagsOf = (command: AnyCommand): unknown[] => [
 
 test("every flag in a text exists", () => {
   const ofServer = flagSpecs.map(({ name }) => `--${name}`);
-  const known = new Set([...Object.values(tools).flatMap(flagsOf), ...ofServer, ...FOREIGN, ...OTHER_WORDS]);
+  const known = new Set([
+    ...Object.values(tools).flatMap(flagsOf),
+    ...ofServer,
+    ...FOREIGN,
+    ...OF_HOSTS,
+    ...OTHER_WORDS,
+  ]);
   const unknown = sources.flatMap(({ file, code }) =>
     (code.match(FLAG) ?? []).filter((flag) => !known.has(flag)).map((flag) => `${file}: ${flag}`),
   );

@@ -33,7 +33,8 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
       'kubeadm token create --print-join-command --certificate-key "$(kubeadm init phase upload-certs --upload-certs | tail -n 1)"',
     ),
     sentence(
-      "Give the new node the other files that the API server reads, such as its encryption configuration, and run the printed `kubeadm join` there.",
+      "Run the printed `kubeadm join` on the new node. First give it the API server's other files, such as its encryption configuration, " +
+        "and put any flags that were added to the manifests by hand into the ConfigMap kubeadm-config.",
     ),
   ];
 }

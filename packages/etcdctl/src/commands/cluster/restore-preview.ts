@@ -14,7 +14,7 @@ import type { Checker } from "../../hosts/checker.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
-import { makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
+import { isOld, makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
 import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
 
@@ -104,6 +104,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     own.some((line) => !warnings.includes(line)) && own.map((line) => commandLine(line)),
     machine.warnings.map((text) => warning(text, { lead: "  " })),
     machine.controlPlane &&
+      isOld({ state }) &&
       sentence("This is a kubeadm node, so its kubelet and its control plane will be stopped.", { lead: "  " }),
     clientsReport(clients.hosts[i]!),
   ];
