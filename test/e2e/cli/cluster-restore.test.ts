@@ -287,7 +287,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     const { code, stdout, stderr } = await restore();
     expect(code, stderr).toBe(0);
     expect(hosts().events().slice(0, 2)).toEqual(["m1 stop patroni@17-main", "m2 stop patroni@17-main"]);
-    expect(stdout).toMatch(/last primary first.*\n {2}on m2: systemctl start patroni@17-main\n.*\n {2}on m1: /);
+    expect(stdout).toMatch(/last primary's data.*\n {2}on m2: systemctl start patroni@17-main\n.*\n {2}on m1: /);
     expect(fs.readFileSync(hosts().path("m2/patroni@17-main.unit"), "utf8")).toBe("inactive\n");
   });
 

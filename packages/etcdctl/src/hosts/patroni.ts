@@ -109,5 +109,7 @@ export async function progressOf(host: Host, patroni: Patroni): Promise<string |
   if (!timeline || !high || !low) return undefined;
 
   const role = (await isReplica(host, patroni)) ? "0" : "1";
-  return [timeline, high, low, role].map((part) => part.padStart(10, "0")).join();
+  // A primary that has crashed, and has then run as a replica, is ahead only by what it has replayed.
+  const [, ...replayed] = /^Minimum recovery ending location: *(\w+)\/(\w+)/m.exec(stdout) ?? [];
+  return [timeline, high, low, role, ...replayed].map((part) => part.padStart(10, "0")).join();
 }

@@ -183,7 +183,7 @@ export function restartReport(
   const keys = !dropsLeases && sentence("If the snapshot has old leader keys of theirs, delete those first.");
   if (first.length > 0 && elsewhere.length === 0) {
     return [
-      sentence("Patroni is still stopped. Start its last primary first, as root:"),
+      sentence("Patroni is still stopped. Start it first on this host, which has the last primary's data, as root:"),
       startLines(first),
       later.length > 0 && [
         sentence("When `patronictl list` shows that host as the leader, start the others:"),
