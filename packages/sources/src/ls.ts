@@ -50,7 +50,7 @@ export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions
   if (separator.length === 0) throw badArgs("--separator must not be empty");
   const format = flags.string("write-out");
   if (!isData(format) && !["simple", "table"].includes(format)) {
-    throw new ExitError(BAD_FEATURE, `${format} not supported as output format`);
+    throw new ExitError(BAD_FEATURE, `${format} not supported as output format`, { advice: "-w simple or -w json" });
   }
   const isTree = flags.bool("tree");
   const isDeep = isTree || flags.bool("recursive");

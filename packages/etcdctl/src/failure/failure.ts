@@ -22,27 +22,28 @@ import {
   UnknownCommandError,
   usesOwnWords,
 } from "@etcd-ts/cli";
+import type { ErrorKind } from "@etcd-ts/client/wire";
 import { codeName } from "@etcd-ts/client/wire/internal";
-import { connectionErrorIn, errorText, isTransient, rpcCodeOf } from "../errors.ts";
+import { connectionErrorIn, errorText, isTransient, kindOf, rpcCodeOf } from "../errors.ts";
 import { helpText } from "../help.ts";
 import type { Trace } from "../connect/make-context.ts";
 import { writeFindings } from "./connection.ts";
 import { causeOf, type Findings, findingsIn, findingsOf } from "./outage.ts";
 
-/** Advice to print if an error message contains the given text. The commands in `loggedBy` always print it. */
-const ADVICE: readonly (readonly [text: string, advice: string, loggedBy?: readonly string[]])[] = [
-  // A maintenance job that runs under a lock never starts during NOSPACE, so it cannot give this advice itself.
-  ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run", ["lock"]],
-  ["etcdserver: root user does not exist", "etcdctl user add root"],
-  ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
-  [": user name is empty", "--user NAME, because the cluster requires authentication"],
-  ["etcdserver: permission denied", "another --user, or let root grant a role: etcdctl help role grant-permission"],
-  ["auth: permission denied", "a --user with the root role"],
-  ["rpc not supported for learner", "--endpoints with a voter"],
-  ["etcdserver: member not found", "etcdctl member list"],
-  ["unsupported output format", "-w simple, json, fields, table, protobuf, jsonl or yaml"],
-  ["not supported as output format", "-w simple or -w json"],
-];
+const NEEDS_USER = "--user NAME, because the cluster requires authentication";
+
+/** What to try after an error of etcd. */
+const ADVICE: Partial<Record<ErrorKind, string>> = {
+  NoSpace: "etcdctl space recover --dry-run",
+  RootUserNotExist: "etcdctl user add root",
+  RootRoleNotExist: "etcdctl user grant-role root root",
+  UserEmpty: NEEDS_USER,
+  AuthInnerUserEmpty: NEEDS_USER,
+  PermissionDenied: "another --user, or let root grant a role: etcdctl help role grant-permission",
+  AuthInnerPermissionDenied: "a --user with the root role",
+  NotSupportedForLearner: "--endpoints with a voter",
+  MemberNotFound: "etcdctl member list",
+};
 
 const exitNames: Readonly<Record<number, string>> = {
   1: "Error",
@@ -140,13 +141,16 @@ async function explain(io: Io, error: unknown, context: FailureContext): Promise
   if (!isReported) io.err.write(`${label} ${usesOwnWords(io) ? plainText(text) : text}${ending}\n`);
   const lastCopy = lastCopyAdvice(error);
   if (lastCopy !== "") io.err.write(lastCopy);
-  const [, advice, loggedBy] = ADVICE.find(([part]) => text.includes(part)) ?? [];
-  if (!usesOwnWords(io) && !loggedBy?.includes(command.name())) return exitCode;
+  const kind = kindOf(error);
+  const advice = kind && ADVICE[kind];
+  // A maintenance job that runs under a lock never starts during NOSPACE, so it cannot give this advice itself.
+  const isAlwaysAdvised = kind === "NoSpace" && command.name() === "lock";
+  if (!usesOwnWords(io) && !isAlwaysAdvised) return exitCode;
   if (error instanceof ExitError && error.advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${terminalText(error.advice)}`)}\n`);
   } else if (isAboutUsage(error) && trace.step === "arguments") {
     io.err.write(`Usage: ${shortUsage(command)}\n`);
-  } else if (text.includes("etcdserver: user name is empty") && /^[^:]/.test(flags?.string("user") ?? "")) {
+  } else if (kind === "UserEmpty" && /^[^:]/.test(flags?.string("user") ?? "")) {
     // As in etcd, the client does not log in without a password, so the server sees no user.
     io.err.write(`  ${colors.faint("try: a password for --user; it was empty, so there was no login")}\n`);
   } else if (advice !== undefined) {

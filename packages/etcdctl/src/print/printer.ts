@@ -60,7 +60,10 @@ export async function openPrinter(
   { hex, out, err, colors = noColors, errColors = noColors }: PrinterOptions,
 ) {
   const open = Object.hasOwn(formats, name) ? formats[name] : undefined;
-  if (!open) throw new ExitError(BAD_FEATURE, "unsupported output format");
+  if (!open)
+    throw new ExitError(BAD_FEATURE, "unsupported output format", {
+      advice: "-w simple, json, fields, table, protobuf, jsonl or yaml",
+    });
   const format = await open();
   const isToTty = isTty(out);
   const escaped = (isToTty && escapes[name]) || ((piece: Piece) => piece);
@@ -119,7 +122,8 @@ export async function openPrinter(
   const { pagedRange } = format;
   const printerOf = <K extends AnswerKind>(kind: K): ((target: PrintTarget, answer: Answers[K]) => void) => {
     const print = format[kind] as ((target: PrintTarget, answer: Answers[K]) => void) | undefined;
-    if (!print) throw new ExitError(BAD_FEATURE, `${name} not supported as output format`);
+    if (!print)
+      throw new ExitError(BAD_FEATURE, `${name} not supported as output format`, { advice: "-w simple or -w json" });
     return print;
   };
   return {

@@ -3,7 +3,7 @@ import { mapBounded, shellCommand } from "@etcd-ts/cli";
 import { clusterPlace, keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
 import { fieldAt, listAt, textAt } from "../values.ts";
 import { isNamespace } from "./moment.ts";
-import { type Outcome, orExclude } from "./outcome.ts";
+import type { Outcome } from "./outcome.ts";
 import { stillTerminating } from "./select.ts";
 import { groupBy, listText, type Stored } from "./stored.ts";
 import { deletableVolumes, isDeletedWhenReleased, retainCommand } from "./volumes.ts";
@@ -71,7 +71,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const subject = `the volume ${name} of ${placeText(place)}`;
     if (!volume || volume.isTerminating) {
       const cure = `if its disk still exists, bring it back first with a command of its own, --object pv/${name} without --namespace`;
-      outcome.refuse([wanted], `${subject} is ${volume ? "being deleted" : "gone"}: ${cure}, ${orExclude(place)}`);
+      outcome.refuse([wanted], `${subject} is ${volume ? "being deleted" : "gone"}: ${outcome.orExclude(cure, place)}`);
       continue;
     }
     const claim = fieldAt(volume.object, "spec", "claimRef");
@@ -83,7 +83,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
       const other = `${textAt(claim, "namespace")}/${textAt(claim, "name")}`;
       const free = shellCommand(["kubectl", "patch", "pv", name, "-p", '{"spec":{"claimRef":null}}']);
       const cure = `if ${other} no longer needs the volume, first set the reclaim policy to Retain, or the disk will be deleted; then delete ${other}, and free the volume (${free})`;
-      outcome.refuse([wanted], `${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
+      outcome.refuse([wanted], `${subject} is bound to another claim, ${other}: ${outcome.orExclude(cure, place)}`);
     } else if (claim && !isReserved && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
       outcome.warnings.push(`${subject} has the reclaim policy Delete, so its disk may be gone already`);
     }
@@ -100,7 +100,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const problem = `${placeText(volume.place)} has the reclaim policy Delete and no claim, so its disk would be deleted`;
     const print = `get ${volume.key} -w yaml --for-apply, with the same --from and --rev set to the revision above`;
     const cure = `print it with ${print}; set the policy Retain, remove claimRef, and apply that`;
-    outcome.refuse([volume], `${problem}: ${cure}, ${orExclude(volume.place)}`);
+    outcome.refuse([volume], `${problem}: ${outcome.orExclude(cure, volume.place)}`);
   }
 }
 

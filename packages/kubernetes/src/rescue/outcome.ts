@@ -30,10 +30,15 @@ export class Outcome {
   readonly warnings: string[] = [];
 
   readonly #readSource: ReadSource | undefined;
+  readonly #target: Place | undefined;
   #isOwnSource: Promise<boolean> | undefined;
 
-  /** @param readSource undefined if the values come from the cluster's own history */
-  constructor(cluster: Cluster, readSource: ReadSource | undefined) {
+  /**
+   * @param readSource undefined if the values come from the cluster's own history
+   * @param target the one object that was asked for, if any
+   */
+  constructor(cluster: Cluster, readSource: ReadSource | undefined, target: Place | undefined) {
+    this.#target = target;
     this.cluster = cluster;
     this.#readSource = readSource;
   }
@@ -48,6 +53,12 @@ export class Outcome {
   refuse(objects: readonly Stored[], problem: string): void {
     this.problems.push(problem);
     this.stuck.set(problem, objects);
+  }
+
+  /** Adds the cure that works for every object but the one that was asked for. */
+  orExclude(cure: string, place: Place): string {
+    const isTarget = this.#target !== undefined && shortName(this.#target) === shortName(place);
+    return isTarget ? cure : `${cure}, or leave it out with --exclude ${shortName(place)}`;
   }
 
   /** Takes objects out, and names them in a warning. */
@@ -69,6 +80,3 @@ export class Outcome {
     return this.isChanged(key) ? this.puts.get(key) : await this.cluster.object(key);
   }
 }
-
-/** The cure that works for every object but the one that was asked for. It follows a comma. */
-export const orExclude = (place: Place): string => `or leave it out with --exclude ${shortName(place)}`;

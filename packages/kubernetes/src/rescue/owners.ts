@@ -8,7 +8,7 @@ import { directoryOf, keyOf, namespaceKey, placeText } from "../keys.ts";
 import { fieldAt, type KubernetesObject, textAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace } from "./moment.ts";
-import { type Edit, type Outcome, orExclude } from "./outcome.ts";
+import type { Edit, Outcome } from "./outcome.ts";
 import type { Selection } from "./select.ts";
 import { describe, groupBy, OwnerIndex, type Stored } from "./stored.ts";
 
@@ -116,7 +116,7 @@ export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored)
       else {
         const problem = `the owner ${owner} of ${placeText(object.place)} is gone, so Kubernetes would delete it again`;
         const cure = `bring back the owner with --object ${owner}, print this object with get -w yaml --for-apply`;
-        outcome.problems.push(`${problem}: ${cure}, ${orExclude(object.place)}`);
+        outcome.problems.push(`${problem}: ${outcome.orExclude(cure, object.place)}`);
       }
     }
   }

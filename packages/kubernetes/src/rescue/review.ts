@@ -11,7 +11,7 @@ import type { Cluster } from "./cluster.ts";
 import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
 import { namedKeys } from "./named.ts";
-import { type Edit, Outcome, orExclude, type ReadSource } from "./outcome.ts";
+import { type Edit, Outcome, type ReadSource } from "./outcome.ts";
 import {
   dropOrphans,
   dropReplaced,
@@ -78,7 +78,7 @@ export interface Arrangement {
 export async function review(changes: Iterable<KeyChange>, options: ReviewOptions): Promise<Arrangement> {
   const { cluster, selection } = options;
   const { encryption } = cluster;
-  const outcome = new Outcome(cluster, options.readSource);
+  const outcome = new Outcome(cluster, options.readSource, selection?.target?.place);
   for (const change of changes) {
     const key = fromBytes(change.key);
     const place = cluster.placeOf(key);
@@ -105,12 +105,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   if (isDelayed && options.delayAdvice) options.report(options.delayAdvice);
   const before = await reserveForServices(outcome);
   const keys = await chooseKeys(outcome);
-  // Leaving out the object that was asked for cures nothing.
-  const pointless = selection?.target ? `, ${orExclude(selection.target.place)}` : "\n";
-  refuse(
-    outcome.problems.map((line) => line.replace(pointless, "")),
-    options.report,
-  );
+  refuse(outcome.problems, options.report);
   const recreated = selection ? await recreatedKeys(outcome) : new Set<string>();
 
   const stages = stagesOf(outcome, selection !== undefined);

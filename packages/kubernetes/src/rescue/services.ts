@@ -9,7 +9,7 @@ import { clusterPlace, directoryOf, keyOf, placeText } from "../keys.ts";
 import { storedObject } from "../object.ts";
 import { fieldAt, type KubernetesObject, listAt, textAt } from "../values.ts";
 import { READ_KEYS } from "./cluster.ts";
-import { type Edit, type Outcome, orExclude } from "./outcome.ts";
+import type { Edit, Outcome } from "./outcome.ts";
 import { describe, groupBy, type Stored } from "./stored.ts";
 
 const portsOf = ({ object }: Stored): number[] =>
@@ -49,7 +49,7 @@ async function collisions(outcome: Outcome, prefix: string, services: readonly S
       const holder = holders.get(claim);
       if (!holder) return [];
       const problem = `the ${claim} of ${placeText(service.place)} now belongs to ${placeText(holder.place)}`;
-      return [`${problem}: give that Service another one, ${orExclude(service.place)}`];
+      return [`${problem}: ${outcome.orExclude("give that Service another one", service.place)}`];
     }),
   );
 }
