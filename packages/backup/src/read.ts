@@ -24,7 +24,7 @@ const UNPACKED_AT_ONCE_BYTES = 1024 * 1024;
 const AFTER_PERIOD_MS_MAX = 500;
 
 export const lastMomentText = (revision: number, timeMs: number): string =>
-  `the last moment before it that can be restored is revision ${revision} (${timeText(timeMs)})`;
+  `the last restore point before it is revision ${revision} (${timeText(timeMs)})`;
 
 /** Passes the snapshot of a base to `write`. What was written is valid only if the promise resolves. */
 export async function readBase(repository: Repository, base: Base, write: (piece: Buffer) => void): Promise<void> {

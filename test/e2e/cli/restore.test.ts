@@ -85,7 +85,7 @@ it("tools refuse a database that lacks writes of its log, also in an archive, bu
     ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", at("never")],
     ["snapshot", "save", at("behind.db"), "--data-dir", at("behind")],
   ]) {
-    const stderr = expect.stringMatching(/^Error: .* but the log in .*wal is newer, at index \d+: /);
+    const stderr = expect.stringMatching(/^Error: .* but the WAL in .*wal is newer, at index \d+: /);
     expect(await run("etcdutl", args), args.join(" ")).toMatchObject({ code: 1, stdout: "", stderr });
   }
   fs.copyFileSync(file, at("alone"));

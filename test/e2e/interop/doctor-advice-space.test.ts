@@ -120,7 +120,7 @@ describe.runIf(hasSmallDisks)("the advice on a full disk of etcd-ts ends with a 
       (await run("etcdctl", [`--endpoints=${endpoint}`, "put", "k", "v"])).stderr.includes("space exceeded"),
     );
 
-    const shortage = /refuses writes, because the disk of its write-ahead log has [\d.]+ MB free.*Free space there/;
+    const shortage = /refuses writes, because the disk of its WAL has [\d.]+ MB free.*Free space there/;
     expect(await finding(endpoint, shortage)).toMatchObject({ command: "df -h", nextOn: "default" });
     expect(await recover(endpoint)).toMatchObject({ code: 1, stderr: expect.stringMatching(shortage) });
     expect(await ctl(endpoint, "alarm", "list")).toBe("");

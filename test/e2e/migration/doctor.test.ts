@@ -40,7 +40,7 @@ it.skipIf(!BINS["3.5"])("doctor names the flags to change, and its dry run works
   expect(code).toBe(1);
   expect(stdout).toMatch(/remove\s+--enable-v2[\s\S]*environment variables/);
   const output = await followAdvice(stdout, { only: /migrate/, check: () => serves(cluster.first) });
-  expect(output).toMatch(/obstacle +the log has \d+ v2 request/);
+  expect(output).toMatch(/obstacle +the WAL has \d+ v2 request/);
 });
 
 it.skipIf(!BINS["3.5"])(

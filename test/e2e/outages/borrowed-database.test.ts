@@ -45,7 +45,7 @@ describe.skipIf(!realBin)("salvage --database", () => {
     await expectRefusal(damaged.dataDir, "missing.db", /missing.db: no such file/);
     await expectRefusal(damaged.dataDir, intact.dataDir, /is a directory/);
     await expectRefusal(damaged.dataDir, "foreign.db", /may be from another cluster/);
-    await expectRefusal("backup.db", databaseOf(intact), /has no log that could continue/);
+    await expectRefusal("backup.db", databaseOf(intact), /has no WAL that could continue/);
     await using running = await Site.create(1);
     await running.start();
     await expectRefusal(damaged.dataDir, databaseOf(running.all[0] as Machine), /locked by another process/);

@@ -28,7 +28,7 @@ export async function salvageDamaged(aged: AgedMember, damages: readonly ((targe
   try {
     found = await salvage({ source: dataDir, output });
   } catch (error) {
-    assert.match(String(error), /no key of .* can be read|neither a database nor a log/);
+    assert.match(String(error), /no key of .* can be read|neither a database nor a WAL/);
     assert.deepEqual(fs.readdirSync(folder.path), ["data"]);
     return undefined;
   }

@@ -97,7 +97,7 @@ it.for([
 
     const exported = await run("etcdutl", ["export", config.dataDir]);
     expect(exported.stderr).toMatch(
-      bin === bin34 ? /the log is newer/ : /may not start on this database, but `etcdutl salvage`/,
+      bin === bin34 ? /the WAL is newer/ : /may not start on this database, but `etcdutl salvage`/,
     );
     const verified = await run("etcdutl", ["verify", config.dataDir]);
     expect([verified.code, verified.stdout]).toEqual([10, expect.stringContaining("all 2 keys can be salvaged")]);

@@ -5,7 +5,7 @@ import type { Metrics } from "./metrics.ts";
 export const FILE_METRIC = "etcd_ts_database_file_bytes";
 const METRICS = [
   { holds: "database", free: "etcd_ts_disk_free_bytes", reserve: "etcd_ts_disk_reserve_bytes" },
-  { holds: "write-ahead log", free: "etcd_ts_wal_disk_free_bytes", reserve: "etcd_ts_wal_disk_reserve_bytes" },
+  { holds: "WAL", free: "etcd_ts_wal_disk_free_bytes", reserve: "etcd_ts_wal_disk_reserve_bytes" },
 ] as const;
 
 export interface Disk {

@@ -68,7 +68,7 @@ it("a damaged WAL is damage of its data directory, but only a doubt about its da
   expect(await run(["get", "d", "/other"])).toMatchObject({ code: 1, out: "/other\nintact\n" });
   expect(await run(["snapshot", "restore", "d/member/snap/db", "--data-dir=new", "--skip-hash-check"])).toMatchObject({
     code: 0,
-    err: expect.stringContaining("the log is damaged"),
+    err: expect.stringContaining("the WAL is damaged"),
   });
 });
 

@@ -37,7 +37,7 @@ export class Leases {
             : last.ttl > TTL_SECONDS_MAX || evidence.requests.alarmChanges.length > 0;
         if (!mayBeRefused && !scratch.alarms.isAnyActive) {
           this.#set(id, last.ttl);
-          doubts.reasons.add("the leases of the database differ from those of the log, which were used");
+          doubts.reasons.add("the leases of the database differ from those of the WAL, which were used");
         }
       }
       const isRevoked = events.some(({ index, ttl }) => ttl === undefined && index > keysIndex && index <= tablesIndex);
@@ -78,7 +78,7 @@ export class Leases {
       if (last && last.ttl === undefined) {
         revoked.add(keyId);
         newest[keyId] = -1;
-        doubts.reasons.add("the database lacks the deletions of a revoked lease, which were taken from the log");
+        doubts.reasons.add("the database lacks the deletions of a revoked lease, which were taken from the WAL");
         continue;
       }
       this.#set(id, events.findLast(({ ttl }) => ttl !== undefined)?.ttl ?? UNKNOWN_TTL_SECONDS);

@@ -103,6 +103,6 @@ function lossOf(repository: Repository, catalog: Catalog, isRunning: boolean): s
 
 function ageProblem(ageMs: number | undefined, maxAgeMs: number): string | undefined {
   if (ageMs === undefined) return undefined;
-  if (ageMs < -SKEW_MS) return `the newest moment is ${durationText(-ageMs)} in the future: a clock is wrong`;
-  return ageMs > maxAgeMs ? `the newest moment is ${durationText(ageMs)} old` : undefined;
+  if (ageMs < -SKEW_MS) return `the newest restore point is ${durationText(-ageMs)} in the future: a clock is wrong`;
+  return ageMs > maxAgeMs ? `the newest restore point is ${durationText(ageMs)} old` : undefined;
 }

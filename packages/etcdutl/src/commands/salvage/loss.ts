@@ -10,7 +10,7 @@ function unreadableParts({ databaseBytes, unreadableBytes, lostEntries }: Salvag
   else if (unreadableBytes > 0)
     parts.push(`at least ${humanBytes(unreadableBytes)} of the database's ${humanBytes(databaseBytes)}`);
   const entries = lostEntries.reduce((sum, { from, to }) => sum + to - from + 1, 0);
-  if (entries > 0) parts.push(`${entries} of the log's entries`);
+  if (entries > 0) parts.push(`${entries} of the WAL's entries`);
   return parts;
 }
 

@@ -67,7 +67,7 @@ async function readFrom(
   let doneBytes = 0;
   const isWanted = (entry: Entry): boolean => {
     doneBytes += entry.data?.length ?? 0;
-    job?.progress("reading the log", doneBytes, SEGMENT_BYTES * recent.length);
+    job?.progress("reading the WAL", doneBytes, SEGMENT_BYTES * recent.length);
     return concernsCluster(entry);
   };
   const segments = skipsOldSegments ? recent : all;

@@ -94,11 +94,11 @@ async function compare(database: NamedPath, walDir: NamedLog, logger: Logger): P
   const log = await lastRequests(walDir.path).catch((error: unknown) => {
     if (!(error instanceof WalError) || (error.kind !== "crcMismatch" && error.kind !== "badRecord")) return undefined;
     if (walDir.isOfSource) {
-      const text = `the log in ${walDir.name} is damaged, so ${database.name} may lack the last writes`;
+      const text = `the WAL in ${walDir.name} is damaged, so ${database.name} may lack the last writes`;
       throw new SalvageableError(text, { cause: error });
     }
     const fields = { path: database.name, "wal-dir": walDir.name };
-    logger.warn("the log is damaged, so this database may lack the last writes; `etcdutl salvage` reads both", fields);
+    logger.warn("the WAL is damaged, so this database may lack the last writes; `etcdutl salvage` reads both", fields);
     return undefined;
   });
   if (!log || log.last <= index) return;
@@ -112,10 +112,10 @@ async function compare(database: NamedPath, walDir: NamedLog, logger: Logger): P
         : `start and stop the member to get its last writes. Or ${bySalvage}`;
     const ofArchive = `unpack the archive. A restore takes the unpacked directory, and ${bySalvage}`;
     throw new OfflineError(
-      `${database.name} is at index ${index}, but the log in ${walDir.name} is newer, at index ${log.last}: ${walDir.isArchived ? ofArchive : advice}`,
+      `${database.name} is at index ${index}, but the WAL in ${walDir.name} is newer, at index ${log.last}: ${walDir.isArchived ? ofArchive : advice}`,
     );
   }
-  logger.warn("the log is newer than this database, which may lack the last writes", {
+  logger.warn("the WAL is newer than this database, which may lack the last writes", {
     path: database.name,
     index,
     "wal-dir": walDir.name,

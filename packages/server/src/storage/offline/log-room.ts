@@ -85,5 +85,5 @@ export function logShortage({
   const limit = allocation === "quota exceeded" ? "disk quota" : "disk";
   const amount = isShort ? `at least ${humanBytes(neededBytes - freeBytes)}` : "the room";
   const lack = `the ${limit} of ${walDir} ${isCertain ? "lacks" : "may lack"} ${amount} for that`;
-  return { text: `etcd reserves ${humanBytes(LOG_ROOM_BYTES)} for its log at each start, and ${lack}`, isCertain };
+  return { text: `etcd reserves ${humanBytes(LOG_ROOM_BYTES)} for its WAL at each start, and ${lack}`, isCertain };
 }

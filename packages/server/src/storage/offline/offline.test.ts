@@ -442,7 +442,7 @@ describe("migrateEngine()", () => {
       (await verifyDataDir({ dataDir, walDir: "" })).findings.filter(({ path: p }) => p === boltFile);
     // The log ends before index 99, so a starting member cannot catch up by replaying it.
     expect(await of()).toMatchObject([
-      { severity: "lost", consequence: expect.stringMatching(/log ends at index 2,/) },
+      { severity: "lost", consequence: expect.stringMatching(/WAL ends at index 2,/) },
     ]);
     const { wal } = await openWal(walDir, { index: 2, term: 1 }, { clock: systemClock, logger });
     const entries = Array.from({ length: 97 }, (_, i) => Entry.create({ term: 1, index: 3 + i }));
@@ -569,7 +569,7 @@ describe("verifyDataDir()", { tags: ["slow"] }, () => {
     const whole = await verifyDataDir({ dataDir, walDir: "" });
     expect(whole.verdict).toBe("repairable");
     expect(whole.findings.map(({ consequence }) => consequence)).toEqual([
-      "the log is complete, and the next start rebuilds the database from it",
+      "the WAL is complete, and the next start rebuilds the database from it",
     ]);
     fs.rmSync(walDir, { recursive: true });
     await expect(verifyDataDir({ dataDir, walDir: "" })).rejects.toThrow("no such file or directory");

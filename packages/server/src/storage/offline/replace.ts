@@ -120,7 +120,7 @@ export async function findOldMember(
   const lacksLog = pathExists(swap.paths.snapDir) && old.database && !pathExists(old.walDir);
   if (dirs.walDir === "" && state === "damaged" && lacksLog) {
     throw new OfflineError(
-      `${old.memberDir} has no log, and an old log elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
+      `${old.memberDir} has no WAL, and an old WAL elsewhere would undo the restore. Pass the --wal-dir with which etcd runs. ` +
         `If it runs without one, pass --wal-dir=${old.walDir}`,
     );
   }

@@ -77,15 +77,15 @@ async function checkRestored(paths: DataDirPaths, database: string): Promise<boo
   if (!given) return true;
   if (hasOwnLog && given.commit > own.commit) {
     throw new DataDirError(
-      `the log in ${paths.walDir} would undo a restore: ${database} belongs with the log in ${ownDir}. ` +
+      `the WAL in ${paths.walDir} would undo a restore: ${database} belongs with the WAL in ${ownDir}. ` +
         `Move the old *.wal files out of ${paths.walDir}, and those of ${ownDir} into it. ` +
-        `If ${ownDir} is only an older copy of this log, remove it instead`,
+        `If ${ownDir} is only an older copy of this WAL, remove it instead`,
     );
   }
   const isRecorded = given.snapshots.some((snapshot) => snapshot.index === index && snapshot.term === 1);
   if (isRestored && !isRecorded && given.commit > index) {
     throw new DataDirError(
-      `the log in ${paths.walDir} would undo a restore: it was not written with the restored ${database}. ` +
+      `the WAL in ${paths.walDir} would undo a restore: it was not written with the restored ${database}. ` +
         "Move its *.wal files away, and restore again with this directory as --wal-dir",
     );
   }
@@ -108,7 +108,7 @@ export async function retireBoltFile(paths: DataDirPaths, lastLogIndex: number, 
   const index = indexOfDatabase(boltFile) ?? 0;
   if (index > lastLogIndex) {
     throw new DataDirError(
-      `${boltFile} is at index ${index}, ahead of ${backendFile} and of the log, which ends at ${lastLogIndex}: ` +
+      `${boltFile} is at index ${index}, ahead of ${backendFile} and of the WAL, which ends at ${lastLogIndex}: ` +
         "move the database that you do not need out of this directory",
     );
   }

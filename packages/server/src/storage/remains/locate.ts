@@ -90,7 +90,7 @@ function ofFolder(source: string, walDir: string | undefined): MemberFiles {
   if (inner.length > 1) throw refusal(`has several members: name one of ${inner.join(", ")}`);
   const [only = source] = inner;
   if (isMemberFolder(only)) return filesIn(only, walDir);
-  throw refusal('is not a data directory: it has no folder "member", no database and no log');
+  throw refusal('is not a data directory: it has no folder "member", no database and no WAL');
 }
 
 /** A database stands for its whole member, because the log may have later writes. A snapshot stands for itself. */

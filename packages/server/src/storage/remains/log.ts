@@ -106,7 +106,7 @@ export class LogRemains implements Disposable {
       for (const file of files) {
         doneBytes += await log.#readSegment(file, (offset) => {
           job.signal?.throwIfAborted();
-          job.progress("reading the log", doneBytes + offset, totalBytes);
+          job.progress("reading the WAL", doneBytes + offset, totalBytes);
         });
       }
       if (log.#isSegmentFull) {

@@ -66,7 +66,7 @@ function damageRemedy(
   }
   if (state === "needs_rebuild") {
     return {
-      text: `${text}. It can rebuild it from the log, and loses nothing: stop it, run this in its data directory, and start it again`,
+      text: `${text}. It can rebuild it from the WAL, and loses nothing: stop it, run this in its data directory, and start it again`,
       next: "mv member/snap/db.lmdb member/snap/db.lmdb.damaged",
       nextOn: name,
     };

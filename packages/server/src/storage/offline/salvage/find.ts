@@ -82,7 +82,7 @@ export async function findRemains(
   database?: string,
 ): Promise<Remains> {
   const files = locateMember(source, walDir);
-  if (database !== undefined && !files) throw new OfflineError(`${source} has no log that could continue ${database}`);
+  if (database !== undefined && !files) throw new OfflineError(`${source} has no WAL that could continue ${database}`);
   const opened: Disposable[] = [];
   const dispose = (): void => {
     for (const each of opened.splice(0)) each[Symbol.dispose]();
@@ -122,7 +122,7 @@ async function requireBorrowable(file: string): Promise<void> {
   const isSnapshot = hasHash && !path.resolve(file).endsWith(path.join(path.sep, "snap", "db"));
   if (isSnapshot && !(await hasRightHashMeanwhile(file))) {
     throw new OfflineError(
-      `${file} is damaged: its sha256 does not match its content. To use it anyway, name it as the source, and the log with --wal-dir`,
+      `${file} is damaged: its sha256 does not match its content. To use it anyway, name it as the source, and the WAL with --wal-dir`,
     );
   }
 }
@@ -160,7 +160,7 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
     );
   if (log.indexes.length === 0) {
     if (databases.length === 0) {
-      const text = ownLog.doubt ?? `${paths.memberDir} has neither a database nor a log that can be read`;
+      const text = ownLog.doubt ?? `${paths.memberDir} has neither a database nor a WAL that can be read`;
       throw new OfflineError(withDataDirsBelow(text, paths.dataDir ?? paths.memberDir));
     }
     if (ownLog.doubt === undefined) problems.push(`${paths.walDir}: it has no entries`);

@@ -66,8 +66,8 @@ export interface LogContent extends Readonly<State> {
 
 /** Each start of a member adds two or three entries without a write. */
 const LAST_APPLIED_MAX = 64;
-const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the log is ${LOST}`;
-const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
+const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the WAL is ${LOST}`;
+const NO_MEMBERSHIP = `the WAL does not start at index 1, so the member list is ${LOST}`;
 
 export async function verifyLog(walDir: string, report: Report, appliedIndex = 0): Promise<LogContent | undefined> {
   const onLog = report.on(walDir);
@@ -76,7 +76,7 @@ export async function verifyLog(walDir: string, report: Report, appliedIndex = 0
     segments = await listSegments(systemFiles, walDir, silentLogger);
   } catch (error) {
     if (isRuntimeLimit(error)) throw error;
-    onLog.lost((error as Error).message, "the member has no log, so its member and cluster IDs are unknown");
+    onLog.lost((error as Error).message, "the member has no WAL, so its member and cluster IDs are unknown");
     return undefined;
   }
   const state = new State();
@@ -93,7 +93,7 @@ export async function verifyLog(walDir: string, report: Report, appliedIndex = 0
   }
   if (state.hardState.commit > state.lastIndex && state.entries > 0) {
     onLog.lost(
-      `the log ends with entry ${state.lastIndex}, but its commit index is ${state.hardState.commit}`,
+      `the WAL ends with entry ${state.lastIndex}, but its commit index is ${state.hardState.commit}`,
       `entries ${state.lastIndex + 1} to ${state.hardState.commit} are ${LOST}`,
     );
   }
@@ -135,7 +135,7 @@ async function verifySegment(
       } catch (error) {
         if (!(error instanceof WalError)) throw error;
         if (error.kind === "unexpectedEof" && position.isLast) {
-          const truncation = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}`;
+          const truncation = `the next start truncates the WAL after entry ${state.lastIndex}, at byte ${reader.offset}`;
           if (await hasLaterWrites(reader, state.lastIndex)) {
             report.lost(
               error.message,
@@ -204,7 +204,7 @@ async function verifyTail(file: OpenFile, size: number, from: number, state: Sta
     if (buffer.compare(zeros, 0, count, 0, count) !== 0) {
       const first = at + buffer.subarray(0, count).findIndex((byte) => byte !== 0);
       report.lost(
-        `the log ends at byte ${from}, but more data follows from byte ${first}`,
+        `the WAL ends at byte ${from}, but more data follows from byte ${first}`,
         `the next start discards this data; unless a crash left it there, it held entry ${state.lastIndex + 1} and later ones`,
       );
       return;
@@ -340,7 +340,7 @@ export function verifySnaps(
         throw new Error(`the file name does not match term ${term}, index ${index}`);
       const content = contentOf(snapshot);
       if (log && !known.has(name)) {
-        report.on(file).note("the log does not record this snapshot", "the server ignores it");
+        report.on(file).note("the WAL does not record this snapshot", "the server ignores it");
         continue;
       }
       newest = content;
@@ -356,7 +356,7 @@ export function verifySnaps(
     const onFile = report.on(file);
     if (onFile.doubts(problem)) continue;
     if (isReplaceable)
-      onFile.repairable(problem, "the next start skips it, and uses another snapshot or the complete log");
+      onFile.repairable(problem, "the next start skips it, and uses another snapshot or the complete WAL");
     else onFile.lost(problem, `there is no other snapshot, and ${NO_MEMBERSHIP}`);
   }
   if (newest) verifyMembershipOf(newest, report.on(path.join(snapDir, snapFileName(newest))));

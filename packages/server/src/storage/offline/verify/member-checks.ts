@@ -43,8 +43,8 @@ function checkKeptCopies({ paths, database, report }: ReadMember): void {
 function checkLogReachesDatabase({ database, index, log, report }: ReadMember): void {
   const isAhead = log && !log.isInDoubt && log.entries > 0 && index > log.lastIndex;
   if (!isAhead) return;
-  const problem = `the database is at index ${index}, but the log ends at index ${log.lastIndex}`;
-  report.on(database).lost(problem, `the later log entries are ${LOST}`);
+  const problem = `the database is at index ${index}, but the WAL ends at index ${log.lastIndex}`;
+  report.on(database).lost(problem, `the later WAL entries are ${LOST}`);
 }
 
 /** Adds a note if the old bbolt file and the log can replace the damaged LMDB file. */
@@ -59,8 +59,8 @@ function checkReplacement({ paths, backend, database, log, snap, report }: ReadM
     const rename = file === imported ? `, and rename this file to ${paths.boltFile}` : "";
     const advice =
       `if \`etcdutl verify\` finds no damage in a copy of it, move ${paths.backendFile} away${rename}: the next start then ` +
-      "converts this database and applies the log, and nothing is lost";
-    report.on(file).note(`this database is at index ${index}, and the log has all later entries`, advice);
+      "converts this database and applies the WAL, and nothing is lost";
+    report.on(file).note(`this database is at index ${index}, and the WAL has all later entries`, advice);
     return;
   }
 }
@@ -71,10 +71,10 @@ function checkUnusedDatabase({ database, index, newer, log, snap, report }: Read
   const onNewer = report.on(newer.path);
   const lastIndex = log?.lastIndex ?? 0;
   if (newer.index > lastIndex) {
-    const advice = `the log ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then ${RESTORE_OR_REMOVE}`;
+    const advice = `the WAL ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then ${RESTORE_OR_REMOVE}`;
     onNewer.lost(problem, advice);
   } else if (!snap || index >= snap.index) {
-    onNewer.note(problem, "the next start of this server applies the missing entries from the log");
+    onNewer.note(problem, "the next start of this server applies the missing entries from the WAL");
   } else if (newer.index >= snap.index) {
     const advice = `do not remove it: only this file has the latest data. Move ${database} away, so that this one is used`;
     onNewer.repairable(problem, advice);
@@ -102,15 +102,15 @@ function checkMembers(member: ReadMember): void {
 
   const repair =
     backend === "lmdb"
-      ? "the server restores the members from the snapshot and the log"
+      ? "the server restores the members from the snapshot and the WAL"
       : "etcd 3.6 and later would use this list: `etcdutl migrate --target-version` corrects it";
   const add = (problem: string): void => {
     if (!onDatabase.doubts(problem)) onDatabase.repairable(problem, repair);
   };
   const logged = membersAt(index, member).members;
   const stored = content.facts.memberIds;
-  for (const id of logged.keys()) if (!stored.has(id)) add(`member ${hexId(id)} is in the log but not in the database`);
-  for (const id of stored) if (!logged.has(id)) add(`member ${hexId(id)} is in the database but not in the log`);
+  for (const id of logged.keys()) if (!stored.has(id)) add(`member ${hexId(id)} is in the WAL but not in the database`);
+  for (const id of stored) if (!logged.has(id)) add(`member ${hexId(id)} is in the database but not in the WAL`);
 }
 
 function checkDiscardedEntries({ paths, backend, storageVersion, log, snap, report }: ReadMember): void {
@@ -123,7 +123,7 @@ function checkDiscardedEntries({ paths, backend, storageVersion, log, snap, repo
 }
 
 function checkCutSegments({ cutSegments, isOnlyVoter, report }: ReadMember): void {
-  const problem = "it has committed entries that a start of the member has cut off the log";
+  const problem = "it has committed entries that a start of the member has cut off the WAL";
   const lost = "the member starts without their writes. Move this file away once you have them back or accept the loss";
   for (const { file } of cutSegments.filter(({ wasSynced }) => wasSynced)) {
     if (isOnlyVoter) report.on(file).lost(problem, lost);

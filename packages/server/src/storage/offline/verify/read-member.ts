@@ -151,9 +151,9 @@ function reportNoDatabase(
   const received = snap && receivedDatabase(paths, snap);
   const problem = "the database is missing";
   if (received !== undefined && pathExists(received)) {
-    report.repairable(problem, `the next start rebuilds it from ${received} and the log`);
+    report.repairable(problem, `the next start rebuilds it from ${received} and the WAL`);
   } else if (hasEveryEntry(log, snap)) {
-    report.repairable(problem, "the log is complete, and the next start rebuilds the database from it");
+    report.repairable(problem, "the WAL is complete, and the next start rebuilds the database from it");
   } else {
     const from = snap ? snap.index : (log?.firstIndex ?? 1) - 1;
     report.lost(problem, `all keys, leases, users and alarms as of index ${from} are ${LOST}`);

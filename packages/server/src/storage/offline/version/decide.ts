@@ -37,7 +37,7 @@ export function decideMigration(
   const to = versionText(goal.target);
   const isAtTarget = versionText(storageVersion) === to;
   if (!state) {
-    const reason = `${walDir} has no log: name the member's log with --wal-dir`;
+    const reason = `${walDir} has no WAL: name the member's WAL with --wal-dir`;
     // The storage version does not show whether the member has obstacles.
     return isAtTarget && goal.force ? { action: "none", unchecked: reason } : { action: "fail", reason };
   }
@@ -52,7 +52,7 @@ export function decideMigration(
   }
   // The legacy `backup` of etcd removes the members from the log. Only --force-new-cluster starts such a copy.
   if (state.at && state.membership.members.size === 0)
-    return { action: withoutPreparing, unchecked: "the log has no members" };
+    return { action: withoutPreparing, unchecked: "the WAL has no members" };
 
   const obstacles = findObstacles(state, goal);
   const findings = { obstacles, v2Keys: state.v2.keys, firstRound: firstRoundOf(state, goal, obstacles) };

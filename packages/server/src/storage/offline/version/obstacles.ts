@@ -71,9 +71,9 @@ export function firstRoundOf(state: MemberState, goal: Goal, obstacles: readonly
 
 function mismatchOf({ at, table, membership, store, log: { snapshot, lastIndex } }: MemberState): string | undefined {
   const first = snapshot?.metadata.index ?? 0;
-  if (!at) return `the database is at index ${table.index}, but the log goes from ${first} to ${lastIndex}`;
+  if (!at) return `the database is at index ${table.index}, but the WAL goes from ${first} to ${lastIndex}`;
   if (table.members.size > 0 && ![...table.members.keys()].some((id) => membership.members.has(id))) {
-    return "the database and the log have no member in common";
+    return "the database and the WAL have no member in common";
   }
   if (!hasV2Store(snapshot)) return undefined;
   const unknown = snapshot.metadata.confState.voters.find((id) => !store.members.has(id));
@@ -91,7 +91,7 @@ function outdatedMembers({ table, membership, v2 }: MemberState, { target, drops
   );
   if (errors.length === 0) return undefined;
   const problem = `the database has an outdated list of members: ${errors.join("; ")}`;
-  return { kind: "members", problem, isRemovable: true, remedy: "write the members that the log has" };
+  return { kind: "members", problem, isRemovable: true, remedy: "write the members that the WAL has" };
 }
 
 function errorsOfRow(row: Member | undefined, member: Member | undefined): string[] {
@@ -115,7 +115,7 @@ function v2Requests({ log }: MemberState, { target }: Goal): Obstacle | undefine
   if (refused.length === 0) return undefined;
   const count = `${refused.length} v2 ${refused.length === 1 ? "request" : "requests"}`;
   const origin = refused.some(isClientV2Request) ? "from clients or health probes" : "from members of 3.5";
-  const problem = `the log has ${count} ${origin}, on which etcd ${versionText(target)} exits`;
+  const problem = `the WAL has ${count} ${origin}, on which etcd ${versionText(target)} exits`;
   return { kind: "v2 requests", problem, isRemovable: true, remedy: NEW_SNAPSHOT };
 }
 
@@ -190,8 +190,8 @@ function skippedVersion(state: MemberState, goal: Goal): Obstacle | undefined {
 
 function discardedEntries({ log }: MemberState): Obstacle | undefined {
   if (!log.showsDiscarded) return undefined;
-  const problem = "the log has discarded entries after its raft snapshot, which etcd would apply";
-  return { kind: "unapplied entries", problem, isRemovable: true, remedy: "begin a new log segment without them" };
+  const problem = "the WAL has discarded entries after its raft snapshot, which etcd would apply";
+  return { kind: "unapplied entries", problem, isRemovable: true, remedy: "begin a new WAL segment without them" };
 }
 
 function unappliedEntries({ pending }: MemberState, { target }: Goal): Obstacle | undefined {

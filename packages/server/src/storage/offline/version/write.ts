@@ -54,7 +54,7 @@ export async function hideDiscardedEntries(files: Files, { snapshot, showsDiscar
   if (!snapshot || !showsDiscarded) return;
   await using wal = await openWalToAppend(files.paths.walDir, snapshot.metadata, writeOptions(files));
   await wal.saveSnapshot(snapshot.metadata);
-  files.logger.info("began a new log segment, so that etcd does not read discarded entries");
+  files.logger.info("began a new WAL segment, so that etcd does not read discarded entries");
 }
 
 /** Gives the member the true member table, and a raft snapshot at `at`. The version that it last ran still starts. */
