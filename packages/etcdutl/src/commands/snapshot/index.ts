@@ -1,5 +1,5 @@
 import { command } from "../../context.ts";
-import { snapshotRestore } from "./restore.ts";
+import { snapshotRestore } from "./restore/command.ts";
 import { snapshotSave } from "./save.ts";
 import { snapshotStatus } from "./status.ts";
 

@@ -19,7 +19,7 @@ import { type CommandContext, command } from "../../context.ts";
 import { asOperand, printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, restorePointOf, withDatabase } from "../../snapshot-input.ts";
-import { reportSize } from "./restore-size.ts";
+import { reportSize } from "./restore/size.ts";
 import { warnIfSnapshotIsMeant } from "../../input/snapshots-beside.ts";
 import { withSalvageAdvice } from "../../input/damage.ts";
 import { checkForTear } from "../../input/torn.ts";
