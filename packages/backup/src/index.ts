@@ -1,6 +1,6 @@
 /**
  * The backup repository: base snapshots, and the changes after them, in a directory or an S3 bucket. writer/ writes it,
- * and etcdutl replays it. docs/reference/backup-format.md describes the format.
+ * and etcdutl replays it. docs/reference/formats.md describes the format.
  */
 export {
   AUTH_CHANGED,

@@ -1,4 +1,4 @@
-// Sizes up to which objects are read, which docs/reference/backup-format.md states, and the waits for a bucket.
+// Sizes up to which objects are read, which docs/reference/formats.md states, and the waits for a bucket.
 
 /** A JSON object, or the header of a frame. */
 export const JSON_BYTES_MAX = 2 ** 20;

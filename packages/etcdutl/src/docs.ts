@@ -30,11 +30,11 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - \`--backend\`, or the environment variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
   the default. \`lmdb\` is for etcd-ts only, which then needs no conversion at its first start.
 - After a command that root ran, the files belong to the owner of the data directory: see
-  [directories and owners](data-directory.md#directories-and-owners).
+  [directories and owners](formats.md#directories-and-owners).
 
 ## Input
 
-A \`<source>\` is a snapshot, the data directory of a stopped member, or a backup repository: see [sources](../operating/sources.md).
+A \`<source>\` is a snapshot, the data directory of a stopped member, or a backup repository: see [sources](../operating/keys.md#read-a-snapshot-or-a-backup).
 
 \`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` recognise a file by its content,
 whatever its name. \`-\` is standard input. They also take an object at \`s3://BUCKET/KEY\`, and the data directory of a stopped member.
@@ -51,11 +51,11 @@ Input that is packed, piped or in S3 is written to a temporary file, within [lim
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
 The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions. Those that need no values keep 64 bytes, so that they read each row only once.
 
-A [damaged source](../operating/sources.md#if-the-snapshot-is-damaged) is an error, although the commands that only read still print what is left of it. The older
+A [damaged source](../operating/keys.md#if-the-snapshot-is-damaged) is an error, although the commands that only read still print what is left of it. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the WAL in \`member/wal\`,
 in a directory or an archive: start and stop the member, or get a snapshot with those writes from \`salvage\`.
-Only \`snapshot restore\` and \`snapshot status\` apply those writes themselves, for [a directory](restore.md#a-copied-directory-as-the-source).
-A database without a sha256 is checked for the signs of a [torn copy](restore.md#torn-copies).
+Only \`snapshot restore\` and \`snapshot status\` apply those writes themselves, for [a directory](../operating/restore-cluster.md#from-a-copy-of-a-data-directory).
+A database without a sha256 is checked for the signs of a [torn copy](../operating/restore-cluster.md#from-a-copy-of-the-database-file).
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

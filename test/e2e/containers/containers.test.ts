@@ -140,7 +140,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
     it.each(["healthy", "restarted without a quorum"])(
       "the steps for kubeadm restore a control plane that is %s",
       async (state) => {
-        const [plan, stop, start, check] = blocksOf("restore-kubernetes.md", "Kubernetes with kubeadm");
+        const [plan, stop, start, check] = blocksOf("restore-kubernetes.md", "The single steps");
         await sh(`kubectl delete configmaps --selector test --wait; kubectl create configmap saved; kubectl label configmap saved test=yes
         etcdctl context add k8s --from kubeadm --replace; etcdctl --context k8s snapshot save --compress backup.db.gz
         kubectl delete configmap saved; kubectl create configmap later; kubectl label configmap later test=yes`);

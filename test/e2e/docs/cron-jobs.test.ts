@@ -39,7 +39,7 @@ const DEFRAGMENT = { page: "docs/operating/defragment.md" };
 const [LOCKED_JOB = ""] = codeBlocks("docs/operating/locks.md", "sh");
 const JOBS: readonly (readonly [Advice, RegExp])[] = [
   [DEFRAGMENT, /^0 .*--cluster/],
-  [{ page: "docs/operating/loopback.md" }, /^0 .* lock /],
+  [DEFRAGMENT, /^0 .* lock /],
   [NIGHTLY, /ssh/],
   [[LOCKED_JOB.replaceAll("etcdctl ", "etcdctl-ts --context local ")], /lock/],
 ];

@@ -8,9 +8,9 @@ import { freePort, Member, must, realBin, repoRoot, runFile, temporaryFolder } f
 import { ControlPlane, hasKubernetes } from "../kubernetes/control-plane.ts";
 
 const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-kubernetes.md"), "utf8");
-const [plan, stop, start, check] = [
-  ...page.split("## Kubernetes with kubeadm")[1]!.matchAll(/```bash\n(.*?)```/gs),
-].map(([, block]) => block!.replaceAll(/etcd[cu]tl/g, "$&-ts")) as [string, string, string, string];
+const [plan, stop, start, check] = [...page.split("## The single steps")[1]!.matchAll(/```bash\n(.*?)```/gs)].map(
+  ([, block]) => block,
+) as [string, string, string, string];
 
 interface Node {
   name: string;

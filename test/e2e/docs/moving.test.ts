@@ -12,7 +12,7 @@ const manifest = fs.readFileSync(path.join(repoRoot, "test/e2e/testdata/kubeadm-
 it.skipIf(!realBin)(
   "all command blocks of docs/operating/moving.md work as described (needs ETCD_REAL_BIN)",
   async () => {
-    const { script, outputs } = stagePage("moving.md");
+    const { script, outputs } = stagePage("moving.sh");
     const output = await runScript(async (folder) => {
       const pki = path.join(folder, "node/etc/kubernetes/pki/etcd");
       fs.mkdirSync(pki, { recursive: true });

@@ -7,26 +7,26 @@ import { repoRoot } from "../harness/processes.ts";
 const read = (page: string): string => fs.readFileSync(path.join(repoRoot, "docs/operating", page), "utf8");
 
 it.each([
-  ["quorum-lost.md", "1. Find the newest data directory", "etcd"],
-  ["quorum-lost.md", "4. Start the cluster", "etcd"],
-  ["replace-member.md", "3. Start the new member", "etcd"],
+  ["recovery.md", "1. Find the newest data directory", "etcd"],
+  ["recovery.md", "4. Start the cluster", "etcd"],
+  ["replace-member.md", "2. Start the new member", "etcd"],
   ["replace-member.md", "kubeadm", "kubelet"],
 ])("a machine that was disabled after a lost quorum is enabled by %s, %s", (page, heading, unit) => {
   const section = read(page)
-    .split(/^## /m)
+    .split(/^##+ /m)
     .find((each) => each.startsWith(heading));
   expect(section).toContain(`systemctl enable --now ${unit}`);
 });
 
 it.each([
-  ["backup-retention.md", /pause pruning.*resume it/],
+  ["continuous-backup.md", /pause pruning.*resume it/],
   ["containers.md", /pause it first.*\n.*resume it, and set the policy back/],
   ["containers.md", /disasterRecovery.*Turn it off.*on again/],
   ["containers.md", /removeMemberOnContainerTermination.*Turn it off.*on again/],
-  ["deleted-namespace.md", /pause anything.*resume what you have paused/s],
-  ["restore-variants.md", /Pause any job.*resume it/],
+  ["deletions.md", /pause anything.*resume what you have paused/s],
+  ["restore-cluster.md", /Pause any job.*resume it/],
   ["upgrade-etcd.md", /nothing restarts them.*Enable again/s],
-  ["verify.md", /--snapshot-count.*set that back/],
+  ["salvage.md", /--snapshot-count.*set that back/],
 ])("%s puts back what it has changed: %s", (page, steps) => {
   expect(read(page)).toMatch(steps);
 });

@@ -1,19 +1,24 @@
-/** Runs the command blocks of each page in docs/operating/ in one shell, in order, on the cluster that its stage sets up. */
+/** Runs the command blocks of docs/operating/ in order, each part in one shell, on the cluster that its stage sets up. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "../harness/doc-blocks.ts";
 import { ourBin, repoRoot, SHARED_CACHE } from "../harness/processes.ts";
-import { shapeOf, stagePage } from "./stage.ts";
+import { shapeOf, stagePage, stages } from "./stage.ts";
 
 const folder = "docs/operating";
-/** `moving.md` needs the real etcd, and has its own test. */
-const pages = fs
-  .readdirSync(path.join(repoRoot, folder))
-  .filter((name) => name !== "moving.md" && codeBlocks(`${folder}/${name}`, "sh").length > 0);
 
-it.each(pages)(`all command blocks of ${folder}/%s work as described`, async (page) => {
-  const { script, outputs, shownLines } = stagePage(page);
+it("every page with command blocks has a stage from its first block on", () => {
+  const pages = fs.readdirSync(path.join(repoRoot, folder));
+  const shown = pages.filter((page) => codeBlocks(`${folder}/${page}`, "sh").length > 0);
+  expect(stages.flatMap(({ page, heading }) => (heading ? [] : page)).sort()).toEqual(shown.sort());
+});
+
+/** `moving.sh` needs the real etcd, and has its own test. */
+const names = stages.map(({ name }) => name).filter((name) => name !== "moving.sh");
+
+it.each(names)("the command blocks of the stage %s work as described", async (name) => {
+  const { script, outputs, shownLines } = stagePage(name);
   const output = await runScript(async (home) => ({
     script: await onFreePorts(script),
     env: { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: home, ...SHARED_CACHE },

@@ -49,18 +49,16 @@ it("all shell blocks of README.md work in order", async () => {
       // On Windows, npm puts the programs into the prefix itself.
       "PATH=$PWD/global/bin:$PWD/global:$PATH",
       ...codeBlocks("README.md", "sh"),
-      "bin/etcdctl get /demo/color",
     ]
       .join("\n")
       .replaceAll(/^npm start/gm, "serve npm start")
       .replaceAll(/^npm install/gm, canInstall ? "npm install" : "# npm install")
-      .replaceAll(/^(etcd[cu]tl)-ts/gm, canInstall ? "$&" : "bin/$1");
+      .replaceAll(/^etcd[cu]tl(?= )/gm, canInstall ? "$&-ts" : "bin/$&");
     const env = { ...(await onFreePorts()), npm_config_prefix: path.join(folder, "global") };
     return { script, env };
   });
   expect(output).toMatch(/exit code 0$/);
-  // The key is read twice: after the revert, and from the restored data.
-  expect(output.match(/^\/demo\/color\nblue$/gm)).toHaveLength(2);
+  expect(output).toMatch(/^\/demo\/color\nblue$/m);
 }, 900_000);
 
 it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {

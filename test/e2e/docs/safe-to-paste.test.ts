@@ -13,8 +13,8 @@ const DESTRUCTIVE =
 const NEEDED: Record<string, string[]> = {
   // The rehearsal starts a cluster of its own, and points etcdctl at it in the same block.
   "deploy.md": [
-    "etcdctl put /_etcd/registry/TOKEN/_config/size 3",
-    "etcdctl put /config/color blue",
+    "etcdctl-ts put /_etcd/registry/TOKEN/_config/size 3",
+    "etcdctl-ts put /config/color blue",
     "kill -9 $MEMBERS && wait $MEMBERS || true",
     "rm -r data/b data/c",
   ],
@@ -24,7 +24,7 @@ const NEEDED: Record<string, string[]> = {
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
   ],
   // The step before it saves the history.
-  "loopback.md": [`etcdctl compaction "$(etcdctl endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
+  "space.md": [`etcdctl-ts compaction "$(etcdctl-ts endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
   // Both files were written by earlier steps of the page.
   "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf &&", "rm /etc/kubernetes/manifests/etcd.yaml"],
 };
@@ -41,6 +41,12 @@ it.each(fs.readdirSync(folder))("%s shows no destructive command that its task d
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   expect(text).not.toContain("<details>");
   expect(commands(text).filter((line) => DESTRUCTIVE.test(line))).toEqual(NEEDED[page] ?? []);
+});
+
+// The image has the tools under etcd's names.
+it.each(fs.readdirSync(folder).filter((page) => page !== "containers.md"))("%s names the installed tools", (page) => {
+  const lines = commands(fs.readFileSync(path.join(folder, page), "utf8"));
+  expect(lines.filter((line) => /\betcd[cu]tl [a-z-]/.test(line))).toEqual([]);
 });
 
 it("the restores of containers.md end at the first failure, and then start no member", () => {
@@ -82,20 +88,20 @@ it("stop_etcd stops no ready member without a snapshot or a claim, and a failed 
 });
 
 it.each([
-  ["change-addresses.md", /no member down.*3\. Stop the member/s],
+  ["replace-member.md", /no member down.*3\. Stop the member/s],
   ["containers.md", /all other members are healthy.*\n+```bash\ndocker stop etcd1 &&/],
   ["defragment.md", /no other member is down.*\n+```sh\nsystemctl stop/],
   ["space.md", /a voter runs, but.*Leave it running.*\n.*Remove it only if/],
   ["tls-and-auth.md", /restart the etcd members.*\s.*one member at a time/],
   ["upgrade-etcd.md", /zombie.*Stop one member.*start it/],
-  ["upgrade.md", /To abort it.*\s.*one at a time/],
-  ["verify.md", /no other member is down.*start it again.*\n+Stop the member/],
+  ["moving.md", /To abort it.*one at a time/],
+  ["salvage.md", /no other member is down.*start it again.*\n+Stop the member/],
 ])("%s keeps its reader from taking a second member out of service", (page, guard) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toMatch(guard);
 });
 
 it.each([
-  "change-addresses.md",
+  "replace-member.md",
   "containers.md",
   "defragment.md",
   "moving.md",
@@ -103,8 +109,7 @@ it.each([
   "space.md",
   "tls-and-auth.md",
   "upgrade-etcd.md",
-  "upgrade.md",
-  "verify.md",
+  "salvage.md",
 ])("%s uses the shared check before it stops a member", (page) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
@@ -113,21 +118,20 @@ it.each([
 it.each([
   ["containers.md", "stop_etcd && on 0"],
   ["containers.md", "on etcd1 "],
-  ["copy-keys.md", "## Export"],
+  ["keys.md", "`import` also reads"],
   ["deletions.md", "If your application still"],
-  ["quorum-lost.md", "The report ends with two restore commands"],
-  ["restore-from-backup.md", "As after any restore"],
-  ["restore-kubernetes.md", "## Kubernetes with kubeadm"],
-  ["restore-variants.md", "Then go on with [step 4]"],
+  ["recovery.md", "The report ends with two restore commands"],
+  ["restore-kubernetes.md", "Each node needs"],
+  ["restore-cluster.md", "Then go on with [step 4]"],
   ["salvage.md", "Run the restore command from the report"],
-  ["undo-changes.md", "If the preview is right"],
+  ["deletions.md", "If the preview is right"],
 ])("%s warns of old leader keys in the section before %j", (page, step) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   const [before, after] = text.split(step);
   expect(after).toBeDefined();
-  expect(before?.split(/^##+ /m).at(-1)).toContain("restore-cluster.md#leader-keys-and-locks-come-back");
+  expect(before?.split(/^##+ /m).at(-1)).toContain("#leader-keys-and-locks-come-back");
 });
 
-it.each(["moving.md", "loopback.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
+it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
 });

@@ -1,7 +1,8 @@
 /**
- * Turns a page of docs/operating into a script. A page shows only commands for a real cluster. The cluster and the
- * fault that they need are in `stages/PAGE.sh`:
+ * Turns a part of a page of docs/operating into a script. A page shows only commands for a real cluster. The cluster
+ * and the fault that they need are in a file of `stages`:
  *
+ *     @shows FILE#Heading              the first line: the part begins there, or at the top, and ends where another begins
  *     lines before the first heading   run first, after `stages/machines.sh`
  *     ## Heading                       the lines below it run before the blocks under that heading of the page
  *     @block                           runs the next of those blocks here; the others follow at the end
@@ -36,9 +37,9 @@ export function shapeOf(line: string): string {
     .trim();
 }
 
-/** Returns the text under each `## ` heading. The text before the first has the heading "". */
+/** Returns the text under each heading below the title. The text before the first has the heading "". */
 function sections(text: string): Map<string, string> {
-  const parts = ["", ...text.split(/^## (.*)\n/m)];
+  const parts = ["", ...text.split(/^##+ (.*)\n/m)];
   return new Map(parts.flatMap((part, i) => (i % 2 === 0 ? [[part, parts[i + 1] ?? ""] as const] : [])));
 }
 
@@ -54,17 +55,37 @@ function onThisMachine(script: string): string {
   return local;
 }
 
-export function stagePage(page: string): StagedPage {
-  const read = (file: string): string => fs.readFileSync(path.join(repoRoot, file), "utf8");
-  const stage = read(`test/e2e/docs/stages/${page.replace(/\.md$/, ".sh")}`).replaceAll(
-    /^@page (.*)#(.*)\n/gm,
-    (_, other: string, heading: string) => {
-      const text = sections(read(`docs/operating/${other}`)).get(heading);
-      if (text === undefined) throw new Error(`${other} has no heading "${heading}"`);
-      return blocksIn(text, "sh").join("");
-    },
-  );
-  const [shown, staged] = [sections(read(`docs/operating/${page}`)), sections(stage)];
+const read = (file: string): string => fs.readFileSync(path.join(repoRoot, file), "utf8");
+const STAGES = "test/e2e/docs/stages";
+
+/** The stages, each with the page and the heading at which its part begins. */
+export const stages = fs.readdirSync(path.join(repoRoot, STAGES)).flatMap((name) => {
+  const [, page, heading = "", text = ""] =
+    /^@shows ([^#\n]*)(?:#(.*))?\n([\s\S]*)/.exec(read(`${STAGES}/${name}`)) ?? [];
+  return page === undefined ? [] : [{ name, page, heading, text }];
+});
+type Stage = (typeof stages)[number];
+
+/** Returns the sections of the page that belong to the stage. The stage's own first lines come before them. */
+function partOf({ page, heading }: Stage): Map<string, string> {
+  const all = [...sections(read(`docs/operating/${page}`))];
+  const start = all.findIndex(([title]) => title === heading);
+  if (start < 0) throw new Error(`${page} has no heading "${heading}"`);
+  const isStart = (title: string) => stages.some((other) => other.page === page && other.heading === title);
+  const end = all.findIndex(([title], i) => i > start && isStart(title));
+  return new Map([["", ""], ...all.slice(start, end < 0 ? undefined : end)]);
+}
+
+export function stagePage(name: string): StagedPage {
+  const found = stages.find((each) => each.name === name);
+  if (!found) throw new Error(`there is no stage ${name}`);
+  const { page } = found;
+  const stage = found.text.replaceAll(/^@page (.*)#(.*)\n/gm, (_, other: string, heading: string) => {
+    const text = sections(read(`docs/operating/${other}`)).get(heading);
+    if (text === undefined) throw new Error(`${other} has no heading "${heading}"`);
+    return blocksIn(text, "sh").join("");
+  });
+  const [shown, staged] = [partOf(found), sections(stage)];
   for (const heading of staged.keys()) if (!shown.has(heading)) throw new Error(`${page} has no heading "${heading}"`);
   const steps = [...shown].map(([heading, text]) => {
     const blocks = blocksIn(text, "sh").map(onThisMachine);
@@ -78,7 +99,7 @@ export function stagePage(page: string): StagedPage {
   return {
     script: read("test/e2e/docs/stages/machines.sh") + steps.join(""),
     outputs: [...stage.matchAll(/^#> (.*)$/gm)].map(([, text]) => JSON.parse(`${text}`) as string),
-    shownLines: blocksIn(read(`docs/operating/${page}`), "text")
+    shownLines: blocksIn([...shown.values()].join(""), "text")
       .flatMap((block) => block.split("\n"))
       .filter((line) => !["", "..."].includes(line.trim())),
   };

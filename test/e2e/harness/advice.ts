@@ -61,13 +61,10 @@ export function indentedCommands(page: string): string[] {
   return lines.filter((line) => SCHEDULE.test(line) || new RegExp(`^${TOOL}`).test(line));
 }
 
-/** Returns the commands of the advice. A reader adds `-ts` to what they type; a program and a cron line must have it. */
+/** Returns the commands of the advice. */
 export function commandsIn(advice: Advice): readonly string[] {
   if (typeof advice === "string") return [...joinContinued(advice).matchAll(PRINTED)].map((m) => m.slice(1).join(""));
-  if (!("page" in advice)) return advice;
-  return indentedCommands(advice.page).map((line) =>
-    SCHEDULE.test(line) ? line : line.replaceAll(/\betcd[cu]tl(?= )/g, "$&-ts"),
-  );
+  return "page" in advice ? indentedCommands(advice.page) : advice;
 }
 
 /** Links the tools and Node into `tools`. The folder `system` hides the Node and any stock tools of this machine. */

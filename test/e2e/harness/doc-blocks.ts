@@ -26,9 +26,10 @@ export function codeBlocks(page: string, language: string): readonly string[] {
   return blocksIn(fs.readFileSync(path.join(repoRoot, page), "utf8"), language);
 }
 
+/** Returns the fenced blocks of a language, with the names that the tools have in a checkout's `bin`. */
 export function blocksIn(text: string, language: string): string[] {
-  return [...text.matchAll(new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, "gm"))].map(
-    ([, block]) => `${block}`,
+  return [...text.matchAll(new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, "gm"))].map(([, block]) =>
+    `${block}`.replaceAll(/\b(etcd[cu]tl)-ts\b/g, "$1"),
   );
 }
 

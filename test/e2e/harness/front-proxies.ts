@@ -93,7 +93,7 @@ export class FrontProxy implements AsyncDisposable {
 
   /** Writes the manual's configuration with this cluster's addresses, and returns the file. */
   #configure(): string {
-    const page = fs.readFileSync(path.join(repoRoot, "docs/reference/proxies.md"), "utf8");
+    const page = fs.readFileSync(path.join(repoRoot, "docs/reference/compatibility.md"), "utf8");
     const [, block = ""] = new RegExp(`\`\`\`${this.#name}\n(.*?)\`\`\``, "s").exec(page) ?? [];
     const text = block
       .replace("10.0.0.10:2379", this.endpoint)

@@ -8,7 +8,7 @@ import { hasMachines, type Machine, startMachines } from "../harness/machines.ts
 import { Member, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const LOCAL = "https://127.0.0.1:2379";
-const PAGE = { page: "docs/operating/loopback.md" };
+const PAGE = { page: "docs/operating/defragment.md" };
 const LEADS = 'etcdctl-ts endpoint status | grep -q "B, true"';
 const LARGE_PUT = "head -c 500000 /dev/zero | tr '\\0' x | etcdctl-ts put large";
 
@@ -122,7 +122,7 @@ describe.skipIf(!hasMachines || !realBin)("members in network namespaces", () =>
       const refusal = await first.follow(await first.job(1), { only: /space recover/, exitCodes: [1] });
       expect(refusal).toContain("(m1) runs");
 
-      const steps = source === "manual" ? PAGE : refusal;
+      const steps = source === "manual" ? { page: "docs/operating/space.md" } : refusal;
       await first.follow(steps, { only: /before-recover|compaction/ });
       for (const { follow } of nodes)
         expect(await follow(steps, { only: /size > 0/ })).toContain("There is room here now");

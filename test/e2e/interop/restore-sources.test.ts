@@ -7,7 +7,7 @@ import { followAdvice } from "../harness/advice.ts";
 import { allocateMembers, launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { httpRequest, type Member, must, realBin, run, temporaryFolder } from "../harness/processes.ts";
 
-const RESTORE = { page: "docs/operating/restore-variants.md" };
+const RESTORE = { page: "docs/operating/restore-cluster.md" };
 const ADDRESS = "s3://backups/snapshots/backup.db.gz";
 
 describe.skipIf(!realBin || !hasMinio)("three members of the real etcd", () => {
@@ -57,7 +57,7 @@ describe.skipIf(!realBin || !hasMinio)("three members of the real etcd", () => {
 
   it("are restored from a snapshot in a bucket", async () => {
     await stock(0, "put", "key", "in the bucket");
-    await followAdvice({ page: "docs/operating/nightly-backup.md" }, { only: /s3:/, cwd, env });
+    await followAdvice({ page: "docs/operating/backup-s3.md" }, { only: /snapshots/, cwd, env });
     await stock(0, "put", "key", "wrong");
 
     const plan = await dryRun(/s3:/);

@@ -109,7 +109,7 @@ export class Operator {
     await this.#choose(sides, namedIn(clusters.flatMap(({ names }) => names).join(" ")));
   }
 
-  /** docs/operating/quorum-lost.md */
+  /** docs/operating/recovery.md */
   async #compareAll(): Promise<void> {
     const site = this.#site;
     this.#hasCompared = true;

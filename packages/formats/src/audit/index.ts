@@ -1,4 +1,4 @@
-/** A line of the audit log, as the server writes and the tools read it: docs/reference/audit-log.md. */
+/** A line of the audit log, as the server writes and the tools read it: docs/reference/formats.md. */
 import { terminalJson } from "../go/unsafe-text.ts";
 
 /** Raised only by a change that a reader of the earlier version would misread; fields and operations may be added. */

@@ -1,11 +1,10 @@
+@shows keys.md
 cluster a
 etcdctl put /config/app '{"timeout": 5}'
 etcdctl put /config/web/port 8080
-etcdctl snapshot save backup.db
 export VISUAL="sed -i.old s/5/7/"
 
 #> "/config/\n"
 #> "├── app\n└── web/\n    └── port\n"
-#> "/config/app\n/config/web/\n"
 #> "/config/web/port\n8080\n"
 #> "timeout: 7\nOK\n"

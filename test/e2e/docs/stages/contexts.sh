@@ -1,3 +1,4 @@
+@shows contexts.md
 cluster a
 unset ETCDCTL_ENDPOINTS
 

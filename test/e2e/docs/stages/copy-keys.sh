@@ -1,3 +1,4 @@
+@shows keys.md#Copy keys
 cluster b
 cluster a
 etcdctl put /config/app '{"replicas": 2}'
@@ -11,4 +12,3 @@ export ETCDCTL_ENDPOINTS=${CLIENT[b]}
 #> "2 keys put, 0 keys deleted\nTo undo, go back to revision 1: etcdctl "
 #> " revert --rev=1 --unchanged-since=2 --prefix /config/\n"
 #> "--prefix /config/\n/config/app\n\n/config/icon\n"
-#> "/copy/app\n{\"replicas\": 2}\n"

@@ -1,3 +1,4 @@
+@shows deletions.md#Restore a Kubernetes namespace or object
 cluster a
 # test/e2e/kubernetes has a real control plane. These are the writes of one that stores JSON.
 store() { etcdctl put /registry/$1 "{\"apiVersion\":\"$2\",\"kind\":\"$3\",\"metadata\":{\"uid\":\"$3\"${4:-}}}"; }
@@ -10,7 +11,7 @@ etcdctl del /registry/namespaces/shop
 ## 3. Preview, then restore
 # Pasted again after the compaction, step 2 must keep the snapshot that has the history.
 etcdctl compaction 6
-@page deleted-namespace.md#2. Save the history
+@page deletions.md#2. Save the history
 
 ## Restore by name
 etcdctl del /registry/deployments/shop/web

@@ -1,3 +1,4 @@
+@shows deletions.md
 cluster a
 for i in $(seq 40); do echo "{\"key\":\"/apisix/routes/$i\",\"value\":\"route\"}"; done > routes.jsonl
 etcdctl import routes.jsonl
@@ -9,12 +10,14 @@ for i in 1 2 3; do echo "{\"key\":\"/gateway/routes/$i\",\"value\":\"route\"}"; 
 etcdctl snapshot save last-night.db
 etcdctl del --prefix /gateway/
 etcdctl compaction 8
-
-## The verdict
+@block
+@block
 etcdctl put /heartbeat new
 etcdctl put /heartbeat newer
 etcdctl del /config/db
 etcdctl put /config/db new
+etcdctl revert --deletion=12 || true
+etcdctl revert --deletion=12 --replace=/config/db
 
 #> "revision 5: 40 keys under /apisix/routes/ (40 missing)\n  etcdctl "
 #> "Restoring 40 keys under /apisix/routes/, as before revision 5.\n"

@@ -1,3 +1,4 @@
+@shows deploy.md
 ## Rehearse on one machine
 @page tls-and-auth.md#Issue certificates
 

@@ -1,3 +1,4 @@
+@shows keys.md#Read Kubernetes objects
 cluster a
 # A Deployment, and then a changed version of it, in the format of the API server.
 base64 -d << END | etcdctl put /registry/deployments/default/web
@@ -9,11 +10,10 @@ azhzAAoVCgdhcHBzL3YxEgpEZXBsb3ltZW50El8KJAoDd2ViGgdkZWZhdWx0OAJCBgiAsZHSBloKCgNh
 CgNhcHASA3dlYhojCgxaCgoDYXBwEgN3ZWISExIRCgN3ZWISCm5naW54OjEuMjkaABoAIgA=
 END
 
-## Read a Deployment
-@block
+## Encrypted values
 etcdctl get /registry/deployments/default/web -w yaml
+cat web.yaml
 
-#> "/registry/deployments/default/web\n"
 #> "      spec:\n        replicas: 3\n"
 #> "  - spec.template.spec.containers[0].image: \"nginx:1.28\"\n  + spec.template.spec.containers[0].image: \"nginx:1.29\"\n"
 #> "apiVersion: apps/v1\nkind: Deployment\n"

@@ -1,3 +1,4 @@
+@shows locks.md
 cluster a
 
 #> "writing the report\n"

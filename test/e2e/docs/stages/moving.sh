@@ -1,3 +1,4 @@
+@shows moving.md
 # The members run the real etcd until a unit's drop-in names another program.
 ETCD=$ETCD_REAL_BIN/etcd
 cluster a b c
@@ -16,15 +17,13 @@ for HERE in c b a; do
 done
 etcdctl get /config/color
 
-## A single member
+## Kubernetes with kubeadm
+# A stopped cluster can be converted at once.
 stop a b c
-for HERE in a b c; do
-  @block
-done
+for name in a b c; do etcdutl migrate --data-dir $name/var/lib/etcd --to lmdb; done
 etcdutl inspect {a,b,c}/var/lib/etcd
 
-## From a snapshot
-# There and back.
+# A snapshot moves a cluster too, there and back.
 for next in "$ETCD_REAL_BIN/etcd" etcd; do
   ETCD=etcd
   for name in a b c; do start $name; done
@@ -40,7 +39,6 @@ for next in "$ETCD_REAL_BIN/etcd" etcd; do
   stop a b c
 done
 
-## Kubernetes with kubeadm
 # Stands in for the kubelet: runs the command of the manifest with the programs of its image, stops it when the manifest
 # changes or disappears, and records when the readiness probe succeeds.
 HERE=node
@@ -74,7 +72,8 @@ END
 kubelet &
 until [ -f ready.txt ]; do sleep 0.1; done
 
-## etcd 3.6 and 3.7
+## Upgrade etcd-ts
+diff node/etc/kubernetes/etcd-{go,ts}.yaml || true
 until [ "$(wc -l < ready.txt)" = 3 ]; do sleep 0.1; done
 cat ready.txt
 

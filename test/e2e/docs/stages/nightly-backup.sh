@@ -1,10 +1,11 @@
+@shows nightly-backup.md
 cluster a
 etcdctl put /config/color blue
 
-## Is the backup usable?
+## Test the backup
 @block
-head -c 500 monday.db.gz | etcdutl snapshot status - || echo "exit code $?"
+head -c 500 backup.db.gz | etcdutl snapshot status - || echo "exit code $?"
 
-#> "would restore  monday.db.gz, "
+#> "would restore  backup.db.gz, "
 #> "Error: standard input is damaged or incomplete: unexpected end of file"
 #> "\nexit code 1\n"

@@ -1,3 +1,4 @@
+@shows recovery.md
 link_data a b c
 cluster a b c
 HERE=b

@@ -1,15 +1,15 @@
+@shows replace-member.md
 cluster a b c
 export ETCDCTL_ENDPOINTS=${CLIENT[a]},${CLIENT[b]}
 etcdctl put key value
 crash c
 rm -r c
 
-## 1. See the plan
-@block
-@block
+## 1. Replace it
+etcdctl member replace c --dry-run
 etcdctl member replace "$(etcdctl member list | grep ', b, ' | cut -d, -f1)" || echo "exit code $?"
 
-## 3. Start the new member
+## 2. Start the new member
 mkdir -p c/etc/default && grep ^ETCD_ new-member.txt > c/etc/default/etcd
 HERE=c
 

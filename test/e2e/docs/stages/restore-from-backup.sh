@@ -1,3 +1,4 @@
+@shows restore-cluster.md#Restore to a point in time
 cluster a
 etcdctl put /config/color blue
 etcdctl backup run repository --once
@@ -5,9 +6,10 @@ etcdctl put /config/color green
 etcdctl del --prefix /config/
 etcdctl backup run repository --once
 
-#> ", /config/color: PUT 5 bytes\n"
-#> ", /config/color: DELETE\n"
-#> "/config/color\ngreen\n"
-#> "1 key put, 0 keys deleted\n"
+## Which backup do you have?
+etcdutl get restore.db /config/color
+etcdutl snapshot restore repository --rev 3 --data-dir a/var/lib/etcd --replace --dry-run
+
+#> "green\n"
 #> "Using revision 3 of repository"
 #> "Nothing was changed."

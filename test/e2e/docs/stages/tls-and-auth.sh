@@ -1,3 +1,4 @@
+@shows tls-and-auth.md
 ## Users and roles
 as root put /config/color blue
 @block

@@ -1,3 +1,4 @@
+@shows salvage.md#Check a member for damage
 link_data a
 cluster a
 for i in 1 2 3 4 5; do etcdctl put "key$i" "value $i"; done

@@ -1,5 +1,5 @@
 /**
- * The audit log of a member (docs/reference/audit-log.md). Changes are logged when they are applied, by every member:
+ * The audit log of a member (docs/reference/formats.md). Changes are logged when they are applied, by every member:
  * the entry names the user, so a change has a line even if its client has gone, or the member that took the request
  * has died or is etcd. That member adds what only it knows, the client's address and certificate. What never reaches
  * the raft log comes from api/v3/audit.ts.

@@ -1,5 +1,5 @@
 /**
- * Describes requests for the audit log (docs/reference/audit-log.md). Each function returns JSON members with a leading
+ * Describes requests for the audit log (docs/reference/formats.md). Each function returns JSON members with a leading
  * comma. Fields are picked one by one, so that no value, password or token can get into a line.
  */
 import { isUtf8 } from "node:buffer";

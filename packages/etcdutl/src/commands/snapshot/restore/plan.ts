@@ -1,4 +1,4 @@
-// Decides what a restore does. It reads nothing and prints nothing. docs/reference/restore.md has these rules as a table.
+// Decides what a restore does. It reads nothing and prints nothing.
 import { DEFAULT_MEMBER_NAME, DEFAULT_PEER_URL, DEFAULT_TOKEN } from "@etcd-ts/cli";
 import type { Member } from "@etcd-ts/server/storage";
 import {
