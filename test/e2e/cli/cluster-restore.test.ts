@@ -164,6 +164,13 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(fs.readFileSync(hosts().path(`m1/${name}.unit`), "utf8")).toBe("active\n");
   });
 
+  it("brings the tools along with their module for the database of an etcd-ts member", SLOW, async () => {
+    hosts().write("m1/failing", "check stopped");
+    const { code, stdout, stderr } = await restore();
+    expect(stdout).toMatch(/^Copying the tools.*\n +\d+ +\d+ {2}the old data on m1\n/s);
+    expect([code, await color(), leftovers()], stderr).toEqual([0, "saved", []]);
+  });
+
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
       hosts().write("m1/kube/keys.yaml", encryptionConfig(...names));
