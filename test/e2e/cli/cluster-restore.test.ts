@@ -171,6 +171,21 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect([code, await color(), leftovers()], stderr).toEqual([0, "saved", []]);
   });
 
+  it("only warns if it cannot forget its plan, and does not take --yes for a second restore", async () => {
+    hosts().write("m1/lost", "rm -f [^ ]*plan.json");
+    const first = await restore(["--yes"]);
+    expect([first.code, first.stderr]).toEqual([0, expect.stringContaining("plan.json may be left")]);
+    await put("color", "acknowledged");
+
+    hosts().write("events", "");
+    const { code, stderr } = await restore(["--yes"]);
+    expect(stderr).toMatch(/is complete, and a new one would discard.*without --yes/s);
+    expect([code, hosts().events(), await color()]).toEqual([1, [], "acknowledged"]);
+    const words = /^ {2}etcdctl (.* doctor .*)$/m.exec(stderr)![1]!.split(" ");
+    const check = await hosts().etcdctl([...words, "--interval=10ms", "-w=json"]);
+    expect(JSON.parse(check.stdout).restoreVerdict).toBe("restored");
+  });
+
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
       hosts().write("m1/kube/keys.yaml", encryptionConfig(...names));

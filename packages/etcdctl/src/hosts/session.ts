@@ -79,6 +79,11 @@ export class Session {
     return this.context.flags.bool("dry-run");
   }
 
+  /** Nobody answers the question, or reads what comes before it. */
+  get isUnattended(): boolean {
+    return this.context.flags.bool("yes");
+  }
+
   say(...parts: readonly Report[]): void {
     report(this.#output, ...parts);
   }
@@ -117,8 +122,8 @@ export class Session {
 
   /** @throws ExitError unless the user agrees */
   async confirm(question: string): Promise<void> {
-    const { flags, io } = this.context;
-    if (flags.bool("yes")) return;
+    const { io } = this.context;
+    if (this.isUnattended) return;
     const input = { isTerminal: io.input.isTerminal, readLine: () => this.#readAnswer() };
     const isYes = await answersYes({ input, err: io.err }, question);
     if (!io.input.isTerminal || this.signal.aborted) io.err.write("\n");
