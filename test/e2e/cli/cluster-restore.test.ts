@@ -1,4 +1,5 @@
 /** The guards of `etcdctl cluster restore`, with stand-ins for ssh, systemd and the containers. */
+import { spawn } from "node:child_process";
 import { createCipheriv } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
@@ -184,6 +185,25 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     const words = /^ {2}etcdctl (.* doctor .*)$/m.exec(stderr)![1]!.split(" ");
     const check = await hosts().etcdctl([...words, "--interval=10ms", "-w=json"]);
     expect(JSON.parse(check.stdout).restoreVerdict).toBe("restored");
+  });
+
+  it("refuses a second run without touching the first one's copy, and takes the lock of a killed run", async () => {
+    const words = ["cluster", "restore", "s.db", ...hosts().operands()];
+    const first = spawn("etcdctl-ts", words, { env: hosts().env, cwd: hosts().cluster.folder.path });
+    try {
+      let asked = "";
+      first.stderr.on("data", (piece) => {
+        asked += piece;
+      });
+      await until("the first run asks", async () => asked.includes("Go on?"));
+      const others = [restore(["--dry-run"]), hosts().etcdctl(["cluster", "defrag", ...hosts().operands()])];
+      for (const { code, stderr } of await Promise.all(others))
+        expect([code, stderr]).toEqual([1, expect.stringContaining("or cluster defrag is running on m1")]);
+      expect(fs.readdirSync(hosts().path("m1/work"))).toEqual(["snapshot"]);
+    } finally {
+      first.kill("SIGKILL");
+    }
+    expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
   describe("under kubeadm", () => {

@@ -11,7 +11,12 @@ import { type Ended, ourBin, type RunOptions, run, SHARED_CACHE } from "./proces
 import { staticPod } from "./static-pod.ts";
 import { type Slot, TestCluster } from "./test-cluster.ts";
 
-const MOVED = { "/var/lib/etcd-restore": "work", "/var/lib/etcd-ts-tools": "tools", "/etc/kubernetes": "kube" };
+const MOVED = {
+  "/var/lib/etcd-restore": "work",
+  "/var/lib/etcd-ts-tools": "tools",
+  "/etc/kubernetes": "kube",
+  "/run/etcd-ts-cluster.lock": "lock",
+};
 
 const standIns = (root: string): Readonly<Record<string, string>> => ({
   ssh: `case "$*" in *" -O exit "*) exit ;; esac

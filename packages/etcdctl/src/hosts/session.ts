@@ -1,4 +1,5 @@
 // One run of a procedure on several hosts: its connections, its output, its question, and the clean-up after any end.
+import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import {
   aborted,
@@ -16,6 +17,7 @@ import {
 } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
 import type { Json } from "../go/json.ts";
+import { type Lock, takeLock } from "./lock.ts";
 import { examine, type Machine, type Operand } from "./machine.ts";
 import { Connections, type Host, LoginError } from "./ssh.ts";
 import { HostError, onAll } from "./steps.ts";
@@ -48,6 +50,7 @@ export class Session {
   readonly #output: Output;
   readonly #connections: Connections;
   readonly #cleanUps: (() => Promise<unknown>)[] = [];
+  readonly #locks: Lock[] = [];
 
   private constructor(context: CommandContext, isJson: boolean) {
     this.context = context;
@@ -93,6 +96,7 @@ export class Session {
     this.#cleanUps.unshift(cleanUp);
   }
 
+  /** Also locks the hosts until the run ends. */
   async logIn(operands: readonly Operand[]): Promise<{ reached: Reached[]; unreached: Unreached[] }> {
     const reached: Reached[] = [];
     const unreached: Unreached[] = [];
@@ -104,7 +108,17 @@ export class Session {
         unreached.push({ operand, error });
       }
     }
+
+    // In one order, so that one of two runs gets all.
+    const runId = randomUUID();
+    for (const { host } of reached.toSorted((a, b) => a.host.address.localeCompare(b.host.address)))
+      this.#locks.push(await takeLock(host, runId));
     return { reached, unreached };
+  }
+
+  /** Call it after a long wait, before anything stops. @throws HostError if another run may have begun */
+  requireLocks(): void {
+    for (const lock of this.#locks) lock.require();
   }
 
   /** Provides the tools, and finds out what runs etcd. */
@@ -145,6 +159,7 @@ export class Session {
 
   async #close(): Promise<void> {
     for (const cleanUp of this.#cleanUps) await cleanUp();
+    await onAll(this.#locks, (lock) => lock.release());
     await this.#connections[Symbol.asyncDispose]();
   }
 
