@@ -58,6 +58,15 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /API server on m3 is not ready\n {2}\[-\]informer-sync failed/);
   });
 
+  it("asks with another node's kubectl, and refuses if no node has one", async () => {
+    await hosts.useKubeadm({ "advertise-address": "127.0.0.1" });
+    for (const name of ["m1", "m2"]) hosts.write(`${name}/no-kubectl`, "");
+    const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"]);
+    expect([code, hosts.events()], stderr).toEqual([0, ["m3 ready", "m3 ready", "m3 ready"]]);
+    hosts.write("m3/no-kubectl", "");
+    expectRefusal(await defrag(), /cannot run kubectl on m1/);
+  });
+
   it("starts the member and its dependents after a failure, and goes no further", async () => {
     writeAll("failing", "defrag");
     writeAll("etcd.show", "RequiredBy=flannel.service\n");

@@ -245,6 +245,14 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(await color()).toBe("later");
     });
 
+    it("restores without kubectl, and says that the API server's readiness is unknown", async () => {
+      await useKeys("january");
+      hosts().write("m1/no-kubectl", "");
+      const { code, stdout, stderr } = await restore();
+      expect(stdout, stderr).toMatch(/cannot run kubectl there.*Stopping.*API servers on m1 is unknown/s);
+      expect([code, await color()]).toEqual([0, "saved"]);
+    });
+
     it("waits for the API server, and gives a new node its role and taint", SLOW, async () => {
       await useKeys("february", "january");
       hosts().write("m1/unready", "\n\n");

@@ -12,7 +12,24 @@ const REGISTRATION_WAIT_MS = 60_000;
 
 export const hasApiServer = ({ controlPlane }: Machine): boolean => controlPlane?.apiServer !== undefined;
 
-function kubectl({ host, controlPlane }: Machine, user: "admin" | "scheduler", ...args: string[]): Promise<Result> {
+export const lacksKubectl = (machine: Machine): boolean => hasApiServer(machine) && !machine.controlPlane?.kubectlHost;
+
+/** Gives a node without kubectl that of another. Without its address, the other would ask its own API server. */
+export function shareKubectl(machines: readonly Machine[]): Machine[] {
+  const kubectlHost = machines.find(({ controlPlane }) => controlPlane?.kubectlHost)?.host;
+  return machines.map((machine) => {
+    const { controlPlane } = machine;
+    if (!lacksKubectl(machine) || !controlPlane?.apiServer?.flag("advertise-address")) return machine;
+    return { ...machine, controlPlane: { ...controlPlane, kubectlHost } };
+  });
+}
+
+function kubectl(
+  { host: own, controlPlane }: Machine,
+  user: "admin" | "scheduler",
+  ...args: string[]
+): Promise<Result> {
+  const host = controlPlane?.kubectlHost ?? own;
   const address = controlPlane?.apiServer?.flag("advertise-address") ?? "";
   const port = controlPlane?.apiServer?.flag("secure-port") || "6443";
   const server = `https://${address.includes(":") ? `[${address}]` : address || "127.0.0.1"}:${port}`;

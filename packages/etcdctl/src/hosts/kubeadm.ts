@@ -24,6 +24,8 @@ export interface ControlPlane {
   readonly etcd: StaticPod;
   /** Undefined on a node that has only etcd. */
   readonly apiServer: StaticPod | undefined;
+  /** Where kubectl can ask that API server. Undefined if nowhere. */
+  readonly kubectlHost: Host | undefined;
 }
 
 const normalized = (directory: string): string => path.posix.resolve("/", directory);
@@ -59,17 +61,17 @@ export async function readStaticPod(host: Host, name: string): Promise<StaticPod
 export const mounts = (pod: StaticPod, directory: string): boolean => pod.hostPaths.includes(normalized(directory));
 
 export async function readControlPlane(host: Host, etcd: StaticPod): Promise<ControlPlane> {
-  const needs = async (words: readonly string[], purpose: string, packageName: string): Promise<void> => {
-    const result = await host.run(words);
-    if (result.code === 0) return;
-    const advice = sentence(`It ${purpose}. If it is missing, install the package ${packageName}.`);
-    throw new HostError(`root cannot run ${words[0]} on ${host.address}`, errorsOf(result), advice);
-  };
+  const listed = await host.run(listing(["etcd"]));
+  if (listed.code !== 0) {
+    const advice = sentence(
+      "It stops the control plane's containers. If it is missing, install the package cri-tools.",
+    );
+    throw new HostError(`root cannot run crictl on ${host.address}`, errorsOf(listed), advice);
+  }
 
   const apiServer = await readStaticPod(host, "kube-apiserver");
-  await needs(listing(["etcd"]), "stops the control plane's containers", "cri-tools");
-  if (apiServer) await needs(["kubectl", "version", "--client"], "asks whether the API server is ready", "kubectl");
-  return { etcd, apiServer };
+  const hasKubectl = apiServer !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
+  return { etcd, apiServer, kubectlHost: hasKubectl ? host : undefined };
 }
 
 /** A user's pod may have a container of the same name. */

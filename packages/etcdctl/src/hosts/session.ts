@@ -17,6 +17,7 @@ import {
 } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
 import type { Json } from "../go/json.ts";
+import { shareKubectl } from "./api-server.ts";
 import { type Lock, takeLock } from "./lock.ts";
 import { examine, type Machine, type Operand } from "./machine.ts";
 import { Connections, type Host, LoginError } from "./ssh.ts";
@@ -131,7 +132,10 @@ export class Session {
       }),
     );
     const tools = await provideTools(this.context.io, hosts, (line) => this.say(line));
-    return onAll([...reached.entries()], ([i, { operand, host }]) => examine(operand, host, tools[i]!, unit));
+    const machines = await onAll([...reached.entries()], ([i, { operand, host }]) =>
+      examine(operand, host, tools[i]!, unit),
+    );
+    return shareKubectl(machines);
   }
 
   /** @throws ExitError unless the user agrees */

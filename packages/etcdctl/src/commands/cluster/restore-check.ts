@@ -1,6 +1,6 @@
 // Only the running cluster shows that a restore has worked.
 import { commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
-import { awaitApiServer, hasApiServer, markControlPlane } from "../../hosts/api-server.ts";
+import { awaitApiServer, hasApiServer, lacksKubectl, markControlPlane } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
 import { answerOf, linesOf } from "../../hosts/execute.ts";
 import type { Machine } from "../../hosts/machine.ts";
@@ -53,13 +53,29 @@ export function findingsReport(findings: readonly Finding[], checker: Checker): 
 
 /** @throws HostError unless all API servers become ready */
 export async function awaitKubernetes(session: Session, machines: readonly Machine[]): Promise<void> {
-  const nodes = machines.filter(hasApiServer);
+  const nodes = machines.filter((machine) => hasApiServer(machine) && !lacksKubectl(machine));
   if (nodes.length > 0) session.say(sentence(`Waiting up to ${API_WAIT_MS / 1000} s for the API servers`));
   await onAll(nodes, async (node) => {
     await awaitApiServer(node, { timeoutMs: API_WAIT_MS, signal: session.signal });
     session.say(sentence(`The API server on ${node.address} is ready.`));
     session.say(await markControlPlane(node, session.signal));
   });
+}
+
+export function verdictReport(machines: readonly Machine[]): Report {
+  const unasked = machines.filter(lacksKubectl).map(({ address }) => address);
+  if (unasked.length > 0) {
+    return sentence(
+      `The cluster is restored. Without kubectl, the readiness of the API servers on ${unasked.join(", ")} is unknown. ` +
+        "If a node has joined since the snapshot, run `kubeadm init phase mark-control-plane` there. " +
+        "Restart any other clients that log in or watch keys.",
+    );
+  }
+  return sentence(
+    machines.some(hasApiServer)
+      ? "The cluster is restored, and its API servers are ready. Restart any other clients that log in or watch keys."
+      : "The cluster is restored. Restart the clients that log in or watch keys.",
+  );
 }
 
 /** Returns a warning for each host on which a unit has not come back. */

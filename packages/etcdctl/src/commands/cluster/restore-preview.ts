@@ -10,6 +10,7 @@ import {
   table,
   warning,
 } from "@etcd-ts/cli";
+import { lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
@@ -106,6 +107,10 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     machine.controlPlane &&
       isOld({ state }) &&
       sentence("This is a kubeadm node, so its kubelet and its control plane will be stopped.", { lead: "  " }),
+    lacksKubectl(machine) &&
+      warning("root cannot run kubectl there, so this run will not know whether its API server is ready.", {
+        lead: "  ",
+      }),
     clientsReport(clients.hosts[i]!),
   ];
 
