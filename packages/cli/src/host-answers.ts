@@ -12,8 +12,13 @@ export interface MemberAnswer {
   readonly isRunning: boolean;
   /** Absent if the directory has no member, or does not tell which. */
   readonly member?: { readonly id: string; readonly name: string; readonly peerURLs: readonly string[] } | undefined;
-  /** Those of all members that the directory knows. */
-  readonly clusterURLs: readonly string[];
+  /** All that the directory knows. */
+  readonly members: readonly {
+    readonly name: string;
+    readonly isLearner: boolean;
+    readonly peerURLs: readonly string[];
+    readonly clientURLs: readonly string[];
+  }[];
 }
 
 /** The values that are stored with one key, and that the configuration treats alike. */

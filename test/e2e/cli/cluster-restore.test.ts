@@ -317,6 +317,27 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
   });
 
+  it("offers no restore of the others if a host only refuses the login", async () => {
+    hosts().write("m2/denied", "");
+    const result = await restore();
+    expectRefusal(result, /Permission denied/);
+    expect(result.stderr).not.toContain("--initial-cluster");
+  });
+
+  it("repeats the typed flags in the command for the others, which refuses while the lost voter answers", async () => {
+    fs.rmSync(hosts().path("m2"), { recursive: true });
+    const { endpoint } = hosts().cluster.slots[0]!;
+    const env = { ETCDCTL_ENDPOINTS: "" };
+    const { stderr } = await restore([`--endpoints=${endpoint}`, "--user=root:secret", "--dry-run"], { env });
+    const words = /^ {2}etcdctl (.*)$/m.exec(stderr)![1]!.split(" ");
+    expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
+
+    const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
+    expectRefusal(await printed(), /old voters that still answer: m2 at http/);
+    await hosts().cluster.slots[1]!.member!.stop();
+    expect(await printed()).toMatchObject({ code: 0 });
+  });
+
   function runPatroni(name: string, { timeline, store = "etcd3" }: { timeline: number; store?: string }): void {
     const [directory, config] = [hosts().path(`${name}/pg`), hosts().path(`${name}/patroni.yml`)];
     const postgresql = { data_dir: directory, bin_dir: directory };

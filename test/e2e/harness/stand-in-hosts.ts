@@ -22,7 +22,9 @@ const standIns = (root: string): Readonly<Record<string, string>> => ({
   ssh: `case "$*" in *" -O exit "*) exit ;; esac
     while [ "$1" != -- ]; do shift; done
     export STAND_IN_STATE=${root}/$2
-    if [ ! -d "$STAND_IN_STATE" ] || printf %s "$3" | grep -qEf "$STAND_IN_STATE/lost" 2>/dev/null; then exit 255; fi
+    if [ ! -d "$STAND_IN_STATE" ]; then echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; fi
+    if [ -e "$STAND_IN_STATE/denied" ]; then echo "$2: Permission denied (publickey)." >&2; exit 255; fi
+    if printf %s "$3" | grep -qEf "$STAND_IN_STATE/lost" 2>/dev/null; then exit 255; fi
     echo "A login script greets."
     exec sh -c "$(printf %s "$3" | sed "${Object.entries(MOVED)
       .map(([from, to]) => `s,${from},$STAND_IN_STATE/${to},g`)

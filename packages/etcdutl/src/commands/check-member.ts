@@ -48,7 +48,12 @@ async function readMember(dataDir: string): Promise<MemberAnswer> {
   return {
     isRunning: !(await isStopped(dataDir)),
     member: own && { id: hex(own.id), name: own.name, peerURLs: own.peerUrls },
-    clusterURLs: found?.members.flatMap(({ peerUrls, clientUrls }) => [...peerUrls, ...clientUrls]) ?? [],
+    members: (found?.members ?? []).map(({ name, isLearner, peerUrls, clientUrls }) => ({
+      name,
+      isLearner,
+      peerURLs: peerUrls,
+      clientURLs: clientUrls,
+    })),
   };
 }
 

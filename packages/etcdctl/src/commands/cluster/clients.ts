@@ -71,7 +71,10 @@ export async function findClients(
   const local = surveys.flatMap(({ patronis }) => patronis);
   const namespaces = unique([DEFAULT_NAMESPACE, ...local.map(({ namespace }) => namespace)]);
   const members = (await onAll(namespaces, (namespace) => patroniMembers(machines[0]!, checker, namespace))).flat();
-  const addresses = machines.flatMap(({ address, data }) => [address, ...data.clusterURLs]);
+  const addresses = machines.flatMap(({ address, data }) => [
+    address,
+    ...data.members.flatMap(({ peerURLs, clientURLs }) => [...peerURLs, ...clientURLs]),
+  ]);
   const clusterHosts = [...addresses, ...checker.endpoints.split(",")].map(hostOf);
 
   const hosts = await onAll(surveys, async ({ machine, named, dependents, patronis }): Promise<Clients> => {

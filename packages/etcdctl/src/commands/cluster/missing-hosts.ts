@@ -3,10 +3,15 @@ import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
 import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import type { Unreached } from "../../hosts/session.ts";
+import { UnreachableHostError } from "../../hosts/ssh.ts";
 import { HostError } from "../../hosts/steps.ts";
 
 /** Returns the command line of this run for other hosts, and with more flags for etcdutl. */
 export type CommandFor = (machines: readonly Machine[], flags: readonly string[]) => string[];
+
+const MAY_SERVE =
+  "If the others already serve the data of the earlier restore, a new one discards their writes. " +
+  "Then only replace the lost member, with `etcdctl member remove` and `etcdctl member add`.";
 
 function entriesOf({ data, controlPlane, name: given }: Machine): string[] {
   const name = given || controlPlane?.etcd.flag("name") || data.member?.name || "NAME";
@@ -43,7 +48,7 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
 export function requireAllHosts(
   machines: readonly Machine[],
   unreached: readonly Unreached[],
-  commandFor: CommandFor,
+  { commandFor, hasKeptPlan }: { readonly commandFor: CommandFor; readonly hasKeptPlan: boolean },
 ): void {
   const isKubeadm = machines.some(({ controlPlane }) => controlPlane);
   const isReinstalled = ({ controlPlane, data, unit }: Machine): boolean =>
@@ -54,12 +59,13 @@ export function requireAllHosts(
     throw new HostError(
       `cannot log in to ${unreached.map(({ operand }) => operand.address).join(", ")}`,
       unreached.map(({ error }) => error.details),
-      others.length > 0 && [
-        sentence(
-          "Repeat this command when the login works. If a host is lost, keep etcd from starting there, and restore the others:",
-        ),
-        stepsWithout(others, commandFor),
-      ],
+      sentence("Repeat this command when the login works."),
+      others.length > 0 &&
+        unreached.every(({ error }) => error instanceof UnreachableHostError) && [
+          hasKeptPlan && sentence(MAY_SERVE),
+          sentence("If a host is lost, keep etcd from starting there, and restore the others:"),
+          stepsWithout(others, commandFor),
+        ],
     );
   }
 
@@ -67,6 +73,7 @@ export function requireAllHosts(
   if (reinstalled.length === 0) return;
   throw new HostError(
     `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
+    hasKeptPlan && sentence(MAY_SERVE),
     sentence("A reinstalled node cannot start a restored member, so restore the others:"),
     stepsWithout(others, commandFor),
   );

@@ -15,6 +15,7 @@ import type { Checker } from "../../hosts/checker.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
+import { requireLeftOutStopped } from "./left-out.ts";
 import { isOld, makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
 import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
@@ -39,6 +40,8 @@ interface Planned extends Omit<KeptPlan, "units"> {
 export interface Preview extends Planned {
   readonly clients: AllClients;
   readonly secrets: Secrets;
+  /** Warnings about the old voters that are left out. */
+  readonly leftOut: Report;
   /** Whether an unfinished restore has another snapshot, or other flags. */
   readonly replacesPlan: boolean;
 }
@@ -84,10 +87,12 @@ export async function preview(
       OTHER_MEMBERS,
     );
 
+  const leftOut = await requireLeftOutStopped(machines, planned.plan.anyMachine);
+
   const earlierOf = (i: number) => kept[0]?.units.find(({ member }) => member === planned.targets[i]?.name);
   const hosts = clients.hosts.map((each, i) => withEarlier(each, earlierOf(i)));
   const replacesPlan = kept.some(({ key }) => key !== planned.key);
-  return { ...planned, clients: { ...clients, hosts }, secrets: await checking, replacesPlan };
+  return { ...planned, clients: { ...clients, hosts }, secrets: await checking, leftOut, replacesPlan };
 }
 
 export function previewReport(previewed: Preview, { file }: Snapshot, checker: Checker): Report {
@@ -121,6 +126,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     targets.map(hostReport),
     blankLine,
     secrets.warnings,
+    previewed.leftOut,
     elsewhereReport(clients),
     finished && [
       sentence(`The restore of ${finished.since} is complete, so this is a new one.`),
