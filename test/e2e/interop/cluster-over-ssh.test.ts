@@ -134,6 +134,15 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect(await etcdctl("get --prefix '' --keys-only")).toBe("color");
   });
 
+  it("checks at the members' client URLs if no endpoints are set, even if all disks are new", async () => {
+    await begin();
+    const line = `unset ETCDCTL_ENDPOINTS; ${SCRIPT} --yes backup.db.gz /var/lib/etcd ${ALL}`;
+    expect((await sh(`${line} --dry-run`)).stdout).toContain("Its endpoints: https://10.0.0.1:2379,https://10.0.0.2");
+    await everywhere("systemctl stop etcd; rm -r /var/lib/etcd");
+    await expectRestored(await sh(line));
+    expect(await colors()).toEqual(["saved", "saved", "saved"]);
+  });
+
   it("brings the tools to hosts that lack them and Node, and removes them", async () => {
     await begin();
     await on("b", "mv /usr/local/bin/etcdutl-ts /run");

@@ -23,6 +23,7 @@ interface DoctorAnswer {
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
 export async function awaitMembers(session: Session, checker: Checker, restored: string): Promise<readonly Finding[]> {
   session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
+  await checker.findEndpoints?.();
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
   const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
   const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
