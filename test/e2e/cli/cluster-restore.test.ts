@@ -338,6 +338,32 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(await printed()).toMatchObject({ code: 0 });
   });
 
+  it("refuses an empty directory under --yes only if the unit names another one", async () => {
+    const { dataDir, member } = hosts().cluster.slots[1]!;
+    await member!.stop();
+    const [empty, file] = [hosts().path("m2/empty"), hosts().path("m2/default")];
+    const settings = [
+      "ExecStart={ path=/usr/bin/etcd ; argv[]=/usr/bin/etcd $DAEMON_ARGS ; }",
+      `Environment=ETCD_NAME=m2 ETCD_DATA_DIR=${dataDir}`,
+      `EnvironmentFiles=${file} (ignore_errors=yes)`,
+    ];
+    hosts().write("m2/etcd.show", `${settings.join("\n")}\n`);
+    const words = ["cluster", "restore", "--yes", "s.db", ...first(), `m2=m2:${empty}`];
+    expectRefusal(await hosts().etcdctl(words), /m2 has no member in \S+empty, and the settings of its etcd name \//);
+
+    hosts().write("m2/default", `ETCD_DATA_DIR="${empty}/"\n`);
+    const { code, stdout, stderr } = await hosts().etcdctl([...words, "--dry-run"]);
+    expect([code, stdout], stderr).toEqual([0, expect.stringContaining("HAS NO MEMBER")]);
+  });
+
+  it("refuses --yes while Patroni on another host keeps its key alive", async () => {
+    const lease = (await hosts().etcdctl(["lease", "grant", "300"])).stdout.split(" ")[1]!;
+    await hosts().etcdctl(["put", "/service/shop/members/db1", '{"conn_url":""}', `--lease=${lease}`]);
+    const result = await restore(["--yes"]);
+    await hosts().etcdctl(["lease", "revoke", lease]);
+    expectRefusal(result, /Patroni still runs on other hosts: db1 \(shop\)\n/);
+  });
+
   function runPatroni(name: string, { timeline, store = "etcd3" }: { timeline: number; store?: string }): void {
     const [directory, config] = [hosts().path(`${name}/pg`), hosts().path(`${name}/patroni.yml`)];
     const postgresql = { data_dir: directory, bin_dir: directory };

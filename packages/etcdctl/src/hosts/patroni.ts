@@ -26,6 +26,8 @@ export interface PatroniMember {
   readonly namespace: string;
   readonly scope: string;
   readonly name: string;
+  /** Patroni keeps that lease alive while it runs. */
+  readonly hasLease: boolean;
 }
 
 export const isPatroni = ({ name, execStart }: Unit): boolean =>
@@ -70,16 +72,23 @@ export async function findPatronis(host: Host, others: readonly Unit[]): Promise
 /** Returns the members in the JSON of a `get` of a namespace. */
 export function membersIn(result: Result, namespace: string): PatroniMember[] {
   const decoded = (base64 = ""): string => Buffer.from(base64, "base64").toString();
-  const kvs = answerOf<{ kvs?: { key: string; value?: string }[] }>(result)?.kvs ?? [];
-  return kvs.flatMap(({ key, value }) => {
+  const kvs = answerOf<{ kvs?: { key: string; value?: string; lease?: number }[] }>(result)?.kvs ?? [];
+  return kvs.flatMap(({ key, value, lease }) => {
     // Citus has a group between the scope and the members.
     const [, scope, name] = /^([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(decoded(key).slice(namespace.length)) ?? [];
-    return scope && name && /"(?:conn|api)_url"/.test(decoded(value)) ? { namespace, scope, name } : [];
+    return scope && name && /"(?:conn|api)_url"/.test(decoded(value))
+      ? { namespace, scope, name, hasLease: Boolean(lease) }
+      : [];
   });
 }
 
-export const isOfScope = (patroni: Patroni, { namespace, scope }: PatroniMember): boolean =>
-  patroni.namespace === namespace && patroni.scope === scope;
+export const isOfScope = (
+  patroni: Patroni,
+  { namespace, scope }: Pick<PatroniMember, "namespace" | "scope">,
+): boolean => patroni.namespace === namespace && patroni.scope === scope;
+
+export const isSameMember = (a: PatroniMember, b: PatroniMember): boolean =>
+  a.namespace === b.namespace && a.scope === b.scope && a.name === b.name;
 
 /** Without a sign that it uses another store, it counts as a client. A load balancer may hide the members' addresses. */
 export function mayUseCluster(

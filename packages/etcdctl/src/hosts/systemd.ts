@@ -17,6 +17,10 @@ export interface Unit {
   readonly isEnabled: boolean;
   readonly user: string;
   readonly execStart: string;
+  /** As systemd prints it: assignments, with spaces between them. */
+  readonly environment: string;
+  /** Later ones override earlier ones, and all override `environment`. */
+  readonly environmentFiles: readonly string[];
   readonly stoppedWith: readonly string[];
   readonly startedBy: readonly string[];
 }
@@ -24,7 +28,18 @@ export interface Unit {
 const shortName = (unit: string): string => unit.replace(/\.service$/, "");
 
 export async function showUnit(host: Host, name: string): Promise<Unit> {
-  const wanted = ["Id", "LoadState", "ActiveState", "UnitFileState", "User", "ExecStart", ...STOPPED_WITH, ...STARTING];
+  const wanted = [
+    "Id",
+    "LoadState",
+    "ActiveState",
+    "UnitFileState",
+    "User",
+    "ExecStart",
+    "Environment",
+    "EnvironmentFiles",
+    ...STOPPED_WITH,
+    ...STARTING,
+  ];
   const words = ["systemctl", "show", `--property=${wanted.join()}`, "--", name];
   const lines = linesOf((await host.must(words, `cannot ask systemd about ${name}`)).stdout);
   const value = (property: string): string =>
@@ -43,6 +58,8 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     isEnabled: !["disabled", "linked"].includes(value("UnitFileState")),
     user: value("User"),
     execStart: value("ExecStart"),
+    environment: value("Environment"),
+    environmentFiles: lines.flatMap((line) => /^EnvironmentFiles=(.+) \(ignore_errors=/.exec(line)?.[1] ?? []),
     stoppedWith: units(STOPPED_WITH).map(shortName),
     // A target, such as multi-user.target, never restarts.
     startedBy: units(STARTING)
