@@ -6,6 +6,7 @@ import path from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { type Ended, type RunOptions, runFile, until } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
+import { staticPod } from "../harness/static-pod.ts";
 
 const SLOW = { tags: ["slow"] };
 const SECRET = "/registry/secrets/default/token";
@@ -203,6 +204,15 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     } finally {
       first.kill("SIGKILL");
     }
+    expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
+  });
+
+  it("checks the Secrets for an API server beside the unit etcd, if it uses this cluster", async () => {
+    const useServers = (servers: string): void =>
+      hosts().write("m1/kube/manifests/kube-apiserver.yaml", staticPod({ "etcd-servers": servers }));
+    useServers(`http://${hosts().cluster.slots[0]!.endpoint}`);
+    expectRefusal(await restore(), /the API server on m1 has no --encryption-provider-config/);
+    useServers("http://127.0.0.1:1");
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 

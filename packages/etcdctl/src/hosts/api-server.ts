@@ -12,6 +12,19 @@ const REGISTRATION_WAIT_MS = 60_000;
 
 export const hasApiServer = ({ controlPlane }: Machine): boolean => controlPlane?.apiServer !== undefined;
 
+/** Returns the machines whose API server uses this cluster, although kubeadm does not run their etcd. */
+export function withLooseApiServer(machines: readonly Machine[]): Machine[] {
+  const parsed = (urls: readonly string[]): URL[] => urls.filter((url) => URL.canParse(url)).map((url) => new URL(url));
+  const own = parsed(machines.flatMap(({ data }) => data.members.flatMap(({ clientURLs }) => clientURLs)));
+  const hostnames = [...own.map(({ hostname }) => hostname), "localhost", "127.0.0.1", "[::1]"];
+  // A second cluster on the same hosts, as for events, has another port.
+  const isOwn = ({ hostname, port }: URL): boolean =>
+    hostnames.includes(hostname) && own.some((url) => url.port === port);
+  return machines.filter(({ looseApiServer }) =>
+    parsed(looseApiServer?.flag("etcd-servers").split(",") ?? []).some(isOwn),
+  );
+}
+
 export const lacksKubectl = (machine: Machine): boolean => hasApiServer(machine) && !machine.controlPlane?.kubectlHost;
 
 /** Gives a node without kubectl that of another. Without its address, the other would ask its own API server. */

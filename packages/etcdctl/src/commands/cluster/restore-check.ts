@@ -1,6 +1,12 @@
 // Only the running cluster shows that a restore has worked.
 import { commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
-import { awaitApiServer, hasApiServer, lacksKubectl, markControlPlane } from "../../hosts/api-server.ts";
+import {
+  awaitApiServer,
+  hasApiServer,
+  lacksKubectl,
+  markControlPlane,
+  withLooseApiServer,
+} from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
 import { answerOf, linesOf } from "../../hosts/execute.ts";
 import type { Machine } from "../../hosts/machine.ts";
@@ -70,6 +76,13 @@ export function verdictReport(machines: readonly Machine[]): Report {
       `The cluster is restored. Without kubectl, the readiness of the API servers on ${unasked.join(", ")} is unknown. ` +
         "If a node has joined since the snapshot, run `kubeadm init phase mark-control-plane` there. " +
         "Restart any other clients that log in or watch keys.",
+    );
+  }
+  const loose = withLooseApiServer(machines).map(({ address }) => address);
+  if (loose.length > 0) {
+    return sentence(
+      `The cluster is restored. The API servers on ${loose.join(", ")} were not restarted, and their readiness is unknown. ` +
+        "Restart them, the rest of the control plane, and any other clients that log in or watch keys.",
     );
   }
   return sentence(

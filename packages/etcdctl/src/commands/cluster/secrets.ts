@@ -1,6 +1,6 @@
 // An API server that cannot read one Secret never becomes ready.
 import { commandLine, type EncryptionAnswer, type EncryptionGroup, type Report, sentence, warning } from "@etcd-ts/cli";
-import { hasApiServer } from "../../hosts/api-server.ts";
+import { hasApiServer, withLooseApiServer } from "../../hosts/api-server.ts";
 import { askEtcdutl, type Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { COPY } from "./work-directory.ts";
@@ -18,7 +18,7 @@ interface Finding {
 }
 
 async function findingsOn(machine: Machine): Promise<Finding[]> {
-  const apiServer = machine.controlPlane?.apiServer;
+  const apiServer = machine.controlPlane?.apiServer ?? machine.looseApiServer;
   const file = apiServer?.file("encryption-provider-config") ?? "";
   const prefix = apiServer?.flag("etcd-prefix");
   const flags = [...(file ? [`--encryption-config=${file}`] : []), ...(prefix ? [`--etcd-prefix=${prefix}`] : [])];
@@ -50,7 +50,7 @@ export async function checkSecrets(machines: readonly Machine[], acceptsLoss: bo
       if (error instanceof HostError) return error;
       throw error;
     });
-  const results = await onAll(machines.filter(hasApiServer), check);
+  const results = await onAll([...machines.filter(hasApiServer), ...withLooseApiServer(machines)], check);
   const failures = results.filter((each) => each instanceof HostError);
   const findings = results.flatMap((each) => (each instanceof HostError ? [] : each));
   const lost = findings.filter(({ group }) => group.state !== "unknown");
