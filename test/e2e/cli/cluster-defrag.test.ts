@@ -1,5 +1,6 @@
 /** The guards of `etcdctl cluster defrag`, with stand-ins for ssh, systemd and the containers. */
 import fs from "node:fs";
+import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { type Ended, Member, ourBin, type RunOptions, runFile } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
@@ -95,6 +96,16 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
 
     const events = hosts.events();
     for (const name of order) expect(events[events.indexOf(`${name} start etcd`) + 1]).toBe(`${name} ready`);
+  });
+
+  it("offers space recover under NOSPACE", async () => {
+    const client = await hosts.cluster.client;
+    await client.maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, hosts.cluster.slots[0]!.id!);
+    const result = await defrag();
+    const words = /^ {2}etcdctl (.* space recover)$/m.exec(result.stderr)?.[1]?.split(" ") ?? ["alarm", "disarm"];
+    const recovered = await hosts.etcdctl(words);
+    expectRefusal(result, /is out of space/);
+    expect([recovered.code, (await hosts.etcdctl(["alarm", "list"])).stdout], recovered.stderr).toEqual([0, ""]);
   });
 
   it("stops no voter while another is down", async () => {

@@ -23,3 +23,9 @@ it("checkerFor() takes the client URLs of the hosts' members, unless the user ha
   expect(found.text("doctor")).toBe("etcdctl --endpoints=http://a:1,http://b:1 doctor");
   expect((await checkerFor(contextOf(true), machines, signal)).endpoints).toBe("127.0.0.1:2379");
 });
+
+it("checkerFor() says to install the tools on a node from which the run removes them", async () => {
+  const node = { host: { address: "a" }, tools: { isBrought: true }, controlPlane: { etcd: { flag: () => "" } } };
+  const { laterPlace } = await checkerFor(contextOf(false), [node as unknown as Machine], signal);
+  expect(laterPlace).toBe("as root on a, after you have installed etcd-ts-tools there");
+});

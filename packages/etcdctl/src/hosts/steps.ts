@@ -15,8 +15,12 @@ export class HostError extends ExitError {
   }
 }
 
-/** Returns the error output of a program as part of a report. */
-export const errorsOf = ({ stderr }: Result): Report => linesOf(stderr).map((line) => commandLine(line.trimEnd()));
+/** Returns the error output of a program as part of a report, without its log if it has said anything else. */
+export function errorsOf({ stderr }: Result): Report {
+  const lines = linesOf(stderr);
+  const plain = lines.filter((line) => !/^\{"level":|^\d{4}-\S+\t(?:debug|info|warn)\t/.test(line));
+  return (plain.length > 0 ? plain : lines).map((line) => commandLine(line.trimEnd()));
+}
 
 /** Takes a step for all at once. Fails only when all have ended, so that no step goes on unseen. */
 export async function onAll<Each, T>(all: readonly Each[], step: (each: Each) => Promise<T>): Promise<T[]> {

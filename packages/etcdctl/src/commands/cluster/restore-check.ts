@@ -49,7 +49,7 @@ export function findingsReport(findings: readonly Finding[], checker: Checker): 
   const firsts = findings.filter((finding) => finding === findings.find(({ step }) => step === finding.step));
   return (
     firsts.length > 0 && [
-      sentence(`doctor has other findings. When the clients have settled, run it ${checker.place}:`),
+      sentence(`doctor has other findings. When the clients have settled, run it ${checker.laterPlace}:`),
       commandLine(checker.text("doctor")),
       firsts.map(({ step, member, text }) =>
         sentence(`${step}${member ? ` (${member})` : ""}: ${text.split("\n")[0]}`, { lead: "- " }),

@@ -130,7 +130,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     elsewhereReport(clients),
     finished && [
       sentence(`The restore of ${finished.since} is complete, so this is a new one.`),
-      sentence(`To only check the earlier one, answer no, and run ${checker.place}:`),
+      sentence(`To only check the earlier one, answer no, and run ${checker.laterPlace}:`),
       commandLine(checker.text("doctor", "--restored", finished.plan.anyMachine.restored)),
     ],
     isResumed && [

@@ -12,7 +12,7 @@ function refuseRepetition({ finished }: Preview, checker: Checker): void {
   if (!finished) return;
   throw new HostError(
     `the restore of ${finished.since} is complete, and a new one would discard all writes since then`,
-    sentence(`To only check it, run ${checker.place}:`),
+    sentence(`To only check it, run ${checker.laterPlace}:`),
     commandLine(checker.text("doctor", "--restored", finished.plan.anyMachine.restored)),
     sentence(`For a new restore, repeat this command without --yes, or delete ${PLAN} on each host first.`),
   );

@@ -1,5 +1,5 @@
 // Proves that the hosts are the voters of one healthy cluster.
-import { commandLine, hexId, sentence } from "@etcd-ts/cli";
+import { commandLine, hexId, type Report, sentence } from "@etcd-ts/cli";
 import { fieldAt, type KubernetesJson, listAt, parseJson, textAt } from "@etcd-ts/kubernetes";
 import type { Checker } from "../../hosts/checker.ts";
 import type { Result } from "../../hosts/execute.ts";
@@ -33,6 +33,16 @@ export async function healthProblem(checker: Checker): Promise<HostError | undef
   );
 }
 
+export async function spaceAdvice(checker: Checker): Promise<Report> {
+  const { stdout } = await checker.run("alarm", "list", "--write-out=simple");
+  return (
+    stdout.includes("NOSPACE") && [
+      sentence(`The cluster is out of space. To end that, which deletes the history, run ${checker.laterPlace}:`),
+      commandLine(checker.text("space", "recover")),
+    ]
+  );
+}
+
 /** @throws HostError unless each host has a running voter, each voter is on a host, and the cluster can spare one */
 export async function requireVoters(checker: Checker, machines: readonly Machine[]): Promise<void> {
   const result = await checker.run("member", "list", "--write-out=json");
@@ -57,7 +67,7 @@ export async function requireVoters(checker: Checker, machines: readonly Machine
   if (voters.length >= VOTERS_MIN) return;
   throw new HostError(
     `a cluster with fewer than ${VOTERS_MIN} voters loses its quorum if one stops`,
-    sentence(`The online defragmentation stops none. Run it ${checker.place}:`),
+    sentence(`The online defragmentation stops none. Run it ${checker.laterPlace}:`),
     commandLine(checker.text(...ONLINE_DEFRAG)),
   );
 }
