@@ -216,6 +216,13 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
+  it("also stops the timer of a job that would start etcd", async () => {
+    hosts().write("m1/etcd.show", "RequiredBy=backup.service\n");
+    hosts().write("m1/backup.show", "TriggeredBy=backup.timer\n");
+    hosts().write("m1/backup.timer.unit", "active\n");
+    expect((await restore(["--dry-run"])).stdout).toContain("Stopped with etcd, and started again: backup.timer\n");
+  });
+
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
       hosts().write("m1/kube/keys.yaml", encryptionConfig(...names));

@@ -4,8 +4,8 @@ import type { Host } from "./ssh.ts";
 
 /** systemd stops these together with a unit, and does not start them with it. */
 const STOPPED_WITH = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
-/** These start the unit whenever they restart. */
-const STARTING = ["WantedBy", "UpheldBy"];
+/** These start the unit whenever they restart, or when their time has come. */
+const STARTING = ["WantedBy", "UpheldBy", "TriggeredBy"];
 
 export interface Unit {
   /** Without `.service`. */
@@ -63,7 +63,7 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     stoppedWith: units(STOPPED_WITH).map(shortName),
     // A target, such as multi-user.target, never restarts.
     startedBy: units(STARTING)
-      .filter((unit) => unit.endsWith(".service"))
+      .filter((unit) => unit.endsWith(".service") || unit.endsWith(".timer"))
       .map(shortName),
   };
 }
