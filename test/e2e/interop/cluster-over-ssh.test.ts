@@ -181,6 +181,22 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect(await colors()).toEqual(["kept", "kept", "kept"]);
   });
 
+  it("frees the hosts of a run that has fallen silent, which then stops nothing", async () => {
+    await begin();
+    const defrag = `etcdctl-ts cluster defrag /var/lib/etcd ${ALL}`;
+    await sh(`mkfifo answer; (${defrag} <>answer & echo $! >pid; wait $!; echo "exit $?") &>first.log &`);
+    const log = (): string => fs.readFileSync(`${site.folder}/first.log`, "utf8");
+    await until("the first run asks", async () => log().includes("Go on?"));
+    expect((await sh(`${defrag} --dry-run`)).stderr).toContain("or cluster defrag is running on 10.0.0.1");
+
+    await sh("kill -STOP $(cat pid)");
+    await everywhere("flock -w 45 /run/etcd-ts-cluster.lock true").finally(() =>
+      sh("kill -CONT $(cat pid); echo y >answer"),
+    );
+    await until("the first run ends", async () => log().includes("exit "));
+    expect([log(), site.events()]).toEqual([expect.stringMatching(/this run's lock.*exit 1/s), []]);
+  });
+
   it("goes on with its plan after a cut at each step, and never starts an old member", async () => {
     await begin();
     for (const name of "ab") await on(name, "echo active >/run/patroni.unit");
