@@ -223,6 +223,11 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect((await restore(["--dry-run"])).stdout).toContain("Stopped with etcd, and started again: backup.timer\n");
   });
 
+  it("says before the question if the final check cannot reach the running members", async () => {
+    expect((await restore(["--dry-run", "--cacert=missing.crt"])).stdout).toContain("but none answers there");
+    expect((await restore(["--dry-run"])).stdout).not.toContain("but none answers there");
+  });
+
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
       hosts().write("m1/kube/keys.yaml", encryptionConfig(...names));

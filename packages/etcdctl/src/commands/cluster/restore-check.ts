@@ -26,6 +26,19 @@ interface DoctorAnswer {
   readonly findings: readonly Finding[];
 }
 
+/** Warns before the question if the final check is likely to fail for a reason other than the restore. */
+export async function reachReport(checker: Checker, machines: readonly Machine[]): Promise<Report> {
+  if (!machines.every(({ data }) => data.isRunning)) return undefined;
+  const result = await checker.run("endpoint", "status", "--write-out=json", "--command-timeout=2s");
+  if (answerOf<unknown[] | null>(result)?.length) return undefined;
+  return [
+    warning(
+      "the members run, but none answers there, so that check may fail. Check the endpoints, certificates and login.",
+    ),
+    errorsOf(result),
+  ];
+}
+
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
 export async function awaitMembers(session: Session, checker: Checker, restored: string): Promise<readonly Finding[]> {
   session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
