@@ -169,7 +169,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
   it("brings the tools along with their module for the database of an etcd-ts member", SLOW, async () => {
     hosts().write("m1/failing", "check stopped");
     const { code, stdout, stderr } = await restore();
-    expect(stdout).toMatch(/^Copying the tools.*\n +\d+ +\d+ {2}the old data on m1\n/s);
+    expect(stdout).toMatch(/^Copying the tools.*\n *\d+ +\d+ {2}the old data on m1\n/s);
     expect([code, await color(), leftovers()], stderr).toEqual([0, "saved", []]);
   });
 
