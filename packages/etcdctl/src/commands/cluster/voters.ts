@@ -52,7 +52,10 @@ export async function requireVoters(checker: Checker, machines: readonly Machine
     .map((member) => ({ id: idAt(member, "ID"), name: textAt(member, "name") }));
 
   for (const { address, dataDir, data } of machines) {
-    if (!data.member || !data.isRunning) throw new HostError(`no member runs on ${dataDir} of ${address}`);
+    if (!data.member || !data.isRunning) {
+      const advice = sentence("Name etcd's own data directory. That of Debian's package is /var/lib/etcd/default.");
+      throw new HostError(`no member runs on ${dataDir} of ${address}`, !data.member && advice);
+    }
     if (voters.some(({ id }) => id === data.member?.id)) continue;
     throw new HostError(
       `member ${data.member.name} on ${address} is not a voter of the cluster at ${checker.endpoints}`,
