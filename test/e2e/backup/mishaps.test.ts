@@ -56,7 +56,7 @@ it("when the newest chain has lost its base or its folder, the chain before it i
     fs.rmSync(lost, { recursive: true });
     const { code, stderr } = await utl("export", repository);
     expect([code, stderr]).toEqual([1, expect.stringContaining(`Error: ${problem}`)]);
-    expect(stderr).toContain(`can be restored is revision ${old} `);
+    expect(stderr).toContain(`restore point before it is revision ${old} `);
     for (const command of ["verify", "list"]) {
       const { code, stdout } = await backup(command, repository);
       expect([code === 0, stdout]).toEqual([false, expect.stringContaining(problem)]);

@@ -194,7 +194,7 @@ it("a damaged, missing or foreign segment is named with the last moment before i
     const { code, stderr } = await utl("snapshot", "restore", repository, "--data-dir", inFolder("never"));
     expect([code, stderr.split("\n").length, fs.existsSync(inFolder("never"))]).toEqual([1, 2, false]);
     expect(stderr).toContain(segment.replace(/(changes-\d+)-.*/, "$1"));
-    expect(stderr).toMatch(new RegExp(`${problem}.*can be restored is revision ${good} `));
+    expect(stderr).toMatch(new RegExp(`${problem}.*restore point before it is revision ${good} `));
     const verified = await ctl("backup", "verify", repository);
     expect([verified.code === 0, verified.stdout]).toEqual([false, expect.stringContaining(problem)]);
   }

@@ -136,7 +136,10 @@ it("a user browses what their roles may read, and learns of a missing permission
   expect(await as("ls /team/app")).toMatchObject({ stdout: "/team/app/x\n/team/app/y/\n", stderr: "" });
   expect((await as("ls / -l -w json")).stdout).toContain('{"key":"/team/","folder":true,"keys":2}');
   expect((await as("get --grep v --keys-only")).stdout).toBe("/team/app/x\n\n/team/app/y/z\n\n/z\n\n");
-  expect(await as("ls /w/")).toMatchObject({ code: 1, stderr: `Error: permission denied: ${permitted}\n` });
+  expect(await as("ls /w/")).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`Error: permission denied: ${permitted}\n  try: another --user`),
+  });
   expect((await ctl("ls / --user=none:p", env)).stderr).toContain("this user has no role that may read keys");
   expect(await as("edit /z")).toMatchObject({ stdout: "", stderr: expect.stringContaining('may not write "/z"\n') });
   expect(await out("__complete get --user=u:p /t", { ...env, ...PATIENT })).toBe("/team/\n:nospace\n");
