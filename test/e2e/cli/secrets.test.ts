@@ -140,6 +140,7 @@ it("the marker has passed through every flag whose name suggests a secret", () =
     surface.match(/--[\w-]*(?:password|token|secret)[\w-]*/g)?.filter((flag) => !passed.includes(flag)),
   );
   expect([...others].sort()).toEqual([
+    "--allow-unreadable-secrets",
     "--auth-token",
     "--auth-token-ttl",
     "--discovery-token",
