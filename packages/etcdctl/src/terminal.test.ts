@@ -1,6 +1,7 @@
 // Tests of additions to etcdctl 3.5 for terminals, and for programs that request JSON errors.
 import net from "node:net";
 import tls from "node:tls";
+import { EtcdError } from "@etcd-ts/client/wire";
 import { noColors, terminalHelp, terminalOptions } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { makeAuthority } from "../../client/src/testing/certificates.ts";
@@ -227,15 +228,16 @@ test("put and txn prompt for their input only on a terminal", async () => {
 });
 
 test.each([
-  [["auth", "enable"], "root user does not exist", "etcdctl --endpoints=127.0.0.1:2379 user add root"],
-  [["get", "k", "--user=root:"], "user name is empty", "a password for --user; it was empty, so there was no login"],
-  [["get", "k"], "user name is empty", "--user NAME, because the cluster requires authentication"],
-])("%j: on a terminal, the error '%s' is followed by advice", async (words, problem, advice) => {
+  [["auth", "enable"], "RootUserNotExist", "etcdctl --endpoints=127.0.0.1:2379 user add root"],
+  [["get", "k", "--user=root:"], "UserEmpty", "a password for --user; it was empty, so there was no login"],
+  [["get", "k"], "UserEmpty", "--user NAME, because the cluster requires authentication"],
+] as const)("%j: on a terminal, the error %s is followed by advice", async ([...words], kind, advice) => {
+  const error = new EtcdError(kind);
   const answer = () => {
-    throw etcdError(`etcdserver: ${problem}`);
+    throw error;
   };
   const options = { answers: { AuthEnable: answer, Range: answer }, env: { NO_COLOR: "1" } };
-  const text = `Error: etcdserver: ${problem}\n`;
+  const text = `Error: ${error.message}\n`;
   expect((await etcdctl(words, { ...options, isTerminal: true })).err).toBe(`${text}  try: ${advice}\n`);
   expect((await etcdctl(words, options)).err).toBe(text);
 });

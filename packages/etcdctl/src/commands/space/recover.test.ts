@@ -1,3 +1,4 @@
+import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
 import { type Answers, etcdctl, etcdError } from "../../testing/harness.ts";
@@ -65,7 +66,7 @@ test("space recover stops at the first member that cannot be defragmented", asyn
 
 test("on a terminal, the 'database space exceeded' error suggests space recover", async () => {
   const Put = () => {
-    throw Object.assign(new Error("etcdserver: mvcc: database space exceeded"), { name: "EtcdError", code: 8 });
+    throw new EtcdError("NoSpace");
   };
   const { err } = await etcdctl(["put", "a", "b"], { answers: { Put }, isTerminal: true, env: { NO_COLOR: "1" } });
   expect(err).toContain("try: etcdctl --endpoints=127.0.0.1:2379 space recover --dry-run");
