@@ -68,7 +68,7 @@ async function startSite(bin: string, advertised: (machine: Machine) => string =
     leader: () => Promise.any(nodes.map((node) => node.sh(LEADS).then(() => node))),
     async fragment(): Promise<void> {
       await first.sh(`for i in 1 2 3; do ${LARGE_PUT}; done; etcdctl-ts put large small`);
-      await first.follow(PAGE, { only: /compaction/ });
+      await first.follow({ page: "docs/operating/space.md" }, { only: /compaction/ });
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await Promise.all(nodes.map(({ member }) => member.kill()));
