@@ -18,12 +18,15 @@ const TOOL_ROWS = [
   "save (plain)",
   "save (gzip)",
   "status",
+  "status, against status and sha256sum",
   "restore (bbolt)",
   "restore --replace",
   "restore --replace on a terminal",
-  "restore --replace, small keys",
   "defrag (bbolt)",
   "migrate --to lmdb",
+  ...["aged", "tiny", "large"].flatMap((shape) =>
+    ["restore", "restore --replace", "defrag"].map((job) => `${job}, ${shape}`),
+  ),
 ];
 const BACKUP_ROWS = [
   "until a change is durable",
