@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { connect } from "../index.ts";
-import { FakeServer } from "../testing/fake-server.ts";
-import { Cluster, KV, Maintenance } from "../wire/index.ts";
+import { FakeServer, Status } from "../testing/fake-server.ts";
+import { Cluster, Code, KV, Maintenance, Watch } from "../wire/index.ts";
 import { type ChoiceOptions, ClusterChoice } from "./choice.ts";
 
 const TIMEOUT_MS = 10_000;
@@ -120,6 +120,25 @@ it("a program's client keeps to the cluster of most endpoints, unless a call nam
   await client.put("only", "");
   expect(other.keys).toEqual(["named", "only"]);
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`${other.server.endpoint} is not used`)]]);
+});
+
+it("a program's client does not take a gRPC proxy with authentication for a cluster of one", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const [proxy, down] = [await startMember(1n), await startMember(1n)];
+  await down.server.stop();
+  proxy.server.on(Maintenance.methods.status, () => {
+    throw new Status(Code.InvalidArgument, "etcdserver: user name is empty");
+  });
+  proxy.server.on(Cluster.methods.memberList, () => ({ members: [{ clientUrls: [proxy.server.endpoint] }] }));
+  proxy.server.onStream(Watch.methods.watch, (stream) =>
+    stream.onRequest(() => stream.send({ header: {}, created: true, canceled: true })),
+  );
+
+  await using client = await connect({ endpoints: [down.server.endpoint, proxy.server.endpoint] });
+  await client.put("a", "");
+  expect(proxy.keys).toEqual(["a"]);
+  expect(warn.mock.calls).toEqual([]);
 });
 
 it("a program's watch and write fail with the cause if two clusters have as many endpoints", async () => {

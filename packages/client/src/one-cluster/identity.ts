@@ -79,8 +79,8 @@ export async function askIdentity(
       hasLeader: status.response ? status.response.leader !== 0n : !isLeaderless,
       refusesWatch: earlyWatch?.response?.canceled,
       progress: status.response && { revision: header?.revision ?? 0, logIndex: status.response.raftIndex },
-      // A gRPC proxy lists itself instead of the members.
-      members: members?.some(({ id }) => id === header?.memberId) ? members : undefined,
+      // A gRPC proxy lists itself instead of the members. It has no ID, nor have the headers that it makes up.
+      members: members?.some(({ id }) => id !== 0n && id === header?.memberId) ? members : undefined,
     };
   } catch {
     // The connection has been closed meanwhile.
