@@ -47,6 +47,7 @@ it("a streamed range is sorted by its target", async () => {
   await using member = await Member.start({ dataDir: `${folder.path}/data` });
   for (const key of "cab") await ctl(member, "put", key, key);
   expect(await ctl(member, "get", "a", "z", "--stream", "--sort-by=MODIFY", "--print-value-only")).toBe("c\na\nb\n");
+  expect(await ctl(member, "get", "a", "z", "--stream", "--sort-by=MODIFY", "--limit=1")).toMatch(/^c\n.*\n$/);
 });
 
 it("members that advertise unix:///PATH reach each other, and are found by clients", async () => {

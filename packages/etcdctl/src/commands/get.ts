@@ -66,7 +66,9 @@ export const get = () =>
       flag.int64("max-create-rev", "omit keys created after this revision", { isExtra: true }),
       flag.int64("min-mod-rev", "omit keys last modified before this revision", { isExtra: true }),
       flag.int64("max-mod-rev", "omit keys last modified after this revision", { isExtra: true }),
-      flag.bool("stream", "read with one RangeStream call, which etcd has since 3.7", { isExtra: true }),
+      flag.bool("stream", "read an unsorted range with one RangeStream call, which etcd has since 3.7", {
+        isExtra: true,
+      }),
       ...searchFlags(),
       ...objectFlags(),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
@@ -118,7 +120,8 @@ export const get = () =>
         }
         return flags.bool("count-only") ? undefined : printResultHint(context, request, first);
       }
-      const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
+      // RangeStream cannot sort.
+      const streaming = flags.bool("stream") && !request.sortOrder ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const readable = readableWith(context, await valueReader(context));
@@ -231,13 +234,11 @@ export function rangeRequest(flags: Flags, args: readonly string[], own?: { isSe
   if (target === undefined) throw new ExitError(BAD_FEATURE, `bad sort target ${flags.string("sort-by")}`);
   const [minCreateRevision, maxCreateRevision] = revisionLimits(flags, "create");
   const [minModRevision, maxModRevision] = revisionLimits(flags, "mod");
-  // RangeStream refuses an explicit order, which only a limit needs.
-  const isWholeStream = flags.bool("stream") && flags.number("limit") === 0 && order === SortOrder.None;
   return {
     ...keyRange(key, end, prefix || (isSearch && !fromKey && !end), fromKey),
     limit: flags.number("limit"),
     revision: Math.max(flags.number("rev"), 0),
-    sortOrder: isWholeStream ? order : sortOrderFor(target, order),
+    sortOrder: sortOrderFor(target, order),
     sortTarget: target,
     serializable,
     keysOnly: flags.bool("keys-only"),
