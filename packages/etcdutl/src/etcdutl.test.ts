@@ -58,8 +58,14 @@ describe("etcdutl", () => {
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);
     expect(verified.err.replaceAll("\n", " ")).toMatch(
-      /^The values were not checked, .* `etcdutl salvage \S*restored --dry-run` .* The hash covers all data of this member/,
+      /^The values were not checked, .* `etcdutl salvage \S*restored --dry-run` /,
     );
+  });
+
+  it("verify of a clean snapshot writes nothing to standard error, which cron would mail", async () => {
+    const file = path.join(temporaryFolder(), "s.db");
+    writeSnapshot(file, 10);
+    expect(await run(["verify", file])).toMatchObject({ code: 0, err: "" });
   });
 
   it("hashkv prints the hash and revisions", async () => {

@@ -27,7 +27,7 @@ export interface Answer {
   readonly table: Omit<Rows, "rows"> & { readonly row: readonly string[] };
   readonly colors?: Colors;
   /** An explanation of the output, for a person at a terminal. */
-  readonly note?: string;
+  readonly note?: string | undefined;
 }
 
 const FORMATS = new Set(["fields", "json", "simple", "table"]);
