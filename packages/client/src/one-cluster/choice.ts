@@ -26,7 +26,7 @@ export interface ChoiceOptions {
   warn(text: string): void;
 }
 
-const idText = ({ clusterId }: Identity): string => (clusterId === 0n ? "of unknown ID" : clusterId.toString(16));
+const idText = ({ clusterId }: Identity): string => (clusterId === 0n ? "(ID unknown)" : clusterId.toString(16));
 
 export class ClusterChoice {
   readonly options: ChoiceOptions;
