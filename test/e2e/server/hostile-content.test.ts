@@ -120,10 +120,10 @@ it("clients that wait for a lock with a long name cannot fill the heap", async (
   const env = { NODE_OPTIONS: "--max-old-space-size=128" };
   await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env });
   const session = await connect(member.clientUrl);
-  const request = LockRequest.encode({ name: Buffer.alloc(200_000, "n") });
+  const request = LockRequest.encode({ name: Buffer.alloc(160_000, "n") });
   const errors = new Set<string>();
   const lock = async () => errors.add((await call(session, "/v3lockpb.Lock/Lock", request)).message);
-  for (let n = 0; n < 50; n++) void lock().catch(() => {});
+  for (let n = 0; n < 64; n++) void lock().catch(() => {});
   await until("a call is refused", () => errors.has("etcdserver: too many requests"));
   session.destroy();
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
