@@ -25,6 +25,7 @@ buildah build --pull-never --format docker --volume /npm-cache:/npm-cache --buil
 box=$(buildah from --pull-never etcd-ts)
 cp -a "$(buildah mount "$box")/usr/local/." /usr/local
 buildah rm "$box"
+for name in etcdctl etcdutl; do ln -s $name /usr/local/bin/$name-ts; done
 image etcd:real 'alone /opt/real/*'
 image pause:1 'alone /usr/bin/catatonit' --entrypoint '["catatonit", "-P"]'
 for name in apiserver controller-manager scheduler; do image kube-$name:real "alone /opt/kube/kube-$name"; done
