@@ -1,5 +1,6 @@
 // Chooses the source of a snapshot among several endpoints.
-import { ExitError, terminalText } from "@etcd-ts/cli";
+import fs from "node:fs";
+import { ExitError, isBucketAddress, terminalText } from "@etcd-ts/cli";
 import { chooseMember } from "../../cluster/healthy-member.ts";
 import { isOtherCluster } from "../../connect/cluster-choice.ts";
 import type { CommandContext, Connected } from "../../context.ts";
@@ -46,8 +47,16 @@ export async function withSurvivor(context: CommandContext, error: unknown, file
   const survivor = answers.find(({ status }) => status.leader === 0n);
   if (!survivor) return error;
 
-  const command = saveCommand(context, { endpoint: survivor.endpoint, file });
-  const text = `${error.message}. To save what ${survivor.endpoint} has without a leader, run: ${command}`;
+  const start = `${error.message}. To save what ${survivor.endpoint} has without a leader`;
+  if (context.flags.string("user") !== "") {
+    const text = `${start}, which a login needs, stop its etcd, and run there: etcdutl snapshot save rescue.db --data-dir DATA_DIR`;
+    return new ExitError(INTERRUPTED, text, { cause: error });
+  }
+
+  // The survivor may have been cut off before the earlier snapshot was saved from another member.
+  const mayExist = file !== "-" && (isBucketAddress(file) || fs.existsSync(file));
+  const command = saveCommand(context, { endpoint: survivor.endpoint, file: mayExist ? `${file}.new` : file });
+  const text = `${start}, run: ${command}`;
   return new ExitError(INTERRUPTED, text, { command, cause: error });
 }
 

@@ -148,7 +148,23 @@ test("several endpoints without a leader get the command for the survivor with t
 
   const toBucket = ["snapshot", "save", "--s3-endpoint=http://127.0.0.1:1", "s3://backups/s.db"];
   const { err } = await etcdctl(toBucket, { answers, env: { ETCDCTL_ENDPOINTS: "a:1,b:1" } });
-  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}\n`);
+  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}.new\n`);
+});
+
+const leaderless = { Status: () => ({ header: { revision: 5 } }), Range: () => Promise.reject(new Error("no leader")) };
+
+test("the command for a survivor does not replace the earlier snapshot, which may be newer", async () => {
+  const file = path.join(folder, "s.db");
+  const save = () => etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", file], { answers: leaderless });
+  expect((await save()).err).toMatch(/ snapshot save .*s\.db\W?\n/);
+  fs.writeFileSync(file, snapshot);
+  expect((await save()).err).toMatch(/ snapshot save .*s\.db\.new\W?\n/);
+});
+
+test("a survivor is saved from its data directory if the user logs in, which needs a leader", async () => {
+  const words = ["--endpoints=a:1,b:1", "--user=root:pw", "snapshot", "save", "-"];
+  const { err } = await etcdctl(words, { answers: leaderless });
+  expect(err).toContain("stop its etcd, and run there: etcdutl snapshot save rescue.db --data-dir DATA_DIR\n");
 });
 
 /** The member at the default endpoint has no leader, and is at revision 5. */
