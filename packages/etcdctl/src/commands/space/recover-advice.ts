@@ -2,8 +2,23 @@
 import { ERROR, ExitError, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
 import { isShort, shortageOf } from "../../cluster/disk.ts";
 import { quotaText } from "../../cluster/quota.ts";
+import { errorText } from "../../errors.ts";
+import { isHidden } from "../../maintenance/links.ts";
 import type { MemberFacts } from "../../maintenance/plan.ts";
 import { type Answering, latestRevision, type Survey, titleOf } from "../../maintenance/survey.ts";
+
+/** Adds the way on if the refusal is due to voters that are down. Without a leader, none can be removed. */
+export function withDownVoters(error: unknown, { silent, voters }: Survey): unknown {
+  const missing = silent.filter(({ member }) => !member.isLearner);
+  const mayRun = missing.some((each) => each.cause === undefined || each.isRunning || isHidden(each));
+  if (missing.length === 0 || mayRun || !voters.some(({ status }) => status.leader !== 0n)) return error;
+  const members = missing.map(({ member }) => member);
+  const removals = members.map(({ id }) => `\`etcdctl member remove ${hexId(id)}\``).join(" or ");
+  const text =
+    `${errorText(error)}. The recovery needs every voter, so first start ${members.map(titleOf).join(" and ")}. ` +
+    `Only if it is lost for good, run ${removals}`;
+  return new ExitError(ERROR, text, { cause: error });
+}
 
 export const stillFull = ({ endpoint, status }: Answering, limit: string, otherCause = ""): ExitError =>
   new ExitError(

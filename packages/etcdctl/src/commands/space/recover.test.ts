@@ -1,7 +1,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
-import { type Answers, etcdctl, etcdError } from "../../testing/harness.ts";
+import { type Answers, etcdctl, etcdError, rpcError } from "../../testing/harness.ts";
 
 test("space recover compacts, defragments the leader last and disarms the alarm", async () => {
   const { exit, out, calls } = await etcdctl(["space", "recover", "-w", "json"], { answers: fakeCluster() });
@@ -41,13 +41,14 @@ test("space recover changes nothing if a member does not answer", async () => {
   const { Status } = fakeCluster();
   const answers = fakeCluster({
     Status: (request, options) => {
-      if (options.endpoint === urls[2]) throw new Error("connection refused");
+      if (options.endpoint === urls[2]) throw rpcError(14, "connection refused");
       return Status?.(request, options);
     },
   });
   const { exit, err, calls } = await etcdctl(["space", "recover"], { answers });
   expect([exit, changes(calls)]).toEqual([1, []]);
   expect(err).toContain("member 3 (m2) does not answer at http://127.0.0.1:3");
+  expect(err).toContain("first start member 3 (m2). Only if it is lost for good, run `etcdctl member remove 3`");
 });
 
 test("space recover stops at the first member that cannot be defragmented", async () => {

@@ -19,7 +19,7 @@ import {
   quotaIn,
   type RecoveryPlan,
 } from "./recover-plan.ts";
-import { separateSteps } from "./recover-advice.ts";
+import { separateSteps, withDownVoters } from "./recover-advice.ts";
 import { Recovery, spaceAlarms } from "./recovery.ts";
 
 export const spaceRecover = () =>
@@ -74,7 +74,9 @@ async function recover(context: CommandContext): Promise<void> {
   // Also if the validation fails: while a voter is down, this is the only way to end the alarm.
   if (await isDisarmEnough(cluster, goal))
     report(io.err, sentence(`${disarmIsEnough(goal.share, cluster.initial.silent.some(isHidden))}.`));
-  const found = await cluster.validate(canRecover);
+  const found = await cluster.validate(canRecover).catch((error: unknown) => {
+    throw withDownVoters(error, cluster.initial);
+  });
 
   const plan = await planRecovery(cluster, found, goal);
   const { revision, warnings, notChecked } = plan;
