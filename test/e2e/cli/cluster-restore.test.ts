@@ -106,6 +106,13 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(fs.readdirSync(hosts().path("m1/work"))).toEqual(["snapshot"]);
   });
 
+  it("advises writing a directory's snapshot to a file that does not exist yet", async () => {
+    const { path: folder } = hosts().cluster.folder;
+    for (const name of ["backup.db", "restore.db"]) fs.writeFileSync(path.join(folder, name), "");
+    const { stderr } = await hosts().etcdctl(["cluster", "restore", "hosts", ...hosts().operands()]);
+    expect(stderr).toContain(" snapshot save restore-2.db --from hosts\n");
+  });
+
   it("changes nothing beside a plan of 0.13.0, and prints its command", async () => {
     hosts().write("m1/work/plan-123", "# members: m1\netcdutl snapshot restore snapshot --any-machine\n");
     hosts().write("m1/work/snapshot", "");
@@ -287,6 +294,19 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
         "m1 label node m1 node-role.kubernetes.io/control-plane=",
       ]);
     });
+  });
+});
+
+describe.runIf(process.platform === "linux")("cluster restore without a lost host", () => {
+  const { hosts, restore, color } = useHosts(2);
+
+  it("succeeds with the printed command, although the endpoints still list that host", async () => {
+    fs.rmSync(hosts().path("m2"), { recursive: true });
+    await hosts().cluster.slots[1]!.member!.stop();
+    const words = /^ {2}etcdctl (.*)$/m.exec((await restore()).stderr)![1]!.split(" ");
+    const { code, stdout, stderr } = await hosts().etcdctl(words);
+    expect([code, await color()], stderr).toEqual([0, "saved"]);
+    expect(stdout).toContain(`- connection (${hosts().cluster.slots[1]!.endpoint})`);
   });
 });
 

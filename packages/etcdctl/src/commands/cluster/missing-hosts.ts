@@ -28,7 +28,7 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
   if (!node)
     return [
       restore,
-      sentence("Take it out of your endpoints first. Add its successor afterwards, with `etcdctl member add`."),
+      sentence("Afterwards, take it out of your endpoints, and add its successor with `etcdctl member add`."),
     ];
   return [
     restore,

@@ -1,5 +1,5 @@
 // Only the running cluster shows that a restore has worked.
-import { commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
+import { type AnyMachinePlan, commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
 import {
   awaitApiServer,
   hasApiServer,
@@ -24,6 +24,18 @@ const UNITS_WAIT_MS = 10_000;
 interface DoctorAnswer {
   readonly restoreVerdict: ReturnType<typeof restoreVerdict>;
   readonly findings: readonly Finding[];
+  /** Without an ID, it is an endpoint that no member has. Without a version, it has not told its status. */
+  readonly members: readonly { readonly name: string; readonly id?: string; readonly version?: string }[];
+  /** Set if the answers do not come from one cluster. */
+  readonly clusters?: readonly unknown[];
+}
+
+/** The endpoints may still list a lost host, for which `doctor` would wait for ever. */
+function areRestored({ restoreVerdict, members, clusters }: DoctorAnswer, names: readonly string[]): boolean {
+  if (restoreVerdict !== "not known yet") return restoreVerdict === "restored";
+  const known = members.filter(({ id, version }) => id !== undefined || version !== undefined);
+  const serves = (name: string): boolean => known.some((each) => each.name === name && each.version !== undefined);
+  return clusters === undefined && known.length === names.length && names.every(serves);
 }
 
 /** Warns before the question if the final check is likely to fail for a reason other than the restore. */
@@ -40,14 +52,20 @@ export async function reachReport(checker: Checker, machines: readonly Machine[]
 }
 
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
-export async function awaitMembers(session: Session, checker: Checker, restored: string): Promise<readonly Finding[]> {
+export async function awaitMembers(
+  session: Session,
+  checker: Checker,
+  { restored, members }: Pick<AnyMachinePlan, "restored" | "members">,
+): Promise<readonly Finding[]> {
   session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
   await checker.findEndpoints?.();
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
   const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
   const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
-  const answer = await poll(ask, (each) => each?.restoreVerdict !== "not known yet", wait);
-  if (answer?.restoreVerdict === "restored") return answer.findings;
+  const isFinal = (each: DoctorAnswer | undefined): boolean =>
+    each?.restoreVerdict !== "not known yet" || areRestored(each, members);
+  const answer = await poll(ask, isFinal, wait);
+  if (answer && areRestored(answer, members)) return answer.findings.filter(({ step }) => step !== "restore");
 
   const page = await checker.run(...doctor, "--write-out=simple");
   throw new HostError(

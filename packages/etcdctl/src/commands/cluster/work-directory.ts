@@ -52,7 +52,10 @@ export async function readSnapshot(file: string): Promise<Snapshot> {
   try {
     const stats = isBucketAddress(file) ? undefined : fs.statSync(file);
     if (!stats?.isFile()) {
-      const advice = shellCommand(["etcdutl", "snapshot", "save", "backup.db", "--from", file]);
+      // That command replaces its output, which may be the last good snapshot.
+      let output = "restore.db";
+      for (let n = 2; fs.existsSync(output); n++) output = `restore-${n}.db`;
+      const advice = shellCommand(["etcdutl", "snapshot", "save", output, "--from", file]);
       const text = `${file} is not a snapshot file. If it is a backup repository or in a bucket, write a file from it first`;
       throw new ExitError(ERROR, text, { advice });
     }
