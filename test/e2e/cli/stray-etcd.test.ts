@@ -283,9 +283,9 @@ it("the commands that a refused save prints give a snapshot with the data", { ta
   await put("last");
   await cluster.kill(c);
   await until("the quorum is lost", async () => (await cluster.state(b)).leader === 0n);
-  expect(await follow(endpointsOf(cluster), "no member can give")).toBe("last");
+  expect(await follow(endpointsOf(cluster), "no member can give", "s.db.rescue")).toBe("last");
 
   const { endpoint } = await startAlone();
   expect(await follow([endpoint], "has never had a key", "s.db.new")).toBeUndefined();
-  expect(await must("etcdutl", ["get", "s.db", "/key", "--print-value-only"], { cwd })).toBe("last\n");
+  expect(await must("etcdutl", ["get", "s.db", "/key", "--print-value-only"], { cwd })).toBe("newer\n");
 });

@@ -55,7 +55,7 @@ export async function withSurvivor(context: CommandContext, error: unknown, file
 
   // The survivor may have been cut off before the earlier snapshot was saved from another member.
   const mayExist = file !== "-" && (isBucketAddress(file) || fs.existsSync(file));
-  const command = saveCommand(context, { endpoint: survivor.endpoint, file: mayExist ? `${file}.new` : file });
+  const command = saveCommand(context, { endpoint: survivor.endpoint, file: mayExist ? `${file}.rescue` : file });
   const text = `${start}, run: ${command}`;
   return new ExitError(INTERRUPTED, text, { command, cause: error });
 }

@@ -148,7 +148,7 @@ test("several endpoints without a leader get the command for the survivor with t
 
   const toBucket = ["snapshot", "save", "--s3-endpoint=http://127.0.0.1:1", "s3://backups/s.db"];
   const { err } = await etcdctl(toBucket, { answers, env: { ETCDCTL_ENDPOINTS: "a:1,b:1" } });
-  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}.new\n`);
+  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}.rescue\n`);
 });
 
 const leaderless = { Status: () => ({ header: { revision: 5 } }), Range: () => Promise.reject(new Error("no leader")) };
@@ -158,7 +158,7 @@ test("the command for a survivor does not replace the earlier snapshot, which ma
   const save = () => etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", file], { answers: leaderless });
   expect((await save()).err).toMatch(/ snapshot save .*s\.db\W?\n/);
   fs.writeFileSync(file, snapshot);
-  expect((await save()).err).toMatch(/ snapshot save .*s\.db\.new\W?\n/);
+  expect((await save()).err).toMatch(/ snapshot save .*s\.db\.rescue\W?\n/);
 });
 
 test("a survivor is saved from its data directory if the user logs in, which needs a leader", async () => {
