@@ -100,18 +100,19 @@ it("incomplete JSON bodies cannot fill the heap", async () => {
   const env = { NODE_OPTIONS: "--max-old-space-size=128" };
   await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env });
   const body = Buffer.from(`{"key":"${"A".repeat(4_000_000)}`);
-  const statuses = new Set<number | undefined>();
-  let ended = 0;
+  const statuses: (number | undefined)[] = [];
+  // Otherwise the member closes the connection after its answer, and the write may fail before that is read.
+  const agent = new http.Agent({ keepAlive: true });
   const requests = Array.from({ length: 60 }, () => {
-    const request = http.request(`${member.clientUrl}/v3/kv/range`, { method: "POST", agent: false });
-    request.on("response", (response) => statuses.add(response.resume().statusCode));
-    request.on("error", () => {}).on("close", () => ended++);
+    const request = http.request(`${member.clientUrl}/v3/kv/range`, { method: "POST", agent });
+    request.on("response", (response) => statuses.push(response.resume().statusCode));
+    request.on("error", () => {});
     request.write(body);
     return request;
   });
-  await until("most requests have ended", () => ended > 30);
+  await until("most requests are answered", () => statuses.length > 30);
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
-  expect([...statuses]).toEqual([429]);
+  expect([...new Set(statuses)]).toEqual([429]);
   for (const request of requests) request.destroy();
 });
 
