@@ -4,9 +4,10 @@ import { createCipheriv } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { type Ended, type RunOptions, runFile, until } from "../harness/processes.ts";
+import { type Ended, ourBin, type RunOptions, runFile, until } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import { staticPod } from "../harness/static-pod.ts";
+import { hasScript, Terminal } from "../harness/terminal.ts";
 
 const SLOW = { tags: ["slow"] };
 const SECRET = "/registry/secrets/default/token";
@@ -86,6 +87,20 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     const options = { env: hosts().env, cwd: hosts().cluster.folder.path, interruptAt: /Go on\?.* \[y.N\] $/ };
     const { code, stderr } = await runFile("sh", ["-c", `mkfifo ${hosts().path("silent")}; ${line}`], options);
     expect([code, hosts().events(), leftovers()], stderr).toEqual([130, [], []]);
+  });
+
+  it.runIf(hasScript)("ends after Ctrl-C at the prompt for etcd's password", async () => {
+    const snapshot = path.join(hosts().cluster.folder.path, "s.db");
+    const words = [`${ourBin}/etcdctl`, "--user=root", "cluster", "restore", snapshot, ...hosts().operands()];
+    const screen = new Terminal(words, hosts().env);
+    try {
+      await screen.answer("Password: ", "\x03");
+      await screen.waitFor("This run has stopped and restored nothing.");
+    } catch (error) {
+      await screen.hangUp();
+      throw error;
+    }
+    expect([await screen.end(), hosts().events(), leftovers()]).toEqual([130, [], []]);
   });
 
   it("only describes the hosts in a dry run, even with --yes", async () => {
