@@ -68,6 +68,10 @@ test("member replace removes a lost member before it adds the new one", async ()
   expect(outcome.out).toContain('ETCD_INITIAL_CLUSTER="m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380"\n');
 });
 
+test("member replace says that the new member needs an empty data directory", async () => {
+  expect((await replace(clusterOf(3, { silent: [3] }), "3")).err).toContain("an empty data directory");
+});
+
 test("member replace transfers leadership before it removes the leader", async () => {
   const outcome = await replace(clusterOf(3), "1", "--name=new", "--peer-urls=http://new:2380");
   expect(changes(outcome)).toEqual([

@@ -98,6 +98,7 @@ async function replace(context: CommandContext, given: string): Promise<void> {
   io.err.write(shouldConfirm(context) ? text + warning : warning);
   await cluster.confirm(`Replace ${terminalText(shortTitle(old))}?`);
   await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
+  io.err.write("Start the new member with these settings and an empty data directory: move any old data aside.\n");
   if (isLearner && !old.isLearner)
     io.err.write("When it has started, make it a voter with `etcdctl member promote`.\n");
   for (const alarm of new Set(alarmsIn(found.voters.map(({ status }) => status)).map((each) => each.alarm))) {

@@ -245,7 +245,7 @@ test("checkConnections() distinguishes a lost member from one that only this mac
   ];
   expect(found(examined({ a: { metrics: [[], peers] }, b: { outage }, c: { outage } }))).toEqual([
     "notice: connection (b): unreachable from this machine, but a is connected to it: tcp: no route",
-    "problem: connection (c): no answer: tcp: no route; check the address",
+    "problem: connection (c): no answer: tcp: no route; check the address. If its data is lost, see `etcdctl member replace --help`",
   ]);
 });
 
@@ -284,6 +284,11 @@ test("checkConnections() says how many keys the majority has, beside a member th
   expect(found({ ...examined({ b: { outage } }), leaderKeys: 2 })).toEqual([
     expect.stringContaining("the others have a quorum and 2 keys"),
   ]);
+});
+
+test("checkConnections() names the way back for a member that is down, if the others have a leader", () => {
+  const outage = { step: "tcp", problem: "connection refused", advice: "is etcd running there?" } as const;
+  expect(found(examined({ c: { outage } }))).toEqual([expect.stringContaining("`etcdctl member replace --help`")]);
 });
 
 test("checkQuorum() finds a lost quorum, and the members that are missing", () => {

@@ -138,6 +138,8 @@ export function checkConnections(examination: Examination): readonly Finding[] {
           : `${quorum}. If you expect more keys, keep its data. Its log says why it does not join them`;
     else if (outage.silence === "not serving" && !members.some(answers))
       advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
+    else if (isUnreachable && id !== undefined && members.some(isLeader))
+      advice += `${advice.endsWith("?") ? "" : "."} If its data is lost, see \`etcdctl member replace --help\``;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
     const next = probeOf(outage, endpoint) ?? { next: serviceCommands(examination).status, nextOn: name };
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...next }];
