@@ -32,6 +32,11 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(hosts.operands().slice(0, -1)), /voter \w+ \(m3\) is on none of the hosts/);
   });
 
+  it("reads the members' IDs although ETCDCTL_HEX is set", async () => {
+    const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"], { env: { ETCDCTL_HEX: "true" } });
+    expect(code, stderr).toBe(0);
+  });
+
   it("refuses hosts of another cluster than the one that it checks", async () => {
     await using other = await Member.start({ dataDir: hosts.path("other") });
     const result = await defrag(hosts.operands().slice(0, 2), { env: { ETCDCTL_ENDPOINTS: other.endpoint } });
