@@ -47,7 +47,7 @@ it("every command reads a snapshot in gzip, zip and tar, whatever the file is ca
   };
   const expected = await outputs(bytes);
   expect(expected.map(({ code, err }) => `${code}${err}`).join()).toMatch(
-    /^0,0The restored database will take .*\n,0The hash covers .*\n,0,0,0,0$/,
+    /^0,0The restored database will take .*\n,0,0,0,0,0$/,
   );
   const withState = [
     ["backup/", ""],
