@@ -221,7 +221,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       await until("the first run asks", async () => asked.includes("Go on?"));
       const others = [restore(["--dry-run"]), hosts().etcdctl(["cluster", "defrag", ...hosts().operands()])];
       for (const { code, stderr } of await Promise.all(others))
-        expect([code, stderr]).toEqual([1, expect.stringContaining("or cluster defrag is running on m1")]);
+        expect([code, stderr]).toEqual([1, expect.stringContaining("another cluster command is running on m1")]);
       expect(fs.readdirSync(hosts().path("m1/work"))).toEqual(["snapshot"]);
     } finally {
       first.kill("SIGKILL");

@@ -187,7 +187,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     await sh(`mkfifo answer; (${defrag} <>answer & echo $! >pid; wait $!; echo "exit $?") &>first.log &`);
     const log = (): string => fs.readFileSync(`${site.folder}/first.log`, "utf8");
     await until("the first run asks", async () => log().includes("Go on?"));
-    expect((await sh(`${defrag} --dry-run`)).stderr).toContain("or cluster defrag is running on 10.0.0.1");
+    expect((await sh(`${defrag} --dry-run`)).stderr).toContain("another cluster command is running on 10.0.0.1");
 
     await sh("kill -STOP $(cat pid)");
     await everywhere("flock -w 45 /run/etcd-ts-cluster.lock true").finally(() =>

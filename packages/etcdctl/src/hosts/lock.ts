@@ -51,7 +51,7 @@ export async function takeLock(host: Host, runId: string): Promise<Lock> {
   const failure = await Promise.race([held, holder]);
   if (failure?.code === BUSY) {
     throw new HostError(
-      `another cluster restore or cluster defrag is running on ${host.address}`,
+      `another cluster command is running on ${host.address}`,
       sentence("Repeat this command when that has ended. A run that has lost its connection ends within 30 s."),
     );
   }

@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { type HashKVResponse, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import { askForStatus, otherMemberIn } from "../../cluster/own-answer.ts";
 import type { Connected } from "../../context.ts";
-import { errorText } from "../../errors.ts";
+import { errorText, isRpcError, isTimeout } from "../../errors.ts";
 import type { Difference, MemberMeasurements } from "./measurements.ts";
 import { areLevel, progressOf, proveBehind } from "./progress.ts";
 
@@ -14,7 +14,9 @@ const SAMPLING_MS_MAX = 3_000;
 /** A compaction between the hashes of two members makes them incomparable. */
 const HASH_ATTEMPTS = 4;
 const HASH_RETRY_MS = 500;
-const HASH_TIMEOUT_MS = 600_000;
+/** A member has this long for its hash, and on top of that the time in which a slow disk reads its database. */
+const HASH_TIMEOUT_MS = 20_000;
+const HASH_BYTES_PER_MS = 2_000;
 
 export interface Comparison {
   readonly differences: readonly Difference[];
@@ -28,6 +30,7 @@ interface Compared {
   readonly id: bigint;
   readonly endpoint: string;
   readonly isLearner: boolean;
+  readonly dbSize: number;
 }
 
 const pairsOf = <T>(list: readonly T[]): (readonly [T, T])[] =>
@@ -40,7 +43,7 @@ export async function compareMembers(
 ): Promise<Comparison> {
   const members = measured.flatMap(({ name, id, endpoint, isLearner, status }) =>
     id !== undefined && endpoint !== undefined && status?.last.header?.memberId === id
-      ? { name, id, endpoint, isLearner }
+      ? { name, id, endpoint, isLearner, dbSize: status.last.dbSize }
       : [],
   );
   // Behind a load balancer, another member may have answered for a voter.
@@ -96,12 +99,14 @@ async function compareRevisions(connected: Connected, members: readonly Compared
 
 type Hashed = HashKVResponse & Pick<Compared, "id" | "name">;
 
-/** Asks one member after the other, because each reads its whole database. */
+/** Asks one member after the other, because etcd applies nothing while it reads its whole database. */
 async function readHashes(connected: Connected, members: readonly Compared[]): Promise<readonly Hashed[]> {
   const statuses = await Promise.all(members.map((member) => statusOf(connected, member)));
   const lowest = Math.min(...statuses.flatMap((status) => status?.header?.revision ?? []));
-  const hash = ({ endpoint }: Compared, revision: number): Promise<HashKVResponse> =>
-    connected.client.call(Maintenance.methods.hashKv, { revision }, { endpoint, timeoutMs: HASH_TIMEOUT_MS });
+  const hash = ({ endpoint, dbSize }: Compared, revision: number): Promise<HashKVResponse> => {
+    const timeoutMs = HASH_TIMEOUT_MS + Math.ceil(dbSize / HASH_BYTES_PER_MS);
+    return connected.client.call(Maintenance.methods.hashKv, { revision }, { endpoint, timeoutMs });
+  };
   const hashes: Hashed[] = [];
   for (const member of members) {
     // Some releases refuse the revision of the last compaction, even if it is the current one, or answer from a cache.
@@ -125,9 +130,17 @@ async function compareHashes(connected: Connected, all: readonly Compared[]): Pr
   let wasDifferent = false;
   for (let attempt = 0; attempt < HASH_ATTEMPTS; attempt++) {
     if (attempt > 0) await delay(HASH_RETRY_MS);
-    const hashes = await readHashes(connected, voters).catch((error: unknown) => errorText(error));
-    if (typeof hashes === "string" || new Set(hashes.map(({ compactRevision }) => compactRevision)).size > 1) {
-      problem = typeof hashes === "string" ? hashes : "the members are compacted up to different revisions";
+    let hashes: readonly Hashed[];
+    try {
+      hashes = await readHashes(connected, voters);
+    } catch (error) {
+      problem = errorText(error);
+      // That member may still be hashing, and a second one would stall the quorum.
+      if (isRpcError(error) && isTimeout(error)) break;
+      continue;
+    }
+    if (new Set(hashes.map(({ compactRevision }) => compactRevision)).size > 1) {
+      problem = "the members are compacted up to different revisions";
       continue;
     }
     const differences = pairsOf(hashes).flatMap(([a, b]): Difference[] => {

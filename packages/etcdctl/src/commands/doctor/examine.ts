@@ -50,7 +50,7 @@ export async function examine(
   context: CommandContext,
   observer: Observer<Connected>,
   durationMs: number,
-  { comparesHashes = false } = {},
+  { comparesHashes = false, checksRestore = false } = {},
 ): Promise<Examination> {
   await using connected = observer.connected;
   const { tls } = connected;
@@ -124,7 +124,11 @@ export async function examine(
     };
   });
   unchecked.push(...uncheckedPages(members));
-  const comparison = await compareMembers(connected, members, { comparesHashes });
+  // The check of a restore is repeated until all voters serve, and hashes would only slow their start.
+  const isFormed = members.every(({ id, isLearner, status }) => id === undefined || isLearner || status);
+  const comparison = await compareMembers(connected, members, {
+    comparesHashes: comparesHashes || (checksRestore && isFormed),
+  });
   const statuses = runs.map(({ target, after }) => ({ target, status: after.status }));
   const nowMs = Date.now();
   return {

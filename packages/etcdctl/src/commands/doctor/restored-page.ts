@@ -1,6 +1,6 @@
 // The page of `doctor --restored`: one verdict, each machine with its next step, and then all else.
 import { type Colors, hexId } from "@etcd-ts/cli";
-import { restoreVerdict } from "./checks/restored-data.ts";
+import { isRestoredApart, RESTORED_APART, restoreVerdict } from "./checks/restored-data.ts";
 import { isChosen } from "./checks/sides.ts";
 import type { Finding } from "./finding.ts";
 import { type Examination, isUnlisted } from "./measurements.ts";
@@ -54,6 +54,7 @@ function headline({ examination, colors }: Page, machines: readonly Machine[]): 
     return `${verdict}: ${count} of ${all} ${count === 1 ? "serves" : "serve"} ${data}`;
   };
   if (verdict === "restored") return colors.good(counted("restored", "the restored data"));
+  if (isRestoredApart(examination)) return colors.bad(`${verdict}: the members have different data`);
   if (verdict === "not restored") return colors.bad(counted("other", "other data"));
   if (machines.every(({ state }) => state !== "restored"))
     return `${verdict}: no machine has told which data it serves`;
@@ -131,6 +132,7 @@ export function restoredPage(page: Page): string {
   const unknown = unknownTexts(page, having("unknown"));
   const blocks = [
     `${headline(page, machines)}\n${machineLines(having("restored").map((each) => ({ ...each, reason })))}`,
+    isRestoredApart(examination) && wrapped(`${RESTORED_APART}.`),
     having("other").length > 0 && otherDataText(page, having("other"), saves),
     // If no machine answers this user, waiting does not help.
     ...(having("restored").length > 0 ? [awaited, ...unknown] : [...unknown, awaited]),

@@ -3,7 +3,7 @@ import { badArgs, hexId } from "@etcd-ts/cli";
 import { answeredByText } from "../../../cluster/own-answer.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, type RestoredCluster } from "../measurements.ts";
-import { restoredSides } from "./sides.ts";
+import { isContested, restoredSides } from "./sides.ts";
 
 /** @throws ExitError */
 export function parseRestored(text: string): RestoredCluster {
@@ -59,11 +59,21 @@ export function judgeMembers(examination: Examination): readonly Judged[] {
   });
 }
 
+/** Returns whether members differ in their data, although none has another cluster ID or too low a revision. */
+export const isRestoredApart = (examination: Examination): boolean =>
+  examination.differences.length > 0 &&
+  !isContested(examination) &&
+  judgeMembers(examination).every(({ state }) => state !== "other");
+
+export const RESTORED_APART =
+  "The members may have been restored with different flags, tools or snapshots. Keep the clients stopped, " +
+  "and save a snapshot of each member if they have written since. Then restore all members again, with the unchanged commands of one new dry run";
+
 /** Returns undefined without --restored. */
 export function restoreVerdict(examination: Examination): "restored" | "not restored" | "not known yet" | undefined {
   if (!examination.restored) return undefined;
   const states = judgeMembers(examination).map(({ state }) => state);
-  if (states.includes("other")) return "not restored";
+  if (states.includes("other") || isRestoredApart(examination)) return "not restored";
   const isOneCluster = !isUnlisted(examination.members) && restoredSides(examination).length < 2;
   return isOneCluster && !states.includes("unknown") ? "restored" : "not known yet";
 }
@@ -99,6 +109,7 @@ export function checkRestoredData(examination: Examination): readonly Finding[] 
   const dryRun = "etcdutl snapshot restore SNAPSHOT --data-dir DATA_DIR --replace --dry-run";
   const advised = other.length > 0 ? [...other, { text: CAUSES }] : [];
   return [
+    ...(isRestoredApart(examination) ? [{ ...common, text: RESTORED_APART, next: dryRun }] : []),
     ...advised.map((each) => ({ ...common, ...each, next: dryRun, nextOn: "each of these machines" })),
     ...unknown.map((each) => ({ ...common, ...each, next: "etcdctl doctor" })),
   ];
