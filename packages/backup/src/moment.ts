@@ -17,6 +17,8 @@ export interface Wanted {
   readonly chain?: number | undefined;
   /** When the user asked. */
   readonly nowMs?: number | undefined;
+  /** The user has asked for the latest moment, and does not get it by default. */
+  readonly namesLatest?: boolean | undefined;
 }
 
 export interface Moment {

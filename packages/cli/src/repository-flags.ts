@@ -55,7 +55,7 @@ export const revisionFlag = (usage = "read this revision (default: the latest)")
  * @param usage describes --to-revision, on a command whose --rev is missing or means something else
  */
 export const momentFlags = (usage = "revision in a backup repository; another name for --rev") => [
-  flag.string("to-time", "time in a backup repository: '2026-01-05 14:03' or '10m ago' (default: the latest)", {
+  flag.string("to-time", "time in a backup repository: '2026-01-05 14:03', '10m ago' or latest (the default)", {
     isExtra: true,
   }),
   flag.uint("to-revision", usage, { isExtra: true }),

@@ -37,7 +37,7 @@ export interface Needs {
   readonly omitsValues?: boolean;
   /** The command only prints, so it may read what is left of a damaged file. It fails afterwards. */
   readonly acceptsDamage?: boolean;
-  /** The command writes the selected state to a cluster, so it must not take the state after a loss by default. */
+  /** The command writes the selected state to a cluster, so it needs a named point if the revision has gone back. */
   readonly writes?: boolean;
 }
 

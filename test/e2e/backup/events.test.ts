@@ -52,17 +52,17 @@ async function putMany(client: Client, count: number, lease = 0n): Promise<numbe
   return (await client.kv.get("k")).header!.revision;
 }
 
-it("the end of a lease with many keys is followed, and a restore names the moment before it", async () => {
+it("the end of a lease with many keys is followed, and does not count as a loss", async () => {
   await using s = await stage("--max-txn-ops=1000");
   await using running = s.follow();
   await running.logs("saved the base");
   const { id } = await s.client.lease.grant(600);
-  const full = await putMany(s.client, 20_000, id);
+  await putMany(s.client, 20_000, id);
   await s.client.lease.revoke(id);
   await s.stores((await s.client.put("after", "1")).modRevision);
   const { stdout, stderr } = await utl("get", s.repository, "", "--prefix");
   expect(stdout).toBe("after\n1\n");
-  expect(stderr).toContain(`has 1 key, far fewer than the 20000 before: --chain=1 --to-revision=${full}\n`);
+  expect(stderr).toMatch(/^Using revision .*, with 1 key\.\n$/);
   expect(await running.end("SIGTERM")).toBe(0);
   expect((await backup("verify", s.repository)).stdout).toMatch(/as the cluster had\nclean\n$/);
 });
@@ -86,7 +86,7 @@ it("after a wipe, a restore names the last moment before it, and prune keeps tha
   await s.restartOn("empty");
   await s.once("--keep-last=1");
   expect((await utl("export", s.repository)).stderr).toMatch(
-    new RegExp(`Warning: .* wiped, restored or replaced after chain 1; .*: --chain=1 --to-revision=${last}\n`),
+    new RegExp(`Warning: .* wiped, restored or replaced after chain 1; use .--chain=1 --to-revision=${last}. `),
   );
   expect(Object.keys(await exported([s.repository, "--chain=1"]))).toHaveLength(20);
   expect((await backup("prune", s.repository, "--drop-chain=1")).stdout).toContain("Removed 1 of 2 bases");

@@ -49,7 +49,7 @@ it("revert changes nothing if its source lacks the keys or is damaged", async ()
   });
 });
 
-it("after a wipe, the commands that write from a repository need a restore point, and both printed ones work", async () => {
+it("after a wipe, a restore and a revert from a repository need a restore point, and both printed ones work", async () => {
   using folder = temporaryFolder("wrong-source");
   const at = (name: string): string => path.join(folder.path, name);
   const options = { bin: realBin ?? ourBin, clientPort: await freePort(), peerPort: await freePort() };
@@ -67,18 +67,41 @@ it("after a wipe, the commands that write from a repository need a restore point
 
   const restore = ["snapshot", "restore", at("repository")];
   const revert = ["revert", "--prefix", "/app/", "--from", at("repository")];
-  const refusals = [
-    await utl(...restore, "--data-dir", at("new")),
-    await utl("snapshot", "save", at("new"), "--from", at("repository")),
-    await ctl(wiped, ...revert),
-  ];
+  const refusals = [await utl(...restore, "--data-dir", at("new")), await ctl(wiped, ...revert)];
   for (const refusal of refusals)
-    expect(refusal).toMatchObject({ code: 1, stderr: expect.stringContaining(`0 keys, far fewer than the ${KEYS}`) });
+    expect(refusal).toMatchObject({ code: 1, stderr: expect.stringMatching(/has gone back.* 0 keys/) });
   expect(fs.existsSync(at("new"))).toBe(false);
 
-  const [before = [], latest = []] = refusals[2]!.stderr.match(/--chain=[^`]*/g)!.map((flags) => flags.split(" "));
+  const saved = await utl("snapshot", "save", at("latest.db"), "--from", at("repository"));
+  expect(saved).toMatchObject({ code: 0, stderr: expect.stringMatching(/with 0 keys\.\nWarning: .*--chain=1 /) });
+
+  const [before = [], latest = []] = refusals[1]!.stderr.match(/(?<=`)--[^`]*/g)!.map((flags) => flags.split(" "));
+  expect(latest).toEqual(["--to-time=latest"]);
   expect((await utl(...restore, ...latest, "--data-dir", at("empty"))).code).toBe(0);
   expect((await utl("export", at("empty"))).stdout).toBe("");
   expect((await ctl(wiped, ...revert, ...before)).code).toBe(0);
   expect(await valuesOf(wiped)).toBe(ALL_VALUES);
+});
+
+it("after a mass deletion, a repository gives its latest point, and names the base that has the keys", async () => {
+  using folder = temporaryFolder("wrong-source");
+  const at = (name: string): string => path.join(folder.path, name);
+  await using member = await Member.start({ dataDir: at("data"), bin: realBin ?? ourBin });
+  const backUp = () => ctl(member, "backup", "run", at("repository"), "--once");
+  await fill(member);
+  await backUp();
+  await ctl(member, "del", "--prefix", "/app/");
+  await ctl(member, "put", "/app/1", "later");
+  await backUp();
+
+  const revert = ["revert", "--prefix", "/app/", "--from", at("repository")];
+  const results = await Promise.all([
+    utl("snapshot", "restore", at("repository"), "--data-dir", at("new")),
+    ctl(member, ...revert, "--dry-run"),
+  ]);
+  for (const result of results)
+    expect(result).toMatchObject({ code: 0, stderr: expect.stringMatching(/ 1 key\.\nWarning: .* has 20 keys/) });
+  const flags = /(?<=`)--chain[^`]*/.exec(results[1].stderr)![0].split(" ");
+  expect((await ctl(member, ...revert, ...flags)).stderr).not.toContain("far more");
+  expect(await valuesOf(member)).toBe(ALL_VALUES);
 });
