@@ -1,6 +1,6 @@
 // An open repository: its store, its description and its keys.
 import { createHash, randomUUID } from "node:crypto";
-import { isBucketAddress, REPOSITORY_FILE } from "@etcd-ts/cli";
+import { isBucketAddress, isRepository, REPOSITORY_FILE } from "@etcd-ts/cli";
 import { DirectoryStore } from "./store/directory.ts";
 import type { Cipher } from "./encryption.ts";
 import { JSON_BYTES_MAX } from "./limits.ts";
@@ -43,11 +43,21 @@ export interface Place extends RequestOptions {
 
 const unchanged: Cipher = { bytes: async (input) => input, stream: async (input) => input };
 
+/** Returns whether scp or restic would take a name for another machine. A Windows drive has only one letter. */
+export const looksRemote = (location: string): boolean =>
+  /^(?:[^/\\]{2,}:(?:~|\/(?!\/))|[^/\\]+@[\w.-]+:(?!\d)|(?:sftp|rest|rclone|azure|swift|b2|gs):)/i.test(location);
+
 async function storeAt(place: Place): Promise<ObjectStore> {
   const { location, s3Endpoint = "" } = place;
   if (isBucketAddress(location)) return new (await import("./store/s3.ts")).S3Store(location, s3Endpoint, place);
   if (location === "" || /^(\w+:\/\/|s3:)/i.test(location)) {
     throw new RepositoryError(`a repository is a directory or s3://BUCKET/FOLDER, not "${location}"`);
+  }
+  if (looksRemote(location) && !isRepository(location)) {
+    throw new RepositoryError(
+      `a repository is a local directory or s3://BUCKET/FOLDER, and "${location}" names another machine: ` +
+        'mount its directory, or write "./" before the name of a local one',
+    );
   }
   return new DirectoryStore(location);
 }

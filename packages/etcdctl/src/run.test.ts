@@ -92,6 +92,24 @@ test("an unknown ETCDCTL_ variable causes a warning", async () => {
   });
 });
 
+test.each([
+  ["run", "ETCDCTL_RECIPIENTS", true],
+  ["run", "ETCDCTL_AGE_RECIPIENT", true],
+  ["run", "ETCDCTL_KEEP_LATEST", true],
+  ["prune", "ETCDCTL_KEEP_DAYS", true],
+  ["prune", "ETCDCTL_DRY_RUN", true],
+  ["prune", "ETCDCTL_RECIPIENT", false],
+  ["run", "ETCDCTL_CA_FILE", false],
+  ["run", "ETCDCTL_ENDPOINT", false],
+  ["run", "ETCDCTL_HASH", false],
+  ["list", "ETCDCTL_KEEP_LATEST", false],
+])("backup %s refuses %s only if it resembles a setting of its own", async (name, variable, isRefused) => {
+  const flags = { run: ["--once", "--standby"], prune: ["--keep-last=1"] }[name] ?? [];
+  const { exit, err } = await etcdctl(["backup", name, "missing", ...flags], { env: { [variable]: "1" }, answers });
+  expect(exit).not.toBe(0);
+  expect(err.includes(`${variable} is not a setting`)).toBe(isRefused);
+});
+
 test("--debug prints the settings, sorted", async () => {
   const { err } = await etcdctl(["get", "k", "--debug", "--endpoints=a,b"], { answers });
   const lines = err.trimEnd().split("\n");
