@@ -27,6 +27,8 @@ export interface Base {
   readonly chainReason: string;
   /** About how many keys the cluster had. This and the following fields are absent from older bases. */
   readonly keys?: number | undefined;
+  /** The chain was begun only because changes were lost, and the writer saw no sign of another history. */
+  readonly isAfterGap?: boolean | undefined;
   readonly alarms?: readonly Alarm[] | undefined;
   /** When users and roles were last seen to be those of the base before. */
   readonly authUnchanged?: { readonly revision: number; readonly timeMs: number } | undefined;
@@ -39,6 +41,9 @@ export interface Base {
 export const AUTH_CHANGED = "users or roles have changed";
 export const CHANGES_OUTGREW = "the changes have outgrown the last base";
 export const CLOCK_JUMPED = "the clock has jumped";
+
+/** Returns whether a base is one of the schedule. The others neither move the schedule nor count for `--keep-last`. */
+export const isInTurn = ({ reason }: Base): boolean => reason !== AUTH_CHANGED && reason !== CHANGES_OUTGREW;
 
 /** The members that a backup with one endpoint has seen there. */
 export interface KnownMembers {

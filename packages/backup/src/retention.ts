@@ -6,6 +6,7 @@ import {
   CHANGES_OUTGREW,
   CLOCK_JUMPED,
   hasSnapshot,
+  isInTurn,
   servesFromMs,
 } from "./catalog.ts";
 import type { Coverage } from "./names.ts";
@@ -63,7 +64,9 @@ export function keptBases(catalog: Catalog, policy: Policy, nowMs: number): Map<
     for (const base of new Set(stretches.flatMap((each) => [each.base, ...each.shortcuts])))
       kept.set(base, [...(kept.get(base) ?? []), reason]);
   };
-  keep(hasRule(policy) ? all.slice(-Math.max(1, counts.last ?? 0)) : all, "last");
+  const inTurn = all.flatMap(({ base }, at) => (isInTurn(base) ? at : []));
+  const firstOfLast = counts.last ? (inTurn.at(-counts.last) ?? 0) : -1;
+  keep(hasRule(policy) ? all.slice(firstOfLast) : all, "last");
   // Counting back from the newest moment keeps the history of a backup that has stopped, and needs no right clock here.
   const endMs = Math.min(nowMs, catalog.spans.at(-1)?.periods.at(-1)?.untilMs ?? 0);
   /** Returns the position of the first stretch with a moment from then on. All later ones count as younger. */

@@ -44,7 +44,7 @@ function standIn({ chains }: Catalog, { name, chain, timeMs }: Undescribed, mode
     .filter((ms) => ms > timeMs);
   const untilMs = later.length > 0 ? Math.min(...later) - 1 : timeMs;
   const snapshot = { name, bytes: -1, sha256: "" };
-  const base = { ...model, name, snapshot, chain, timeMs, frame: 0, revision: 0, reason: "", chainReason: "" };
+  const base = { ...model, name, snapshot, chain, timeMs, frame: 0, revision: 0, reason: "", isAfterGap: false };
   const period = { sinceMs: timeMs, untilMs, firstFrame: 0, lastFrame: 0, afterRevision: 0, lastRevision: 0 };
   return {
     chain,

@@ -99,6 +99,8 @@ export class Follower {
   #failure: unknown;
   /** Why this history cannot be followed further. */
   ending: string | undefined;
+  /** Whether that reason is a compaction. */
+  isCompacted = false;
 
   constructor(options: FollowerOptions, { revision, digest }: Position) {
     this.#options = options;
@@ -176,7 +178,9 @@ export class Follower {
       .catch((error: unknown) => {
         if (watch.signal.aborted) return;
         if (error instanceof WatchCompactedError) {
+          if (this.ending !== undefined) return;
           this.ending = `the cluster has compacted up to revision ${error.revision}, while the backup was at ${this.#revision}`;
+          this.isCompacted = true;
           return;
         }
         if (++this.#failures > SILENT_FAILURES_MAX) this.#failure = error;

@@ -185,7 +185,18 @@ it.each<[string, () => unknown]>([
   await start();
   await settle();
   expect((await stored()).changes).toEqual(["2 a"]);
-  expect((await spans())[1]).toMatchObject({ chain: 2, bases: [{ chainReason: expect.stringContaining(reason) }] });
+  const origin = { chainReason: expect.stringContaining(reason), isAfterGap: reason === "has compacted" };
+  expect((await spans())[1]).toMatchObject({ chain: 2, bases: [origin] });
+});
+
+it("a base for changed users does not put off the scheduled one", async () => {
+  pass(DAY_MS / 2);
+  source.authRevision++;
+  await settle();
+  expect(recorder.base?.reason).toBe(AUTH_CHANGED);
+  pass(DAY_MS / 2);
+  await settle();
+  expect(recorder.base?.reason).toBe("scheduled");
 });
 
 it("a restore is noticed by its term, also if the term has grown since the chain began", async () => {

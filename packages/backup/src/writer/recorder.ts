@@ -15,6 +15,7 @@ import {
   type Coverage,
   DAY_MS,
   HOUR_MS,
+  isInTurn,
   type Repository,
 } from "../index.ts";
 import { Appender } from "./appender.ts";
@@ -69,11 +70,14 @@ export interface RecorderOptions {
   onMassDeletion?(deletion: MassDeletion): void;
 }
 
+/** Why a chain was begun. */
+type Origin = Pick<Base, "chainReason" | "isAfterGap">;
+
 /** What belongs to the chain that is being written. */
 interface Current {
   readonly chain: number;
   readonly clusterId: string;
-  readonly reason: string;
+  readonly origin: Origin;
   readonly follower: Follower;
   readonly leases: LeaseTracker;
   readonly deletions: MassDeletions;
@@ -116,10 +120,10 @@ export class Recorder {
   #isCompared = false;
   /** The appender's `storedBytes` at the first frame of the current base, and of the one that is being saved. */
   readonly #baseStartBytes: { current: number; saving: number };
-  /** Time of the last base that was not saved for the size of the changes. Those leave the schedule as it is. */
+  /** Time of the last base that was saved in turn. */
   #scheduleMs: number | undefined;
   #nextChain: number;
-  #nextReason: string;
+  #nextOrigin: Origin;
   /** The cluster's revision when it was last asked. */
   clusterRevision = 0;
   chainsBegun = 0;
@@ -137,8 +141,9 @@ export class Recorder {
     if (resumption.loss) this.#lostObjects.add(resumption.loss, resumption.gap);
     this.#lastHash = checkpoint;
     this.#nextChain = nextChain;
-    this.#nextReason = reason;
-    if (last) this.#open(base, base?.chainReason ?? "the backup was interrupted");
+    this.#nextOrigin = { chainReason: reason, isAfterGap: true };
+    const { chainReason, isAfterGap } = base ?? { chainReason: "the backup was interrupted", isAfterGap: false };
+    if (last) this.#open(base, { chainReason, isAfterGap });
   }
 
   /** The newest durable revision; 0 if there is none. */
@@ -177,7 +182,7 @@ export class Recorder {
     if (this.#current?.base === base) this.#current.base = undefined;
   }
 
-  #open(base: Base | undefined, reason: string): Current {
+  #open(base: Base | undefined, origin: Origin): Current {
     const { cluster, repository } = this.#options;
     const { client } = cluster;
     const { chain, clusterId, raftTerm, lastRevision, digest, alarms, compactRevision } = this.#appender.last!;
@@ -202,7 +207,7 @@ export class Recorder {
     this.#current = {
       chain,
       clusterId,
-      reason,
+      origin,
       follower,
       leases,
       deletions,
@@ -250,7 +255,7 @@ export class Recorder {
         if (deletion) this.#options.onMassDeletion?.(deletion);
       }
       await this.#completeBase(current);
-      if (current.follower.ending !== undefined) this.#endChain(current.follower.ending);
+      if (current.follower.ending !== undefined) this.#endChain(current.follower.ending, current.follower.isCompacted);
       else if (isCaughtUp && !isFinal) await this.#startTasks(current);
     }
     if (failure !== undefined && !isFinal) throw failure;
@@ -334,25 +339,25 @@ export class Recorder {
 
   #beginChain({ clusterId: id, raftTerm, revision }: ResponseHeader): Current {
     const isStepLong = Math.abs(this.#clock.follow()) > HOUR_MS;
-    const [chain, reason, clusterId, nowMs] = [this.#nextChain++, this.#nextReason, hexId(id), this.#clock.now()];
+    const [chain, origin, clusterId, nowMs] = [this.#nextChain++, this.#nextOrigin, hexId(id), this.#clock.now()];
     const start = { clusterId, raftTerm, lastRevision: revision, digest: "", sinceMs: nowMs, untilMs: nowMs };
     this.#appender.beginChain(chain, start);
     this.chainsBegun++;
-    this.#options.log(`chain ${chain} begins at revision ${revision} of cluster ${clusterId}: ${reason}`);
-    return Object.assign(this.#open(undefined, reason), {
+    this.#options.log(`chain ${chain} begins at revision ${revision} of cluster ${clusterId}: ${origin.chainReason}`);
+    return Object.assign(this.#open(undefined, origin), {
       isUninterrupted: true,
       wantedBase: isStepLong ? CLOCK_JUMPED : undefined,
     });
   }
 
-  #endChain(reason: string): void {
+  #endChain(reason: string, isAfterGap: boolean): void {
     this.#options.log(`gap after revision ${this.revision}: ${reason}`);
     this.#stopWork();
     this.#current = undefined;
     this.#lastHash = undefined;
     this.#header.reset();
     this.#auth.reset();
-    this.#nextReason = reason;
+    this.#nextOrigin = { chainReason: reason, isAfterGap };
   }
 
   async #store(current: Current, options: Record<"isFinal" | "isCaughtUp" | "asksLeases", boolean>): Promise<void> {
@@ -411,7 +416,7 @@ export class Recorder {
     this.#auth.reset();
     Object.assign(current, { base, wantedBase: undefined, hashed: undefined, auth: undefined });
     this.#baseStartBytes.current = this.#baseStartBytes.saving;
-    if (base.reason !== CHANGES_OUTGREW) this.#scheduleMs = base.timeMs;
+    if (isInTurn(base)) this.#scheduleMs = base.timeMs;
     current.authUnchanged = { revision: base.earliestRevision, timeMs: base.timeMs };
     const why = base.reason === FIRST_BASE ? "it is the first snapshot of this chain" : base.reason;
     log(`saved the base ${base.snapshot.name} at revision ${base.revision}: ${why}`);
@@ -471,9 +476,9 @@ export class Recorder {
     if (reason !== undefined && this.#saving.isIdle) {
       // A segment that ends before the base can be pruned without it.
       void this.#appender.join();
-      const { reason: chainReason, authUnchanged } = current;
+      const { origin, authUnchanged } = current;
       this.#baseStartBytes.saving = this.#appender.storedBytes;
-      const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, chainReason, authUnchanged };
+      const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, ...origin, authUnchanged };
       this.#saving.start((signal) => saveBase({ ...this.#options, clock: this.#clock }, plan, signal));
     }
     const isHashDue =

@@ -1,10 +1,10 @@
 // Finds where an earlier run has ended.
 import {
   type Base,
-  CHANGES_OUTGREW,
   type Checkpoint,
   decodeFrames,
   type Frame,
+  isInTurn,
   isLost,
   latestProblem,
   type Repository,
@@ -71,6 +71,6 @@ export async function findResumption(repository: Repository): Promise<Resumption
   const loss = problem ?? (base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog));
   const after = span?.segments.filter(({ lastFrame }) => base && lastFrame >= base.frame) ?? [];
   const changeBytes = after.reduce((sum, { bytes }) => sum + bytes, 0);
-  const scheduleMs = span?.bases.findLast(({ reason }) => reason !== CHANGES_OUTGREW)?.timeMs;
+  const scheduleMs = (span?.bases.findLast(isInTurn) ?? span?.bases[0])?.timeMs;
   return { nextChain, last, reason: "", base, loss, gap: span?.missing, checkpoint, changeBytes, scheduleMs };
 }

@@ -95,7 +95,10 @@ export async function contradicts(
   return found?.compactRevision === recorded.compactRevision && found.hash !== recorded.hash;
 }
 
-export type BasePlan = Pick<Base, "chain" | "clusterId" | "frame" | "reason" | "chainReason" | "authUnchanged">;
+export type BasePlan = Pick<
+  Base,
+  "chain" | "clusterId" | "frame" | "reason" | "chainReason" | "isAfterGap" | "authUnchanged"
+>;
 
 interface Saver {
   readonly cluster: Cluster;
