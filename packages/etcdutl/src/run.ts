@@ -11,6 +11,7 @@ import {
   isCompletionRequest,
   isEtcdCommandLine,
   isTty,
+  LINEAGE_ARGUMENT,
   lastCopyAdvice,
   mistakeText,
   openColors,
@@ -46,6 +47,11 @@ export async function runCli(io: ToolIo): Promise<number> {
     // No command of etcd's own etcdctl reads a source.
     const ownIo = { ...io, isOwnCommandLine: true };
     return await (await import("./sources/serve.ts")).serveParent({ io: ownIo, logger: consoleLogger(ownIo) });
+  }
+  if (io.argv[0] === LINEAGE_ARGUMENT && process.send) {
+    const quiet = { ...io, err: { ...io.err, write: () => {} } };
+    const { sendLineage } = await import("./input/lineage.ts");
+    return await sendLineage({ io: quiet, logger: consoleLogger(quiet) }, io.argv.slice(1));
   }
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {

@@ -30,6 +30,7 @@ const REMOVED_PER_REQUEST_MAX = 1000;
 const SETTLE_MS = 1_000;
 
 const MARK = "etcd-ts-upload";
+const NOTE = "etcd-ts-lineage";
 
 const NOT_STORED = "the service has accepted the upload, but does not have the object";
 
@@ -43,6 +44,8 @@ export interface UploadState {
   /** Its parts could not be removed. */
   mayRemain: boolean;
 }
+
+type Metadata = Record<string, string>;
 
 /** Writes with these headers, and undoes that. */
 type Trial = (client: Sender, headers: EncryptionHeaders) => Promise<void>;
@@ -168,10 +171,24 @@ export class S3Store implements ObjectStore {
 
   /**
    * Like `write`, for a name that may have an earlier object of the same size. Needs no right to list.
+   * @param note goes into the metadata
    * @param state is kept up to date
    */
-  replace(name: string, content: AsyncIterable<Uint8Array>, state: UploadState): Promise<void> {
-    return this.#writeInParts(name, content, randomUUID(), state);
+  replace(name: string, content: AsyncIterable<Uint8Array>, note?: string, state?: UploadState): Promise<void> {
+    return this.#writeInParts(name, content, { [MARK]: randomUUID(), ...(note && { [NOTE]: note }) }, state);
+  }
+
+  /** Returns undefined if the object does not exist, or if the user may not read it. */
+  async describe(
+    name: string,
+  ): Promise<{ readonly bytes?: number | undefined; readonly note?: string | undefined } | undefined> {
+    try {
+      const head = await this.#connection.send((client) => client.send(new s3.HeadObjectCommand(this.#place(name))));
+      return { bytes: head.ContentLength, note: head.Metadata?.[NOTE] };
+    } catch (error) {
+      if (statusOf(error) === 404 || statusOf(error) === 403 || isNotImplemented(error)) return undefined;
+      throw this.#failure("read", name, error);
+    }
   }
 
   async #put(name: string, Body: Uint8Array, condition: { IfNoneMatch?: string } = {}): Promise<void> {
@@ -217,10 +234,10 @@ export class S3Store implements ObjectStore {
   }
 
   /** Waits for the answer even after a signal, because an upload cannot be removed without its ID. */
-  async #beginUpload(name: string, mark: string | undefined): Promise<s3.AbortMultipartUploadRequest> {
+  async #beginUpload(name: string, Metadata: Metadata | undefined): Promise<s3.AbortMultipartUploadRequest> {
     const place = this.#place(name);
     const begin = async (client: Sender, headers: EncryptionHeaders): Promise<s3.AbortMultipartUploadRequest> => {
-      const request = { ...place, ...headers, ...(mark && { Metadata: { [MARK]: mark } }) };
+      const request = { ...place, ...headers, Metadata };
       const { UploadId } = await client.send(new s3.CreateMultipartUploadCommand(request));
       return { ...place, UploadId };
     };
@@ -236,14 +253,15 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  /** @param mark goes into the metadata, and tells the new object from an earlier one */
+  /** @param metadata has the mark that tells the new object from an earlier one */
   async #writeInParts(
     name: string,
     content: AsyncIterable<Uint8Array>,
-    mark?: string,
+    metadata?: Metadata,
     state: UploadState = { mayBeStored: false, mayRemain: false },
   ): Promise<void> {
-    const upload = await this.#beginUpload(name, mark);
+    const upload = await this.#beginUpload(name, metadata);
+    const mark = metadata?.[MARK];
     try {
       const Parts: s3.CompletedPart[] = [];
       let bytes = 0;

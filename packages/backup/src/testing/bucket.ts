@@ -24,13 +24,15 @@ interface Answer {
 /** A `lost` request is carried out, and its connection is then closed. `stalled` and `broken` answers stop halfway. */
 export type Fault = Answer | "silent" | "lost" | "stalled" | "broken";
 
-const MARK = "x-amz-meta-etcd-ts-upload";
 const OF_UPLOAD: Readonly<Record<string, Action>> = { PUT: "part", POST: "complete", DELETE: "abort" };
 
 const md5 = (bytes: Buffer, encoding: "hex" | "base64" = "hex"): string =>
   createHash("md5").update(bytes).digest(encoding);
 const valuesOf = (xml: Buffer, tag: string): string[] =>
   [...String(xml).matchAll(new RegExp(`<${tag}>(.*?)<`, "g"))].map((match) => match[1] ?? "");
+
+const metadataIn = (headers: http.IncomingHttpHeaders): http.IncomingHttpHeaders =>
+  Object.fromEntries(Object.entries(headers).filter(([name]) => name.startsWith("x-amz-meta-")));
 
 export const refusal = (status: number, code: string, message = "Refused"): Answer => ({
   status,
@@ -46,10 +48,13 @@ function actionOf(method: string, key: string, query: URLSearchParams): Action {
 export class FakeBucket implements Disposable {
   /** A listing dates them a day apart, in this order. */
   readonly objects = new Map<string, Buffer>();
-  readonly uploads = new Map<string, { readonly mark: string; readonly parts: Map<string, Buffer> }>();
+  readonly uploads = new Map<
+    string,
+    { readonly metadata: http.IncomingHttpHeaders; readonly parts: Map<string, Buffer> }
+  >();
   readonly requests: BucketRequest[] = [];
   fault: (request: BucketRequest) => Fault | false | undefined = () => undefined;
-  readonly #marks = new Map<string, string>();
+  readonly #metadata = new Map<string, http.IncomingHttpHeaders>();
   readonly #server = http.createServer((request, response) => {
     this.#handle(request, response).catch(() => response.destroy());
   });
@@ -99,7 +104,7 @@ export class FakeBucket implements Disposable {
     if (query.has("uploadId")) return this.#serveUpload(request);
     switch (action) {
       case "begin":
-        this.uploads.set(`${this.requests.length}`, { mark: String(headers[MARK]), parts: new Map() });
+        this.uploads.set(`${this.requests.length}`, { metadata: metadataIn(headers), parts: new Map() });
         return { body: `<Result><UploadId>${this.requests.length}</UploadId></Result>` };
       case "list":
         return this.#list(query);
@@ -116,7 +121,7 @@ export class FakeBucket implements Disposable {
         const from = Number(/\d+/.exec(headers.range ?? "") ?? 0);
         const range = from > 0 && { "content-range": `bytes ${from}-${found.length - 1}/${found.length}` };
         return {
-          headers: { etag: md5(found), [MARK]: this.#marks.get(key) ?? "earlier", ...range },
+          headers: { etag: md5(found), ...this.#metadata.get(key), ...range },
           body: found.subarray(from),
         };
       }
@@ -153,7 +158,7 @@ export class FakeBucket implements Disposable {
       const parts = valuesOf(body, "PartNumber").flatMap((number) => upload.parts.get(number) ?? []);
       if (parts.map((part) => md5(part)).join() !== valuesOf(body, "ETag").join()) return refusal(400, "InvalidPart");
       this.objects.set(key, Buffer.concat(parts));
-      this.#marks.set(key, upload.mark);
+      this.#metadata.set(key, upload.metadata);
     }
     this.uploads.delete(id);
     return { body: "<Result><ETag>1</ETag></Result>" };

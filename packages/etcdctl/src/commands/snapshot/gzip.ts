@@ -3,6 +3,7 @@
 import os from "node:os";
 import { promisify } from "node:util";
 import zlib from "node:zlib";
+import { gzipHeaderOf, type Lineage } from "@etcd-ts/cli";
 
 const BLOCK_BYTES = 1024 * 1024;
 /** The job often shares its machine with the member. One of Node's four threads also stays free for the disk. */
@@ -10,6 +11,8 @@ const THREADS_MAX = 3;
 /** Deflate, no name and no time, the fastest level, Unix. */
 const HEADER = Uint8Array.of(0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 4, 3);
 const EMPTY_LAST_BLOCK = [3, 0];
+
+const headerOf = (lineage: Lineage | undefined): Uint8Array => (lineage ? gzipHeaderOf(lineage) : HEADER);
 
 /** Uses the fastest level, because the member cannot reuse freed pages until the whole snapshot has been read. */
 const deflate = (block: Uint8Array): Promise<Buffer> =>
@@ -39,13 +42,19 @@ async function* blocksOf(pieces: AsyncIterable<Uint8Array>, count: number): Asyn
   yield ring.subarray(start, end);
 }
 
-/** Yields nothing before the source has, and no end of the stream if the source fails. */
-export async function* compressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+/**
+ * Yields nothing before the source has, and no end of the stream if the source fails.
+ * @param lineage is called after the first piece, and goes into the header
+ */
+export async function* compressed(
+  pieces: AsyncIterable<Uint8Array>,
+  lineage?: () => Lineage | undefined,
+): AsyncGenerator<Uint8Array> {
   const threads = Math.min(os.availableParallelism(), THREADS_MAX);
   const running: Promise<Buffer>[] = [];
   let [checksum, size] = [0, 0];
   for await (const block of blocksOf(pieces, threads + 1)) {
-    const ready = size === 0 ? HEADER : running.length === threads ? await running.shift() : undefined;
+    const ready = size === 0 ? headerOf(lineage?.()) : running.length === threads ? await running.shift() : undefined;
     const packed = deflate(block);
     // A failure is thrown at the block's turn.
     packed.catch(() => {});

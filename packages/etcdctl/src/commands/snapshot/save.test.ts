@@ -5,7 +5,6 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { gunzipSync } from "node:zlib";
-import type { Source } from "@etcd-ts/sources";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { etcdctl, rpcError } from "../../testing/harness.ts";
 
@@ -148,18 +147,10 @@ test("several endpoints without a leader get the command for the survivor with t
 
   const toBucket = ["snapshot", "save", "--s3-endpoint=http://127.0.0.1:1", "s3://backups/s.db"];
   const { err } = await etcdctl(toBucket, { answers, env: { ETCDCTL_ENDPOINTS: "a:1,b:1" } });
-  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}.rescue\n`);
+  expect(err).toContain(`run: ETCDCTL_ENDPOINTS=b:1 etcdctl --context= ${toBucket.join(" ")}\n`);
 });
 
 const leaderless = { Status: () => ({ header: { revision: 5 } }), Range: () => Promise.reject(new Error("no leader")) };
-
-test("the command for a survivor does not replace the earlier snapshot, which may be newer", async () => {
-  const file = path.join(folder, "s.db");
-  const save = () => etcdctl(["--endpoints=a:1,b:1", "snapshot", "save", file], { answers: leaderless });
-  expect((await save()).err).toMatch(/ snapshot save .*s\.db\W?\n/);
-  fs.writeFileSync(file, snapshot);
-  expect((await save()).err).toMatch(/ snapshot save .*s\.db\.rescue\W?\n/);
-});
 
 test("a survivor is saved from its data directory if the user logs in, which needs a leader", async () => {
   const words = ["--endpoints=a:1,b:1", "--user=root:pw", "snapshot", "save", "-"];
@@ -194,56 +185,38 @@ test.each([
   expect([exit, err]).toEqual([0, expect.stringContaining("has no leader")]);
 });
 
-test.each([
-  ["refuses a cluster that has never had a key", { revision: 1, raftIndex: 4, earlier: 2 }, 5],
-  ["refuses a wiped cluster that clients have written to", { revision: 20, raftIndex: 30, earlier: 500 }, 5],
-  ["takes a new cluster again", { revision: 1, raftIndex: 4, earlier: 1 }, 0],
-  ["takes a restored cluster", { revision: 20, raftIndex: 4, earlier: 500 }, 0],
-  ["takes a member that lags a little", { revision: 499, raftIndex: 600, earlier: 500 }, 0],
-])("snapshot save over an earlier snapshot %s", async (_, { revision, raftIndex, earlier }, code) => {
-  const file = path.join(folder, "s.db");
-  fs.writeFileSync(file, "earlier");
-  const stored = { about: { kind: "file", name: file }, revisions: async () => ({ first: 1, last: earlier }) };
-  const { exit } = await etcdctl(["snapshot", "save", file], {
-    stream,
-    answers: { Status: () => ({ leader: 1n, header: { revision }, raftIndex }) },
-    source: async () => stored as Source,
-  });
-  expect([exit, fs.readFileSync(file, "utf8") === "earlier"]).toEqual([code, code !== 0]);
-  expect(fs.readdirSync(folder)).toEqual(["s.db"]);
+/** Members 1 and 2, whose revision is the next of the list at each question. */
+const clusterAt = (...revisions: number[]) => ({
+  Status: () => ({ leader: 1n, header: { memberId: 1n, revision: revisions.shift() }, raftAppliedIndex: 900 }),
+  MemberList: () => ({ members: [{ id: 1n }, { id: 2n }] }),
+  Range: () => ({}),
 });
 
 test.each([
-  ["takes a cluster of other members", { revision: 20, saved: ["http://a:2380"], live: ["http://a:2382"] }, 0],
-  [
-    "refuses one of its members",
-    { revision: 20, saved: ["http://a:2380", "http://b:2380"], live: ["http://b:2380"] },
-    5,
-  ],
-  ["refuses an empty cluster of other members", { revision: 1, saved: ["http://a:2380"], live: ["http://b:2380"] }, 5],
-  ["refuses if the file names no member", { revision: 20, saved: [], live: ["http://b:2380"] }, 5],
-  ["refuses if the cluster names no member", { revision: 20, saved: ["http://a:2380"], live: [] }, 5],
-])("snapshot save over a snapshot with a far higher revision %s", async (_, { revision, saved, live }, code) => {
+  ["replaces one of another member", [501], 1],
+  ["replaces one that its cluster has passed meanwhile", [499, 500], 1],
+  ["keeps one that its cluster has not reached", [6, 6], 2],
+])("snapshot save over an earlier snapshot %s", async (_, revisions, files) => {
   const file = path.join(folder, "s.db");
   fs.writeFileSync(file, "earlier");
-  const about: Source["about"] = { kind: "file", name: file, peerUrls: saved };
-  const { exit } = await etcdctl(["snapshot", "save", file], {
+  const lineageOf = () => ({ memberIds: ["2"], revision: 500, index: 600 });
+  const { exit, err } = await etcdctl(["snapshot", "save", file], {
     stream,
-    answers: {
-      Status: () => ({ leader: 1n, header: { revision }, raftIndex: 30 }),
-      MemberList: () => ({ members: live.map((url) => ({ peerUrls: [url] })) }),
-    },
-    source: async () => ({ about, revisions: async () => ({ first: 1, last: 500 }) }) as Source,
+    answers: clusterAt(...revisions),
+    lineageOf,
   });
-  expect([exit, fs.readFileSync(file, "utf8") === "earlier"]).toEqual([code, code !== 0]);
+  expect([exit, fs.readdirSync(folder).length, err.includes("is kept as")]).toEqual([0, files, files === 2]);
+  expect(fs.readFileSync(file).equals(snapshot)).toBe(true);
 });
 
-test("an empty snapshot does not replace a larger file that cannot be read", async () => {
-  const file = path.join(folder, "s.db");
-  fs.writeFileSync(file, Buffer.alloc(2 * snapshot.length));
-  const answers = { Status: () => ({ leader: 1n, header: { revision: 1 } }) };
-  const { exit, err } = await etcdctl(["snapshot", "save", file], { stream, answers });
-  expect([exit, err]).toEqual([5, expect.stringContaining("has never had a key")]);
+test("a compressed snapshot tells its lineage without being inflated", async () => {
+  const file = path.join(folder, "s.db.gz");
+  const save = (revision: number) =>
+    etcdctl(["snapshot", "save", "--compress", file], { stream, answers: clusterAt(revision, revision) });
+  await save(500);
+  expect((await save(501)).err).not.toContain("Warning");
+  expect((await save(6)).err).toContain("it has revision 501, and the new one has only 6");
+  expect(gunzipSync(fs.readFileSync(file)).equals(snapshot)).toBe(true);
 });
 
 test("on a terminal, snapshot restore with a flag of etcdutl names that tool", async () => {

@@ -8,6 +8,8 @@ import { DamagedFileError, type JobOptions } from "@etcd-ts/server/storage";
 import type { Tool } from "../../context.ts";
 import { CHUNK_BYTES } from "../../input/archive.ts";
 import { placeOf } from "../../input/bucket.ts";
+import { storedLineage } from "../../input/lineage.ts";
+import { successorOf } from "./successor.ts";
 import { temporaryFolderIn } from "../../temporary-place.ts";
 
 async function* checkedContent(
@@ -38,9 +40,10 @@ export async function saveToBucket<T>(
   using folder = temporaryFolderIn(os.tmpdir());
   const file = path.join(folder.path, "snapshot");
   const saved = await save(file);
+  const successor = successorOf(tool, file);
   await using handle = await fs.promises.open(file);
   // The snapshot may be a decrypted one. Without a name, it is gone even if a long upload is ended by SIGKILL.
   fs.unlinkSync(file);
-  await object.write(checkedContent(file, handle, job));
+  await object.write(checkedContent(file, handle, job), successor, storedLineage(tool, address.s3Endpoint));
   return saved;
 }

@@ -1,4 +1,5 @@
 import fs from "node:fs";
+import { gzipSync } from "node:zlib";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "../../testing/harness.ts";
 
@@ -15,4 +16,44 @@ it.each([
   const words = line.split(" ").map((word) => word.replace("@", folder));
   expect(await run(["snapshot", "save", ...words])).toMatchObject({ code: 128, out: "" });
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
+});
+
+function snapshotWith(keys: number) {
+  const file = `${temporaryFolder()}/source.db`;
+  writeSnapshot(file, keys);
+  return { file, packed: gzipSync(fs.readFileSync(file)) };
+}
+
+it("snapshot save keeps an earlier file that has a later revision", async () => {
+  const folder = temporaryFolder();
+  const save = (keys: number) => run(["snapshot", "save", `${folder}/s.db`, "--from", snapshotWith(keys).file]);
+  for (const keys of [4, 5]) expect(await save(keys)).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
+  expect(await save(1)).toMatchObject({ code: 0, err: expect.stringContaining("it has revision 6") });
+
+  const statuses = fs.readdirSync(folder).map((name) => run(["snapshot", "status", `${folder}/${name}`, "-w=json"]));
+  expect((await Promise.all(statuses)).map(({ out }) => JSON.parse(out).revision)).toEqual([2, 6]);
+});
+
+it("snapshot save stores compressed standard input as it is, if it is whole, by the same rule", async () => {
+  const folder = temporaryFolder();
+  const save = (input: Buffer) => run(["snapshot", "save", `${folder}/s.gz`, "--from", "-"], {}, [input]);
+  const stored = () => fs.readdirSync(folder).map((name) => fs.readFileSync(`${folder}/${name}`));
+  const [wiped, first, second] = [snapshotWith(1).packed, snapshotWith(4).packed, snapshotWith(5).packed];
+  for (const input of [first, second]) expect(await save(input)).toEqual({ code: 0, out: "", err: "" });
+
+  const wrongHash = gzipSync(fs.readFileSync(snapshotWith(9).file).fill(0, 9000, 9001).fill(1, 9001, 9002));
+  for (const input of [second.subarray(0, -4), wrongHash, Buffer.alloc(0)]) expect((await save(input)).code).toBe(1);
+  expect(stored()).toEqual([second]);
+
+  expect(await save(wiped)).toMatchObject({ code: 0, err: expect.stringContaining("is kept as") });
+  expect(stored()).toEqual([wiped, second]);
+});
+
+it("snapshot save unpacks standard input for a name without .gz, and never compresses", async () => {
+  const folder = temporaryFolder();
+  const { file, packed } = snapshotWith(3);
+  await run(["snapshot", "save", `${folder}/s.db`, "--from", "-"], {}, [packed]);
+  await run(["snapshot", "save", `${folder}/s.gz`, "--from", "-"], {}, [fs.readFileSync(file)]);
+  const magics = fs.readdirSync(folder).map((name) => fs.readFileSync(`${folder}/${name}`).toString("hex", 16, 20));
+  expect(magics).toEqual(["edda0ced", "edda0ced"]);
 });

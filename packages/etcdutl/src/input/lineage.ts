@@ -1,0 +1,28 @@
+// Reads the lineage of a stored snapshot. In a plain file, that takes a few pages.
+import { hexId, type Lineage, type LineageReader, SUCCESS } from "@etcd-ts/cli";
+import { currentRevision, indexOfDatabase, kindOfFile, membersOfSnapshot, openStore } from "@etcd-ts/server/storage";
+import type { Tool } from "../context.ts";
+import { withFile } from "../snapshot-input.ts";
+
+export function lineageOfDatabase(file: string): Lineage {
+  using store = openStore(file, kindOfFile(file));
+  return {
+    memberIds: membersOfSnapshot(file).map(({ id }) => hexId(id)),
+    revision: currentRevision(store),
+    index: indexOfDatabase(file) ?? 0,
+  };
+}
+
+export const storedLineage =
+  (tool: Tool, s3Endpoint: string | undefined): LineageReader =>
+  (location) =>
+    withFile(tool, location, { s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true }, lineageOfDatabase);
+
+/** Answers the etcdctl that has started this process. No answer means that the snapshot cannot be read. */
+export async function sendLineage(tool: Tool, [location = "", s3Endpoint]: readonly string[]): Promise<number> {
+  const lineage = await storedLineage(tool, s3Endpoint)(location).catch(() => undefined);
+  // etcdctl disconnects once it has the answer.
+  if (lineage)
+    await new Promise((resolve) => process.once("disconnect", resolve).send?.(lineage, undefined, undefined, () => {}));
+  return SUCCESS;
+}
