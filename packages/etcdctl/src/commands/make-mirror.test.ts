@@ -22,19 +22,16 @@ class Store {
       case KV.methods.put.path:
         this.put(key, text(request.value as Uint8Array));
         break;
-      case KV.methods.deleteRange.path:
-        this.keys.delete(key);
-        this.revision++;
-        break;
       case KV.methods.txn.path: {
         const names: string[] = [];
-        this.revision++;
+        const revision = this.revision + 1;
         for (const { request: op } of request.success as {
           request: { kind: string; value: { key: Uint8Array; value: Uint8Array } };
         }[]) {
           names.push(`${op.kind} ${text(op.value.key)}`);
+          if (op.kind === "requestPut" || this.keys.has(text(op.value.key))) this.revision = revision;
           if (op.kind === "requestPut")
-            this.keys.set(text(op.value.key), { value: text(op.value.value), modRevision: this.revision });
+            this.keys.set(text(op.value.key), { value: text(op.value.value), modRevision: revision });
           else this.keys.delete(text(op.value.key));
         }
         this.transactions.push(names);
@@ -65,7 +62,7 @@ async function mirror(
   source: Store,
   destination: Store,
   prefixes: readonly [string, string],
-  watches: readonly (readonly WatchResponse[])[],
+  watches: readonly Iterable<WatchResponse>[],
   options: Partial<MirrorOptions> = {},
 ): Promise<readonly number[]> {
   const starts: number[] = [];
@@ -141,6 +138,35 @@ test("make-mirror repairs its copy after the source compacted revisions that it 
   });
   await mirror(source, destination, ["", ""], watches);
   expect(contents(destination)).toEqual({ mine: "stood here before", a: "1", c: "3" });
+});
+
+test("after a compaction, make-mirror deletes its own copies, and no key that others have written", async () => {
+  const source = new Store();
+  const destination = new Store();
+  for (const key of ["kept", "gone", "taken"]) source.put(key, "1");
+  function* watch() {
+    destination.put("theirs", "2");
+    yield watchResponse({ events: [event(1, "absent", "", 5), event(0, "followed", "1", 6)] });
+    destination.put("taken", "2");
+    for (const key of ["gone", "taken"]) source.keys.delete(key);
+    yield watchResponse({ canceled: true, compactRevision: 9 });
+  }
+  await mirror(source, destination, ["", ""], [watch()]);
+  expect(contents(destination)).toEqual({ kept: "1", theirs: "2", taken: "2" });
+});
+
+test("after a compaction, make-mirror fails if the destination's revision has gone back", async () => {
+  const source = new Store();
+  const destination = new Store();
+  for (const key of ["a", "b", "c"]) source.put(key, "1");
+  function* watch() {
+    destination.keys.clear();
+    destination.revision = 1;
+    destination.put("theirs", "2");
+    yield watchResponse({ canceled: true, compactRevision: 9 });
+  }
+  await expect(mirror(source, destination, ["", ""], [watch()])).rejects.toThrow("has been compacted");
+  expect(contents(destination)).toMatchObject({ theirs: "2" });
 });
 
 test("make-mirror keeps the destination's own keys if the source is still empty after a compaction", async () => {
