@@ -52,7 +52,8 @@ function clusterOf(
   return answers;
 }
 
-const replace = (answers: Answers, ...words: string[]) => etcdctl(["member", "replace", ...words], { answers });
+const replace = (answers: Answers, ...words: string[]) =>
+  etcdctl(["member", "replace", "--yes", ...words], { answers });
 
 const changes = ({ calls }: Awaited<ReturnType<typeof replace>>) =>
   calls
@@ -66,6 +67,22 @@ test("member replace removes a lost member before it adds the new one", async ()
     ["MemberAdd", { peerUrls: ["http://m3:2380"], isLearner: false }],
   ]);
   expect(outcome.out).toContain('ETCD_INITIAL_CLUSTER="m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380"\n');
+});
+
+test("without a terminal or --yes, member replace leaves only a healthy voter alone", async () => {
+  const unattended = (answers: Answers) => etcdctl(["member", "replace", "m3"], { answers });
+  const reporting = (more: object): Answers => {
+    const answers = clusterOf(3);
+    return { ...answers, Status: (...args) => ({ ...(answers["Status"]?.(...args) as object), ...more }) };
+  };
+  for (const errors of [[], ["memberID:3 alarm:NOSPACE "], ["memberID:2 alarm:CORRUPT "]]) {
+    const refused = await unattended(reporting({ errors }));
+    expect([refused.exit, changes(refused)]).toEqual([1, []]);
+    expect(refused.err).toContain("member 3 (m3) is a healthy voter: to replace it, add --yes");
+  }
+  const corrupt = reporting({ errors: ["memberID:3 alarm:CORRUPT "] });
+  for (const answers of [clusterOf(3, { silent: [3] }), clusterOf(3, { learners: [3] }), corrupt])
+    expect(changes(await unattended(answers))).toHaveLength(2);
 });
 
 test("member replace says that the new member needs an empty data directory", async () => {

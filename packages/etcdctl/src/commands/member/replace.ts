@@ -1,7 +1,7 @@
 // Replaces a member in the order that keeps a quorum at each step: move the leadership away, remove the old member, add
 // the new one. Adding first would raise the quorum while the old member is still missing.
 import { setTimeout as delay } from "node:timers/promises";
-import { flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
 import { alarmsIn } from "../../cluster/alarms.ts";
@@ -36,7 +36,8 @@ export const memberReplace = () =>
       "Removes the member and adds a new one, by default with the same name and",
       "peer URLs. Refuses if the other members would have no quorum, or if etcd",
       "would refuse the new member. Start the new member with the printed",
-      "settings and an empty data directory.",
+      "settings and an empty data directory. Without a terminal, a healthy voter",
+      "is replaced only with --yes.",
     )
     .examples(
       "etcdctl member list",
@@ -49,7 +50,7 @@ export const memberReplace = () =>
       flag.string("name", "name of the new member"),
       flag.string("peer-urls", "peer URLs of the new member, comma separated"),
       flag.bool("dry-run", "print the steps without executing them"),
-      flag.bool("yes", "do not ask for confirmation on a terminal"),
+      flag.bool("yes", "do not ask for confirmation, and replace even a healthy voter"),
       metricsFlag(),
     )
     .run((context, args) => replace(context, onlyArgument(args, "member ID is not provided")));
@@ -90,11 +91,14 @@ async function replace(context: CommandContext, given: string): Promise<void> {
   ];
   const text = steps.map((step, i) => `${i + 1}. ${terminalText(step)}\n`).join("");
   const warning = runningWarning(found, old);
+  const needsConsent = isHealthyVoter(found, old) && !flags.bool("yes");
   if (flags.bool("dry-run")) {
     printer.print("report", { text, json: { steps } });
-    io.err.write(warning);
+    io.err.write(`${warning}${needsConsent ? "Without a terminal, replacing it needs --yes.\n" : ""}`);
     return;
   }
+  if (needsConsent && !shouldConfirm(context))
+    throw new ExitError(ERROR, `${titleOf(old)} is a healthy voter: to replace it, add --yes; ${NOTHING_CHANGED}`);
   io.err.write(shouldConfirm(context) ? text + warning : warning);
   await cluster.confirm(`Replace ${terminalText(shortTitle(old))}?`);
   await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
@@ -108,6 +112,15 @@ async function replace(context: CommandContext, given: string): Promise<void> {
         "whether `etcdctl alarm disarm` is enough.\n",
     );
   }
+}
+
+/** A voter that cannot be asked from here counts as healthy while another voter is connected to it. */
+function isHealthyVoter({ voters, silent }: Survey, old: Member): boolean {
+  const status = voters.find(({ member }) => member.id === old.id)?.status;
+  if (!status)
+    return !old.isLearner && silent.some((each) => each.member.id === old.id && each.barrier && each.link?.isUp);
+  const isCorrupt = alarmsIn([status]).some(({ memberId, alarm }) => memberId === old.id && alarm === "CORRUPT");
+  return status.leader !== 0n && !isCorrupt;
 }
 
 /** Returns an empty text if the old member is down. */
