@@ -42,7 +42,7 @@ export { notRestored } from "./rescue/restored.ts";
 export { groupBy, listText, unmarked } from "./rescue/stored.ts";
 export { servesAsWell } from "./rescue/substitute.ts";
 export { type Judged, judge } from "./rescue/verdict.ts";
-export { deletableVolumes, volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
+export { volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";
 export { findTarget, holdsOthers, type Selection, select, stillTerminating, withContents } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";

@@ -25,6 +25,7 @@ export { deletedKeys } from "./restore/deletion.ts";
 export { earlierKeys, type OpenSource, snapshotAdvice } from "./restore/keys.ts";
 export {
   CannotCheckError,
+  checkChanges,
   type KubernetesOptions,
   readCluster,
   withChecks,

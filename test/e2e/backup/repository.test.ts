@@ -60,7 +60,7 @@ it("a namespace that was deleted and compacted away is found with history, and b
   expect(stdout).toMatch(new RegExp(`^\\S+ \\S+ \\S+  ${revision - 1}  DELETE  /registry/namespaces/shop\n$`));
   const args = ["revert", "--prefix", "/registry/", "--from", repository, "--to-time", before];
   expect((await ctl(...args, "--dry-run")).stderr).toContain("This would put 2 keys and delete 1 key.");
-  expect((await ctl(...args)).stderr).toContain(`Using revision ${revision - 2} of`);
+  expect((await ctl(...args, "--delete")).stderr).toContain(`Using revision ${revision - 2} of`);
   expect(Object.fromEntries(await client.getAll("/registry/").strings())).toEqual({
     "/registry/namespaces/shop": "namespace",
     "/registry/pods/shop/web": "pod",

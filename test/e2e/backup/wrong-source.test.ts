@@ -32,7 +32,7 @@ it("revert changes nothing if its source lacks the keys or is damaged", async ()
 
   for (const keys of [["--prefix", "/app/"], ["/app/1"]]) {
     const refused = await ctl(member, "revert", ...keys, "--from", at("early.db"));
-    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/no such keys.*etcdctl del/) });
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/lacks, which needs --delete/) });
   }
   expect(await ctl(member, "revert", "--prefix", "/app/", "--from", at("late.db"))).toMatchObject({
     code: 1,

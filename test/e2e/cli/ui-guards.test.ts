@@ -59,3 +59,34 @@ test("ui --write changes nothing outside its prefix", async () => {
   for (const { text } of answers) expect(text).toContain("is outside /app/");
   expect(await etcd.ctl("get", "--prefix", "/")).toBe("/app/a\n1\n");
 });
+
+test("ui --write deletes no claim whose disk Kubernetes would destroy", async () => {
+  const claim = "/registry/persistentvolumeclaims/shop/data";
+  const spec = { claimRef: { namespace: "shop", name: "data", uid: "1" }, persistentVolumeReclaimPolicy: "Delete" };
+  await using etcd = await startMember();
+  await etcd.put({
+    [claim]: JSON.stringify({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { uid: "1" } }),
+    "/registry/persistentvolumes/disk": JSON.stringify({
+      apiVersion: "v1",
+      kind: "PersistentVolume",
+      metadata: { uid: "2" },
+      spec,
+    }),
+  });
+  const { header, kvs } = JSON.parse(await etcd.ctl("get", claim, "-w", "json"));
+  await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--write");
+  const folder = "/registry/persistentvolumeclaims/";
+  const answers = [
+    await ui.call("change", { action: "delete", key: claim, revision: kvs[0].mod_revision }),
+    await ui.call("change", { action: "deleteFolder", key: folder, revision: header.revision }),
+    await ui.call("revert", {
+      key: folder,
+      isFolder: true,
+      revision: 1,
+      keepsExisting: false,
+      previewRevision: header.revision,
+    }),
+  ];
+  for (const { text } of answers) expect(text).toContain("kubectl patch pv disk");
+  expect(await etcd.ctl("get", claim, "--keys-only")).toContain(claim);
+});

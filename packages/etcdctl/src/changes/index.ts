@@ -34,6 +34,8 @@ import { failureOf, verdictJson, verdictText } from "./verdict.ts";
 interface CommandOptions extends Omit<ChangeOptions, "env" | "program" | "firstTimeoutMs"> {
   /** Returns the flags with which the user can choose a part of the changes. */
   readonly choosingFlags?: (plan: Plan) => string | undefined;
+  /** Set if keys may be deleted only after a typed yes. Returns lines with the commands that go on without one. */
+  readonly waysWithoutAsking?: (() => string) | undefined;
   /** The error if a key is skipped for its lease. Without this, such a key counts as expired. */
   readonly endedLeasesError?: string | undefined;
   /** The command makes its first request before the plan, which therefore waits as long as all later requests. */
@@ -132,15 +134,21 @@ export async function makeChanges(
   using run = await showing("Comparing keys", () => Run.plan(connection, wanted, all)).catch(unchanged);
   const { plan } = run;
   const summary = `put ${keyCountText(plan.counts.put)} and delete ${keyCountText(plan.counts.deleted)}`;
+  const ways = plan.counts.deleted > 0 ? options.waysWithoutAsking?.() : undefined;
   if (options.isDryRun) {
     // First, because a reader may pause the output for longer than the connection lasts.
     const verdict = await run.verdict();
     await printPreview(connected.printer, plan, wanted);
-    io.err.write(`This would ${summary}.\n`);
+    io.err.write(`This would ${summary}.\n${ways ?? ""}`);
     const failure = verdict ? failureOf(verdict) : run.hasEndedLeases && options.endedLeasesError;
     return io.err.write(
       `${verdict ? verdictText(verdict, true) : ""}${failure ? `Warning: afterwards, ${failure}\n` : ""}`,
     );
+  }
+  if (ways && !options.asks) {
+    io.err.write(ways);
+    const problem = `this would delete ${keyCountText(plan.counts.deleted)} that the source lacks, which needs --delete`;
+    throw new ExitError(ERROR, `${problem}; nothing was changed`);
   }
   if (plan.size > 0 && options.asks) {
     await printShortPreview(context, plan, wanted);

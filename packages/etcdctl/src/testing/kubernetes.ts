@@ -51,6 +51,8 @@ export class Kubernetes {
   other: Store | undefined;
   /** Takes the place of `other`. */
   snapshot: Source | undefined;
+  /** If set, `revert` runs on a terminal, and gets this answer. */
+  typed: string | undefined;
 
   constructor(values: Values = {}, prefix = "/registry") {
     this.prefix = prefix;
@@ -95,7 +97,13 @@ export class Kubernetes {
     const { store } = this;
     const before = new Set(this.keys);
     const source = async () => this.snapshot ?? this.#sourceOf(this.other as Store);
-    const outcome = await etcdctl(["revert", ...words], { answers: store.answers, watch: store.watch, source });
+    const terminal = this.typed === undefined ? {} : { isTerminal: true, stdin: this.typed };
+    const outcome = await etcdctl(["revert", ...words], {
+      answers: store.answers,
+      watch: store.watch,
+      source,
+      ...terminal,
+    });
     return { ...outcome, created: this.keys.filter((key) => !before.has(key)) };
   }
 

@@ -6,7 +6,7 @@ import { isNamespace } from "./moment.ts";
 import type { Outcome } from "./outcome.ts";
 import { stillTerminating } from "./select.ts";
 import { groupBy, listText, type Stored } from "./stored.ts";
-import { deletableVolumes, isDeletedWhenReleased, retainCommand } from "./volumes.ts";
+import { isDeletedWhenReleased } from "./volumes.ts";
 
 const READS_AT_ONCE = 8;
 
@@ -101,17 +101,5 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const print = `get ${volume.key} -w yaml --for-apply, with the same --from and --rev set to the revision above`;
     const cure = `print it with ${print}; set the policy Retain, remove claimRef, and apply that`;
     outcome.refuse([volume], `${problem}: ${outcome.orExclude(cure, volume.place)}`);
-  }
-}
-
-/** A claim that is replaced releases its own volume. */
-export async function checkReplacedClaims(outcome: Outcome): Promise<void> {
-  const { cluster } = outcome;
-  const claims = outcome.putsOf("persistentvolumeclaims").filter(({ key }) => cluster.has(key));
-  for (const { name, claim, claimUid } of claims[0] ? await deletableVolumes(cluster, claims[0].place.prefix) : []) {
-    const old = claims.find(({ key }) => key === keyOf(claim));
-    if (!old || old.uid === claimUid || (await cluster.object(old.key))?.uid !== claimUid) continue;
-    const problem = `the new ${placeText(claim)} has the volume ${name} with the reclaim policy Delete, so replacing it destroys that disk`;
-    outcome.refuse([old], `${problem}: first run ${retainCommand([name])}`);
   }
 }

@@ -6,7 +6,7 @@ import { encrypt } from "../encryption.ts";
 import { isApiServerValue, keyOf } from "../keys.ts";
 import type { ObjectName } from "../kinds.ts";
 import type { KubernetesObject } from "../values.ts";
-import { checkDefinitions, checkNamespaces, checkReplacedClaims, checkVolumes } from "./checks.ts";
+import { checkDefinitions, checkNamespaces, checkVolumes } from "./checks.ts";
 import type { Cluster } from "./cluster.ts";
 import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
@@ -26,6 +26,7 @@ import { type Selection, withContents } from "./select.ts";
 import { reserveForServices } from "./services.ts";
 import { describe, listText, OwnerIndex, type Stored, unmarked } from "./stored.ts";
 import { takeBack } from "./take-back.ts";
+import { checkDisks } from "./volumes.ts";
 
 /** Time for the caches of the garbage collector and the controllers to see one stage before the next begins. */
 const STAGE_PAUSE_MS = 1_000;
@@ -99,7 +100,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     await checkNamespaces(outcome);
     await checkDefinitions(outcome);
     await checkVolumes(outcome);
-    if (selection) await checkReplacedClaims(outcome);
+    await checkDisks(outcome);
     isDelayed ||= outcome.stuck.size > 0;
   } while (selection && !selection.target && leaveOutStuck(outcome));
   if (isDelayed && options.delayAdvice) options.report(options.delayAdvice);

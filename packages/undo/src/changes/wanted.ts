@@ -14,6 +14,11 @@ export interface WantedKey {
   readonly state: WantedValue | undefined;
 }
 
+export interface PlannedChange extends KeyChange {
+  /** Whether an API server seems to have stored the old or the new value. */
+  readonly isKubernetes: boolean;
+}
+
 export interface WantedState {
   /** The same text for the same wanted state, so that a later run recognises an unfinished one. */
   readonly id: string;
@@ -38,7 +43,7 @@ export interface WantedState {
    * Examines all changes before the first write; a deletion has no value. Returns undefined to make them as they are.
    * @throws to refuse them
    */
-  arrange?(changes: () => Iterable<KeyChange>): Promise<Arrangement | undefined>;
+  arrange?(changes: () => Iterable<PlannedChange>): Promise<Arrangement | undefined>;
   /** Returns lines that say how to take back what was written after a revision, in place of a revert of the range. */
   undoText?(before: number): Promise<string>;
   /** Reads back what the cluster has after a run. The verdict then decides the exit code, instead of skipped keys. */

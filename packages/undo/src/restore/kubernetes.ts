@@ -1,12 +1,11 @@
 // Connects the undo to the module that knows Kubernetes.
 import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
 import {
+  type Arrangement,
   Cluster,
   DEFAULT_PREFIX,
   findPrefixOf,
   isApiServerValue,
-  isKubernetes,
-  type KeyChange,
   type KeyReader,
   type ListedKey,
   type ReviewOptions,
@@ -16,7 +15,7 @@ import {
 import { deleteOp, putOp } from "@etcd-ts/client";
 import { eachKey, errorText, isDenied, prefixSpan } from "@etcd-ts/sources";
 import { Transactions } from "../changes/transactions.ts";
-import type { WantedState } from "../changes/wanted.ts";
+import type { PlannedChange, WantedState } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 
 export interface KubernetesOptions {
@@ -71,37 +70,48 @@ export async function readCluster(
   return await read(prefix);
 }
 
-/** Adds the checks and the order of writing, which apply if the changes turn out to be Kubernetes objects. */
-export function withChecks(
+type CheckOptions = KubernetesOptions & Pick<ReviewOptions, "readSource" | "sourceRevision" | "delayAdvice">;
+
+function firstKey(changes: Iterable<PlannedChange>, matches: (change: PlannedChange) => boolean): string | undefined {
+  for (const change of changes) if (matches(change)) return fromBytes(change.key);
+  return undefined;
+}
+
+const changesObject = ({ value, isKubernetes }: PlannedChange): boolean =>
+  isKubernetes && (!value || (isApiServerValue(value) && Boolean(readKubernetes(value))));
+
+const deletesClaim = ({ key, value }: PlannedChange): boolean =>
+  !value && fromBytes(key).includes("/persistentvolumeclaims/");
+
+/** Returns the order of writing; undefined unless the changes are Kubernetes objects. @throws ExitError to refuse them */
+export async function checkChanges(
   connection: Connection,
-  wanted: WantedState,
-  options: KubernetesOptions & Pick<ReviewOptions, "readSource" | "sourceRevision" | "delayAdvice">,
-): WantedState {
+  changes: () => Iterable<PlannedChange>,
+  options: CheckOptions,
+): Promise<Arrangement | undefined> {
   const { encryption, excluded, report } = options;
-  const firstObject = (changes: Iterable<KeyChange>): string | undefined => {
-    for (const { key, value } of changes) {
-      if (value && isKubernetes({ key, value }) && isApiServerValue(value) && readKubernetes(value))
-        return fromBytes(key);
-    }
+  const sample = firstKey(changes(), changesObject);
+  if (excluded.length === 0 && sample === undefined) return undefined;
+  try {
+    return await review(changes(), { ...options, cluster: await readCluster(connection, options, sample) });
+  } catch (error) {
+    // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
+    if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;
+    if (firstKey(changes(), deletesClaim) !== undefined) throw error;
+    report(
+      "Warning: the Kubernetes objects are written without checks, because this user may not read all keys under " +
+        "the API server's prefix (see --etcd-prefix)",
+    );
     return undefined;
-  };
+  }
+}
+
+/** Adds {@link checkChanges} to a wanted state. */
+export function withChecks(connection: Connection, wanted: WantedState, options: CheckOptions): WantedState {
+  const { encryption } = options;
   return {
     ...wanted,
     contentOf: encryption.file === undefined ? undefined : (key, value) => encryption.opened(key, value),
-    async arrange(changes) {
-      const sample = firstObject(changes());
-      if (excluded.length === 0 && sample === undefined) return undefined;
-      try {
-        return await review(changes(), { ...options, cluster: await readCluster(connection, options, sample) });
-      } catch (error) {
-        // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
-        if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;
-        report(
-          "Warning: the Kubernetes objects are written without checks, because this user may not read all keys under " +
-            "the API server's prefix (see --etcd-prefix)",
-        );
-        return undefined;
-      }
-    },
+    arrange: (changes) => checkChanges(connection, changes, options),
   };
 }

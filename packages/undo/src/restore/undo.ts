@@ -7,13 +7,11 @@ import { badArgs, ERROR, ExitError, keyCountText, shellCommand, terminalText, to
 import {
   type Cluster,
   DEFAULT_PREFIX,
-  deletableVolumes,
-  keyOf,
   notRestored,
   type PlacedKey,
   prefixesOf,
+  review,
   scopeOf,
-  volumeWarning,
 } from "@etcd-ts/kubernetes";
 import { inGroups, type WantedState } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
@@ -102,8 +100,6 @@ async function warnOfConsequences(
   report: KubernetesOptions["report"],
 ): Promise<void> {
   const deleted = new Set(keys.map(({ key }) => key));
-  const volumes = (await deletableVolumes(cluster, cluster.prefix)).filter(({ claim }) => deleted.has(keyOf(claim)));
-  for (const line of volumeWarning(volumes, "this deletes claims")) report(line);
   const uids = new Set((await cluster.objects([...deleted])).map(({ uid }) => uid));
   const namespaces = new Set(keys.map(({ place }) => place.namespace).filter(Boolean));
   const neighbours = [...cluster.keys].filter(
@@ -141,6 +137,8 @@ export async function withoutRescue(
     ranges.some(([first, last]) => first <= createRevision && createRevision <= last),
   );
   await requireRestored(cluster, created, digest);
+  const deletions = created.map(({ key }) => ({ key: toBytes(key), value: undefined }));
+  await review(deletions, { cluster, excluded: [], report: options.report });
   await warnOfConsequences(cluster, created, options.report);
   // In reverse order, no controller makes a substitute.
   const keys = created.toReversed().map(({ key }) => ({ key: toBytes(key), state: undefined }));

@@ -9,9 +9,8 @@ etcdctl del /registry/deployments/shop/web
 etcdctl del /registry/namespaces/shop
 
 ## 3. Preview, then restore
-# Pasted again after the compaction, step 2 must keep the snapshot that has the history.
+mv saved-*.db saved.db
 etcdctl compaction 6
-@page deletions.md#2. Save the history
 
 ## Restore by name
 etcdctl del /registry/deployments/shop/web

@@ -171,7 +171,7 @@ test("a plain revert of missing keys writes no Pod that has a successor", async 
   const words = ["--prefix", "/registry/", "--from=night.db"];
   expect((await cluster.revert(...words, "--keep-existing")).created).toEqual(["configmaps/shop/settings"]);
   // This one deletes the successor.
-  expect((await cluster.remove(/settings/).revert(...words)).created).toContain("pods/shop/web-1-a");
+  expect((await cluster.remove(/settings/).revert(...words, "--delete")).created).toContain("pods/shop/web-1-a");
 });
 
 test("a Pod is left to its owner if its claim does not come back", async () => {

@@ -15,7 +15,8 @@ export const revert = () =>
       "meanwhile. After an interruption, run the same command again. Revisions",
       "are available until they are compacted; all values are read before the",
       "first write. With --from, the keys come from a snapshot or a backup",
-      "repository, however long ago the cluster has compacted them.",
+      "repository, however long ago the cluster has compacted them. Keys that",
+      "such a source lacks are deleted only with --delete, or after a typed yes.",
       "",
       "--deletion restores the keys of entries of etcdctl deletions, and --only a",
       "part of them. KEY is then the prefix that was searched, if any.",
@@ -34,7 +35,7 @@ export const revert = () =>
       "etcdctl revert --deletion=1234,1240 --only=ns/shop",
       "etcdctl revert /config/app --rev=1234 --dry-run",
       "etcdctl revert --prefix /config/ --rev=1234 --keep-existing",
-      "etcdctl revert --prefix /config/ --from=/backup/etcd --to-time='1h ago'",
+      "etcdctl revert --prefix /config/ --from=/backup/etcd --to-time='1h ago' --delete",
       "etcdctl revert --namespace shop --from=/backup/etcd --dry-run",
       "etcdctl revert --namespace shop --object deployment/web",
     )
@@ -80,7 +81,11 @@ export const revert = () =>
         encryptionFlag(),
         flag.bool("skip-checks", "write the keys as they were, without the checks and the order of Kubernetes objects"),
       ),
-      ...inGroup("Writing", ...changeFlags("detach", "grant")),
+      ...inGroup(
+        "Writing",
+        flag.bool("delete", "with --from, delete the keys that the source lacks"),
+        ...changeFlags("detach", "grant"),
+      ),
     )
     .completes("key")
     .extra()

@@ -1,6 +1,7 @@
 import { ExitError } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { type Answers, etcdctl } from "../../testing/harness.ts";
+import { Kubernetes } from "../../testing/kubernetes.ts";
 import { Store } from "../../testing/store.ts";
 
 /** Revision 2 has the keys a, b and c. Revision 3 changes b, deletes c and creates d. */
@@ -186,3 +187,35 @@ test.for([["revert", "a", "--rev=2"], ["export"], ["export", "--rev=2"], ["impor
     expect(timeouts.slice(1)).not.toContain(5000);
   },
 );
+
+test("revert --from deletes only with --delete or after a typed yes, and both printed commands work", async () => {
+  const staged = (): Kubernetes => {
+    const cluster = new Kubernetes();
+    cluster.store.write({ "-/changed": "2", "-/new": "2" });
+    cluster.other = new Store();
+    cluster.other.write({ "-/changed": "1", "-/lost": "1" });
+    return cluster;
+  };
+  const valuesIn = ({ store }: Kubernetes) => ["changed", "new", "lost"].map((name) => store.values[`-/${name}`]);
+  const words = ["--from=other.db", "--prefix", "--", "-/"];
+  const preview = await staged().revert("--dry-run", ...words);
+  expect(preview).toMatchObject({ exit: 0, out: expect.stringContaining("-/new: DELETE") });
+  expect(preview.err).toContain("--delete");
+
+  const refusal = await staged().refusal("--yes", ...words);
+  const results = [];
+  for (const [printed] of refusal.matchAll(/(?<= revert ).*/g)) {
+    const cluster = staged();
+    expect((await cluster.revert(...printed.split(" "))).exit).toBe(0);
+    results.push(valuesIn(cluster));
+  }
+  expect(results).toEqual([
+    ["2", "2", "1"],
+    ["1", undefined, "1"],
+  ]);
+
+  const asked = staged();
+  asked.typed = "y\n";
+  await asked.revert(...words);
+  expect(valuesIn(asked)).toEqual(results[1]);
+});

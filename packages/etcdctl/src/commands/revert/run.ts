@@ -1,5 +1,16 @@
 // Turns the flags of `revert` into one of the undo's wanted states.
-import { badArgs, ERROR, ExitError, isRepository, onlyArgument, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  type Flags,
+  isRepository,
+  momentFlags,
+  onlyArgument,
+  shellCommand,
+  terminalText,
+  toBytes,
+} from "@etcd-ts/cli";
 import { parseObjectName } from "@etcd-ts/kubernetes";
 import { ALL_KEYS, prefixSpan } from "@etcd-ts/sources";
 import {
@@ -18,7 +29,7 @@ import { changeOptions, connectForChanges, kubernetesOptions, makeChanges } from
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { clusterSource } from "../../sources/cluster.ts";
-import { selectedSource } from "../../sources/flags.ts";
+import { selectedSource, sourceWords } from "../../sources/flags.ts";
 import { historyCommand, revertCommand, type Search } from "./deletion-command.ts";
 import { storedSources } from "./stored-sources.ts";
 
@@ -29,6 +40,10 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
     requireNotBoth(flags.changed(name), other !== undefined, `--${name} and --${other}`);
   if (flags.bool("skip-checks"))
     refuseBoth("skip-checks", given("deletion", "namespace", "object", "undo", "exclude", "encryption-config"));
+  if (flags.bool("delete")) {
+    refuseBoth("delete", given("deletion", "namespace", "object", "undo"));
+    requireNotBoth(true, flags.bool("keep-existing"), "--delete and --keep-existing");
+  }
   const needsDeletion = ["since", "routine", "only"].find((name) => flags.isTyped(name));
   if (needsDeletion && !given("deletion")) throw badArgs(`--${needsDeletion} requires --deletion`);
   if (given("deletion")) {
@@ -53,6 +68,36 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
     throw badArgs("--namespace takes a name of lower-case letters, digits and hyphens");
   refuseBoth("undo", given("from", "rev", "object", "exclude", "replace"));
   return key;
+}
+
+/** The flags that a printed command repeats, apart from those of the source. */
+const REPEATED_FLAGS = [
+  "rev",
+  "prefix",
+  "etcd-prefix",
+  "skip-checks",
+  "ended-leases",
+  "rate",
+  "unchanged-since",
+  "overwrite",
+  "yes",
+];
+
+/** Returns lines with the same command twice: once so that it deletes the keys that the source lacks, and once not. */
+function waysOn(context: CommandContext, key: string): string {
+  const flags: Flags = context.flags;
+  const source = sourceWords(context);
+  const repeated = [...momentFlags().map((each) => each.name()), ...REPEATED_FLAGS]
+    .filter((name) => flags.changed(name) && !source.some((word) => word.startsWith(`--${name}=`)))
+    .map((name) => `--${name}=${flags.text(name)}`.replace(/^(--(?:prefix|skip-checks|overwrite|yes))=true$/, "$1"));
+  const excluded = flags.list("exclude").map((name) => `--exclude=${name}`);
+  const words = [...programWords(context), "revert", ...source, ...repeated, ...excluded];
+  const commandWith = (flag: string): string =>
+    shellCommand([...words, flag, ...(key.startsWith("-") ? ["--"] : []), key]);
+  return (
+    `To restore only the missing keys, and leave all others as they are: ${commandWith("--keep-existing")}\n` +
+    `To restore all keys, and delete those that the source lacks: ${commandWith("--delete")}\n`
+  );
 }
 
 /** @throws ExitError */
@@ -137,5 +182,12 @@ export async function runRevert(context: CommandContext, args: readonly string[]
     if (mode === "deletion") return "--only or --exclude";
     return arrangement && mode !== "undo" ? "--exclude" : undefined;
   };
-  await makeChanges(context, connected, prepare, { ...changes, choosingFlags, readsFirst: isOneKey });
+  // A wrong source looks the same as an order to delete the keys that it lacks.
+  const waysWithoutAsking = selection && !mode && !flags.bool("delete") ? () => waysOn(context, key) : undefined;
+  await makeChanges(context, connected, prepare, {
+    ...changes,
+    choosingFlags,
+    waysWithoutAsking,
+    readsFirst: isOneKey,
+  });
 }

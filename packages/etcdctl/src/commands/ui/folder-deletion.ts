@@ -111,7 +111,7 @@ export async function deleteFolder(
   const connection = await writing.connectForRun();
   const report = (line: string): void => writing.log(`${line}\n`);
   const change = async (wanted: WantedState, options: Partial<ChangeOptions>) => {
-    using run = await writing.plan(connection, wanted, { ...options, report });
+    using run = await writing.plan(connection, withChecks(connection, wanted, writing.checks), { ...options, report });
     return await writing.carryOut(connection, run);
   };
   const saved = new SavedKeys();
@@ -134,14 +134,10 @@ export async function deleteFolder(
   }
 
   async function undo(detaches: boolean) {
-    const { encryption } = writing.options;
-    const wanted = withChecks(connection, wantedOf(saved, false), {
-      prefix: undefined,
-      excluded: [],
-      encryption,
-      report,
+    const { problem } = await change(wantedOf(saved, false), {
+      keepsExisting: true,
+      endedLeases: detaches ? "detach" : "skip",
     });
-    const { problem } = await change(wanted, { keepsExisting: true, endedLeases: detaches ? "detach" : "skip" });
     if (problem) throw new Error(problem);
     const { expired, replaced } = await countUnrestored(connection, saved);
     const note =

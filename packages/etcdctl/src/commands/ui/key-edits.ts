@@ -3,7 +3,7 @@ import { hex16, humanBytes, keyText, toBytes } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { isApiServerValue } from "@etcd-ts/kubernetes";
-import { hasEnded, Transactions } from "@etcd-ts/undo";
+import { type Connection, checkChanges, hasEnded, Transactions } from "@etcd-ts/undo";
 import type { Connected } from "../../context.ts";
 import { errorText, isTransient } from "../../errors.ts";
 import { asStored, EXACT, type Layout } from "../edit/layout.ts";
@@ -96,7 +96,7 @@ interface Planned {
   readonly question?: string | undefined;
 }
 
-async function plan(writing: Writing, connected: Connected, edit: KeyEdit): Promise<Planned> {
+async function plan(writing: Writing, connected: Connected & Connection, edit: KeyEdit): Promise<Planned> {
   const read = async (name: string): Promise<Pick<Step, "key" | "before">> => {
     const key = keyOf(name);
     if (key.length === 0) throw new Error("the key must not be empty");
@@ -136,6 +136,7 @@ async function plan(writing: Writing, connected: Connected, edit: KeyEdit): Prom
   if (!before) throw new Error(`${name} does not exist`);
   const removal = { key, before, after: undefined };
   if (edit.action === "delete") {
+    await checkChanges(connected, () => [{ key, value: undefined, isKubernetes: isObject }], writing.checks);
     const lines = [`- ${name} (${humanBytes(before.value.length)})`];
     return { title: `Deleted ${name}`, steps: [removal], lines, warning: isObject ? KUBERNETES_WARNING : undefined };
   }

@@ -128,6 +128,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
           ? [`--namespace=${namespace}`]
           : [
               ...(keepsExisting ? ["--keep-existing"] : []),
+              ...(selection && !keepsExisting ? ["--delete"] : []),
               ...(isFolder ? ["--prefix"] : []),
               ...(request.key.startsWith("-") ? ["--"] : []),
               fromBytes(key),

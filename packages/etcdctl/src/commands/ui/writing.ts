@@ -2,7 +2,15 @@
 import { keyText } from "@etcd-ts/cli";
 import type { Encryption } from "@etcd-ts/kubernetes";
 import { linkedAbort } from "@etcd-ts/client/internal";
-import { type ChangeOptions, type Connection, type Listener, type Outcome, Run, type WantedState } from "@etcd-ts/undo";
+import {
+  type ChangeOptions,
+  type Connection,
+  type KubernetesOptions,
+  type Listener,
+  type Outcome,
+  Run,
+  type WantedState,
+} from "@etcd-ts/undo";
 import { connectionOf, failureOfRun, surroundingsOf } from "../../changes/index.ts";
 import { BULK_TIMEOUT_MS, type CommandContext, type Connected, type CtlClient } from "../../context.ts";
 import { hasPrefix } from "./names.ts";
@@ -79,6 +87,12 @@ export class Writing {
 
   plan(connection: Connection, wanted: WantedState, options: Partial<ChangeOptions> & Listener): Promise<Run> {
     return Run.plan(connection, wanted, { ...DEFAULTS, ...surroundingsOf(this.#context), ...options });
+  }
+
+  /** Returns the options for the checks of Kubernetes objects, whose warnings go to the terminal. */
+  get checks(): KubernetesOptions {
+    const { encryption } = this.options;
+    return { prefix: undefined, excluded: [], encryption, report: (line) => this.log(`${line}\n`) };
   }
 
   /** Writes a plan. `problem` says what is left to do. */
