@@ -6,6 +6,7 @@ import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { Member, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { hasScript, Terminal } from "../harness/terminal.ts";
+import { TestCluster } from "../harness/test-cluster.ts";
 
 const folder = temporaryFolder("stop-on-loss");
 let member: Member;
@@ -122,4 +123,18 @@ it("a command that ignores SIGTERM is killed while its member is frozen", async 
     code: 1,
     stderr: expect.stringContaining("could not be renewed in time, so the command was stopped with SIGKILL"),
   });
+});
+
+it("a command outlasts the member at its only endpoint", async () => {
+  await using cluster = await TestCluster.start({ bins: Array(3).fill(realBin ?? ourBin) });
+  const leader = await cluster.leader();
+  const [own, other] = cluster.slots.filter((slot) => slot !== leader);
+  const script = ": > own-started; until [ -e own-stopped ]; do sleep 0.1; done";
+  const ended = run("etcdctl", words("own", script).with(0, `--endpoints=${own!.endpoint}`), { cwd: folder.path });
+  await untilFile("own-started");
+  await cluster.kill(own!);
+  await using rest = await connect({ endpoints: other!.endpoint });
+  fs.writeFileSync(`${folder.path}/own-stopped`, "");
+  expect(await ended).toMatchObject({ code: 0 });
+  expect((await rest.kv.get("own/", { prefix: true })).kvs).toEqual([]);
 });

@@ -9,12 +9,12 @@ import { churnTest } from "@etcd-ts/kubernetes/churn";
 import { ALL_KEYS } from "@etcd-ts/sources";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
+import { OtherMembers } from "../../cluster/other-members.ts";
 import { quotaBytes } from "../../cluster/quota.ts";
 import type { CommandContext, ConnectOptions } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { compressed } from "../snapshot/gzip.ts";
-import { OtherMembers } from "./other-members.ts";
 import { outageText } from "./outage.ts";
 
 type OpenCluster = Cluster & AsyncDisposable;
@@ -61,11 +61,9 @@ export async function openCluster(context: CommandContext, log: (line: string) =
   // `connectFully` always opens the library's client.
   const client = connected.client as Client;
   const { clusterChoice, tls } = connected;
-  const [endpoint = "", ...further] = new Set(client.endpoints);
+  const hasOneEndpoint = new Set(client.endpoints).size === 1;
   const others =
-    clusterChoice && further.length === 0
-      ? new OtherMembers(client, clusterChoice, { endpoint, hasTls: tls !== undefined })
-      : undefined;
+    clusterChoice && hasOneEndpoint ? new OtherMembers(client, clusterChoice, tls !== undefined) : undefined;
   return {
     client,
     timeoutMs: connected.timeoutMs,

@@ -18,7 +18,7 @@ function backupOf(urls: readonly string[], endpoint = LOCAL) {
   };
   const choice = new ClusterChoice({ hasSeveral: true, follows: true, warn() {} });
   choice.assume(1n);
-  const others = new OtherMembers(client as unknown as Client, choice, { endpoint, hasTls: true });
+  const others = new OtherMembers(client as unknown as Client, choice, true);
   const meetWiped = () => {
     const identity = { clusterId: 2n, hasLeader: true, members: [{ id: 9n, clientUrls: [A] }] };
     choice.review([{ endpoint, identity }], { isComplete: true, leftMs: 5_000 });
