@@ -10,7 +10,7 @@ import { nameBelowRoot } from "../help.ts";
 import { etcdctl as program } from "../program.ts";
 import { runCli } from "../run.ts";
 import { etcdctl, type FakeOptions, fakeIo, header } from "../testing/harness.ts";
-import { programWords } from "./apply.ts";
+import { applySavedContext, programWords } from "./apply.ts";
 import { onlyReads } from "./guard.ts";
 
 vi.mock("node:dns/promises", () => ({
@@ -223,6 +223,26 @@ test.each([
   const first = await statusWith(line, env);
   expect(first).toMatchObject({ exit: 0, hasLogin });
   expect(await statusWith(first.pasted ?? "", env)).toMatchObject({ endpoint: first.endpoint, hasLogin });
+});
+
+test("a context that lists 127.0.0.1 sends its login to localhost at that port only", async () => {
+  const at = (port: number) => statusWith(`--endpoints=localhost:${port}`, {}, "127.0.0.1:2379");
+  expect([await at(2379), await at(2380)]).toMatchObject([{ hasLogin: true }, { hasLogin: false }]);
+});
+
+test.each([
+  [undefined, true],
+  ["https://t:2379", true],
+  [OTHER, false],
+  [`t:2379,${OTHER}`, false],
+])("with the endpoints %s, a context and its printed commands skip the verification: %s", (endpoints, skips) => {
+  const flags = new Flags(program());
+  if (endpoints) flags.setFromEnvironment("endpoints", endpoints);
+  const { folder } = home(FORMAT_1.replace('"prod",', '"test",'));
+  const active = applySavedContext(flags, fakeIo([], { env: { HOME: folder } }, [], [], []));
+  const words = programWords({ flags, savedContext: () => active });
+  expect(flags.bool("insecure-skip-tls-verify")).toBe(skips);
+  expect(words.includes("--insecure-skip-tls-verify=true")).toBe(skips);
 });
 
 test.each([
