@@ -100,11 +100,15 @@ test.each(["--cluster", "--voters"])("endpoint health %s has etcd's text for a v
 test.each([
   ["one member answers for all", () => [urls[0]], 1],
   ["each member also has its own URL", (url: string) => [url, urls[0]], 0],
-])("endpoint hashkv --cluster with a shared URL, if %s", async (_, clientUrlsOf, code) => {
+])("endpoint hashkv and status --cluster with a shared URL, if %s", async (_, clientUrlsOf, code) => {
+  const own: Answers[string] = (_, { endpoint = "" }) => ({ header: { memberId: BigInt(urls.indexOf(endpoint) + 1) } });
   const answers: Answers = {
     MemberList: () => ({ members: urls.map((url, i) => ({ id: BigInt(i + 1), clientUrls: clientUrlsOf(url) })) }),
-    HashKV: (_, { endpoint = "" }) => ({ header: { memberId: BigInt(urls.indexOf(endpoint) + 1) } }),
+    HashKV: own,
+    Status: own,
   };
-  const { exit, err } = await etcdctl(["endpoint", "hashkv", "--cluster"], { answers });
-  expect([exit, err.includes("no hash is that of 2 or 3")]).toEqual([code, code === 1]);
+  for (const name of ["hashkv", "status"]) {
+    const { exit, err } = await etcdctl(["endpoint", name, "--cluster"], { answers });
+    expect([exit, err.includes("is that of 2 or 3")], name).toEqual([code, code === 1]);
+  }
 });
