@@ -23,6 +23,8 @@ export interface RecoveryPlan extends Goal {
   readonly found: Survey;
   /** The history is compacted up to this revision. */
   readonly revision: number;
+  /** The free pages seem to be enough, so the compaction follows only if a defragmentation has made no room. */
+  readonly mayKeepHistory: boolean;
   readonly facts: ReadonlyMap<bigint, MemberFacts>;
   /** About learners that will raise the alarm again. */
   readonly warnings: readonly string[];
@@ -57,14 +59,20 @@ export async function planRecovery(
   cluster: MaintainedCluster,
   found: Survey,
   { hasAlarm, share }: Goal,
+  mustCompact: boolean,
 ): Promise<RecoveryPlan> {
   const facts = await factsOfAll(cluster);
+  const used = found.voters.map((voter) => ({
+    size: voter.status.dbSizeInUse || voter.status.dbSize,
+    quota: quotaIn({ facts }, voter),
+  }));
   return {
     hasAlarm,
     share,
     found,
     facts,
     revision: latestRevision(found),
+    mayKeepHistory: hasAlarm && !mustCompact && haveRoom(used, share),
     warnings: fullLearnerWarnings(found, (learner) => quotaIn({ facts }, learner)),
     notChecked: [...facts.values()].flatMap(({ unchecked }) => unchecked ?? []),
   };
@@ -78,8 +86,11 @@ export function planLines(plan: RecoveryPlan): readonly string[] {
     return `${endpoint}: ${size}, ${humanBytes(status.dbSizeInUse)} in use${isLeader ? ", leader" : ""}`;
   });
 
-  lines.push(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
-  lines.push("2. Defragment the members in this order.");
+  const loss = `up to revision ${revision}: earlier values can no longer be read or restored.`;
+  if (plan.mayKeepHistory) {
+    lines.push("1. Defragment the members in this order, which keeps the history.");
+    lines.push(`2. Only if that makes no room, repeat it after a compaction ${loss}`);
+  } else lines.push(`1. Compact ${loss}`, "2. Defragment the members in this order.");
   if (hasAlarm) lines.push(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
   if (hasAlarm && found.voters.some((voter) => quotaIn(plan, voter) === undefined)) {
     lines.push("   Where the quota is unknown, disarm it in any case, and check that the member accepts a write.");

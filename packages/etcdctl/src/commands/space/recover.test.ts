@@ -111,6 +111,25 @@ test("space recover invents no quota, and reports only writes that a member has 
   expect([full.exit, full.out.includes("accepted again")]).toEqual([1, false]);
 });
 
+test.each([
+  [100_000, []],
+  [900_000, ["Compact", "Defragment 1", "Defragment 2", "Defragment 0"]],
+])("space recover compacts only if a defragmentation to %i bytes makes no room", async (firstBytes, further) => {
+  const cluster = fakeCluster({}, firstBytes);
+  let isCompacted = false;
+  const Compact: Answers[string] = ({ revision }) => {
+    isCompacted ||= revision > 0;
+    return {};
+  };
+  const Status: Answers[string] = (request, options) => ({
+    ...(cluster["Status"]!(request, options) as object),
+    dbSizeInUse: 100_000,
+    ...(isCompacted && { dbSize: 700_000 }),
+  });
+  const { exit, calls } = await etcdctl(["space", "recover"], { answers: { ...cluster, Compact, Status } });
+  expect([exit, changes(calls)]).toEqual([0, ["Defragment 1", "Defragment 2", "Defragment 0", ...further, "Alarm"]]);
+});
+
 test("space recover does not let etcd enlarge a tight database, and says if disarming is enough", async () => {
   const answers = withStatus({ dbSizeQuota: 1_400_000, dbSizeInUse: 1_000_000 });
   const { exit, err, calls } = await etcdctl(["space", "recover", "-w", "table"], { answers });

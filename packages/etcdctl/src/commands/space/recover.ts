@@ -30,7 +30,8 @@ export const spaceRecover = () =>
     .descriptionLines(
       "Compacts the history up to the latest revision, defragments all voters,",
       "the leader last, and disarms the alarm if enough space is free. Current",
-      "keys and values are not changed. All voters must answer.",
+      "keys and values are not changed. All voters must answer. If a defragmentation",
+      "alone ends the alarm, the history is kept.",
     )
     .examples("etcdctl space recover --dry-run", "etcdctl space recover", "etcdctl space recover --without-alarm")
     .flags(
@@ -38,7 +39,7 @@ export const spaceRecover = () =>
       flag.uint("below", "disarm the alarm only if each database is below this percentage of its quota", {
         default: String(ROOM_PERCENT),
       }),
-      flag.bool("without-alarm", "compact and defragment even if there is no NOSPACE alarm"),
+      flag.bool("without-alarm", "compact and defragment even if no NOSPACE alarm requires it"),
       moveLeaderFlag(),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
       metricsFlag(),
@@ -78,8 +79,8 @@ async function recover(context: CommandContext): Promise<void> {
     throw withDownVoters(error, cluster.initial);
   });
 
-  const plan = await planRecovery(cluster, found, goal);
-  const { revision, warnings, notChecked } = plan;
+  const plan = await planRecovery(cluster, found, goal, flags.bool("without-alarm"));
+  const { revision, mayKeepHistory, warnings, notChecked } = plan;
   const members = membersJson(plan);
   planLines(plan).forEach(log);
   io.err.write(learnerNotes(found).join(""));
@@ -91,18 +92,24 @@ async function recover(context: CommandContext): Promise<void> {
   const recovery = new Recovery(cluster, plan, { io, log, handover: handoverOf(flags) });
   if (flags.bool("dry-run")) {
     await recovery.turns.announceHandover(found.voters, found);
-    printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings, notChecked } });
+    printer.print("report", {
+      text: "",
+      json: { dryRun: true, revision, mayKeepHistory, members, warnings, notChecked },
+    });
     return;
   }
-  await cluster.confirm(`This deletes the history up to revision ${revision}. Continue?`);
+  await cluster.confirm(
+    `This ${mayKeepHistory ? "may delete" : "deletes"} the history up to revision ${revision}. Continue?`,
+  );
   await recovery.run();
 
+  const { isCompacted, disarmed } = recovery;
   const defragmented = [...recovery.turns.done.values()];
   printer.print("report", {
     text: isEarly
       ? `compacted the history, and defragmented ${defragmented.length} of ${found.voters.length} voters\n`
       : `${hasAlarm ? "disarmed the alarm" : "freed space"}${outlookOf(plan)}\n`,
-    json: { revision, members, defragmented, disarmed: recovery.disarmed, warnings, notChecked },
+    json: { revision, isCompacted, members, defragmented, disarmed, warnings, notChecked },
   });
 }
 

@@ -20,6 +20,7 @@ export class Recovery {
   readonly turns: Defragmentation;
   /** The number of alarms that have been disarmed. */
   disarmed = 0;
+  isCompacted = false;
   readonly #cluster: MaintainedCluster;
   readonly #plan: RecoveryPlan;
   readonly #options: RecoveryOptions;
@@ -40,6 +41,15 @@ export class Recovery {
   }
 
   async run(): Promise<void> {
+    if (this.#plan.mayKeepHistory) {
+      await this.#defragment(this.#plan.found.voters, { maySkip: true });
+      if (!this.#cluster.latest.voters.some((voter) => this.#lacksRoom(voter))) {
+        await this.#disarm([]);
+        return;
+      }
+      this.turns.skipped.length = 0;
+    }
+
     await this.#compact();
     await this.#defragment(this.#plan.found.voters, { maySkip: true });
     const needed = await this.#disarm(this.turns.skipped);
@@ -59,6 +69,7 @@ export class Recovery {
       run: async () => {
         isSent = true;
         await compact(this.#cluster.connected, revision);
+        this.isCompacted = true;
         this.#options.log(`compacted up to revision ${revision}`);
       },
     };
@@ -77,7 +88,8 @@ export class Recovery {
     const areAllDone = this.turns.done.size === this.#plan.found.voters.length;
     return this.#take({
       title: "disarming the alarm",
-      ifStopped: () => `the history is compacted${areAllDone ? " and the members are defragmented" : ""}`,
+      ifStopped: () =>
+        `the history is ${this.isCompacted ? "compacted" : "kept"}${areAllDone ? " and the members are defragmented" : ""}`,
       run: async (found) => {
         const full = found.voters.find((voter) => this.#lacksRoom(voter));
         if (full) return this.#shrinkable(skipped, full);
