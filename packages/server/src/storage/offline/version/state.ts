@@ -64,7 +64,7 @@ export interface MemberState extends DatabaseState {
   readonly store: V2Content;
   /** The last entry that a new raft snapshot would cover. Undefined if the log lacks the database's entry. */
   readonly at: Pick<Entry, "index" | "term"> | undefined;
-  /** The members at that entry. */
+  /** The members at that entry. For a running member, those of its whole log: an idle one stores its index only as it stops. */
   readonly membership: Membership;
   /** The entries that the next start would still apply. A running member applies its own before it stops. */
   readonly pending: readonly Entry[];
@@ -96,7 +96,9 @@ export function memberStateOf(database: DatabaseState, log: ClusterLog, isRunnin
     log,
     store,
     at,
-    membership: trueMembers({ ...sources, entries: entries.filter(({ index }) => index <= lastIndex) }),
+    membership: isRunning
+      ? latest
+      : trueMembers({ ...sources, entries: entries.filter(({ index }) => index <= lastIndex) }),
     pending: isRunning ? [] : entries.filter(({ index }) => index > lastIndex),
     hasPeers: others.length > 0 && (entries.length > 0 || store.version !== undefined || hasHadLeader),
     v2: v2KeysOf(log),
