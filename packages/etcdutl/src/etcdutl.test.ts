@@ -264,7 +264,12 @@ describe("etcdutl", () => {
     expect(await json("defrag", "--data-dir", dataDir)).toMatchObject({ backend: "lmdb" });
     const migrate = ["migrate", "--data-dir", dataDir];
     expect(await json(...migrate, "--to", "bbolt", "--dry-run")).toMatchObject({ dryRun: true, isChanged: true });
-    expect(await json(...migrate, "--to", "bbolt")).toMatchObject({ from: "lmdb", to: "bbolt", hash });
+    const tooLarge = [...migrate, "--to=bbolt", "--quota-backend-bytes=1000", "-w", "json"];
+    const planned = await run([...tooLarge, "--dry-run"]);
+    const converted = await run(tooLarge);
+    const { afterBytes } = JSON.parse(planned.out);
+    expect(JSON.parse(converted.out)).toMatchObject({ from: "lmdb", to: "bbolt", hash, afterBytes });
+    for (const { err } of [planned, converted]) expect(err).toMatch(/converted database .*more than the\s+quota/s);
     expect(await json(...migrate, "--target-version", "3.6")).toMatchObject({
       from: "3.5",
       to: "3.6",

@@ -28,7 +28,7 @@ import { memberTableOfFile } from "../members/read.ts";
 import { isBehindLog } from "./behind-log.ts";
 import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
 import { readClusterLog } from "../members/log.ts";
-import { type Converted, convert } from "../convert/convert.ts";
+import { type Converted, convert, plannedDbSize } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { removeWorkFiles } from "../convert/leftovers.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
@@ -106,7 +106,9 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   const result = { ...common, from, isChanged: true, beforeBytes };
   if (!options.isDryRun) await removeEarlierWork({ old, fresh }, job, logger);
   requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
-  if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
+  if (options.isDryRun) {
+    return { ...result, afterBytes: to === "bbolt" ? plannedDbSize(store, { to }) : beforeBytes, hash: 0 };
+  }
   logger.info("migrating database", { from: old, to: fresh, ...logFields });
   // After a kill, the server must know that the rest of the log is etcd's.
   if (to === "lmdb" && (await isBehindLog(old, paths.walDir))) await markersIn(paths.snapDir).etcdLog.set();

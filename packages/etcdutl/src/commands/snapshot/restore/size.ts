@@ -1,4 +1,4 @@
-// Compares the size of a restored database with the quota, and with its disk.
+// Compares the size of a restored or converted database with the quota, and with its disk.
 import { humanBytes, percent, report, sentence, warning } from "@etcd-ts/cli";
 import { logShortage, serviceOwner } from "@etcd-ts/server/storage";
 import type { CommandContext, ToolIo } from "../../../context.ts";
@@ -13,17 +13,20 @@ interface Size {
   readonly dbSize: number;
   /** The value of --quota-backend-bytes; 0 without that flag. */
   readonly quotaBytes: number;
-  readonly point: Chosen | undefined;
+  readonly point?: Chosen | undefined;
+  /** Whether --compact would make it smaller. */
   readonly hasHistory: boolean;
-  readonly stage: "saved" | "planned" | "asked" | "restored";
+  readonly stage: "saved" | "planned" | "asked" | "written";
+  readonly kind?: "restored" | "converted";
 }
 
-/** Warns if the size exceeds the quota. Otherwise, a restore shows it in a dry run, or if it is near. */
-export function compareWithQuota(io: ToolIo, { dbSize, quotaBytes, point, hasHistory, stage }: Size): void {
+/** Warns if the size exceeds the quota. Otherwise, shows it in a dry run, or if it is near. */
+export function compareWithQuota(io: ToolIo, given: Size): void {
+  const { dbSize, quotaBytes, point, hasHistory, stage, kind = "restored" } = given;
   const bytes = quotaBytes || point?.quotaBytes || DEFAULT_QUOTA_BYTES;
   const name = quotaBytes ? "the quota" : point?.quotaBytes ? "the cluster's quota" : "etcd's default quota";
   const quota = { bytes, text: `${name} of ${humanBytes(bytes)}` };
-  const size = `the restored database ${stage === "restored" ? "takes" : "will take"} ${humanBytes(dbSize)}`;
+  const size = `the ${kind} database ${stage === "written" ? "takes" : "will take"} ${humanBytes(dbSize)}`;
   if (quota.bytes > 0 && dbSize >= quota.bytes) {
     const remedy = hasHistory ? "Add --compact to leave out the history, or start" : "Start";
     report(

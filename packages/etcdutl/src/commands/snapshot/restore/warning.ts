@@ -34,7 +34,7 @@ export async function reportContent(
   const size = { dbSize: restored.dbSize, quotaBytes: options.quotaBytes, point };
   const hasHistory = !options.compacts && bump === 0n;
   const isQuestion = isPlan && !options.isDryRun && !context.plan.printsCommands;
-  compareWithQuota(io, { ...size, hasHistory, stage: !isPlan ? "restored" : isQuestion ? "asked" : "planned" });
+  compareWithQuota(io, { ...size, hasHistory, stage: !isPlan ? "written" : isQuestion ? "asked" : "planned" });
   const isExplained = isQuestion && isPrintedCommand(options);
   if (isPlan && !isExplained && restored.revision >= 2 ** 31 && restored.revision - Number(bump) < 2 ** 31) {
     report(
