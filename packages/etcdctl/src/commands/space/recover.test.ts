@@ -133,7 +133,7 @@ test.each([
 test("space recover does not let etcd enlarge a tight database, and says if disarming is enough", async () => {
   const answers = withStatus({ dbSizeQuota: 1_400_000, dbSizeInUse: 1_000_000 });
   const { exit, err, calls } = await etcdctl(["space", "recover", "-w", "table"], { answers });
-  expect([exit, changes(calls)]).toEqual([0, ["Compact", "Alarm"]]);
+  expect([exit, changes(calls)]).toEqual([0, ["Alarm"]]);
   expect(err).toContain("`etcdctl alarm disarm` is enough");
 });
 
