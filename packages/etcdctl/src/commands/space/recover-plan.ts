@@ -62,9 +62,10 @@ export async function planRecovery(
   mustCompact: boolean,
 ): Promise<RecoveryPlan> {
   const facts = await factsOfAll(cluster);
-  const used = found.voters.map((voter) => ({
-    size: voter.status.dbSizeInUse || voter.status.dbSize,
-    quota: quotaIn({ facts }, voter),
+  // A learner that the history fills would raise the alarm again, even after its own defragmentation.
+  const used = [...found.voters, ...found.learners].map((each) => ({
+    size: each.status.dbSizeInUse || each.status.dbSize,
+    quota: quotaIn({ facts }, each),
   }));
   return {
     hasAlarm,
