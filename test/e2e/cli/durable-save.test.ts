@@ -96,7 +96,7 @@ it.each([
 it("snapshot save keeps the new snapshot if the rename deletes the old one and fails, and its command works", async () => {
   using folder = temporaryFolder("save");
   const file = `${folder.path}/last night.db`;
-  fs.writeFileSync(file, "earlier");
+  fs.writeFileSync(file, "");
   const { rename } = fs.promises;
   vi.spyOn(fs.promises, "rename").mockImplementation(async (from, to) => {
     if (to !== file) return rename(from, to);
