@@ -149,7 +149,7 @@ it.each<[string, Partial<Base>, revision: number, expected: number[]]>([
   ["another cluster ID", { clusterId: "2" }, 100, [1, 3]],
   ["a lower revision", {}, 0, [1, 3]],
   ["another history", { isAfterGap: false }, 100, [1, 3]],
-  ["far fewer keys", { keys: 49, isAfterGap: true }, 100, [3]],
+  ["far fewer keys after what seemed a gap", { keys: 49, isAfterGap: true }, 100, [1, 3]],
   ["far fewer keys in an older base", { keys: 49 }, 100, [1, 3]],
   ["another history in an older base", { chainReason: "the cluster was restored" }, 100, [1, 3]],
 ])("the end of a chain stays only if its cluster may have been replaced: %s", async (_, change, revision, expected) => {
