@@ -31,6 +31,10 @@ export function withVariables(variables: Readonly<Record<string, string>>, comma
   return `cmd /c "${settings.join("")}${command.replace(/"([\w@+=:,./\\-]*\w)"/g, "$1")}"`;
 }
 
+/** Returns a quoted file name with the time. A POSIX shell fills that in, so even a repeated command gets a new name. */
+export const datedNameWord = (stem: string, ending: string): string =>
+  `"${stem}-${hasWindowsShell() ? Math.floor(Date.now() / 1000) : "$(date +%s)"}${ending}"`;
+
 /** Returns the command that renames a file. */
 export const moveCommand = ({ from, to }: Readonly<Record<"from" | "to", string>>): string =>
   shellCommand([hasWindowsShell() ? "move" : "mv", from, to]);
