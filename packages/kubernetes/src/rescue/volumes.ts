@@ -81,10 +81,10 @@ export async function checkDisks(outcome: Outcome): Promise<void> {
 }
 
 /** Returns the lines that name volumes, and the command that saves their disks. */
-export function volumeWarning(volumes: readonly ClaimedVolume[], reason: string): string[] {
+export function volumeWarning(volumes: readonly ClaimedVolume[]): string[] {
   if (volumes.length === 0) return [];
   return [
-    `Warning: ${reason}. These volumes have the reclaim policy Delete, so their disks are destroyed when their claims are gone:`,
+    "Warning: claims are being deleted, or have been. These volumes have the reclaim policy Delete, so their disks are destroyed when their claims are gone:",
     ...volumes.map(({ name, claim }) => `  volume ${name} of the claim ${claim.name} in ${claim.namespace}`),
     `Set the policy to Retain first: ${retainCommand(volumes.map(({ name }) => name))}`,
   ].map((line) => terminalText(line));

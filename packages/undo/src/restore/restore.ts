@@ -83,7 +83,7 @@ export async function warnOfVolumes(
   report: KubernetesOptions["report"],
 ): Promise<void> {
   const volumes = await volumesAtRisk(cluster, prefix, namespaces);
-  for (const line of volumeWarning(volumes, "claims are being deleted, or have been")) report(line);
+  for (const line of volumeWarning(volumes)) report(line);
 }
 
 export async function terminatingError(cluster: Cluster, place: Place, options: RestoreOptions): Promise<ExitError> {

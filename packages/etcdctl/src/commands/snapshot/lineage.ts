@@ -1,21 +1,19 @@
 // Where `snapshot save` learns the lineage of the new snapshot, and that of a stored one.
 import { hexId, LINEAGE_ARGUMENT, type Lineage, type LineageReader } from "@etcd-ts/cli";
 import type { CallOptions } from "@etcd-ts/client";
-import { Cluster, KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
+import { Cluster, KV, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { revisionOf } from "./status-at.ts";
 
-type Client = Connected["client"];
-
 /** Returns none if the member does not tell. */
-export const memberIdsOf = (client: Client, options: CallOptions): Promise<bigint[]> =>
+export const membersAt = (client: Connected["client"], options: CallOptions): Promise<readonly Member[]> =>
   client.call(Cluster.methods.memberList, { linearizable: false }, options).then(
-    ({ members }) => members.map(({ id }) => id),
+    ({ members }) => members,
     () => [],
   );
 
-export const lineageOf = (status: StatusResponse, memberIds: readonly bigint[]): Lineage => ({
-  memberIds: [...new Set([status.header?.memberId ?? 0n, ...memberIds])].map(hexId),
+export const lineageOf = (status: StatusResponse, members: readonly Member[]): Lineage => ({
+  memberIds: [...new Set([status.header?.memberId ?? 0n, ...members.map(({ id }) => id)])].map(hexId),
   revision: revisionOf(status),
   index: status.raftAppliedIndex,
 });
@@ -25,7 +23,7 @@ export async function latestLineage({ client, timeoutMs }: Connected): Promise<L
   try {
     await client.call(KV.methods.range, { key: Uint8Array.of(0), countOnly: true }, { timeoutMs });
     const status = await client.call(Maintenance.methods.status, {}, { timeoutMs });
-    return lineageOf(status, await memberIdsOf(client, { timeoutMs }));
+    return lineageOf(status, await membersAt(client, { timeoutMs }));
   } catch {
     return undefined;
   }
