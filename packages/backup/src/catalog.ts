@@ -29,6 +29,8 @@ export interface Base {
   readonly keys?: number | undefined;
   /** The chain was begun only because changes were lost, and the writer saw no sign of another history. */
   readonly isAfterGap?: boolean | undefined;
+  /** It was saved between the scheduled bases, and has not put off the next one. */
+  readonly isExtra?: boolean | undefined;
   readonly alarms?: readonly Alarm[] | undefined;
   /** When users and roles were last seen to be those of the base before. */
   readonly authUnchanged?: { readonly revision: number; readonly timeMs: number } | undefined;
@@ -42,8 +44,8 @@ export const AUTH_CHANGED = "users or roles have changed";
 export const CHANGES_OUTGREW = "the changes have outgrown the last base";
 export const CLOCK_JUMPED = "the clock has jumped";
 
-/** Returns whether a base is one of the schedule. The others neither move the schedule nor count for `--keep-last`. */
-export const isInTurn = ({ reason }: Base): boolean => reason !== AUTH_CHANGED && reason !== CHANGES_OUTGREW;
+/** Only these bases move the schedule, and count for `--keep-last`. An older base for changed users has moved it. */
+export const isInTurn = ({ isExtra, reason }: Base): boolean => !(isExtra ?? reason === CHANGES_OUTGREW);
 
 /** The members that a backup with one endpoint has seen there. */
 export interface KnownMembers {

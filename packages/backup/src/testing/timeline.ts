@@ -43,12 +43,12 @@ export class Timeline {
     return this.pass(ms);
   }
 
-  base(reason = "scheduled"): this {
+  base(reason = "scheduled", isExtra?: boolean): this {
     const [chain, timeMs, { revision }] = [this.#chain, this.nowMs, this];
     const stem = `${baseName(chain, timeMs).replace("Z", "")}${this.#frame}Z`;
     const snapshot = { name: `${stem}.db.gz`, bytes: 1, sha256: createHash("sha256").update(SNAPSHOT).digest("hex") };
     const moment = { earliestRevision: revision, revision, timeMs, frame: this.#frame + 1 };
-    const facts = { clusterId: "1", auth: "", reason, chainReason: this.#chainReason };
+    const facts = { clusterId: "1", auth: "", reason, isExtra, chainReason: this.#chainReason };
     const base: Base = { name: `${stem}.json`, snapshot, chain, ...moment, ...facts };
     this.objects.set(snapshot.name, undefined).set(base.name, base);
     return this.pass(1);

@@ -478,7 +478,9 @@ export class Recorder {
       void this.#appender.join();
       const { origin, authUnchanged } = current;
       this.#baseStartBytes.saving = this.#appender.storedBytes;
-      const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, ...origin, authUnchanged };
+      const frame = this.#appender.last!.frame + 1;
+      const isExtra = reason === AUTH_CHANGED || reason === CHANGES_OUTGREW;
+      const plan = { chain, clusterId, frame, reason, isExtra, ...origin, authUnchanged };
       this.#saving.start((signal) => saveBase({ ...this.#options, clock: this.#clock }, plan, signal));
     }
     const isHashDue =

@@ -97,7 +97,7 @@ export async function contradicts(
 
 export type BasePlan = Pick<
   Base,
-  "chain" | "clusterId" | "frame" | "reason" | "chainReason" | "isAfterGap" | "authUnchanged"
+  "chain" | "clusterId" | "frame" | "reason" | "isExtra" | "chainReason" | "isAfterGap" | "authUnchanged"
 >;
 
 interface Saver {
