@@ -183,3 +183,9 @@ export const AUDIT_KEYS_MAX = 128;
 export const AUDIT_TEXT_BYTES_MAX = 1024;
 /** The audit log remembers the client of a proposal for this many further request IDs; a power of two. */
 export const AUDIT_SOURCES_MAX = 2 ** 17;
+
+/** Unanswered renewals of all streams on a leader, beyond which each stream renews one at a time. Not from etcd. */
+export const WAITING_RENEWALS_MAX = 2048;
+
+/** A forwarded renewal that needs an entry this soon after another one has probably queued behind it. Not from etcd. */
+export const QUEUED_RENEWAL_GAP_MS = 1000;

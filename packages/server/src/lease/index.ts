@@ -7,5 +7,5 @@
  * Which keys are attached to a lease is stored in mvcc, which deletes them in one revision.
  */
 export { Lessor } from "./lessor.ts";
-export { EXPIRED_LEASE_SCAN_MS } from "./limits.ts";
+export { CHECKPOINT_BATCH_MAX, EXPIRED_LEASE_SCAN_MS } from "./limits.ts";
 export { Remainders } from "./remainders.ts";

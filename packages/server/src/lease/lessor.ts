@@ -27,6 +27,7 @@ import {
   EXPIRED_LEASES_PER_SCAN_MAX,
   LEASE_REVOKES_PER_SECOND,
   LEASE_TTL_MAX_SECONDS,
+  RENEWED_TOGETHER_MS,
 } from "./limits.ts";
 import { Remainders } from "./remainders.ts";
 
@@ -196,13 +197,37 @@ export class Lessor {
       return { kind: "expired", settled: lease.revocation.promise };
     }
     failpoint("beforeCheckpointInLeaseRenew");
-    if (lease.isCheckpointed || this.#remainderOf(lease) > 0) {
-      // No further checkpoint may follow the entry that clears this one.
-      this.#scheduleCheckpoint(lease, CHECKPOINT_INTERVAL_SECONDS);
-      return { kind: "checkpointed" };
-    }
+    if (this.#beginClearing(lease)) return { kind: "checkpointed" };
     this.#refresh(lease, 0);
     return { kind: "renewed", ttlSeconds: lease.ttlSeconds };
+  }
+
+  /**
+   * Returns up to `limit` other checkpointed leases whose TTL began at about the same time as that of `id`, for the caller
+   * to clear. Their deadlines stay, and those that are not renewed get their next checkpoint after the usual interval.
+   */
+  takeDueWith(id: bigint, limit: number): bigint[] {
+    const due: bigint[] = [];
+    const renewed = this.#leases.get(id);
+    if (!renewed || !this.#isPrimary) return due;
+
+    const now = this.#clock.monotonicMs();
+    const startOf = (lease: Lease): number => lease.expiresAtMs - lease.ttlSeconds * 1000;
+    for (const lease of this.#leases.values()) {
+      if (due.length >= limit) break;
+      if (lease === renewed || lease.expiresAtMs <= now) continue;
+      const isNear = Math.abs(startOf(lease) - startOf(renewed)) <= RENEWED_TOGETHER_MS;
+      if (isNear && this.#beginClearing(lease)) due.push(lease.id);
+    }
+    return due;
+  }
+
+  /** Returns whether the lease has a checkpoint, which the caller must then clear. */
+  #beginClearing(lease: Lease): boolean {
+    if (!lease.isCheckpointed && this.#remainderOf(lease) <= 0) return false;
+    // No further checkpoint may follow the entry that clears this one.
+    this.#scheduleCheckpoint(lease, CHECKPOINT_INTERVAL_SECONDS);
+    return true;
   }
 
   /**

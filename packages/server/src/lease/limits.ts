@@ -17,3 +17,6 @@ export const CHECKPOINT_BATCH_MAX = 1000;
 
 /** Interval in seconds at which leases with more remaining time than this are checkpointed. */
 export const CHECKPOINT_INTERVAL_SECONDS = 300;
+
+/** Leases that were granted or renewed within this time of each other are likely to be renewed together. Not from etcd. */
+export const RENEWED_TOGETHER_MS = 60_000;

@@ -19,7 +19,13 @@ import type { Slices } from "../../lib/scheduling/slices.ts";
 import type { Memory } from "../../mvcc/index.ts";
 import type { Answer, RequestContext } from "../api-types.ts";
 import { LEASE_OVERHEAD_BYTES } from "../apply/quota.ts";
-import { CHECKED_KEYS_PER_SLICE, LISTED_LEASE_BYTES, LISTED_LEASES_PER_SLICE } from "../limits.ts";
+import {
+  CHECKED_KEYS_PER_SLICE,
+  LISTED_LEASE_BYTES,
+  LISTED_LEASES_PER_SLICE,
+  WAITING_RENEWALS_MAX,
+  FORWARDED_REQUESTS_MAX,
+} from "../limits.ts";
 import type { PrimaryLessor } from "./primary-lessor.ts";
 import type { Access } from "../access.ts";
 import type { Headers } from "../headers.ts";
@@ -56,6 +62,11 @@ export class Leases {
 
   revoke(request: LeaseRevokeRequest, ctx: RequestContext): Answer<LeaseRevokeResponse> {
     return this.#deps.proposals.askAsUser({ leaseRevoke: request }, ctx);
+  }
+
+  /** Number of renewals that streams may begin ahead of their answers. On a follower, each takes a connection. */
+  get waitingRenewalsMax(): number {
+    return this.#deps.primary.isLocal ? WAITING_RENEWALS_MAX : FORWARDED_REQUESTS_MAX;
   }
 
   /** Answers synchronously in the usual case: this member leads, and the lease is alive. */

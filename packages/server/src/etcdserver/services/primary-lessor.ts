@@ -5,6 +5,7 @@ import { hex16, hexId } from "../../lib/bytes.ts";
 import { orAborted } from "../../lib/wait.ts";
 import type { RequestContext } from "../api-types.ts";
 import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS } from "../limits.ts";
+import { CheckpointClearing } from "./checkpoint-clearing.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Headers } from "../headers.ts";
 import type { Leadership } from "../consensus/leadership.ts";
@@ -25,9 +26,11 @@ export interface PrimaryLessorDeps {
 
 export class PrimaryLessor {
   readonly #deps: PrimaryLessorDeps;
+  readonly #clearing: CheckpointClearing;
 
   constructor(deps: PrimaryLessorDeps) {
     this.#deps = deps;
+    this.#clearing = new CheckpointClearing(deps);
   }
 
   get isLocal(): boolean {
@@ -86,8 +89,8 @@ export class PrimaryLessor {
   /**
    * Returns the TTL, 0 for an unknown or expired lease, or undefined if another member leads.
    *
-   * The answer for an expired lease waits for its revocation. If the renewal was forwarded, that revocation goes ahead
-   * of the others: a follower forwards only so many at a time, so live leases would expire behind those that wait.
+   * The answer for an expired lease waits for its revocation, which goes ahead of the others: only so many renewals may
+   * wait at a time, so live leases would expire behind them.
    */
   async renewAsLeader(leaseId: bigint, ctx: RequestContext, { isForwarded = false } = {}): Promise<number | undefined> {
     const { leadership } = this.#deps;
@@ -103,21 +106,11 @@ export class PrimaryLessor {
       if (outcome.kind === "unknown") return 0;
       if (outcome.kind === "notPrimary") return undefined;
       if (outcome.kind === "expired") {
-        if (isForwarded) void this.#revokeExpired(leaseId);
+        void this.#revokeExpired(leaseId);
         await orAborted(outcome.settled, ctx.signal);
       } else {
-        await this.#clearCheckpoint(leaseId);
+        await this.#clearing.clear(leaseId, { isForwarded });
       }
-    }
-  }
-
-  async #clearCheckpoint(id: bigint): Promise<void> {
-    try {
-      await this.#deps.proposals.proposeLocally({ leaseCheckpoint: { checkpoints: [{ id, remainingTtl: 0 }] } });
-    } catch (error) {
-      // The next attempt to renew finds out that the lease is gone, or that another member leads.
-      if (!(error instanceof EtcdError) || !["LeaseNotFound", "NotLeader"].includes(error.kind)) throw error;
-      if (error.kind === "NotLeader" && this.#deps.state.lessor.isPrimary) throw error;
     }
   }
 

@@ -6,11 +6,14 @@ import { type Client, type Duplex, EtcdError } from "@etcd-ts/client";
 import { isBrokenConnection } from "@etcd-ts/client/internal";
 import { type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
-import { type Deferred, deferred, orAborted } from "../../lib/wait.ts";
-import { type ServiceHandlers, type ServiceRegistration, serve } from "../../rpc/index.ts";
+import { type Deferred, deferred } from "../../lib/wait.ts";
+import { OrderedAnswers, type ServiceHandlers, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { forwardingService, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 const RECONNECT_PAUSE_MS = 100;
+
+/** Unanswered renewals of all clients, beyond which each stream sends one at a time. */
+const WAITING_RENEWALS_MAX = 2048;
 
 /** Returns whether another member, or the same one after an election, may renew the lease. */
 const isMemberState = (error: unknown): boolean =>
@@ -83,6 +86,7 @@ class SharedRenewals {
 export function leaseService(upstream: Upstream, clock: Clock, namespace: Uint8Array): ServiceRegistration {
   const { client } = upstream;
   const byToken = new Map<string | undefined, SharedRenewals>();
+  const answers = new OrderedAnswers(() => WAITING_RENEWALS_MAX);
   const forwarding = forwardingService(Lease, upstream).handlers as ServiceHandlers<typeof Lease>;
   return serve(Lease, {
     ...forwarding,
@@ -100,9 +104,7 @@ export function leaseService(upstream: Upstream, clock: Clock, namespace: Uint8A
       byToken.set(token, renewals);
       renewals.users++;
       try {
-        for await (const { id } of requests) {
-          if (!out.write(await orAborted(renewals.renew(id), call.signal))) await out.drained();
-        }
+        await answers.serve({ requests, out, call }, ({ id }) => renewals.renew(id));
       } finally {
         renewals.users--;
         if (renewals.users === 0) {
