@@ -345,7 +345,7 @@ test("checkDamage() builds the repair command itself, and notices a finished rep
   const repairs = ["etcd_ts_database_repairs_total 1"];
   expect(checkDamage(examined({ b: { status: { errors } }, c: { metrics: [repairs, repairs] } }))).toMatchObject([
     { member: "b", severity: "problem", next: "etcdctl member replace 2", text: expect.not.stringContaining("curl") },
-    { member: "c", severity: "notice", text: expect.stringContaining("has been repaired") },
+    { member: "c", severity: "notice", text: expect.stringMatching(/has been repaired.*restore from another file/) },
   ]);
 });
 

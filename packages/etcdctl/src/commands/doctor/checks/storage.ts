@@ -128,10 +128,12 @@ export const checkDamage = (examination: Examination): readonly Finding[] =>
       return [{ ...data, text: `it is unknown which member is wrong. ${member} reports that ${difference}` }];
     }
     if (!wasRepaired({ metrics })) return [];
-    const text = "its database was damaged or had diverged, and has been repaired: its disk or memory may be failing";
-    return [
-      { ...finding, severity: "notice", text, source: `metrics page: ${REPAIRS_METRIC}`, next: "dmesg --level=err" },
-    ];
+    const text =
+      "its database has been repaired, and its log says why: keys that differ from the majority's can come from a " +
+      "restore from another file, while damage points to the hardware";
+    const source = `metrics page: ${REPAIRS_METRIC}`;
+    const next = serviceCommands(examination).recentLog;
+    return [{ ...finding, severity: "notice", text, source, next, nextOn: member }];
   });
 
 /** etcd-ts counts only a part of its free space towards the quota. */
