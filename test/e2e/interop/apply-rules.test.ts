@@ -304,9 +304,11 @@ test.runIf(realBin)(
       if (leader !== `${odd.id}`) return leader;
       await as("root", odd, "maintenance/transfer-leadership", { targetID: header.member_id });
     });
+    const comparisons = (slot: Slot): number => slot.member?.log.split("verified the database").length ?? 0;
+    const before = new Map([a, b].map((slot) => [slot, comparisons(slot)]));
     await as("sensor", odd, "kv/txn", withRange("sensor", "in/second")[2]);
     for (const slot of [a, b]) {
-      await until("the member compares", () => slot.member?.log.includes("another member differ from the majority's"));
+      await until("the member compares", () => comparisons(slot) > (before.get(slot) ?? 0));
       expect(await has(slot, "in/first")).toBe(true);
     }
   },

@@ -17,16 +17,23 @@ async function read(server: EtcdServer, isSerializable: boolean): Promise<void> 
   else await server.reads.linearizable({});
 }
 
+const WITHHOLDING_TEXT = "the member holds its clients' calls while it is comparing its hash with the other members";
+
+const doubtAboutData = (server: EtcdServer): string | undefined =>
+  server.damage.text ?? (server.isWithholding ? WITHHOLDING_TEXT : undefined);
+
 export async function checkHealth(
   { server, logger }: { readonly server: EtcdServer; readonly logger: Logger },
   query: URLSearchParams,
 ): Promise<HealthResult> {
   const excluded = new Set(query.getAll("exclude"));
   const isSerializable = query.get("serializable") === "true";
-  const damage = server.damage.text;
-  if (damage !== undefined && !excluded.has("CORRUPT")) {
-    logger.warn("serving /health false due to damage in the database");
-    return { health: "false", reason: damage };
+  // Kubelets probe liveness with `serializable`, and a restart would only begin the comparison again.
+  const isComparing = server.isWithholding || server.damage.state === "disputed";
+  const doubt = isSerializable && isComparing ? undefined : doubtAboutData(server);
+  if (doubt !== undefined && (server.isWithholding || !excluded.has("CORRUPT"))) {
+    logger.warn("serving /health false due to the state of the database");
+    return { health: "false", reason: doubt };
   }
   for (const { alarm, memberId } of server.alarms()) {
     const name = alarmNames[alarm] ?? "UNKNOWN";
@@ -69,7 +76,8 @@ export const healthChecks: Readonly<Record<CheckType, Readonly<Record<string, Ch
   livez: { serializable_read: serializableRead },
   readyz: {
     data_corruption(server) {
-      if (server.damage.text !== undefined) throw new Error(server.damage.text);
+      const doubt = doubtAboutData(server);
+      if (doubt !== undefined) throw new Error(doubt);
       if (server.alarms().some(({ alarm }) => alarm === AlarmType.Corrupt)) throw new Error("alarm activated: CORRUPT");
     },
     serializable_read: serializableRead,
