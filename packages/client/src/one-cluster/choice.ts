@@ -3,7 +3,7 @@ import { RpcError } from "../errors.ts";
 import { CHOICE_PATIENCE_MS } from "../limits.ts";
 import { Code } from "../wire/index.ts";
 import { type Identity, isSameCluster } from "./identity.ts";
-import { isTooSmall, sidesOf, type View, verdictOf } from "./verdict.ts";
+import { isAmong, isTooSmall, sidesOf, type View, verdictOf } from "./verdict.ts";
 
 /** A call was not sent, because it could have reached the wrong cluster. The client does not repeat it. */
 export class OtherClusterError extends RpcError {
@@ -34,6 +34,8 @@ export class ClusterChoice {
   /** Since when a verdict has been waiting for more answers. */
   #doubtedMs: number | undefined;
   readonly #warned = new Set<string>();
+  /** The clusters that have run while the chosen one had a leader. */
+  #strays: Identity[] = [];
   #left = new AbortController();
   /** How often the job has changed its cluster. */
   moves = 0;
@@ -66,6 +68,7 @@ export class ClusterChoice {
     if (this.#cluster && !isSameCluster(this.#cluster, cluster)) {
       this.moves++;
       this.#warned.clear();
+      this.#strays = [];
       this.#left.abort(new OtherClusterError("the endpoints now belong to another cluster, or to a restored one"));
       this.#left = new AbortController();
     }
@@ -86,7 +89,7 @@ export class ClusterChoice {
       return false;
     }
 
-    const { cluster: preferred, doubt } = verdictOf(views, current, this.options.refusesEmpty);
+    const { cluster: preferred, doubt } = verdictOf(views, current, this.options.refusesEmpty, this.#strays);
     const isMinority = preferred !== undefined && doubt !== "none" && isTooSmall(preferred, views);
     const cluster = isMinority && this.options.needsMajority ? undefined : preferred;
     if (!cluster) this.#doubtedMs = undefined;
@@ -112,6 +115,17 @@ export class ClusterChoice {
 
   has(identity: Identity): boolean {
     return this.#cluster !== undefined && isSameCluster(this.#cluster, identity);
+  }
+
+  /** Returns whether this is another cluster, which the job could still take for a restore of its own. */
+  mayFollow(identity: Identity): boolean {
+    return !this.has(identity) && !isAmong(this.#strays, identity);
+  }
+
+  /** Notes that `own` has had a leader after `others` had answered. */
+  ruleOut(others: readonly Identity[], own: Identity): void {
+    if (!this.has(own)) return;
+    for (const other of others) if (this.mayFollow(other)) this.#strays.push(other);
   }
 
   /** Warns once for each endpoint, if it belongs to another cluster. */

@@ -7,7 +7,7 @@ import type { Connection, Grpc } from "../connection.ts";
 import { IDENTITY_REFRESH_MS, PROBE_TIMEOUT_MS, REFUSED_PAUSE_MS } from "../limits.ts";
 import { onSilence } from "../silence.ts";
 import type { ClusterChoice } from "./choice.ts";
-import { askIdentity, type Identity } from "./identity.ts";
+import { askIdentity, confirmLeader, type Identity } from "./identity.ts";
 import type { View } from "./verdict.ts";
 
 /** What is known about the other end of a socket. */
@@ -17,6 +17,8 @@ interface Peer {
   isSilent?: boolean;
   question?: AbortController | undefined;
   endedMs: number;
+  /** Whether it has been asked to confirm its leader, and has neither done so nor answered a question since. */
+  isConfirming?: boolean;
 }
 
 export class ClusterGate {
@@ -31,6 +33,8 @@ export class ClusterGate {
   readonly #latest = new Map<string, Identity>();
   /** Endpoints that have passed a call on to another cluster. They may do so again, whatever they answer. */
   readonly #unreliable = new Map<string, Identity>();
+  /** The connections of the latest review. */
+  #reviewed: readonly Connection[] = [];
   #next: { readonly promise: Promise<void>; readonly resolve: () => void } | undefined;
 
   constructor(grpc: Grpc, choice: ClusterChoice, hasLogin: boolean) {
@@ -52,6 +56,7 @@ export class ClusterGate {
     if (!this.#isUndecided && !follows) return true;
 
     const all = connections();
+    this.#reviewed = all;
     const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
     const states = all.map(({ grpc }) => grpc.getChannel().getConnectivityState(true));
     // Who has a leader matters only while there is a dispute.
@@ -59,11 +64,37 @@ export class ClusterGate {
     const peers = all.map((each, i) => (states[i] === READY ? this.#ask(each, isDisputed) : undefined));
     const isComplete = peers.every((peer, i) => peer?.identity || peer?.isSilent || states[i] === TRANSIENT_FAILURE);
     const views = this.#viewsOf(all);
-    if (this.#choice.review(views, { isComplete, leftMs: deadlineMs - Date.now() })) return true;
+    const hasCluster = this.#choice.review(views, { isComplete, leftMs: deadlineMs - Date.now() });
+    if (isDisputed) this.#ruleOutOthers();
+    if (hasCluster) return true;
 
     const isTie = isComplete && views.filter(({ identity }) => identity).length > 1;
     if (isTie && !follows) throw this.#choice.refusal(views);
     return false;
+  }
+
+  /** Rules out the other clusters that have answered, once the chosen one confirms that it still has a leader. */
+  #ruleOutOthers(): void {
+    if (!this.#choice.options.follows) return;
+    const identities = this.#viewsOf(this.#reviewed).map(({ identity }) => identity);
+    const others = identities.flatMap((each) => (each && this.#choice.mayFollow(each) ? [each] : []));
+    if (others.length === 0) return;
+
+    for (const [i, connection] of this.#reviewed.entries()) {
+      const own = identities[i];
+      const peer = connection.socket && this.#peers.get(connection.socket);
+      if (!own?.hasLeader || !this.#choice.has(own) || !peer || peer.isConfirming) continue;
+
+      peer.isConfirming = true;
+      const question = new AbortController();
+      this.#questions.add(question);
+      void confirmLeader(this.#grpc, connection, question.signal).then((hasLeader) => {
+        this.#questions.delete(question);
+        if (!hasLeader) return;
+        peer.isConfirming = false;
+        this.#choice.ruleOut(others, own);
+      });
+    }
   }
 
   #viewsOf(connections: readonly Connection[]): View[] {
@@ -139,7 +170,11 @@ export class ClusterGate {
       peer.endedMs = performance.now();
       peer.isSilent = identity === undefined;
       peer.identity = identity ?? peer.identity;
-      if (identity) this.#latest.set(endpoint, identity);
+      if (identity) {
+        this.#latest.set(endpoint, identity);
+        peer.isConfirming = false;
+        this.#ruleOutOthers();
+      }
       this.#next?.resolve();
     });
     return peer;
@@ -162,6 +197,7 @@ export class ClusterGate {
   }
 
   close(): void {
+    this.#reviewed = [];
     for (const question of this.#questions) question.abort();
     this.#next?.resolve();
   }

@@ -88,6 +88,25 @@ export async function askIdentity(
   }
 }
 
+/**
+ * Returns whether the endpoint's cluster has a leader at this moment. A member's status does not tell, because it names
+ * a leader for up to two election timeouts after that has stopped. Never rejects.
+ */
+export function confirmLeader(grpc: Grpc, connection: Connection, signal: AbortSignal): Promise<boolean> {
+  return new Promise<boolean>((resolve) => {
+    const { path, request, response } = Cluster.methods.memberList;
+    const needsLeader = new grpc.Metadata();
+    needsLeader.set("hasleader", "true");
+    // A member that asks for a login has at least passed the check for a leader.
+    const onEnd = (error: Status | null): void =>
+      resolve(!error || !(retryPolicy.refusalOf(error) || isLost({ error })));
+    const body = request.encode({ linearizable: true });
+    const call = connection.grpc.makeUnaryRequest(path, serialize, response.decode, body, needsLeader, onEnd);
+    connection.count(call, "short");
+    signal.addEventListener("abort", () => call.cancel());
+  }).catch(() => false);
+}
+
 function isLost({ error }: Reply<unknown>): boolean {
   if (!error || retryPolicy.refusalOf(error)) return false;
   return error.code === Code.Canceled || outcomeOf(error) !== undefined;

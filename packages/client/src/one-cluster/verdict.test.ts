@@ -18,9 +18,14 @@ const rebuilt: Identity = { clusterId: 4n, ...at(1, 8), members: listing("a", "b
 const starting: Identity = { ...blank, hasLeader: false, members: undefined };
 const down = undefined;
 
-function decide(identities: readonly (Identity | undefined)[], current?: Identity, refusesEmpty = false): string {
+function decide(
+  identities: readonly (Identity | undefined)[],
+  current?: Identity,
+  refusesEmpty = false,
+  strays: Identity[] = [],
+): string {
   const views = identities.map((identity, i) => ({ endpoint: `${"abcde"[i]}:2379`, identity }));
-  const { cluster, doubt } = verdictOf(views, current, refusesEmpty);
+  const { cluster, doubt } = verdictOf(views, current, refusesEmpty, strays);
   return cluster ? `${cluster.clusterId} ${doubt}` : "refused";
 }
 
@@ -69,4 +74,13 @@ it.each([
   ["takes an empty majority", [rebuilt, rebuilt, down], "4 none"],
 ])("an export or a check %s", (_, identities, expected) => {
   expect(decide(identities, undefined, true)).toBe(expected);
+});
+
+it.each([
+  ["stays although only that answers", [down, down, written], "1 none"],
+  ["follows a restore beside it", [restored, down, written], "3 strong"],
+  ["follows a restore onto its machine, with its IDs", [down, down, { ...written, ...at(400, 4) }], "2 strong"],
+  ["follows it once most endpoints belong to it", [down, written, written], "2 none"],
+])("a job that has seen a stray beside its cluster %s", (_, identities, expected) => {
+  expect(decide(identities, real, false, [blank])).toBe(expected);
 });
