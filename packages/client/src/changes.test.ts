@@ -101,3 +101,20 @@ it.each([
   breakStream();
   expect(await outcome).toBe(expected);
 });
+
+it.each([undefined, 11])(
+  "watchAll() with the start revision %s makes the member count no keys",
+  async (startRevision) => {
+    const { client, fake, state, starts } = await start();
+    const rangeEnds: number[] = [];
+    fake.on(KV.methods.range, ({ rangeEnd }) => {
+      rangeEnds.push(rangeEnd.length);
+      return { header: { revision: state.revision } };
+    });
+    const changes = client.watchAll("devices/", { startRevision });
+    void changes.next();
+    await vi.waitUntil(() => starts.length === 1 && rangeEnds.length > 0);
+    await changes.return();
+    expect([starts, rangeEnds]).toEqual([[11], [0]]);
+  },
+);

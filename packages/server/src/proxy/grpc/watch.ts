@@ -1,6 +1,6 @@
 /**
- * Watch service of the proxy. Before it answers a create request, it reads the range to check the client's permission
- * and to get the current revision, for watches without a start revision. The events come from {@link SharedWatches}.
+ * Watch service of the proxy. Before it answers a create request, it asks the cluster for the client's permission
+ * and the current revision, for watches without a start revision. The events come from {@link SharedWatches}.
  */
 import { codeOf } from "@etcd-ts/client/internal";
 import {
@@ -252,10 +252,14 @@ class WatchStream {
     if (!hasSpace) await this.#out.drained();
   }
 
-  /** Sends a count-only read of the range and returns its header. Throws if the client may not read the range. */
+  /**
+   * Returns the current header. Throws if the client may not read the range. etcd checks the permissions of both
+   * branches of a transaction, so the range is in the one that does not run, where its keys are not counted.
+   */
   async #check({ key, rangeEnd }: WatchCreateRequest): Promise<ResponseHeader | undefined> {
-    const request = { key, rangeEnd, serializable: true, countOnly: true, limit: 1 };
-    return (await this.#deps.upstream.keys.call(KV.methods.range, request, optionsOf(this.#call))).header;
+    const value = { key, rangeEnd, serializable: true, countOnly: true };
+    const request = { failure: [{ request: { kind: "requestRange" as const, value } }] };
+    return (await this.#deps.upstream.keys.call(KV.methods.txn, request, optionsOf(this.#call))).header;
   }
 
   #chooseId(wanted: bigint): bigint {
