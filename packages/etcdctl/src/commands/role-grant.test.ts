@@ -2,53 +2,84 @@ import { expect, test } from "vitest";
 import { bytes, etcdctl, etcdError, rpcError } from "../testing/harness.ts";
 
 const [READ, WRITE, READWRITE] = [0, 1, 2];
-const entry = (permType: number, end: string) => ({ permType, key: bytes("a"), rangeEnd: bytes(end) });
+const entry = (permType: number, end: string, key = "a") => ({ permType, key: bytes(key), rangeEnd: bytes(end) });
+type Entry = ReturnType<typeof entry>;
 const HIDDEN = [entry(READ, ""), entry(READWRITE, "b")];
+const NARROWED = [entry(READ, ""), entry(READ, "b")];
 
-/** Grants `read` on [a, b). Each of `failures` is thrown by one call of its method. */
-async function narrow(stored: readonly object[], failures: Record<string, Error[]> = {}) {
+const isAt = (a: Entry, b: Entry): boolean => Buffer.compare(a.key, b.key) === 0;
+const isSame = (a: Entry, b: Entry): boolean => isAt(a, b) && Buffer.compare(a.rangeEnd, b.rangeEnd) === 0;
+const mayRead = (perm: readonly Entry[], name: string): boolean =>
+  perm.some(
+    ({ permType, key, rangeEnd }) =>
+      permType !== WRITE && Buffer.compare(key, bytes(name)) <= 0 && Buffer.compare(bytes(name), rangeEnd) < 0,
+  );
+
+/** Grants `read` on [a, b) in a role that behaves as etcd's. The calls with the numbers in `failures` throw. */
+async function narrow(stored: readonly Entry[], failures: Record<number, Error> = {}) {
   let perm = stored;
-  const step = (method: string, change: () => void) => () => {
-    const failure = failures[method]?.shift();
+  let count = 0;
+  let wasAlwaysReadable = true;
+  const step = (change: (request: never) => readonly Entry[]) => (request: unknown) => {
+    const failure = failures[++count];
     if (failure) throw failure;
-    change();
+    perm = change(request as never);
+    wasAlwaysReadable &&= mayRead(perm, "a") && mayRead(perm, "az");
     return { perm };
   };
   const answers = {
-    RoleGet: step("Get", () => {}),
-    RoleRevokePermission: step("Revoke", () => {
-      perm = stored.slice(0, 1);
+    RoleGet: step(() => perm),
+    RoleRevokePermission: step((range: Entry) => perm.filter((each) => !isSame(each, range))),
+    RoleGrantPermission: step(({ perm: given }: { perm: Entry }) => {
+      const added = {
+        permType: given.permType,
+        key: Uint8Array.from(given.key),
+        rangeEnd: Uint8Array.from(given.rangeEnd),
+      };
+      const first = perm.find((each) => isAt(each, added));
+      return first && isSame(first, added) ? perm.with(perm.indexOf(first), added) : [...perm, added];
     }),
-    RoleGrantPermission: step("Grant", () => {}),
   };
   const { exit, out, err, calls } = await etcdctl(["role", "grant-permission", "r", "read", "a", "b"], { answers });
-  return { exit, out, err, steps: calls.map(({ method }) => method.replace(/Role|Permission/g, "")).join(" ") };
+  const steps = calls.map(({ method }) => method.replace(/Role|Permission/g, "")).join(" ");
+  return { exit, out, err, steps, perm, wasAlwaysReadable };
 }
+
+const textOf = (perm: readonly Entry[]) =>
+  perm.map(({ permType, key, rangeEnd }) => [permType, ...key, "to", ...rangeEnd].join(" "));
 
 test.each([
   ["no entry", [], "Get Grant"],
   ["an entry that etcd replaces", [entry(READWRITE, "b"), entry(READ, "")], "Get Grant"],
   ["the same entry", [entry(READWRITE, ""), entry(READ, "b")], "Get Grant"],
-  ["a wider entry that etcd would keep", HIDDEN, "Get Revoke Grant"],
-  ["a second entry for the range", [entry(READ, "b"), entry(WRITE, "b")], "Get Revoke Grant"],
+  ["a wider entry that etcd would keep", HIDDEN, "Get Grant Grant Revoke Grant Revoke Revoke"],
+  ["another right, which must end first", [entry(READ, ""), entry(WRITE, "b")], "Get Revoke Grant"],
+  ["a second entry for the range", [entry(READ, "b"), entry(WRITE, "b")], "Get Grant Grant Revoke Grant Revoke Revoke"],
 ])("role grant-permission leaves only the new permission in a role with %s", async (_, stored, steps) => {
-  expect(await narrow(stored)).toEqual({ exit: 0, out: "Role r updated\n", err: "", steps });
+  expect(await narrow(stored)).toMatchObject({ exit: 0, out: "Role r updated\n", err: "", steps });
 });
 
 const outage = () => rpcError(14, "connection dropped");
 
-test("role grant-permission grants nothing unless it has read the role and revoked the old entry", async () => {
-  expect(await narrow(HIDDEN, { Get: [outage()] })).toMatchObject({ exit: 1, steps: "Get" });
-  const denied = etcdError("etcdserver: permission denied");
-  expect(await narrow(HIDDEN, { Revoke: [denied] })).toMatchObject({ exit: 1, steps: "Get Revoke" });
-  expect(await narrow(HIDDEN, { Revoke: [outage()] })).toMatchObject({ exit: 0, steps: "Get Revoke Get Revoke Grant" });
+test("role grant-permission changes nothing unless it has read the role, and may change it", async () => {
+  expect(await narrow(HIDDEN, { 1: outage() })).toMatchObject({ exit: 1, steps: "Get" });
+  const denied = await narrow(HIDDEN, { 2: etcdError("etcdserver: permission denied") });
+  expect(denied).toMatchObject({ exit: 1, perm: HIDDEN, err: expect.not.stringContaining("repeat") });
 });
 
-test("role grant-permission repeats a grant that fails after the revocation, and then says what is left", async () => {
-  expect(await narrow(HIDDEN, { Grant: [outage()] })).toMatchObject({ exit: 0, steps: "Get Revoke Grant Get Grant" });
-  expect(await narrow(HIDDEN, { Grant: [outage(), outage(), outage()] })).toMatchObject({
-    exit: 1,
-    out: "",
-    err: expect.stringContaining("or none: repeat this command"),
-  });
-});
+test.each([0, 2, 3, 4, 5, 6, 7])(
+  "role grant-permission never takes away a right that stays, if call %i fails",
+  async (at) => {
+    const { exit, perm, wasAlwaysReadable } = await narrow(HIDDEN, { [at]: outage() });
+    expect([exit, textOf(perm), wasAlwaysReadable]).toEqual([0, textOf(NARROWED), true]);
+  },
+);
+
+test.each([3, 4, 5])(
+  "role grant-permission that gives up at call %i says so, and its repetition tidies up",
+  async (at) => {
+    const failed = await narrow(HIDDEN, { [at]: outage(), [at + 1]: outage(), [at + 2]: outage() });
+    expect(failed).toMatchObject({ exit: 1, out: "", err: expect.stringContaining("or none: repeat this command") });
+    expect(textOf((await narrow(failed.perm)).perm)).toEqual(textOf(NARROWED));
+  },
+);

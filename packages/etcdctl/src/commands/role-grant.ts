@@ -6,7 +6,7 @@ import type { Connected } from "../context.ts";
 import { isTransient, withConsequence } from "../errors.ts";
 
 const ATTEMPTS_MAX = 3;
-/** Signals are put off while the role may lack its permission, so those calls must end by themselves. */
+/** Signals are put off while the role is between its old and its new permissions, so those calls must end by themselves. */
 const STEP_TIMEOUT_MS = 10_000;
 
 export interface Grant {
@@ -14,42 +14,75 @@ export interface Grant {
   readonly perm: Permission;
 }
 
-/** Returns whether the role would still allow more on the range than the grant does. */
-async function wouldKeepMore({ client }: Connected, { role, perm }: Grant, timeoutMs?: number): Promise<boolean> {
-  if (perm.permType === PermissionType.ReadWrite) return false;
+const isSameRange = (a: Permission, b: Permission): boolean =>
+  Buffer.compare(a.key, b.key) === 0 && Buffer.compare(a.rangeEnd, b.rangeEnd) === 0;
 
-  const stored = await client.call(Auth.methods.roleGet, { role }, { timeoutMs });
-  const atKey = stored.perm.filter(({ key }) => Buffer.compare(key, perm.key) === 0);
-  const isMore = ({ rangeEnd, permType }: Permission): boolean =>
-    Buffer.compare(rangeEnd, perm.rangeEnd) === 0 && permType !== perm.permType;
-  return atKey.slice(1).some(isMore);
+/** Returns whether the role would still allow more on the range than the grant does. */
+function wouldKeepMore(stored: readonly Permission[], perm: Permission): boolean {
+  const atKey = stored.filter(({ key }) => Buffer.compare(key, perm.key) === 0);
+  return atKey.slice(1).some((each) => isSameRange(each, perm) && each.permType !== perm.permType);
+}
+
+/** Returns permissions for the same keys under other ranges, which a revocation of `perm` therefore leaves. */
+function standInsOf(perm: Permission): Permission[] {
+  const second = Buffer.concat([perm.key, Uint8Array.of(0)]);
+  const first = { ...perm, rangeEnd: second };
+  return perm.rangeEnd.length === 0 ? [first] : [first, { ...perm, key: second }];
 }
 
 /**
- * Leaves the role exactly this permission on its range. The old entries are revoked first, so that the role never has
- * both the old and the new rights. @throws ExitError
+ * Leaves the role exactly this permission on its range. Old entries are revoked first, so that the role never has both
+ * the old and the new rights. Meanwhile, stand-ins hold a right that it has before and after, so that no watch or call
+ * is refused. @throws ExitError
  */
-export async function grantPermission(io: Io, connected: Connected, grant: Grant): Promise<ResponseHeader | undefined> {
-  const { client } = connected;
+export async function grantPermission(
+  io: Io,
+  { client }: Connected,
+  grant: Grant,
+): Promise<ResponseHeader | undefined> {
   const { role, perm } = grant;
-  const add = async (timeoutMs?: number): Promise<ResponseHeader | undefined> =>
-    (await client.call(Auth.methods.roleGrantPermission, { name: role, perm }, { timeoutMs })).header;
-  if (!(await wouldKeepMore(connected, grant))) return await add();
+  let timeoutMs: number | undefined;
+  const read = async () => (await client.call(Auth.methods.roleGet, { role }, { timeoutMs })).perm;
+  const add = async (each: Permission) =>
+    (await client.call(Auth.methods.roleGrantPermission, { name: role, perm: each }, { timeoutMs })).header;
+  const revoke = ({ key, rangeEnd }: Permission) =>
+    client.call(Auth.methods.roleRevokePermission, { role, key, rangeEnd }, { timeoutMs });
+  if (perm.permType === PermissionType.ReadWrite) return await add(perm);
+
+  let stored = await read();
+  const typesOn = (range: Permission): PermissionType[] =>
+    stored.filter((each) => isSameRange(each, range)).map(({ permType }) => permType);
+  const isStored = (range: Permission): boolean => typesOn(range).length > 0;
+  // An entry of another type is the user's own, and stays as it is.
+  const standIns = standInsOf(perm).filter((each) => typesOn(each).every((type) => type === perm.permType));
+  if (!wouldKeepMore(stored, perm) && !standIns.some(isStored)) return await add(perm);
 
   io.catchSignals();
-  const range = { role, key: perm.key, rangeEnd: perm.rangeEnd };
-  let mayBeRevoked = false;
+  timeoutMs = STEP_TIMEOUT_MS;
+  let mayHaveChanged = false;
   for (let attempt = 1; ; attempt++) {
     try {
-      if (attempt === 1 || (await wouldKeepMore(connected, grant, STEP_TIMEOUT_MS)))
-        await client.call(Auth.methods.roleRevokePermission, range, { timeoutMs: STEP_TIMEOUT_MS });
-      mayBeRevoked = true;
-      return await add(STEP_TIMEOUT_MS);
+      if (attempt > 1) stored = await read();
+      const mustRevoke = wouldKeepMore(stored, perm);
+      const keepsRight = typesOn(perm).some((type) => type === PermissionType.ReadWrite || type === perm.permType);
+      const held = mustRevoke && keepsRight ? standIns : standIns.filter(isStored);
+
+      for (const each of held.filter((standIn) => !isStored(standIn))) {
+        await add(each);
+        mayHaveChanged = true;
+      }
+      if (mustRevoke) await revoke(perm);
+      mayHaveChanged = true;
+      let header: ResponseHeader | undefined;
+      const isGranted = !mustRevoke && held.length > 0 && typesOn(perm)[0] === perm.permType;
+      if (!isGranted) header = await add(perm);
+      for (const each of held) header = (await revoke(each)).header;
+      return header;
     } catch (error) {
-      mayBeRevoked ||= isTransient(error);
-      if (!mayBeRevoked) throw error;
+      mayHaveChanged ||= isTransient(error);
+      if (!mayHaveChanged) throw error;
       if (isTransient(error) && attempt < ATTEMPTS_MAX) continue;
-      const state = `role ${terminalText(role)} may have its old permission on this range, or none: repeat this command`;
+      const state = `role ${terminalText(role)} may have its old permission on this range, temporary ones, or none: repeat this command`;
       throw withConsequence(error, state);
     }
   }
