@@ -1,5 +1,5 @@
 /** Tests who gets a lock, a leadership, a lease or a token, on one member with auth enabled. It opens no ports. */
-import { type LeaderKey, PermissionType, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
+import { EtcdError, type LeaderKey, PermissionType, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import type { ApiDeps } from "./api/v3/context.ts";
 import { electionService } from "./api/v3/election.ts";
@@ -15,6 +15,7 @@ import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { VirtualClock } from "./lib/testing/virtual-clock.ts";
 import { deferred } from "./lib/wait.ts";
+import { WAITING_READS_PER_CLIENT_MAX } from "./mvcc/limits.ts";
 import { MvccStore } from "./mvcc/store.ts";
 import { removeFolders, temporaryFolder } from "./storage/testing/small-members.ts";
 
@@ -126,6 +127,25 @@ describe.each(["lock", "campaign"])("%s", (method) => {
     expect(await again.outcome).toBe("granted");
   });
 
+  it("a call queues again if an abandoned one with its lease comes later, and withdraws the key", async () => {
+    const { name, lease } = await held();
+    const waiter = await queue(name);
+    const abandoned = await queue(name, waiter.lease);
+    expect(await Promise.race([untilWaiting(() => abandoned.stop.abort()), waiter.outcome])).toBeUndefined();
+    await revoke(lease);
+    expect(await waiter.outcome).toBe("granted");
+  });
+
+  it("a call without a lease leaves none if it is refused, or gives up", async () => {
+    const { name } = await held();
+    const before = (await server.leases.list(ROOT)).leases;
+    await expect(call(method, { name: await permit(PermissionType.Read), lease: 0n })).rejects.toMatchObject(DENIED);
+    const waiter = await queue(name, 0n);
+    waiter.stop.abort();
+    await waiter.outcome;
+    expect((await server.leases.list(ROOT)).leases).toEqual(before);
+  });
+
   it.each([0, 1])("call %i of two with one lease cannot withdraw after the other was granted", async (late) => {
     const { name, lease } = await held();
     const first = await queue(name);
@@ -207,6 +227,21 @@ describe("a caller that goes while its lock request is committed", () => {
     await expect(lockAndGo({ name, lease: await grantLease() })).rejects.toThrow("aborted");
     expect((await new LocalClient(server, ROOT).oldest(prefixOf(name))).kvs).toEqual([]);
   });
+});
+
+it("a client's many reads of queues wait for each other, and none is refused", async () => {
+  const client = new LocalClient(server, { ...ROOT, client: "busy" });
+  const prefix = prefixOf(await permit(PermissionType.Read));
+  const range = server.reads.range.bind(server.reads);
+  let running = 0;
+  using _range = vi.spyOn(server.reads, "range").mockImplementation(async (...args) => {
+    if (++running > WAITING_READS_PER_CLIENT_MAX) throw new EtcdError("TooManyRequests");
+    const answer = await range(...args);
+    running--;
+    return answer;
+  });
+  const reads = Array.from({ length: WAITING_READS_PER_CLIENT_MAX + 1 }, () => client.oldest(prefix));
+  expect((await Promise.allSettled(reads)).filter(({ status }) => status === "rejected")).toEqual([]);
 });
 
 it("a former leader cannot proclaim, resign or withdraw for a later term of the same key", async () => {
