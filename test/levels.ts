@@ -21,7 +21,7 @@ export const LONG_UNIT: readonly string[] = [
 /** Random load and faults over many rounds, further combinations of programs, and slow tests beside the main jobs. */
 export const LONG_E2E: readonly string[] = [
   "test/e2e/backup/{model,stores,year}.test.ts",
-  "test/e2e/cli/{from,json-output,slow-link,slow-reader,ui,ui-edit,ui-time}.test.ts",
+  "test/e2e/cli/{from,json-output,slow-link,slow-reader,ui,ui-edit,ui-parts,ui-time}.test.ts",
   "test/e2e/client/long-waits.test.ts",
   "test/e2e/cluster/{audit,auto-defrag,corruption,damage,lagging,robustness,short-disk}.test.ts",
   "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls,run-cluster}.test.ts",

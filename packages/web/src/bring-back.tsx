@@ -1,5 +1,5 @@
 // Shows the command line of `revert` and its preview, and runs it if the page may write.
-import { useContext, useState } from "preact/hooks";
+import { useContext, useEffect, useState } from "preact/hooks";
 import { type Answer, call, type Loaded, type Request, renewAll, useCall } from "./calls.ts";
 import { Button, clockText, Problem, Session, Status } from "./parts.tsx";
 import { PlanTable, VerdictTable } from "./run-tables.tsx";
@@ -71,6 +71,11 @@ function Preview({
     renewAll();
     dispatchEvent(new Event("restored"));
   };
+  useEffect(() => {
+    if (!result) return;
+    addEventListener("undone", close);
+    return () => removeEventListener("undone", close);
+  });
   const shown = result ?? preview;
   const { notes = [], problem, verdict } = shown.answer ?? {};
   const { plan, warning, hasEndedLeases } = preview.answer ?? {};

@@ -48,8 +48,9 @@ function useDeletions(search: Request<"deletions">) {
     unless: ({ isCheap }) => !isCheap,
   });
   useEffect(() => {
-    addEventListener("restored", loaded.reload);
-    return () => removeEventListener("restored", loaded.reload);
+    const stop = new AbortController();
+    for (const name of ["restored", "undone"]) addEventListener(name, loaded.reload, { signal: stop.signal });
+    return () => stop.abort();
   });
   return loaded;
 }

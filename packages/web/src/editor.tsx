@@ -42,6 +42,12 @@ const LAYOUT_NOTES = {
   spaced: "Valid JSON is saved on one line, as it is stored.",
 };
 
+/** Returns -1, which the preview refuses, for anything but a positive whole number. */
+function secondsOf(text = ""): number | undefined {
+  if (text.trim() === "") return undefined;
+  return /^\s*0*[1-9]\d*\s*$/.test(text) ? Number(text) : -1;
+}
+
 interface Props {
   /** The key, or the folder of a new key. */
   readonly name: string;
@@ -100,7 +106,7 @@ export function ValueEditor({ name, draft, isRevealed = false, close }: Props) {
             Key <input ref={nameInput} spellcheck={false} {...field("name")} />
           </label>
           <label>
-            TTL in seconds <input type="number" min={1} placeholder="none" {...field("ttl")} />
+            TTL in seconds <input inputMode="numeric" placeholder="none" {...field("ttl")} />
           </label>
         </div>
       )}
@@ -150,7 +156,7 @@ export function ValueEditor({ name, draft, isRevealed = false, close }: Props) {
         />
       ) : (
         <Change
-          edit={{ action: "create", key, text, ttlSeconds: draft.ttl ? Number(draft.ttl) : undefined }}
+          edit={{ action: "create", key, text, ttlSeconds: secondsOf(draft.ttl) }}
           verb={`Create${anyway}`}
           onDone={() => {
             close();

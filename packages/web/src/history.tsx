@@ -1,4 +1,5 @@
 // The changes of one key, newest first.
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { href } from "./address.ts";
 import { useCall } from "./calls.ts";
@@ -7,7 +8,8 @@ import { WholeHistory } from "./whole-history.tsx";
 
 const LIMIT = { first: 20, growth: 5 };
 
-export function History({ name, masks }: { name: string; masks: boolean }) {
+/** @param props.reveal the button for masked changes, unless the value has one */
+export function History({ name, masks, reveal }: { name: string; masks: boolean; reveal: ComponentChildren }) {
   const [limit, setLimit] = useState(LIMIT.first);
   const [searchesAll, setSearchesAll] = useState(false);
   const isScan = searchesAll || limit > LIMIT.first;
@@ -21,6 +23,7 @@ export function History({ name, masks }: { name: string; masks: boolean }) {
     <section aria-label="History">
       <h2>History</h2>
       <Status of={loaded} />
+      {(!masks || changes.some(({ lines }) => lines[0] === "(masked)")) && reveal}
       {changes.map(({ revision, timeMs, kind, lines }) => (
         <div class="change">
           <a

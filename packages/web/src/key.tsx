@@ -24,19 +24,19 @@ function languageOf(name: string, { formats }: Stored): Language {
 }
 
 export function KeyDetail({ name, moment, format }: { name: string; moment: number; format: string | undefined }) {
-  const { mayWrite, isLive, revision, withCluster, present, root } = useContext(Session);
+  const { mayWrite, isLive, revision, withCluster, present } = useContext(Session);
   const [masks, setMasks] = useState(true);
   const loaded = useCall("value", { key: name, revision: moment, format, masks, withCluster }, { under: name });
   const [draft, setDraft] = useDraft(`key ${name}`);
   const [action, setAction] = useState<"rename" | "delete">();
   const at = moment || (isLive ? 0 : revision);
-  const mayEdit = mayWrite && at === 0 && name.startsWith(root);
+  const mayEdit = mayWrite && at === 0;
   // Hide must not wait for the cluster.
   const answer = masks && loaded.answer?.isRevealed ? undefined : loaded.answer;
   const { stored, fate, toNow } = answer ?? {};
   const hidesDraft = masks && draft?.isSecret === true;
   const reveal = <Button onClick={() => setMasks(!masks)}>{masks ? "Reveal" : "Hide"}</Button>;
-  const offersReveal = stored !== undefined && (stored.isMasked || !masks);
+  const offersReveal = stored !== undefined && (stored.isMasked || toNow?.[0] === "(masked)" || !masks);
   const edit = (value: Stored): void => {
     const { editing, modRevision, lease } = value;
     if (editing)
@@ -110,7 +110,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
           {stored.isCut && <p class="changed">The rest is left out. Copy and Download have all of it.</p>}
         </>
       )}
-      <History key={masks} name={name} masks={masks} />
+      <History key={masks} name={name} masks={masks} reveal={!offersReveal && !draft?.isSecret && reveal} />
     </section>
   );
 }

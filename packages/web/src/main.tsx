@@ -1,5 +1,5 @@
 import { render } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useContext, useEffect, useState } from "preact/hooks";
 import { type Address, current, revisionOf } from "./address.ts";
 import { type Followed, follow, useCall } from "./calls.ts";
 import { ClusterView } from "./cluster.tsx";
@@ -58,6 +58,7 @@ function App() {
 
 function KeysView({ address, folder }: { address: Address; folder: string }) {
   const { view, key } = address;
+  const { root } = useContext(Session);
   const [moment, deletion] = view === "time" ? [revisionOf(address.rev), address.deletion] : [0, undefined];
   return (
     <main class="keys">
@@ -68,6 +69,10 @@ function KeysView({ address, folder }: { address: Address; folder: string }) {
           <DeletionDetail key={`${deletion} ${address.part}`} id={deletion} address={address} />
         ) : key === undefined ? (
           <FolderDetail key={`${moment} ${folder}`} prefix={folder} moment={moment} />
+        ) : !key.startsWith(root) ? (
+          <section class="detail" aria-label="Selection">
+            <p>This key is outside {root}, the prefix with which the page was started.</p>
+          </section>
         ) : (
           <KeyDetail key={`${moment} ${key}`} name={key} moment={moment} format={address.format} />
         )}

@@ -1,5 +1,6 @@
 // The changes that were made from the page, each with its undo.
 import { useState } from "preact/hooks";
+import { current, go, selecting } from "./address.ts";
 import { type Answer, call, renewAll, useAction, useCall } from "./calls.ts";
 import { Button, clockText, Problem } from "./parts.tsx";
 
@@ -27,7 +28,12 @@ function Entry({ entry: { id, title, timeMs, isUndone } }: { entry: Answer<"edit
   const { isBusy, problem, run } = useAction();
   const [{ question, note }, setAnswer] = useState<{ question?: string | undefined; note?: string | undefined }>({});
   const undo = (detaches: boolean) => () =>
-    run(async () => setAnswer(await call("undo", { id, detaches }).finally(renewAll)));
+    run(async () => {
+      const answer = await call("undo", { id, detaches }).finally(renewAll);
+      setAnswer(answer);
+      dispatchEvent(new Event("undone"));
+      if (answer.renamed && answer.renamed.from === current().key) go(selecting(answer.renamed.to, false));
+    });
   return (
     <div>
       <div class="buttons">

@@ -42,6 +42,13 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(page.getByRole("banner"), "May write to this cluster, under /app/");
     await click("New key…");
     await view.editor.fill("two");
+    await page.getByRole("textbox", { name: "Key", exact: true }).fill("/app/b");
+    for (const ttl of ["5m", "30e"]) {
+      await page.getByLabel("TTL in seconds").clear();
+      await page.getByLabel("TTL in seconds").pressSequentially(ttl);
+      await click("Create…");
+      await shows(preview, "TTL must be a whole number of seconds");
+    }
     await page.getByLabel("TTL in seconds").fill("3600");
     for (const [name, text] of [
       ["/b", "is outside /app/"],
@@ -65,6 +72,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     expect(await keys()).toBe("/app/a\n1\n/app/c\ntwo\n");
     await shows(view.selection, /\/app\/c.*time left/);
     await undo("Renamed");
+    await shows(view.selection, /\/app\/b.*time left/);
     await page.getByText("Earlier changes").click();
     await undo("Created");
     expect(await keys()).toBe("/app/a\n1\n");

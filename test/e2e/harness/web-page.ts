@@ -79,7 +79,7 @@ export async function startUi(folder: string, ...args: string[]) {
   child.stderr.on("data", (piece) => (printed.err += piece));
   await until("ui prints its address", () => printed.out.includes("\n") || child.exitCode !== null);
   const url = printed.out.trim();
-  expect(url, printed.err).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/[\w-]{32}\/$/);
+  expect(url, printed.err).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/[\w-]{32}\/(?:#.*)?$/);
   const stop = async () => {
     child.kill("SIGTERM");
     return (await closed)[0];

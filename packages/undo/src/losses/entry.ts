@@ -140,12 +140,13 @@ export function entryOf(
   const deletions = members.map(({ deleted }) => deleted).sort((a, b) => a.revision - b.revision);
   const [earliest, latest] = [deletions[0], deletions.at(-1)] as [Deleted, Deleted];
   const isUndated = rest.revision > last;
+  // One request is whole. A script, or what Kubernetes does in steps, may have begun before the oldest revision.
+  const hasSteps = latest.revision > rest.revision || rest.revision <= first || deletions.some(({ object }) => object);
   return {
     ...rest,
     id: isUndated ? `${rest.revision}:${keyText(toBytes(label ?? ""))}` : String(rest.revision),
     isUndated,
-    // A script or a command may have begun before the oldest revision.
-    isCut: first > 1 && !isUndated && rest.revision < first + GAP_REVISIONS,
+    isCut: first > 1 && !isUndated && hasSteps && rest.revision < first + GAP_REVISIONS,
     lastRevision: Math.max(Math.min(last, latest.revision), rest.revision),
     timeMs: timeMs ?? earliest.timeMs,
     earliestMs: timeMs === undefined ? earliest.earliestMs : undefined,

@@ -1,13 +1,15 @@
 // `revert --deletion`: the keys of entries of `deletions`, each as it was before its accident touched it.
-import { ERROR, ExitError, fromBytes, keyText, mapBounded } from "@etcd-ts/cli";
+import { ERROR, ExitError, fromBytes, keyText, mapBounded, toBytes } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, groupBy, listText, scopeOf, select } from "@etcd-ts/kubernetes";
 import type { KeySpan, Revisions, Source } from "@etcd-ts/sources";
+import { Transactions } from "../changes/transactions.ts";
 import type { HeldState, WantedKey } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import { readsAtOnce } from "../limits.ts";
 import { liveCluster } from "../losses/comparison.ts";
 import { adjacentGroups, type DeletedKey, type Deletion, diskWarnings, encryptionWarning } from "../losses/entry.ts";
 import { findDeletions } from "../losses/find.ts";
+import { runSummary } from "../losses/runs.ts";
 import { DELIBERATE_NOTE, historyAdvice } from "../losses/undated.ts";
 import { readCluster } from "./kubernetes.ts";
 import { splitNamed } from "./named-keys.ts";
@@ -97,14 +99,47 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
       ...found.entries.filter((each) => !isChosen(each)),
       ...chosen.map((each) => ({ ...each, missing: 1 })),
     ]);
+    const neighbours = near.flatMap((group) => (group.some(isChosen) ? group.filter((each) => !isChosen(each)) : []));
+    const adjacent = [];
+    for (const entry of neighbours) {
+      const summary = await missingSummary(entry, options.found && connection);
+      if (summary) adjacent.push({ id: entry.id, summary, command: options.commandOf([entry]) });
+    }
     return {
       ...(await withObjects(connection, { chosen, names: [...names.values()], keys }, options)),
       cutAtRevision: (await chosen.find(({ isCut }) => isCut)?.part.revisions())?.first,
-      adjacent: near
-        .flatMap((group) => (group.some(isChosen) ? group.filter((each) => !isChosen(each)) : []))
-        .map((each) => ({ id: each.id, summary: each.summary, command: options.commandOf([each]) })),
+      adjacent,
     };
   });
+}
+
+/**
+ * Describes what is not back of an entry; undefined if all is.
+ * @param connection is asked for the keys that have come back since the entry was found
+ */
+async function missingSummary(entry: Deletion, connection: Connection | undefined): Promise<string | undefined> {
+  const counted = entry.keys.filter(({ isEssential }) => isEssential);
+  const open = counted.filter(({ state }) => state !== "restored");
+  const names = open.map(({ key }) => key);
+  const count = (key: Uint8Array) => ({ request: { kind: "requestRange" as const, value: { key, countOnly: true } } });
+  // If the keys cannot be read, the states of the search stand.
+  const responses = connection
+    ? await new Transactions(connection)
+        .forKeys("read", names, (part) => ({ success: part.map(count) }))
+        .catch(() => [])
+    : [];
+  const left = open.filter(({ state }, at) => {
+    const response = responses[at]?.response;
+    return state !== "missing" || response?.kind !== "responseRange" || response.value.count === 0;
+  });
+
+  if (left.length === 0) return undefined;
+  if (left.length === counted.length) return entry.summary;
+  if (entry.etcdPrefix) return `${left.length} of the keys of ${entry.summary}`;
+  return runSummary(
+    left.map(({ key }) => fromBytes(key)),
+    (name) => keyText(toBytes(name)),
+  );
 }
 
 const isNamed = (entry: Deletion, id: string): boolean =>
@@ -171,6 +206,8 @@ async function withObjects(
   if (part) options.report(`--only selects ${part.size} of those ${keys.length} keys.`);
   if (part?.size === 0) throw new ExitError(ERROR, `--only ${listText(only)} names nothing that would be restored`);
   const { named: unwanted, others } = splitNamed(except, all);
+  // A key that --only names itself is not left out with its folder.
+  for (const name of only) if (!except.includes(name)) unwanted.delete(name);
   // A script may exclude the same kinds from every entry, even from one without objects.
   const excluded = others.map((text) => objectNamedBy("exclude", text, cluster !== undefined || !text.endsWith("/")));
   if (!cluster && others.length > 0)

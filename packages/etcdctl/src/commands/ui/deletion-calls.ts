@@ -233,10 +233,12 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       const matches = await matcher(request.find);
       const wanted = found.entries.filter((each) => (includesRoutine || isOpen(each)) && each.keys.some(matches));
       const isCurrent = !isStored || isCompared(found);
-      let unchecked = !isCurrent && request.withCluster ? CHECKED_KEYS_MAX : 0;
+      let unchecked = !isStored || request.withCluster ? CHECKED_KEYS_MAX : 0;
       const entries = [];
       for (const entry of wanted.slice(0, LISTED.entries)) {
-        const checksCluster = entry.keys.length <= unchecked;
+        // A key that has come back may have been deleted again, as by an undo.
+        const isInDoubt = !isCurrent || entry.keys.some(({ state }) => state === "restored");
+        const checksCluster = isInDoubt && entry.keys.length <= unchecked;
         if (checksCluster) unchecked -= entry.keys.length;
         entries.push((await described(entry, found.parts.indexOf(entry.part), checksCluster, isCurrent)).head);
       }

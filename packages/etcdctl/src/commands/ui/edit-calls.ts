@@ -40,9 +40,9 @@ export function editCalls(writing: Writing, log: UndoLog) {
 
     async undo({ id, detaches = false }: { readonly id: number; readonly detaches?: boolean }) {
       writing.requireWrite();
-      const { title, question, note } = await log.undo(id, detaches);
+      const { title, question, note, renamed } = await log.undo(id, detaches);
       if (question === undefined) writing.log(`Undone: ${title}.\n`);
-      return { question, note };
+      return { question, note, renamed };
     },
 
     /** Keeps the lease. Returns false if the key has changed since `modRevision`, which is 0 for a new key. */

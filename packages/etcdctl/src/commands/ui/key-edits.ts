@@ -84,7 +84,8 @@ async function undo(connected: Connected, done: readonly Step[], detaches: boole
     steps.push({ key, before: now, after: isDetached ? { value: before.value, lease: 0n } : before });
   }
   if (!(await commit(connected, steps))) throw refusal(keys.map((key) => keyText(key)).join(" or "));
-  return {};
+  const [oldName, newName] = keys;
+  return { renamed: oldName && newName && { from: keyText(newName), to: keyText(oldName) } };
 }
 
 interface Planned {
@@ -111,7 +112,8 @@ async function plan(writing: Writing, connected: Connected & Connection, edit: K
   if (edit.action === "create") {
     if (before) throw new Error(`${name} exists already`);
     const { ttlSeconds = 0 } = edit;
-    if (!Number.isSafeInteger(ttlSeconds) || ttlSeconds < 0) throw new Error("the TTL must be a number of seconds");
+    if (!Number.isSafeInteger(ttlSeconds) || ttlSeconds < 0)
+      throw new Error("the TTL must be a whole number of seconds, such as 300");
     const value = toBytes(edit.text);
     const head = `${name}: ${humanBytes(value.length)}${ttlSeconds ? `, expires after ${ttlSeconds} s` : ""}`;
     const lines = [head, ...difference(NOTHING, value)];

@@ -1,18 +1,56 @@
 // Decides which values the page hides until the user reveals them.
-import { isSecret, readKubernetes } from "@etcd-ts/kubernetes";
+import { isSecret, jsonText, readKubernetes } from "@etcd-ts/kubernetes";
 import { latin1 } from "./names.ts";
 
-const SENSITIVE_NAME =
-  /(?:passw(?:or)?d|secret|token|credentials?|(?:api|private|secret|access)[-_.]?key)$|(?:^|\/)secrets\//i;
-/** A private key in PEM, or the manifest of a Secret in YAML. */
-const SENSITIVE_TEXT = /-----BEGIN [A-Z ]*PRIVATE KEY-----|^kind: ["']?Secret["']?\s*$/m;
+// These three are matched against the result of `wordsOf`.
+const PASSWORD = /pass(?:w(?:or)?d|phrase)|\b(?:pass|pwd)\b|\b(?:require|db)(?:pass|pwd)\b/;
+const SECRET = /(?:secret|token|credential|(?:api|private|access) ?key|secret ?key)s?\b/;
+/** A field such as `secretName` or `token_ttl` only says something about a secret. */
+const SECRET_AT_END = new RegExp(`${SECRET.source} ?$`);
+
+/** A private key in PEM or PGP, or the manifest of a Secret in YAML. */
+const SENSITIVE_TEXT = /-----BEGIN [A-Z\d ]*PRIVATE KEY(?: BLOCK)?-----|^kind: ["']?Secret["']?\s*$/m;
+/** `scheme://user:password@`, but not `scheme://host:port/a@b`; and `user:password@tcp(` of MySQL. */
+const URL_PASSWORD = /:\\?\/\\?\/[^\s/:"[]{0,256}:(?!\d+\\?[/,])[^\s"@]{1,1024}@|:[^\s":@]{1,256}@(?:tcp|unix)\(/;
+/** A name and what follows it in JSON, YAML or a query string. JSON inside a string has backslashes before its quotes. */
+const FIELD = /(?<![\w.-])([\w.-]{1,128})\\{0,7}["']?\s{0,64}[:=](?=(.{0,128}))/gs;
+/** A variable in a list, as in the `env` of a container. */
+const VARIABLE = /\bname[\\"']{0,8}:[\s\\"']{1,64}([\w.-]{1,128})[\s\\"',]{1,128}value[\\"']{0,8}:(?=(.{0,128}))/gs;
+const NO_VALUE = /^\s*(?:$|[,}&]|(?:\\*["']){2}\s*(?:[,}\n]|$)|\{\s*\}|\[\s*\]|(?:null|true|false)\s*(?:[,}\n]|$))/;
+const NESTED_VALUE = /^\s*[{[]|^[ \t]*\r?\n/;
+
+/** Returns `db pass` for `DB_PASS`, `dbPass` and `db/pass2`. */
+const wordsOf = (name: string): string =>
+  name
+    .replace(/([a-z])([A-Z])/g, "$1 $2")
+    .toLowerCase()
+    .replace(/[^a-z]+/g, " ");
+
+function hasSensitiveField(text: string, pattern: RegExp): boolean {
+  for (const [, name = "", value = ""] of text.matchAll(pattern)) {
+    const words = wordsOf(name);
+    const isNamed = PASSWORD.test(words) || (SECRET_AT_END.test(words) && !NESTED_VALUE.test(value));
+    if (isNamed && !NO_VALUE.test(value)) return true;
+  }
+  return false;
+}
+
+const holdsSecret = (text: string): boolean =>
+  SENSITIVE_TEXT.test(text) ||
+  URL_PASSWORD.test(text) ||
+  hasSensitiveField(text, FIELD) ||
+  hasSensitiveField(text, VARIABLE);
 
 export const isKubernetesSecret = (value: Uint8Array): boolean =>
   Buffer.from(value.buffer, value.byteOffset, value.length).includes("Secret") && isSecret(readKubernetes(value));
 
-/** Other Kubernetes objects are not masked, whatever their names. @param value decrypted */
-export const isSensitive = (key: Uint8Array, value: Uint8Array): boolean =>
-  isKubernetesSecret(value) ||
-  (value.length > 0 &&
-    (SENSITIVE_NAME.test(latin1(key)) || SENSITIVE_TEXT.test(latin1(value))) &&
-    readKubernetes(value) === undefined);
+/** A Kubernetes object is judged by its content alone, whatever its name. @param value decrypted */
+export function isSensitive(key: Uint8Array, value: Uint8Array): boolean {
+  if (value.length === 0) return false;
+  const object = readKubernetes(value);
+  if (typeof object === "object") return isSecret(object) || holdsSecret(jsonText(object));
+
+  const words = wordsOf(latin1(key));
+  const isNamed = object === undefined && (PASSWORD.test(words) || SECRET.test(words));
+  return isNamed || holdsSecret(latin1(value));
+}

@@ -70,12 +70,25 @@ interface Job {
   prepare(connection: Connection, listener: Listener): Promise<WantedState & Disposable>;
 }
 
-/** To --only, a name that ends with a slash means a folder, although a key may have that name too. */
-function unchosenBelow(only: readonly string[], { keys }: Deletion): string[] {
-  const folders = only.filter((name) => name.endsWith("/"));
-  return keys
-    .map(({ key }) => fromBytes(key))
-    .filter((name) => folders.some((folder) => name.startsWith(folder)) && !only.includes(name));
+/** To --only and --exclude, a name that ends with a slash means a folder, although a key may have that name too. */
+function below(given: readonly string[], names: readonly string[]): string[] {
+  const folders = given.filter((name) => name.endsWith("/"));
+  return names.filter((name) => folders.some((folder) => name.startsWith(folder)));
+}
+
+/** Returns the keys that the user has chosen, and the values of --only and --exclude that select exactly those. */
+function choiceOf(request: DeletionRevert, entry: Deletion) {
+  const nameOf = (text: string): string => fromBytes(keyOf(text));
+  const ticked = request.only && new Set(request.only.map(nameOf));
+  const unticked = new Set(request.except?.map(nameOf));
+  const isChosen = (name: string): boolean => (ticked?.has(name) ?? true) && !unticked.has(name);
+
+  const names = entry.keys.map(({ key }) => fromBytes(key));
+  const chosen = { ...entry, keys: entry.keys.filter(({ key }) => isChosen(fromBytes(key))) };
+  if (!ticked && !below([...unticked], names).some(isChosen)) return { chosen, only: undefined, except: [...unticked] };
+
+  const only = ticked ? [...ticked].filter(isChosen) : names.filter(isChosen);
+  return { chosen, only, except: below(only, names).filter((name) => !isChosen(name)) };
 }
 
 export function revertCalls(context: CommandContext, { writing, shown, finder, undoLog, selection }: Options) {
@@ -151,12 +164,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
 
   async function deletionJob(request: DeletionRevert, signal: AbortSignal): Promise<Job> {
     const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
-    const only = request.only?.map((name) => fromBytes(keyOf(name)));
-    const except = request.except?.map((name) => fromBytes(keyOf(name))) ?? [];
-    if (only) except.push(...unchosenBelow(only, entry));
-    const isChosen = ({ key }: Deletion["keys"][number]): boolean =>
-      (only?.includes(fromBytes(key)) ?? true) && !except.includes(fromBytes(key));
-    const chosen = { ...entry, keys: entry.keys.filter(isChosen) };
+    const { chosen, only, except } = choiceOf(request, entry);
     const isNameable = ![...(only ?? []), ...except].some((name) => name.includes("\0"));
     return {
       isNameable,

@@ -158,7 +158,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     const calls = callsOf(context, options, { shown: source, writing, undoLog, cluster });
     const files = pageFiles();
     using server = await listen(options.port, { files, calls, explain });
-    const url = options.revision > 0 ? `${server.url}#/keys?rev=${options.revision}` : server.url;
+    const url = options.revision > 0 ? `${server.url}#/time?rev=${options.revision}` : server.url;
     printer.print("report", { text: `${url}\n`, json: { url } });
     io.err.write("Open this address in a browser. Ctrl-C stops the server.\n");
     await aborted(stop);

@@ -6,6 +6,8 @@ export interface Undone {
   readonly question?: string;
   /** What the undo has left as it is. */
   readonly note?: string | undefined;
+  /** The key that has got its old name back. */
+  readonly renamed?: { readonly from: string; readonly to: string } | undefined;
 }
 
 export interface Undoable extends Partial<Disposable> {
