@@ -72,6 +72,8 @@ function acceptWatches(member: FakeServer) {
   const creates: WatchCreateRequest[] = [];
   const streams: FakeStream<WatchRequest, WatchResponse>[] = [];
   member.on(KV.methods.range, () => ({ header: { revision: 10 } }));
+  // The check before a watch must not make the member count keys.
+  member.on(KV.methods.txn, ({ success }) => ({ header: { revision: success.length === 0 ? 10 : 0 } }));
   member.onStream(Watch.methods.watch, (stream) => {
     streams.push(stream);
     stream.onRequest(({ requestUnion }) => {
@@ -290,7 +292,8 @@ describe("etcd grpc-proxy", () => {
 
   it("answers a progress request after the events before it, and only to the client that has asked", async () => {
     await using member = await FakeServer.start();
-    member.on(KV.methods.range, ({ serializable }) => ({ header: { revision: serializable ? 10 : 15 } }));
+    member.on(KV.methods.txn, () => ({ header: { revision: 10 } }));
+    member.on(KV.methods.range, () => ({ header: { revision: 15 } }));
     let send: FakeStream<WatchRequest, WatchResponse>["send"] = () => {};
     const put = (revision: number) => ({ events: [{ kv: kv("a", "v", revision) }] });
     member.onStream(Watch.methods.watch, (stream) => {
