@@ -7,6 +7,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await using etcd = await startMember();
     await etcd.put({ "/t/a": "1", "/t/dir/": "1", "/t/dir/x": "1", "/t/dir/y": "1", "/u/b": "1" });
     await etcd.ctl("compact", "6");
+    await etcd.put({ "/later": "1" });
     await etcd.ctl("del", "--prefix", "/t/");
     await etcd.ctl("del", "/u/b");
     await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--write");
@@ -26,7 +27,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
       "/t/dir/y",
       "",
     ]);
-    const other = await ui.call("preview", { deletion: "8" });
+    const other = await ui.call("preview", { deletion: "9" });
     expect(other.text).toContain("Still missing next to this deletion: key /t/dir/.");
 
     await click("Undo");

@@ -141,7 +141,8 @@ export function entryOf(
   const [earliest, latest] = [deletions[0], deletions.at(-1)] as [Deleted, Deleted];
   const isUndated = rest.revision > last;
   // One request is whole. A script, or what Kubernetes does in steps, may have begun before the oldest revision.
-  const hasSteps = latest.revision > rest.revision || rest.revision <= first || deletions.some(({ object }) => object);
+  const hasSteps =
+    latest.revision > rest.revision || rest.revision <= first + 1 || deletions.some(({ object }) => object);
   return {
     ...rest,
     id: isUndated ? `${rest.revision}:${keyText(toBytes(label ?? ""))}` : String(rest.revision),
