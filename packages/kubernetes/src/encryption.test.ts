@@ -79,7 +79,7 @@ test.for([
   ["kind: Config", "not an EncryptionConfiguration"],
   ["kind: EncryptionConfiguration", "lists no resources"],
   [`secret: ${secret(1)}: [`, "line 1 is not valid YAML"],
-  ["resources: [*.apps]", "Unresolved alias"],
+  ["resources: [*.apps]", "A wildcard needs quotes"],
   [config(["secrets", ""]), "providers with keys"],
   [config(["secrets", provider("rot13", "a", secret(1))]), "none of aescbc"],
   [config(["secrets", provider("secretbox", "a", secret(1, 16))]), "secretbox:v1:a must be 32 bytes"],

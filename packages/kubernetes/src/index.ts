@@ -46,4 +46,4 @@ export { volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";
 export { findTarget, holdsOthers, type Selection, select, stillTerminating, withContents } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";
-export { fieldAt, jsonText, type KubernetesJson, listAt, parseJson, textAt } from "./values.ts";
+export { fieldAt, isObject, jsonText, type KubernetesJson, listAt, parseJson, textAt } from "./values.ts";

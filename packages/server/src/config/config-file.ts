@@ -1,12 +1,12 @@
 /** Reads `--config-file`: matches its keys to flags as etcd does, and reports those that match none. */
 import { decodeText, FileTooLargeError, readSmallFile, TextError } from "@etcd-ts/client/text";
+import { parseYaml, type YamlNode } from "@etcd-ts/formats/yaml";
 import { fileErrorText } from "../lib/go-errors.ts";
 import type { LogFields } from "../lib/log.ts";
 import { flagsAndAliases } from "./flags.ts";
 import { CONFIG_FILE_BYTES_MAX } from "./limits.ts";
 import { flagsMeantBy, placeOf, wouldRestrict } from "./misplaced-keys.ts";
 import { ConfigError, type FlagSet, flagsFromFile, isTextInFile, unmarshalError } from "./parse.ts";
-import { parseYaml, type YamlNode } from "./yaml.ts";
 
 /** The flags by their key, with a dot between section and key. */
 const specByKey = new Map(

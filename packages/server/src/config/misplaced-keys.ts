@@ -1,7 +1,7 @@
 /** Finds the flag that an unknown key of a config file stands for, and whether ignoring it would leave access open. */
 import { type FlagSpec, flagsAndAliases } from "./flags.ts";
 import type { FlagSet } from "./parse.ts";
-import type { YamlNode } from "./yaml.ts";
+import type { YamlNode } from "@etcd-ts/formats/yaml";
 
 /** Returns the flags that a key may mean, the likeliest first. `path` has the enclosing keys, and then the key. */
 export function flagsMeantBy(path: readonly string[]): FlagSpec[] {
