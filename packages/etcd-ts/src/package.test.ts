@@ -224,10 +224,7 @@ it("the root folder, which an install from a git URL packs, has the programs and
     fs.readFileSync(path.join(installed, "package.json"), "utf8"),
   );
   const published = JSON.parse(fs.readFileSync(path.join(root, "packages/etcd-ts/package.json"), "utf8"));
-  // Neither may name etcd-restore-cluster: the tools do, and npm refuses two global packages with the same program.
   expect({ bin, dependencies }).toEqual({ bin: published.bin, dependencies: published.dependencies });
-  for (const each of [installed, path.join(project, "node_modules", "etcd-ts")])
-    fs.accessSync(path.join(each, "dist/deploy/restore-cluster.sh"), fs.constants.X_OK);
   expect(optionalDependencies).toEqual(published.optionalDependencies);
   expect(node(path.join(installed, bin.etcdutl), "version")).toMatch(/^etcdutl version/);
   const code = usingBoth(importing, "etcd-ts/client");

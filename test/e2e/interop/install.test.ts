@@ -7,7 +7,7 @@ import { cleanEnvironment, Member, realBin, temporaryFolder } from "../harness/p
 import { archive, installFromArchive, installFromDeb, installFromNpm } from "./installs.ts";
 import { mainJob } from "./main-job.ts";
 
-const NAMES = ["etcd-restore-cluster", "etcdctl-ts", "etcdutl-ts"];
+const NAMES = ["etcdctl-ts", "etcdutl-ts"];
 let folder: ReturnType<typeof temporaryFolder>;
 
 /** Checks that `bin` has only the tools, and that they print their own names. */
@@ -22,7 +22,6 @@ async function check(bin: string): Promise<void> {
     spawnSync("sh", ["-c", `${line} 2>&1`], { cwd: folder.path, env, encoding: "utf8" }).stdout;
   expect(shell("command -v etcd")).toBe(`${path.join(String(realBin), "etcd")}\n`);
   expect(shell("etcdctl-ts put k 'run etcdctl get' && etcdctl-ts get k")).toBe("OK\nk\nrun etcdctl get\n");
-  expect(shell("etcd-restore-cluster --help")).toContain("SNAPSHOT DATA_DIR HOST");
   expect(shell("etcdctl-ts version")).toMatch(/^etcdctl version: /);
   expect(shell("etcdctl-ts get --help")).toContain("etcdctl-ts get [options]");
   expect(shell("etcdctl-ts snapshot --help")).toContain("etcdutl-ts)");

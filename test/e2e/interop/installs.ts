@@ -24,7 +24,6 @@ export function installFromNpm(folder: string): string {
   const prefix = path.join(folder, "prefix");
   exec("npm", ["install", "--global", "--prefer-offline", "--prefix", prefix, tarballsIn(folder).tools], folder);
   expect(fs.readdirSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/deploy`)).toContain("etcd-backup.service");
-  fs.accessSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/deploy/restore-cluster.sh`, fs.constants.X_OK);
   return path.join(prefix, "bin");
 }
 
@@ -40,9 +39,6 @@ export function installFromGit(folder: string): string {
   for (const name of ["etcdctl", "etcdutl"]) {
     fs.symlinkSync(path.join(folder, "node_modules/.bin", name), path.join(bin, `${name}-ts`));
   }
-  const script = path.join(folder, "node_modules/etcd-ts/dist/deploy/restore-cluster.sh");
-  fs.symlinkSync(script, path.join(bin, "etcd-restore-cluster"));
-  expect(exec(path.join(bin, "etcd-restore-cluster"), ["--help"], folder)).toContain("SNAPSHOT DATA_DIR HOST");
   return bin;
 }
 
@@ -65,7 +61,7 @@ export function installFromDeb(folder: string): string {
   const options = [`--root=${root}`, `--log=${folder}/log`, "--force-depends,not-root,bad-path"];
   exec("dpkg", [...options, "--install", built(/_amd64\.deb$/)], folder);
   const files = exec("find", ["usr", "-type", "f"], root).trim().split("\n");
-  expect(files.filter((file) => !/etcd[cu]tl-ts|etcd-ts-tools|etcd-restore-cluster/.test(file))).toEqual([]);
+  expect(files.filter((file) => !/etcd[cu]tl-ts|etcd-ts-tools/.test(file))).toEqual([]);
   expect(files).toContain("usr/share/bash-completion/completions/etcdctl-ts");
   expect(exec("zcat", ["usr/share/man/man1/etcdctl-ts.1.gz"], root)).toContain('.SS "etcdctl\\-ts backup run ');
   return path.join(root, "usr/bin");
