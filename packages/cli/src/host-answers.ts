@@ -12,8 +12,11 @@ export interface MemberAnswer {
   readonly isRunning: boolean;
   /** Absent if the directory has no member, or does not tell which. */
   readonly member?: { readonly id: string; readonly name: string; readonly peerURLs: readonly string[] } | undefined;
+  /** Absent if its database cannot be read. */
+  readonly revision?: number | undefined;
   /** All that the directory knows. */
   readonly members: readonly {
+    readonly id: string;
     readonly name: string;
     readonly isLearner: boolean;
     readonly peerURLs: readonly string[];
@@ -83,6 +86,30 @@ export interface ReplacedAnswer {
   readonly keptDir?: string | undefined;
   readonly earlierKeptDir?: string | undefined;
   readonly droppedKeys?: number | undefined;
+}
+
+/** With this argument and a {@link JoinRequest}, etcdutl writes a new member, and prints a {@link ReplacedAnswer}. */
+export const JOIN_ARGUMENT = "__join";
+
+/** IDs are in hexadecimal. */
+export interface JoinRequest {
+  /** Saved from a member that had applied the entry `index`, in the term `term`, which has not ended meanwhile. */
+  readonly snapshot: string;
+  readonly index: number;
+  readonly term: number;
+  readonly dataDir: string;
+  /** Empty if the WAL is in the data directory. */
+  readonly walDir: string;
+  readonly clusterId: string;
+  readonly memberId: string;
+  /** As the cluster lists them, with the new one. */
+  readonly members: readonly {
+    readonly id: string;
+    readonly name: string;
+    readonly isLearner: boolean;
+    readonly peerUrls: readonly string[];
+    readonly clientUrls: readonly string[];
+  }[];
 }
 
 /** `defrag` */

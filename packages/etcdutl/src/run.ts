@@ -11,6 +11,7 @@ import {
   isCompletionRequest,
   isEtcdCommandLine,
   isTty,
+  JOIN_ARGUMENT,
   LINEAGE_ARGUMENT,
   lastCopyAdvice,
   mistakeText,
@@ -52,6 +53,10 @@ export async function runCli(io: ToolIo): Promise<number> {
     const quiet = { ...io, err: { ...io.err, write: () => {} } };
     const { sendLineage } = await import("./input/lineage.ts");
     return await sendLineage({ io: quiet, logger: consoleLogger(quiet) }, io.argv.slice(1));
+  }
+  if (io.argv[0] === JOIN_ARGUMENT) {
+    const ownIo = { ...io, isOwnCommandLine: true };
+    return await (await import("./join.ts")).writeJoinedMember({ io: ownIo, logger: consoleLogger(ownIo) }, io.argv[1]);
   }
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {

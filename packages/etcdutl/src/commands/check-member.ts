@@ -8,9 +8,11 @@ import {
   report,
   type StoppedAnswer,
   sentence,
+  walDirFlag,
 } from "@etcd-ts/cli";
 import { DataDirLockedError, findOldMember, findRunningMembers, requireStopped } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
+import { revisionOf } from "../database.ts";
 import { hex, isJson, printJson } from "../print.ts";
 
 const dataDirFlag = () => flag.string("data-dir", "data directory of the member", { isPath: true, isRequired: true });
@@ -40,15 +42,17 @@ export const checkStopped = () =>
       if (!isJson(context)) report(context.io.out, sentence(`No etcd runs on ${dataDir}.`));
     });
 
-async function readMember(dataDir: string): Promise<MemberAnswer> {
+async function readMember(dataDir: string, walDir: string): Promise<MemberAnswer> {
   // Only its process tells where a member has a separate WAL.
   const running = (await findRunningMembers({ dataDir, walDir: "" })).find(({ usesDataDir }) => usesDataDir);
-  const found = await findOldMember({ dataDir, walDir: running?.dirs?.walDir ?? "" }, Date.now());
+  const found = await findOldMember({ dataDir, walDir: running?.dirs?.walDir ?? walDir }, Date.now());
   const own = found?.members.find(({ id }) => id === found.memberId);
   return {
     isRunning: !(await isStopped(dataDir)),
     member: own && { id: hex(own.id), name: own.name, peerURLs: own.peerUrls },
-    members: (found?.members ?? []).map(({ name, isLearner, peerUrls, clientUrls }) => ({
+    revision: found?.database === undefined ? undefined : revisionOf(found.database),
+    members: (found?.members ?? []).map(({ id, name, isLearner, peerUrls, clientUrls }) => ({
+      id: hex(id),
       name,
       isLearner,
       peerURLs: peerUrls,
@@ -62,10 +66,10 @@ export const checkMember = () =>
     .extra()
     .summary("Name the member of a data directory, also while it runs")
     .examples("etcdutl check member --data-dir /var/lib/etcd")
-    .flags(dataDirFlag())
+    .flags(dataDirFlag(), walDirFlag())
     .run(async (context) => {
       const dataDir = context.flags.string("data-dir");
-      const answer = await readMember(dataDir);
+      const answer = await readMember(dataDir, context.flags.string("wal-dir"));
       const { member, isRunning } = answer;
       if (isJson(context)) printJson(context, answer);
       if (!member) throw new ExitError(ERROR, `${dataDir} has no member, or does not tell which`);

@@ -23,7 +23,9 @@ function runningWarning(options: Options, running: RunningMember): Report {
   const text = usesDataDir
     ? `${title} has its WAL in ${walDir}. Unless that is the restore's --wal-dir, etcd replays the old WAL on the restored data.`
     : `${title} uses ${dirs?.dataDir ?? database}, and not ${options.dataDir}. If that is the member to restore, this restore has no effect until etcd starts on the latter.`;
-  if (!dirs) return warning(isReachable ? text : `${text} That may be a path inside its container.`);
+  // A command for any machine must stay the same on all.
+  if (!dirs || options.isForAnyMachine)
+    return warning(isReachable ? text : `${text} That may be a path inside its container.`);
 
   // Open files follow a `mv`, and so does a container's volume, until the next start.
   const moved = "you have moved that directory aside while etcd ran";
