@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
 import type { Member } from "@etcd-ts/client/wire";
 import type { MemberMetrics } from "../cluster/member-metrics.ts";
-import { fetchPage, NoHttpError } from "../cluster/metrics.ts";
+import { fetchPage, type Metrics, NoHttpError } from "../cluster/metrics.ts";
 import { ACTIVE_PEERS, hasHeardFrom, hasLiveLink, IDLE_STREAM_MS, isActivePeer } from "../cluster/peer-traffic.ts";
 import { type Answering, type Silent, type Survey, titleOf } from "./survey.ts";
 
@@ -44,13 +44,19 @@ async function deadPeers({ members }: Survey, witness: Answering, remotes: reado
   return dead.length > 0 && (await peerPortReacts(leader)) ? dead : [];
 }
 
+interface PeerLinks {
+  readonly connected: readonly string[];
+  /** Those of them to which it only sends. */
+  readonly unheard: readonly string[];
+  readonly page: Metrics;
+}
+
 /** Returns the peers to which `witness` is connected; undefined if its metrics do not tell. */
-async function connectedPeers(
-  found: Survey,
+export async function peerLinks(
   metrics: MemberMetrics,
   witness: Answering,
   remotes: readonly string[],
-): Promise<readonly string[] | undefined> {
+): Promise<PeerLinks | undefined> {
   const first = await metrics.read(witness);
   if (first?.value(ACTIVE_PEERS) === undefined) return undefined;
 
@@ -64,9 +70,7 @@ async function connectedPeers(
       connected.includes(remote) || polls >= (isActivePeer(last, remote) ? POLLS_MAX : INACTIVE_POLLS_MAX);
     if (!remotes.every(isDecided)) continue;
 
-    const unheard = connected.filter((remote) => !hasHeardFrom(readings, remote));
-    const dead = await deadPeers(found, witness, unheard);
-    return connected.filter((remote) => !dead.includes(remote));
+    return { connected, unheard: connected.filter((remote) => !hasHeardFrom(readings, remote)), page: last };
   }
 }
 
@@ -80,8 +84,11 @@ export async function withLinks(found: Survey, metrics: MemberMetrics): Promise<
     silent: found.silent.map((each) => (isOutOfReach(each) ? { ...each, link: linkOf(hexId(each.member.id)) } : each)),
   });
   for (const witness of found.voters.toReversed()) {
-    const connected = await connectedPeers(found, metrics, witness, remotes);
-    if (connected) return withEach((remote) => ({ isUp: connected.includes(remote), witness: witness.member }));
+    const links = await peerLinks(metrics, witness, remotes);
+    if (!links) continue;
+    const dead = await deadPeers(found, witness, links.unheard);
+    const isUp = (remote: string): boolean => links.connected.includes(remote) && !dead.includes(remote);
+    return withEach((remote) => ({ isUp: isUp(remote), witness: witness.member }));
   }
   return withEach(() => undefined);
 }

@@ -35,14 +35,14 @@ export async function checkPeerAddresses(members: readonly Member[], { old, urls
   const hasStarted = ({ name }: Member): boolean => name !== "";
   for (const url of urls.split(",")) {
     const port = hostPortOf(url)?.port;
-    if (port === undefined || (hasStarted(old) && old.peerUrls.includes(url))) continue;
+    if (port === undefined || (old && hasStarted(old) && old.peerUrls.includes(url))) continue;
     const [wanted, taken] = await Promise.all([
       addressesOf([url], port),
       Promise.all(members.map(({ peerUrls, clientUrls }) => addressesOf([...peerUrls, ...clientUrls], port))),
     ]);
     for (const address of wanted) {
       const users = members.filter((_, i) => taken[i]?.includes(address));
-      const other = users.find(({ id }) => id !== old.id);
+      const other = users.find(({ id }) => id !== old?.id);
       // Members that already share an address are behind a proxy that tells them apart by name.
       if (!other || users.filter(hasStarted).length > 1) continue;
       const text = `the peer URL ${quote(url)} leads to ${address}, which is an address of ${titleOf(other)}`;

@@ -1,6 +1,5 @@
 // Replaces a member in the order that keeps a quorum at each step: move the leadership away, remove the old member, add
 // the new one. Adding first would raise the quorum while the old member is still missing.
-import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
@@ -9,23 +8,19 @@ import { metricsFlag } from "../../cluster/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { isTransient, kindOf, withConsequence } from "../../errors.ts";
-import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
+import { MaintainedCluster, NOTHING_CHANGED, type Step } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
 import { findMember, noSuchMember } from "./arguments.ts";
 import { checkPeerAddresses } from "./peer-addresses.ts";
 import {
   checkNewMember,
-  checkReplacement,
-  needsAllVoters,
   type Replacement,
   remainingVoters,
+  replacementRequirement,
+  untilHealthy,
   votersText,
 } from "./replacement.ts";
-
-/** etcd counts a member as connected only after five seconds. */
-const UNHEALTHY_TIMEOUT_MS = 12_000;
-const RETRY_PAUSE_MS = 500;
 
 export const memberReplace = () =>
   command("replace", "<memberID or name> [options]")
@@ -74,10 +69,7 @@ async function replace(context: CommandContext, given: string): Promise<void> {
   const isLearner = old.isLearner || count === 1;
   const replacement = { old, name, urls, isLearner };
   checkNewMember(replacement);
-  const asked = answering.length === count ? [] : answering;
-  const needs = await Promise.all(asked.map((voter) => needsAllVoters(cluster.metrics, voter)));
-  const areAllNeeded = asked.length === 0 || needs.includes(true) || (needs.includes(undefined) ? undefined : false);
-  const requirement: Requirement = (found) => checkReplacement(found, replacement, areAllNeeded);
+  const requirement = await replacementRequirement(cluster.metrics, cluster.initial, replacement);
   const found = await cluster.validate(requirement);
   await checkPeerAddresses(found.members, replacement).catch((error: unknown) => {
     throw withConsequence(error, NOTHING_CHANGED);
@@ -150,7 +142,7 @@ const successorOf = (cluster: Survey, old: Member): Answering =>
 function replaceSteps(
   { io, flags, savedContext }: CommandContext,
   cluster: MaintainedCluster,
-  replacement: Replacement,
+  replacement: Replacement & { readonly old: Member },
 ): readonly Step[] {
   const { old, name, urls, isLearner } = replacement;
   const { client, printer, timeoutMs } = cluster.connected;
@@ -161,18 +153,10 @@ function replaceSteps(
   );
   let isUnconfirmed = false;
   const change = async (request: () => Promise<unknown>): Promise<void> => {
-    const deadlineMs = performance.now() + UNHEALTHY_TIMEOUT_MS;
-    for (;;) {
-      try {
-        await request();
-        return;
-      } catch (error) {
-        const isUnhealthy = kindOf(error) === "Unhealthy";
-        isUnconfirmed = !isUnhealthy && isTransient(error);
-        if (!isUnhealthy || performance.now() > deadlineMs) throw error;
-        await delay(RETRY_PAUSE_MS);
-      }
-    }
+    await untilHealthy(request).catch((error: unknown) => {
+      isUnconfirmed = kindOf(error) !== "Unhealthy" && isTransient(error);
+      throw error;
+    });
   };
   const moveLeader: Step = {
     title: "checking the leader",
