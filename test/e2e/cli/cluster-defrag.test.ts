@@ -4,6 +4,7 @@ import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { type Ended, Member, ourBin, type RunOptions, runFile } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
+import type { Slot } from "../harness/test-cluster.ts";
 
 const SLOW = { tags: ["slow"] };
 const NAMES = ["m1", "m2", "m3"];
@@ -28,8 +29,21 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
   beforeEach(() => hosts.reset());
   afterAll(() => hosts?.[Symbol.asyncDispose]());
 
-  it("refuses if a voter is on none of the hosts", async () => {
-    expectRefusal(await defrag(hosts.operands().slice(0, -1)), /voter \w+ \(m3\) is on none of the hosts/);
+  it("refuses a member whose next start would force a new cluster", async () => {
+    hosts.write("m2/etcd.show", "Environment=ETCD_FORCE_NEW_CLUSTER=1\n");
+    expectRefusal(await defrag(), /force-new-cluster is set in the unit etcd on m2/);
+  });
+
+  it("stops no further member after a voter has died during the pause", async () => {
+    const leader = await hosts.cluster.leader();
+    const [first, second] = hosts.cluster.slots.filter((slot) => slot !== leader) as [Slot, Slot];
+    hosts.onStart = async () => {
+      await first.member!.ready();
+      await hosts.cluster.kill(second);
+    };
+    const { code, stderr } = await defrag(hosts.operands([first, leader]));
+    expect([code, withoutHosts()], stderr).toEqual([1, ["stop etcd", "start etcd"]]);
+    expect(stderr).toContain(`- voter ${second.name} does not answer`);
   });
 
   it("reads the members' IDs although ETCDCTL_HEX is set", async () => {
@@ -40,11 +54,12 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
   it("refuses hosts of another cluster than the one that it checks", async () => {
     await using other = await Member.start({ dataDir: hosts.path("other") });
     const result = await defrag(hosts.operands().slice(0, 2), { env: { ETCDCTL_ENDPOINTS: other.endpoint } });
-    expectRefusal(result, /member m1 on m1 is not a voter of the cluster at/);
+    expectRefusal(result, /member m1 on m1 is not a member of the cluster at/);
   });
 
   it("refuses a cluster that cannot spare a voter, and offers the online command", async () => {
     await using alone = await Member.start({ dataDir: hosts.path("alone") });
+    hosts.write("m1/etcd.start", "");
     const result = await defrag([alone.dataDir, "m1"], { env: { ETCDCTL_ENDPOINTS: alone.endpoint } });
     expectRefusal(result, /fewer than 3 voters/);
     const line = /^ {2}etcdctl (.*)$/m.exec(result.stderr)![1]!;
@@ -68,7 +83,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     await hosts.useKubeadm({ "advertise-address": "127.0.0.1" });
     for (const name of ["m1", "m2"]) hosts.write(`${name}/no-kubectl`, "");
     const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"]);
-    expect([code, hosts.events()], stderr).toEqual([0, ["m3 ready", "m3 ready", "m3 ready"]]);
+    expect([code, [...new Set(hosts.events())]], stderr).toEqual([0, ["m3 ready"]]);
     hosts.write("m3/no-kubectl", "");
     expectRefusal(await defrag(), /cannot run kubectl on m1/);
   });

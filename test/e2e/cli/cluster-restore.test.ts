@@ -128,18 +128,6 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(stderr).toContain(" snapshot save restore-2.db --from hosts\n");
   });
 
-  it("changes nothing beside a plan of 0.13.0, and prints its command", async () => {
-    hosts().write("m1/work/plan-123", "# members: m1\netcdutl snapshot restore snapshot --any-machine\n");
-    hosts().write("m1/work/snapshot", "");
-    const { code, stderr } = await restore();
-    expect(stderr).toMatch(/0.13.0 has left its plan.*\n {2}etcdutl snapshot restore snapshot --any-machine\n/s);
-    expect([code, hosts().events(), fs.readdirSync(hosts().path("m1/work"))]).toEqual([
-      1,
-      [],
-      ["plan-123", "snapshot"],
-    ]);
-  });
-
   it("refuses a unit that the host lacks", async () => {
     expectRefusal(await restore(["--unit", "etcd-member"]), /m1 has no unit etcd-member/);
   });
@@ -163,8 +151,9 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
   });
 
   it("keeps no plan after a failed check, and prints the command that repeats only the check", SLOW, async () => {
+    hosts().write("m1/no-etcdctl", "doctor");
     const { code, stderr } = await restore(["--cacert", "missing.crt"]);
-    expect(stderr).toMatch(/would restore the cluster again.*\n {2}etcdctl .* doctor --restored [0-9a-f]+:\d+\n$/s);
+    expect(stderr).toMatch(/would restore the cluster again.*\n {2}etcdctl-ts .* doctor --restored [0-9a-f]+:\d+\n$/s);
     expect([code, leftovers(), await color()]).toEqual([1, [], "saved"]);
   });
 
@@ -245,9 +234,18 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect((await restore(["--dry-run"])).stdout).toContain("Stopped with etcd, and started again: backup.timer\n");
   });
 
-  it("says before the question if the final check cannot reach the running members", async () => {
-    expect((await restore(["--dry-run", "--cacert=missing.crt"])).stdout).toContain("but none answers there");
-    expect((await restore(["--dry-run"])).stdout).not.toContain("but none answers there");
+  it("checks from the host if this machine cannot, and says before the question if neither can", async () => {
+    const words = ["--dry-run", "--cacert=missing.crt"];
+    expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nThis run/);
+    hosts().write("m1/no-etcdctl", "view");
+    expect((await restore(words)).stdout).toContain("but none answers there");
+  });
+
+  it("takes the data directory from the settings, and says three times that nothing has checked the Secrets", async () => {
+    const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
+    expect([code, await color()], stderr).toEqual([0, "saved"]);
+    expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
+    expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
   });
 
   describe("under kubeadm", () => {
@@ -259,6 +257,16 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     it("refuses a snapshot whose Secrets need a retired key, even with --yes", async () => {
       await useKeys("february");
       expectRefusal(await restore(["--yes"]), /1 Secret with the key aescbc:v1:january, but m1:\S+ lacks that key/);
+    });
+
+    it("advises nothing about the Secrets if it cannot read the API server's manifest", async () => {
+      await useKeys("february");
+      hosts().write("m1/kube/manifests/kube-apiserver.yaml", "spec: [");
+      const { code, stdout } = await restore(["--dry-run"]);
+      expect([code, stdout]).toEqual([
+        0,
+        expect.stringMatching(/not checked: on m1, cannot read \S+kube-apiserver.yaml/),
+      ]);
     });
 
     it("restores it with a flag, and prints the commands that delete those Secrets", SLOW, async () => {
@@ -274,9 +282,12 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     it("refuses an expired certificate, and prints the command that renews it", async () => {
       const authority = await useKeys("january");
       const { certFile } = await authority.issue("old", "old", { notBefore: new Date(0), notAfter: new Date(1e12) });
-      hosts().write("m1/kube/pki/etcd/peer.crt", fs.readFileSync(certFile, "utf8"));
+      hosts().write("m1/kube/pki/etcd/healthcheck-client.crt", fs.readFileSync(certFile, "utf8"));
       hosts().write("m1/kube/scheduler.conf", `    client-certificate-data: ${fs.readFileSync(certFile, "base64")}\n`);
-      expectRefusal(await restore(), /peer.crt expired at 2001.*renew etcd-peer\n.*renew scheduler.conf\n/s);
+      expectRefusal(
+        await restore(),
+        /client.crt expired at 2001.*renew etcd-healthcheck-client\n.*renew scheduler.conf\n/s,
+      );
     });
 
     it("restores nothing if a container of the control plane survives its stop", async () => {
@@ -395,7 +406,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(await printed()).toMatchObject({ code: 0 });
   });
 
-  it("refuses an empty directory under --yes only if the unit names another one", async () => {
+  it("refuses an empty directory only if the unit names another one", async () => {
     const { dataDir, member } = hosts().cluster.slots[1]!;
     await member!.stop();
     const [empty, file] = [hosts().path("m2/empty"), hosts().path("m2/default")];
@@ -406,7 +417,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     ];
     hosts().write("m2/etcd.show", `${settings.join("\n")}\n`);
     const words = ["cluster", "restore", "--yes", "s.db", ...first(), `m2=m2:${empty}`];
-    expectRefusal(await hosts().etcdctl(words), /m2 has no member in \S+empty, and the settings of its etcd name \//);
+    expectRefusal(await hosts().etcdctl(words), /etcd on m2 starts on \S+, and not on \S+empty/);
 
     hosts().write("m2/default", `ETCD_DATA_DIR="${empty}/"\n`);
     const { code, stdout, stderr } = await hosts().etcdctl([...words, "--dry-run"]);
@@ -415,7 +426,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
 
   it("refuses --yes while Patroni on another host keeps its key alive", async () => {
     const lease = (await hosts().etcdctl(["lease", "grant", "300"])).stdout.split(" ")[1]!;
-    await hosts().etcdctl(["put", "/service/shop/members/db1", '{"conn_url":""}', `--lease=${lease}`]);
+    await hosts().etcdctl(["put", "/postgresql-common/shop/members/db1", '{"conn_url":""}', `--lease=${lease}`]);
     const result = await restore(["--yes"]);
     await hosts().etcdctl(["lease", "revoke", lease]);
     expectRefusal(result, /Patroni still runs on other hosts: db1 \(shop\)\n/);

@@ -34,7 +34,7 @@ interface Use {
 const TEXT = "prints text in every format, as etcd's tools do";
 const NO_RESULT = "has no result to print";
 const OWN_FORMAT = "prints the lines of export";
-const OVER_SSH = "needs hosts; cluster-restore.test.ts and cluster-defrag.test.ts read its JSON";
+const OVER_SSH = "needs hosts; the files cluster-*.test.ts read its JSON";
 const SECOND_MEMBER = "needs a second member; prints a response with the printer of the other commands of its group";
 
 /** Every command, in the order in which they run; those of etcdutl run after the member has stopped. */
@@ -107,6 +107,8 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl defrag": [{ args: "--cluster --when=free>0 --dry-run" }],
   "etcdctl cluster restore": OVER_SSH,
   "etcdctl cluster defrag": OVER_SSH,
+  "etcdctl cluster restart": OVER_SSH,
+  "etcdctl cluster join": OVER_SSH,
   "etcdctl member add": [{ args: "l --learner --peer-urls=http://127.0.0.1:1", has: ["DECIMAL_MEMBER"] }],
   "etcdctl member remove": SECOND_MEMBER,
   "etcdctl member promote": SECOND_MEMBER,

@@ -7,7 +7,7 @@ import fs from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { Authority } from "./certificates.ts";
-import { type Ended, ourBin, type RunOptions, run, SHARED_CACHE } from "./processes.ts";
+import { type Ended, ourBin, type RunOptions, run, runFile, SHARED_CACHE, until } from "./processes.ts";
 import { staticPod } from "./static-pod.ts";
 import { type Slot, TestCluster } from "./test-cluster.ts";
 
@@ -16,6 +16,8 @@ const MOVED = {
   "/var/lib/etcd-ts-tools": "tools",
   "/etc/kubernetes": "kube",
   "/run/etcd-ts-cluster.lock": "lock",
+  "/proc/sys/kernel/random/boot_id": "boot-id",
+  "/var/log/pods": "pods",
 };
 
 const standIns = (root: string): Readonly<Record<string, string>> => ({
@@ -25,6 +27,11 @@ const standIns = (root: string): Readonly<Record<string, string>> => ({
     if [ ! -d "$STAND_IN_STATE" ]; then echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; fi
     if [ -e "$STAND_IN_STATE/denied" ]; then echo "$2: Permission denied (publickey)." >&2; exit 255; fi
     if printf %s "$3" | grep -qEf "$STAND_IN_STATE/lost" 2>/dev/null; then exit 255; fi
+    # A reboot takes effect late: the host still answers twice.
+    if [ -s "$STAND_IN_STATE/shutdown" ]; then
+      sed -i 1d "$STAND_IN_STATE/shutdown"
+      [ -s "$STAND_IN_STATE/shutdown" ] || { echo $$ >"$STAND_IN_STATE/boot-id"; echo "$2 has booted" >>${root}/events; }
+    fi
     echo "A login script greets."
     exec sh -c "$(printf %s "$3" | sed "${Object.entries(MOVED)
       .map(([from, to]) => `s,${from},$STAND_IN_STATE/${to},g`)
@@ -32,13 +39,16 @@ const standIns = (root: string): Readonly<Record<string, string>> => ({
   id: '[ "$1" = -u ] && echo 0',
   df: 'echo disk 0 0 "$(cat "$STAND_IN_STATE/free-kb" 2>/dev/null || echo 9999999)"',
   uname: 'cat "$STAND_IN_STATE/system" 2>/dev/null || exec /bin/uname "$@"',
-  "etcdctl-ts": `exec "${ourBin}/etcdctl" "$@"`,
+  "etcdctl-ts": `! echo "$*" | grep -qEf "$STAND_IN_STATE/no-etcdctl" 2>/dev/null && exec "${ourBin}/etcdctl" "$@"`,
   "etcdutl-ts": `[ ! -e "$STAND_IN_STATE/system" ] && ! echo "$*" | grep -qEf "$STAND_IN_STATE/failing" 2>/dev/null && exec "${ourBin}/etcdutl" "$@"`,
   etcdutl: "exit 1",
+  journalctl: '"$STAND_IN_STATE/etcd.control" log; cat "$STAND_IN_STATE/journal"',
 });
 
 export class StandInHosts implements AsyncDisposable {
   readonly cluster: TestCluster;
+  /** The start of a member returns only after this. */
+  onStart: (() => Promise<void>) | undefined;
   readonly #root: string;
   readonly #control = net.createServer((socket) => {
     socket.once("data", async (line) => socket.end(`${await this.#controlEtcd(String(line))}\n`));
@@ -49,8 +59,8 @@ export class StandInHosts implements AsyncDisposable {
     this.#root = path.join(cluster.folder.path, "hosts");
   }
 
-  static async start(count: number): Promise<StandInHosts> {
-    const hosts = new StandInHosts(await TestCluster.start({ bins: Array(count).fill(ourBin) }));
+  static async start(count: number, bin = ourBin): Promise<StandInHosts> {
+    const hosts = new StandInHosts(await TestCluster.start({ bins: Array(count).fill(bin) }));
     await once(hosts.#control.listen(0, "127.0.0.1"), "listening");
     for (const [name, text] of Object.entries(standIns(hosts.#root)))
       hosts.write(`bin/${name}`, `#!/bin/sh\n${text}\n`);
@@ -64,7 +74,8 @@ export class StandInHosts implements AsyncDisposable {
     const [name, verb] = line.trim().split(" ");
     const slot = this.cluster.slots.find((each) => each.name === name)!;
     if (verb === "stop") await slot.member?.stop();
-    if (verb === "start") await this.cluster.launch(slot);
+    if (verb === "start") await this.cluster.launch(slot).then(this.onStart);
+    if (verb === "log") this.write(`${name}/journal`, slot.member?.log ?? "");
     return verb !== "runs" || slot.member?.isRunning === true;
   }
 
@@ -78,21 +89,29 @@ export class StandInHosts implements AsyncDisposable {
     fs.writeFileSync(this.path(name), text, { mode: 0o755 });
   }
 
-  /** Gives each host a running member, the unit etcd, and nothing else. */
-  async reset(): Promise<void> {
+  /** Gives a running member a host with the unit etcd, whose flags are those of its process, and nothing else. */
+  async addHost({ name, bin, member }: Slot): Promise<void> {
     const { port } = this.#control.address() as net.AddressInfo;
-    for (const { name } of this.cluster.slots) {
-      fs.rmSync(this.path(name), { recursive: true, force: true });
-      this.write(`${name}/host.env`, `host=${name} events=${this.path("events")}\n`);
-      this.write(
-        `${name}/etcd.control`,
-        `#!/bin/bash\nexec 3<>/dev/tcp/127.0.0.1/${port}; echo "${name} $1" >&3; read -r reply <&3; $reply\n`,
-      );
-    }
-    this.write("events", "");
-    await Promise.all(
-      this.cluster.slots.map((slot) => (slot.member?.isRunning ? slot.member.ready() : this.cluster.restart(slot))),
+    fs.rmSync(this.path(name), { recursive: true, force: true });
+    this.write(`${name}/host.env`, `host=${name} events=${this.path("events")}\n`);
+    this.write(`${name}/boot-id`, name);
+    this.write(
+      `${name}/etcd.control`,
+      `#!/bin/bash\nexec 3<>/dev/tcp/127.0.0.1/${port}; echo "${name} $1" >&3; read -r reply <&3; $reply\n`,
     );
+    const words = await until("the process has its flags", async () => {
+      const [, flags] = /\0(--.*)\0/s.exec(fs.readFileSync(`/proc/${member?.process.pid}/cmdline`, "utf8")) ?? [];
+      return flags?.replaceAll("\0", " ");
+    });
+    this.write(`${name}/etcd.start`, `ExecStart={ path=${bin}/etcd ; argv[]=${bin}/etcd ${words} ; }\n`);
+  }
+
+  async reset(): Promise<void> {
+    const { slots } = this.cluster;
+    this.onStart = undefined;
+    await Promise.all(slots.map((slot) => (slot.member?.isRunning ? slot.member.ready() : this.cluster.restart(slot))));
+    for (const slot of slots) await this.addHost(slot);
+    this.write("events", "");
   }
 
   /** Makes all hosts nodes of kubeadm. Returns their CA. */
@@ -103,16 +122,15 @@ export class StandInHosts implements AsyncDisposable {
       "ca.crt": authority.caFile,
       "healthcheck-client.crt": certFile,
       "healthcheck-client.key": keyFile,
-      "peer.crt": certFile,
     };
     for (const { name, endpoint, peerUrl, dataDir } of this.cluster.slots) {
       for (const [file, source] of Object.entries(files))
         this.write(`${name}/kube/pki/etcd/${file}`, fs.readFileSync(source, "utf8"));
       const flags = {
         name,
+        "data-dir": dataDir,
         "advertise-client-urls": `http://${endpoint}`,
         "initial-advertise-peer-urls": peerUrl,
-        "peer-cert-file": "/etc/kubernetes/pki/etcd/peer.crt",
       };
       this.write(`${name}/kube/manifests/etcd.yaml`, staticPod(flags, [dataDir]));
       this.write(`${name}/kube/manifests/kube-apiserver.yaml`, staticPod(apiServerFlags));
@@ -137,6 +155,12 @@ export class StandInHosts implements AsyncDisposable {
   etcdctl(args: readonly string[], options: RunOptions = {}): Promise<Ended> {
     const env = { ...this.env, ...options.env };
     return run("etcdctl", args, { stdin: "y\n", cwd: this.cluster.folder.path, ...options, env });
+  }
+
+  /** Runs a printed command. */
+  sh(line: string): Promise<Ended> {
+    const options = { stdin: "y\n", cwd: this.cluster.folder.path, env: this.env };
+    return runFile("sh", ["-c", line.replace(/^etcdctl /, "etcdctl-ts ")], options);
   }
 
   /** The stops and starts since the last reset, as in `m1 stop etcd`. */

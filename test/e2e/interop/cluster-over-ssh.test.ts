@@ -1,24 +1,15 @@
 /** `etcdctl cluster`, through a real sshd, on three stock members with TLS. */
-import { spawnSync } from "node:child_process";
 import fs from "node:fs";
-import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { indentedScript } from "../harness/advice.ts";
-import { realBin, repoRoot, runFile, until } from "../harness/processes.ts";
+import { realBin, runFile, until } from "../harness/processes.ts";
 import { hasSshHosts, type SshHosts, SUDO_PASSWORD, startSshHosts } from "../harness/ssh-hosts.ts";
 import { staticPod } from "../harness/static-pod.ts";
 
-const SCRIPT = path.join(repoRoot, "deploy/restore-cluster.sh");
+const RESTORE = "etcdctl-ts cluster restore";
 const PAGE = "docs/operating/restore-cluster.md";
 const ALL = "10.0.0.1 10.0.0.2 10.0.0.3";
 const TWO = "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380";
-
-it.skipIf(spawnSync("shellcheck", ["--version"]).status !== 0)(
-  "the launcher etcd-restore-cluster passes ShellCheck",
-  async () => {
-    expect(await runFile("shellcheck", [SCRIPT])).toMatchObject({ code: 0, stdout: "" });
-  },
-);
 
 describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
   let site: SshHosts;
@@ -31,7 +22,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     });
   const on = (name: string, command: string) => site.hosts.find((host) => host.name === name)!.sh(command);
   const everywhere = (command: string) => Promise.all(site.hosts.map((host) => host.sh(command)));
-  const restore = (words: string, answers = "y\n") => sh(`${SCRIPT} ${words}`, answers);
+  const restore = (words: string, answers = "y\n") => sh(`${RESTORE} ${words}`, answers);
   const colors = () =>
     Promise.all(
       site.hosts.map(({ address }) =>
@@ -66,7 +57,6 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
 
   beforeAll(async () => {
     site = await startSshHosts();
-    fs.symlinkSync(SCRIPT, `${site.folder}/bin/etcd-restore-cluster`);
     await etcdctl("put color saved");
     const [, lease] = (await etcdctl("lease grant 300")).split(" ");
     await etcdctl(`put /service/shop/leader a --lease=${lease}`);
@@ -106,18 +96,44 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect(await colors()).toEqual(["later", "later", "later"]);
   });
 
-  it("restores no host after it has stopped the wrong unit, and says how to start that again", async () => {
+  it("stops no unit that does not run etcd", async () => {
     await begin();
-    await everywhere("echo active >/run/other.unit");
-    await on("a", "systemctl stop etcd");
+    await everywhere("echo inactive >/run/other.unit");
     const { code, stderr } = await restore(`--unit other backup.db.gz /var/lib/etcd ${ALL}`);
-    expect([code, stderr]).toEqual([1, expect.stringContaining("database open on 10.0.0.2 10.0.0.3, so")]);
-    expect([await keptCounts(), await leftovers()]).toEqual([[0, 0, 0], ""]);
+    expect([code, stderr, site.events()]).toEqual([1, expect.stringContaining("runs outside the unit other"), []]);
+  });
 
-    for (const { address, sh } of site.hosts) await sh(stderr.split(`on ${address}: `)[1]!.split("\n")[0]!);
-    expect(await everywhere("cat /run/other.unit")).toEqual(["active\n", "active\n", "active\n"]);
-    await on("a", "systemctl start etcd");
-    expect(await colors()).toEqual(["later", "later", "later"]);
+  it("restarts each member with a new setting, and replaces one, while a client writes", async () => {
+    await begin();
+    const asOperator = (words: string) => sh(`unset \${!ETCDCTL_@}; etcdctl-ts cluster ${words}`, "y\n");
+    const put = `${realBin}/etcdctl --command-timeout=2s put load/$i x`;
+    const writing = sh(
+      `for ((i = 0; i < 2000; i++)); do [ ! -e enough ] || exit 0; ${put} >/dev/null && echo load/$i; done`,
+    );
+
+    const hosts = ALL.replaceAll("10.", "operator1@10.");
+    const restarted = await asOperator(
+      `restart --pause 0s --run 'echo ETCD_SNAPSHOT_COUNT=77 >>/run/etcd.env' ${hosts}`,
+    );
+    expect(restarted.stdout.match(/snapshot-count: not set -> 77\n/g), restarted.stderr).toHaveLength(3);
+    const order = site.events().map((event) => event[0]);
+    expect(order.join("")).toMatch(/^(.)\1(.)\2(.)\3$/);
+
+    const settings = await on("c", "systemctl stop etcd; rm -r /var/lib/etcd/member; cat /run/etcd.env");
+    const joined = await asOperator("join operator1@10.0.0.3");
+    fs.writeFileSync(`${site.folder}/enough`, "");
+    expect([joined.code, await on("c", "cat /run/etcd.env"), await leftovers()], joined.stderr).toEqual([
+      0,
+      settings,
+      "",
+    ]);
+
+    const acknowledged = (await writing).stdout.trim().split("\n");
+    const served = await sh(
+      `ETCDCTL_ENDPOINTS=https://10.0.0.3:2379 ${realBin}/etcdctl get load/ --prefix --keys-only`,
+    );
+    expect(served.stdout.split("\n")).toEqual(expect.arrayContaining(acknowledged));
+    expect((await etcdctl("member list")).match(/false$/gm)).toHaveLength(3);
   });
 
   it("restores a cluster without a quorum, one of whose disks is new, with the manual's commands", async () => {
@@ -136,7 +152,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
 
   it("checks at the members' client URLs if no endpoints are set, even if all disks are new", async () => {
     await begin();
-    const line = `unset ETCDCTL_ENDPOINTS; ${SCRIPT} --yes backup.db.gz /var/lib/etcd ${ALL}`;
+    const line = `unset ETCDCTL_ENDPOINTS; ${RESTORE} --yes backup.db.gz /var/lib/etcd ${ALL}`;
     expect((await sh(`${line} --dry-run`)).stdout).toContain("Its endpoints: https://10.0.0.1:2379,https://10.0.0.2");
     await everywhere("systemctl stop etcd; rm -r /var/lib/etcd");
     await expectRestored(await sh(line));
@@ -258,14 +274,14 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
 
     beforeAll(() =>
       everywhere(`mkdir -p /etc/kubernetes/manifests /etc/kubernetes/pki/etcd && cd /etc/kubernetes
-        url=$(sed 's/.*ADVERTISE_CLIENT_URLS=//; s/ .*//' /run/etcd.env)
+        url=$(sed -n 's/.*ADVERTISE_CLIENT_URLS=//p' /run/etcd.env)
         echo '${staticPod({ "advertise-client-urls": "URL" }, ["/var/lib/etcd"])}' | sed "s,URL,$url," >manifests/etcd.yaml
         echo '${staticPod({})}' >manifests/kube-apiserver.yaml
         install -m 600 /run/share/ca.crt pki/etcd
         for kind in crt key; do install -m 600 /run/share/all.$kind pki/etcd/healthcheck-client.$kind; done
         systemctl start kubelet`),
     );
-    afterAll(() => everywhere("rm -r /etc/kubernetes /run/kubelet.unit"));
+    afterAll(() => everywhere("rm -rf /etc/kubernetes /run/kubelet.unit"));
 
     it("stops nothing if a node lacks crictl", async () => {
       await begin();
@@ -284,7 +300,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       expect(cut.stderr).toMatch(/The restore is not finished.*\n$/);
 
       const words = "--unit kubelet backup.db.gz /var/lib/etcd operator1@10.0.0.1 10.0.0.2 10.0.0.3";
-      await expectRestored(await asOperator(`etcd-restore-cluster ${words}`));
+      await expectRestored(await asOperator(`${RESTORE} ${words}`));
       const ofB = site.events().filter((event) => event.startsWith("b "));
       expect([ofB[0], ...ofB.slice(5)]).toEqual(["b stop kubelet", "b start etcd", "b ready"]);
       expect(ofB.slice(1, 5).sort()).toEqual(CONTAINERS.map((name) => `b stop ${name}`).sort());
@@ -308,9 +324,9 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     });
 
     it("leaves the control plane alone if the directory is that of another etcd, which has a unit", async () => {
-      await everywhere("sed -i s,lib/etcd,lib/other,g /etc/kubernetes/manifests/etcd.yaml");
+      await everywhere("sed -i s,lib/etcd,lib/other,g /etc/kubernetes/manifests/etcd.yaml; rm /run/kubelet.unit");
       const { stdout } = await restore(`backup.db.gz /var/lib/etcd ${ALL}`, "n\n");
-      expect(stdout).toMatch(/Warning: no hostPath .* only if the unit etcd starts.*final check/s);
+      expect(stdout).toContain("The final check runs on this machine");
       expect(stdout).not.toContain("This is a kubeadm node");
     });
   });
@@ -321,16 +337,19 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     await begin();
     await colors();
     const refused = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
-    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/on 10.0.0.3.*uses \/var\/lib\/fast/s) });
+    expect(refused).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/on 10.0.0.3 starts on \/var\/lib\/fast/s),
+    });
     expect(site.events()).toEqual([]);
 
     await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast`));
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
 
-  it("gives a new disk for the WAL to etcd's user", async () => {
+  it("takes both directories from the settings, and gives a new disk for the WAL to etcd's user", async () => {
     await everywhere("systemctl stop etcd; echo ETCD_WAL_DIR=/var/lib/wal >>/run/etcd.env; mkdir /var/lib/wal");
-    await expectRestored(await restore(`backup.db.gz /var/lib/etcd ${ALL}:/var/lib/fast -- --wal-dir /var/lib/wal`));
+    await expectRestored(await restore(`backup.db.gz ${ALL}`));
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
 });

@@ -3,48 +3,61 @@ import { commandLine, type Report, sentence, shellCommand, warning } from "@etcd
 import { fieldAt, type KubernetesJson, listAt, textAt } from "@etcd-ts/kubernetes";
 import { answerOf, type Result } from "./execute.ts";
 import { KUBERNETES } from "./kubeadm.ts";
-import type { Machine } from "./machine.ts";
+import type { ApiServer, Machine } from "./machine.ts";
 import { errorsOf, HostError, poll } from "./steps.ts";
 
 const ROLE = "node-role.kubernetes.io/control-plane";
+const CLIENT_URLS = "kubeadm.kubernetes.io/etcd.advertise-client-urls";
+const OTHER_NODE_WAIT_MS = 5_000;
 /** A kubelet tries to register its node at least every 7 s. */
 const REGISTRATION_WAIT_MS = 60_000;
 
-export const hasApiServer = ({ controlPlane }: Machine): boolean => controlPlane?.apiServer !== undefined;
+export const stackedApiServer = ({ apiServers }: Machine): ApiServer | undefined =>
+  apiServers.find(({ isStacked }) => isStacked);
 
-/** Returns the machines whose API server uses this cluster, although kubeadm does not run their etcd. */
-export function withLooseApiServer(machines: readonly Machine[]): Machine[] {
+export const hasApiServer = (machine: Machine): boolean => stackedApiServer(machine) !== undefined;
+
+/** Returns the API servers of a machine that use this cluster, or whose settings do not tell. */
+export function apiServersOn({ apiServers }: Machine, machines: readonly Machine[]): ApiServer[] {
   const parsed = (urls: readonly string[]): URL[] => urls.filter((url) => URL.canParse(url)).map((url) => new URL(url));
-  const own = parsed(machines.flatMap(({ data }) => data.members.flatMap(({ clientURLs }) => clientURLs)));
+  const own = parsed(
+    machines.flatMap(({ data, settings }) => [
+      ...data.members.flatMap(({ clientURLs }) => clientURLs),
+      ...settings.list("advertise-client-urls"),
+    ]),
+  );
   const hostnames = [...own.map(({ hostname }) => hostname), "localhost", "127.0.0.1", "[::1]"];
   // A second cluster on the same hosts, as for events, has another port.
   const isOwn = ({ hostname, port }: URL): boolean =>
     hostnames.includes(hostname) && own.some((url) => url.port === port);
-  return machines.filter(({ looseApiServer }) =>
-    parsed(looseApiServer?.flag("etcd-servers").split(",") ?? []).some(isOwn),
+  return apiServers.filter(
+    ({ isStacked, settings }) =>
+      isStacked || settings.doubt !== undefined || parsed(settings.list("etcd-servers")).some(isOwn),
   );
 }
 
-export const lacksKubectl = (machine: Machine): boolean => hasApiServer(machine) && !machine.controlPlane?.kubectlHost;
+/** Returns the machines whose API server uses this cluster, although kubeadm does not run their etcd. */
+export const withLooseApiServer = (machines: readonly Machine[]): Machine[] =>
+  machines.filter((machine) => apiServersOn(machine, machines).some(({ isStacked }) => !isStacked));
+
+export const lacksKubectl = (machine: Machine): boolean =>
+  hasApiServer(machine) && !stackedApiServer(machine)?.kubectlHost;
 
 /** Gives a node without kubectl that of another. Without its address, the other would ask its own API server. */
 export function shareKubectl(machines: readonly Machine[]): Machine[] {
-  const kubectlHost = machines.find(({ controlPlane }) => controlPlane?.kubectlHost)?.host;
+  const kubectlHost = machines.find((machine) => stackedApiServer(machine)?.kubectlHost)?.host;
   return machines.map((machine) => {
-    const { controlPlane } = machine;
-    if (!lacksKubectl(machine) || !controlPlane?.apiServer?.flag("advertise-address")) return machine;
-    return { ...machine, controlPlane: { ...controlPlane, kubectlHost } };
+    const apiServer = stackedApiServer(machine);
+    if (!lacksKubectl(machine) || !apiServer?.settings.flag("advertise-address")) return machine;
+    return { ...machine, apiServers: [{ ...apiServer, kubectlHost }] };
   });
 }
 
-function kubectl(
-  { host: own, controlPlane }: Machine,
-  user: "admin" | "scheduler",
-  ...args: string[]
-): Promise<Result> {
-  const host = controlPlane?.kubectlHost ?? own;
-  const address = controlPlane?.apiServer?.flag("advertise-address") ?? "";
-  const port = controlPlane?.apiServer?.flag("secure-port") || "6443";
+function kubectl(machine: Machine, user: "admin" | "scheduler", ...args: string[]): Promise<Result> {
+  const apiServer = stackedApiServer(machine);
+  const host = apiServer?.kubectlHost ?? machine.host;
+  const address = apiServer?.settings.flag("advertise-address") ?? "";
+  const port = apiServer?.settings.flag("secure-port") || "6443";
   const server = `https://${address.includes(":") ? `[${address}]` : address || "127.0.0.1"}:${port}`;
   // Each certificate of an API server has that name.
   const flags = [`--server=${server}`, "--tls-server-name=kubernetes", "--request-timeout=10s"];
@@ -53,6 +66,28 @@ function kubectl(
 
 /** Every user may ask that, and a node may lack admin.conf. */
 const askReadiness = (machine: Machine): Promise<Result> => kubectl(machine, "scheduler", "get", "--raw=/readyz");
+
+/** Returns undefined if the machine has none. */
+export const isApiServerReady = async (machine: Machine): Promise<boolean | undefined> =>
+  hasApiServer(machine) ? (await askReadiness(machine)).code === 0 : undefined;
+
+/** Returns etcd's client URLs from kubeadm's notes. The load balancer may lead to this node, whose etcd has lost them. */
+export async function etcdUrlsInKubernetes(machine: Machine): Promise<string[]> {
+  if (!hasApiServer(machine) || lacksKubectl(machine)) return [];
+  const words = ["kubectl", `--kubeconfig=${KUBERNETES}/admin.conf`, "--request-timeout=5s", "get", "pods"];
+  const ask = async (): Promise<string[]> => {
+    const result = await machine.host.run([
+      ...words,
+      "--namespace=kube-system",
+      "--selector=component=etcd",
+      "--output=json",
+    ]);
+    return listAt(answerOf<KubernetesJson>(result), "items").flatMap((pod) =>
+      textAt(pod, "metadata", "annotations", CLIENT_URLS).split(",").filter(Boolean),
+    );
+  };
+  return poll(ask, ({ length }) => length > 1, { timeoutMs: OTHER_NODE_WAIT_MS });
+}
 
 /** @throws HostError if the API server is not ready in time */
 export async function awaitApiServer(
@@ -81,7 +116,7 @@ const isTainted = (node: KubernetesJson): boolean =>
 /** Gives kubeadm's label and taint to a node that its kubelet has registered anew. Returns what to tell the user. */
 export async function markControlPlane(machine: Machine, signal: AbortSignal): Promise<Report> {
   // kubeadm names each member after its node.
-  const name = machine.controlPlane?.etcd.flag("name") ?? "";
+  const name = machine.settings.flag("name");
   const admin = (...args: string[]): Promise<Result> => kubectl(machine, "admin", ...args);
   const byHand = (result: Result): Report => [
     warning(`the role of the node ${name} is unknown. If it has joined since the snapshot, run as root there:`),

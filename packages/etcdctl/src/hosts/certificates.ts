@@ -1,10 +1,11 @@
 // A control plane with expired certificates goes on working on its open connections, but does not come back after a stop.
 import { X509Certificate } from "node:crypto";
-import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
-import { type ControlPlane, KUBERNETES } from "./kubeadm.ts";
-import type { Machine } from "./machine.ts";
+import { commandLine, shellCommand } from "@etcd-ts/cli";
+import { stackedApiServer } from "./api-server.ts";
+import { KUBERNETES } from "./kubeadm.ts";
+import type { Obstacle } from "./next-start.ts";
+import { isKubeadm, type Machine } from "./machine.ts";
 import { type Host, shell } from "./ssh.ts";
-import { HostError, onAll } from "./steps.ts";
 
 /** Prints the first certificate of a PEM file or a kubeconfig. No private key leaves the host. */
 const PRINT_CERTIFICATE = `file=$(sed -n 's/^ *client-certificate: *//p' "$1")
@@ -17,12 +18,13 @@ interface Needed {
   readonly cure: string | undefined;
 }
 
-function neededBy({ etcd, apiServer }: ControlPlane): Needed[] {
+/** Those of etcd itself are checked on every kind of host. */
+function neededBy(machine: Machine): Needed[] {
+  const etcd = machine.settings;
+  const apiServer = stackedApiServer(machine)?.settings;
   const renewed = (name: string, file: string): Needed => ({ file, cure: `kubeadm certs renew ${name}` });
   const ofEtcd = [
     { file: etcd.file("trusted-ca-file"), cure: undefined },
-    renewed("etcd-server", etcd.file("cert-file")),
-    renewed("etcd-peer", etcd.file("peer-cert-file")),
     renewed("etcd-healthcheck-client", `${KUBERNETES}/pki/etcd/healthcheck-client.crt`),
   ];
   if (!apiServer) return ofEtcd;
@@ -55,27 +57,24 @@ async function expiryOf(host: Host, { file, cure }: Needed): Promise<Date | unde
   }
 }
 
-async function expiredOn({ host, controlPlane }: Machine): Promise<Report[]> {
-  if (!controlPlane) return [];
+export async function expiredOn(machine: Machine): Promise<Obstacle[]> {
+  if (!isKubeadm(machine)) return [];
+  const { host } = machine;
   const nowMs = 1000 * Number((await host.must(["date", "+%s"], "cannot read the clock")).stdout);
-  const found: Report[] = [];
-  for (const needed of neededBy(controlPlane).filter(({ file }) => file !== "")) {
+  const found: Obstacle[] = [];
+  for (const needed of neededBy(machine).filter(({ file }) => file !== "")) {
     const end = await expiryOf(host, needed);
     if (end === undefined || end.getTime() >= nowMs) continue;
 
     const fact = `${host.address}:${needed.file} expired at ${end.toISOString().replace(".000", "")}.`;
     found.push(
       needed.cure === undefined
-        ? sentence(`${fact} It is a CA: see "Manual Rotation of CA Certificates" in Kubernetes' manual.`)
-        : [sentence(`${fact} Run as root there:`), commandLine(needed.cure)],
+        ? {
+            text: `${fact} It is a CA: see "Manual Rotation of CA Certificates" in Kubernetes' manual.`,
+            isCertain: true,
+          }
+        : { text: `${fact} Run as root there:`, details: commandLine(needed.cure), isCertain: true },
     );
   }
   return found;
-}
-
-/** @throws HostError with the commands that renew */
-export async function requireValidCertificates(machines: readonly Machine[]): Promise<void> {
-  const expired = (await onAll(machines, expiredOn)).flat();
-  if (expired.length === 0) return;
-  throw new HostError("a certificate has expired, so the control plane would not start again", expired);
 }

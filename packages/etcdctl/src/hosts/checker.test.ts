@@ -1,7 +1,8 @@
 import { expect, it } from "vitest";
 import type { CommandContext } from "../context.ts";
-import { checkerFor } from "./checker.ts";
+import { Checker } from "./checker.ts";
 import type { Machine } from "./machine.ts";
+import { Settings } from "./settings.ts";
 
 const { signal } = new AbortController();
 
@@ -16,16 +17,27 @@ function contextOf(isGiven: boolean): CommandContext {
   return { flags, endpoints: async () => flags.list(), savedContext: () => undefined } as unknown as CommandContext;
 }
 
-it("checkerFor() takes the client URLs of the hosts' members, unless the user has given endpoints", async () => {
+const settings = new Settings({ program: "", entries: {}, ofEtcdctl: {} });
+const machineOf = (more: object) =>
+  ({
+    host: { address: "a" },
+    tools: { isBrought: true },
+    runner: {},
+    settings,
+    data: { members: [] },
+    ...more,
+  }) as unknown as Machine;
+
+it("a Checker takes the client URLs of the hosts' members, unless the user has given endpoints", async () => {
   const members = ["a", "b", "lost"].map((name) => ({ name, clientURLs: ["http://localhost:1", `http://${name}:1`] }));
-  const machines = ["a", "b"].map((name) => ({ data: { member: { name }, members } }) as unknown as Machine);
-  const found = await checkerFor(contextOf(false), machines, signal);
+  const machines = ["a", "b"].map((name) => machineOf({ data: { member: { name }, members } }));
+  const found = await Checker.open(contextOf(false), machines, signal);
   expect(found.text("doctor")).toBe("etcdctl --endpoints=http://a:1,http://b:1 doctor");
-  expect((await checkerFor(contextOf(true), machines, signal)).endpoints).toBe("127.0.0.1:2379");
+  expect((await Checker.open(contextOf(true), machines, signal)).endpoints).toBe("127.0.0.1:2379");
 });
 
-it("checkerFor() says to install the tools on a node from which the run removes them", async () => {
-  const node = { host: { address: "a" }, tools: { isBrought: true }, controlPlane: { etcd: { flag: () => "" } } };
-  const { laterPlace } = await checkerFor(contextOf(false), [node as unknown as Machine], signal);
+it("a Checker says to install the tools on a node from which the run removes them", async () => {
+  const node = machineOf({ runner: { kind: "kubeadm" } });
+  const { laterPlace } = await Checker.open(contextOf(false), [node], signal);
   expect(laterPlace).toBe("as root on a, after you have installed etcd-ts-tools there");
 });

@@ -1,84 +1,29 @@
 // The control plane of a kubeadm node: its static pods, and how to stop them.
-import path from "node:path";
 import { sentence } from "@etcd-ts/cli";
-import { listAt, textAt } from "@etcd-ts/kubernetes";
 import { linesOf } from "./execute.ts";
-import { readYaml } from "./settings.ts";
-import type { Host } from "./ssh.ts";
+import { logReport, type Runner } from "./runner.ts";
+import { type Host, shell } from "./ssh.ts";
 import { errorsOf, HostError, onAll } from "./steps.ts";
+import { stopUnits, type Unit } from "./systemd.ts";
 
 export const KUBERNETES = "/etc/kubernetes";
 export const ETCD_MANIFEST = `${KUBERNETES}/manifests/etcd.yaml`;
+export const API_SERVER_MANIFEST = `${KUBERNETES}/manifests/kube-apiserver.yaml`;
 const ETCD_CLIENTS = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-
-export interface StaticPod {
-  /** Returns the value of a flag of its program; empty if it is not set. */
-  flag(name: string): string;
-  /** Like `flag`, for a file. Returns its path on the host. */
-  file(name: string): string;
-  /** The directories of the host that it mounts. */
-  readonly hostPaths: readonly string[];
-}
-
-export interface ControlPlane {
-  readonly etcd: StaticPod;
-  /** Undefined on a node that has only etcd. */
-  readonly apiServer: StaticPod | undefined;
-  /** Where kubectl can ask that API server. Undefined if nowhere. */
-  readonly kubectlHost: Host | undefined;
-}
-
-const normalized = (directory: string): string => path.posix.resolve("/", directory);
-
-export async function readStaticPod(host: Host, name: string): Promise<StaticPod | undefined> {
-  const pod = await readYaml(host, `${KUBERNETES}/manifests/${name}.yaml`);
-  if (pod === undefined) return undefined;
-
-  const [container] = listAt(pod, "spec", "containers");
-  const words = [...listAt(container, "command"), ...listAt(container, "args")].map(String);
-  const volumes = listAt(pod, "spec", "volumes").filter((volume) => textAt(volume, "hostPath", "path") !== "");
-  const mounts = listAt(container, "volumeMounts")
-    .flatMap((mount) => {
-      const volume = volumes.find((each) => textAt(each, "name") === textAt(mount, "name"));
-      if (volume === undefined) return [];
-      const outside = path.posix.join(textAt(volume, "hostPath", "path"), textAt(mount, "subPath"));
-      return { inside: normalized(textAt(mount, "mountPath")), outside };
-    })
-    .sort((a, b) => b.inside.length - a.inside.length);
-
-  const flag = (flagName: string): string => {
-    const at = words.findLastIndex((word) => word === `--${flagName}` || word.startsWith(`--${flagName}=`));
-    return at < 0 ? "" : words[at]?.slice(flagName.length + 3) || words[at + 1]?.replace(/^--.*/s, "") || "";
-  };
-  const file = (flagName: string): string => {
-    const inside = flag(flagName);
-    const mount = mounts.find((each) => `${inside}/`.startsWith(`${each.inside}/`));
-    return mount ? normalized(mount.outside + inside.slice(mount.inside.length)) : inside;
-  };
-  return { flag, file, hostPaths: volumes.map((volume) => normalized(textAt(volume, "hostPath", "path"))) };
-}
-
-export const mounts = (pod: StaticPod, directory: string): boolean => pod.hostPaths.includes(normalized(directory));
-
-export async function readControlPlane(host: Host, etcd: StaticPod): Promise<ControlPlane> {
-  const listed = await host.run(listing(["etcd"]));
-  if (listed.code !== 0) {
-    const advice = sentence(
-      "It stops the control plane's containers. If it is missing, install the package cri-tools.",
-    );
-    throw new HostError(`root cannot run crictl on ${host.address}`, errorsOf(listed), advice);
-  }
-
-  const apiServer = await readStaticPod(host, "kube-apiserver");
-  const hasKubectl = apiServer !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
-  return { etcd, apiServer, kubectlHost: hasKubectl ? host : undefined };
-}
 
 /** A user's pod may have a container of the same name. */
 const listing = (names: readonly string[]): string[] => [
   ...["crictl", "ps", "-q", "--name", `^(${names.join("|")})$`],
   ...["--label", "io.kubernetes.pod.namespace=kube-system"],
 ];
+
+/** Returns the IDs of etcd's containers. */
+export async function listEtcd(host: Host): Promise<string[]> {
+  const listed = await host.run(listing(["etcd"]));
+  if (listed.code === 0) return linesOf(listed.stdout);
+  const advice = sentence("It stops the control plane's containers. If it is missing, install the package cri-tools.");
+  throw new HostError(`root cannot run crictl on ${host.address}`, errorsOf(listed), advice);
+}
 
 /** One may also end by itself meanwhile, so only the second look counts. */
 async function stopContainers(host: Host, names: readonly string[], graceSeconds: number): Promise<void> {
@@ -92,13 +37,45 @@ async function stopContainers(host: Host, names: readonly string[], graceSeconds
     throw new HostError(`cannot stop the control plane's containers on ${host.address}`, results.map(errorsOf));
 }
 
-/**
- * Stops the containers, which outlive the kubelet. An API server closes its port at once, and then only waits for its
- * watches, so it gets little time.
- * @param keepsData lets requests end, and etcd transfer its leadership
- */
-export async function stopControlPlane(host: Host, keepsData: boolean): Promise<void> {
-  if (!keepsData) return stopContainers(host, [...ETCD_CLIENTS, "etcd"], 1);
-  await stopContainers(host, ETCD_CLIENTS, 2);
-  await stopContainers(host, ["etcd"], 30);
-}
+/** The kubelet begins a file for each start of a container. Returns the newest first. */
+const etcdLogs = async (host: Host): Promise<string[]> =>
+  linesOf((await host.run(shell('ls -t "$1"/kube-system_etcd-*/etcd/*.log', "/var/log/pods"))).stdout);
+
+export const kubeadmRunner = (kubelet: Unit): Runner => ({
+  kind: "kubeadm",
+  unit: kubelet,
+  title: `${kubelet.name} and the control plane`,
+  source: { manifest: ETCD_MANIFEST },
+
+  // The containers outlive the kubelet. An API server closes its port at once, and then only waits for its watches.
+  async stop(host, { keepsData }) {
+    await stopUnits(host, [kubelet.name]);
+    if (!keepsData) return stopContainers(host, [...ETCD_CLIENTS, "etcd"], 1);
+    await stopContainers(host, ETCD_CLIENTS, 2);
+    await stopContainers(host, ["etcd"], 30);
+  },
+
+  async watchStart(host) {
+    const earlier = await etcdLogs(host);
+    const starts = new Set<string>();
+    const look = async (): Promise<string[]> => (await etcdLogs(host)).filter((file) => !earlier.includes(file));
+    return {
+      async hasExited() {
+        for (const file of await look()) starts.add(file);
+        return starts.size > 1;
+      },
+      async log() {
+        const files = (await look()).slice(0, 2).reverse();
+        const journal = ["journalctl", `--unit=${kubelet.name}`, "--lines=100", "--output=cat", "--no-pager"];
+        const { stdout } = await host.run(files.length > 0 ? ["tail", "-q", "-n", "500", "--", ...files] : journal);
+        const title = `${files.length > 0 ? "etcd's log" : "the kubelet's journal"} on ${host.address}`;
+        return logReport(title, stdout.replace(/^\S+ std(?:err|out) [FP] /gm, ""));
+      },
+    };
+  },
+
+  async releaseOf(_, image) {
+    const version = /\/etcd:v?(3\.\d+\.\d+)/.exec(image)?.[1];
+    return version === undefined ? undefined : { version, own: undefined };
+  },
+});

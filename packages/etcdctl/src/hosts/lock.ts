@@ -4,7 +4,7 @@ import { sentence } from "@etcd-ts/cli";
 import { type Host, shell } from "./ssh.ts";
 import { errorsOf, HostError } from "./steps.ts";
 
-const LOCK = "/run/etcd-ts-cluster.lock";
+export const LOCK = "/run/etcd-ts-cluster.lock";
 const HELD = "etcd-ts-lock-held";
 const BUSY = 75;
 const HEARTBEAT_MS = 5_000;
@@ -27,6 +27,7 @@ echo ${HELD}
 while timeout 30 sh -c "read -r line"; do :; done`;
 
 export interface Lock {
+  readonly address: string;
   /** @throws HostError if the lock has ended with its connection */
   require(): void;
   release(): Promise<void>;
@@ -57,6 +58,7 @@ export async function takeLock(host: Host, runId: string): Promise<Lock> {
   }
   if (failure) throw new HostError(`cannot lock ${LOCK} on ${host.address}`, errorsOf(failure));
   return {
+    address: host.address,
     require() {
       if (hasEnded) throw new HostError(`the connection to ${host.address} was lost, and with it this run's lock`);
     },

@@ -1,11 +1,14 @@
 // Finds Patroni. If it runs through a restore, a former primary can win the next election, and PostgreSQL loses rows.
 import { fieldAt, type KubernetesJson, textAt } from "@etcd-ts/kubernetes";
 import { answerOf, type Result } from "./execute.ts";
-import { readYaml } from "./settings.ts";
+import { askHost } from "./agent/ask.ts";
 import type { Host } from "./ssh.ts";
 import { listServices, type Unit } from "./systemd.ts";
+import type { Equipped } from "./tools.ts";
 
-export const DEFAULT_NAMESPACE = "/service/";
+const DEFAULT_NAMESPACE = "/service/";
+/** Selects the keys that may be those of members, in any namespace. */
+export const MEMBER_KEYS = "/*/members/*";
 const OTHER_STORES = ["consul", "zookeeper", "exhibitor", "kubernetes", "raft"];
 
 /** The texts are empty if its configuration does not tell. */
@@ -46,9 +49,9 @@ function etcdHostsOf(config: KubernetesJson | undefined): string[] | undefined {
   return hosts.length > 0 ? hosts : undefined;
 }
 
-async function readPatroni(host: Host, unit: Unit): Promise<Patroni> {
+async function readPatroni(at: Equipped, unit: Unit): Promise<Patroni> {
   const file = /argv\[\]=[^;]* (\/\S+\.ya?ml) /.exec(unit.execStart)?.[1];
-  const config = file === undefined ? undefined : await readYaml(host, file);
+  const config = file === undefined ? undefined : await askHost(at, "yaml", { file });
   return {
     unit,
     namespace: `/${textAt(config, "namespace") || DEFAULT_NAMESPACE}/`.replace(/\/+/g, "/"),
@@ -61,31 +64,33 @@ async function readPatroni(host: Host, unit: Unit): Promise<Patroni> {
 }
 
 /** Returns those that run, or that are set up. @param others units that may be Patroni under any name */
-export async function findPatronis(host: Host, others: readonly Unit[]): Promise<Patroni[]> {
-  const candidates = [...(await listServices(host, "*patroni*")), ...others].filter(isPatroni);
+export async function findPatronis(at: Equipped, others: readonly Unit[]): Promise<Patroni[]> {
+  const candidates = [...(await listServices(at.host, "*patroni*")), ...others].filter(isPatroni);
   const found: Patroni[] = [];
   for (const unit of new Map(candidates.map((each) => [each.name, each])).values())
-    found.push(await readPatroni(host, unit));
+    found.push(await readPatroni(at, unit));
   return found.filter(({ unit, scope }) => unit.isRunning || scope !== "");
 }
 
-/** Returns the members in the JSON of a `get` of a namespace. */
-export function membersIn(result: Result, namespace: string): PatroniMember[] {
+/** Returns the members in the JSON of a `get`. */
+export function membersIn(result: Result): PatroniMember[] {
   const decoded = (base64 = ""): string => Buffer.from(base64, "base64").toString();
   const kvs = answerOf<{ kvs?: { key: string; value?: string; lease?: number }[] }>(result)?.kvs ?? [];
   return kvs.flatMap(({ key, value, lease }) => {
     // Citus has a group between the scope and the members.
-    const [, scope, name] = /^([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(decoded(key).slice(namespace.length)) ?? [];
-    return scope && name && /"(?:conn|api)_url"/.test(decoded(value))
+    const [, namespace, scope, name] =
+      /^(\/(?:[^/]+\/)*?)([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(decoded(key)) ?? [];
+    return namespace && scope && name && /"(?:conn|api)_url"/.test(decoded(value))
       ? { namespace, scope, name, hasLease: Boolean(lease) }
       : [];
   });
 }
 
+/** A key does not show where its namespace ends, and where its scope begins. */
 export const isOfScope = (
   patroni: Patroni,
   { namespace, scope }: Pick<PatroniMember, "namespace" | "scope">,
-): boolean => patroni.namespace === namespace && patroni.scope === scope;
+): boolean => patroni.namespace + patroni.scope === namespace + scope;
 
 export const isSameMember = (a: PatroniMember, b: PatroniMember): boolean =>
   a.namespace === b.namespace && a.scope === b.scope && a.name === b.name;

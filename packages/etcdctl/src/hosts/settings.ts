@@ -1,15 +1,109 @@
-import type { KubernetesJson } from "@etcd-ts/kubernetes";
-import type { Host } from "./ssh.ts";
+// The settings of etcd or an API server, under the names of their flags.
+import path from "node:path";
+import { askHost } from "./agent/ask.ts";
+import type { SettingsSource } from "./agent/settings.ts";
+import type { Equipped } from "./tools.ts";
 
-/** Reads a YAML file on a host, with all values as text. Returns undefined if it is missing, and null if it is no YAML. */
-export async function readYaml(host: Host, file: string): Promise<KubernetesJson | undefined> {
-  const text = await host.read(file);
-  if (text === undefined) return undefined;
-  const { parse } = await import("yaml");
-  try {
-    return parse(text, { schema: "failsafe", uniqueKeys: false, logLevel: "error" }) ?? null;
-  } catch {
-    // The parser's message would quote the file, which may have passwords.
-    return null;
+/** Go's spellings, and those of YAML 1.1. */
+const TRUE = /^(?:1|t|true|y|yes|on)$/i;
+
+export interface Setting {
+  readonly value: string;
+  /** If the value names a file: its path on the host. */
+  readonly path: string;
+  /** The file, unit or process that has it. */
+  readonly origin: string;
+}
+
+export interface SettingsAnswer {
+  /** A path, or the name of an image. */
+  readonly program: string;
+  readonly entries: Readonly<Record<string, Setting>>;
+  /** The ETCDCTL_ variables that some installers keep with those of etcd. */
+  readonly ofEtcdctl: Readonly<Record<string, Setting>>;
+  /** Why the entries may be incomplete or wrong. */
+  readonly doubt?: string | undefined;
+  /** The doubt is a file that the program could not read either. */
+  readonly isUnreadable?: boolean | undefined;
+  readonly configChangedMs?: number | undefined;
+  /** Of a pod: the directories of the host that it mounts, and the other manifests of its name. */
+  readonly hostPaths?: readonly string[] | undefined;
+  readonly rivals?: readonly string[] | undefined;
+  /** Of a process: its start, and whether its program has been replaced since. */
+  readonly startedMs?: number | undefined;
+  readonly isReplaced?: boolean | undefined;
+}
+
+export interface Change {
+  readonly setting: string;
+  /** Undefined if it is not set. */
+  readonly before: string | undefined;
+  readonly after: string | undefined;
+}
+
+export class Settings {
+  readonly found: SettingsAnswer;
+
+  constructor(found: SettingsAnswer) {
+    this.found = found;
   }
+
+  get doubt(): string | undefined {
+    return this.found.doubt;
+  }
+
+  /** Returns an empty text if it is not set. */
+  flag(name: string): string {
+    return this.found.entries[name]?.value ?? "";
+  }
+
+  /** Like `flag`, for a file. Returns its path on the host. */
+  file(name: string): string {
+    return this.flag(name) && (this.found.entries[name]?.path ?? "");
+  }
+
+  list(name: string): string[] {
+    return this.flag(name).split(/ *, */).filter(Boolean);
+  }
+
+  isOn(name: string): boolean {
+    return TRUE.test(this.flag(name));
+  }
+
+  originOf(name: string): string {
+    return this.found.entries[name]?.origin ?? "";
+  }
+
+  mounts(directory: string): boolean {
+    return this.found.hostPaths?.includes(path.posix.resolve("/", directory)) ?? false;
+  }
+
+  /** Where these settings are in doubt, those of the last start are the best evidence. */
+  or(last: Settings | undefined): Settings {
+    if (this.doubt === undefined || !last) return this;
+    return new Settings({ ...this.found, entries: { ...last.found.entries, ...this.found.entries } });
+  }
+
+  changesSince(earlier: Settings): Change[] {
+    const names = new Set([...Object.keys(earlier.found.entries), ...Object.keys(this.found.entries)]);
+    const shown = (name: string, value: string): string | undefined =>
+      value === "" ? undefined : name.includes("password") ? "***" : value;
+    return [...names]
+      .sort()
+      .filter((name) => earlier.flag(name) !== this.flag(name))
+      .map((name) => ({ setting: name, before: shown(name, earlier.flag(name)), after: shown(name, this.flag(name)) }));
+  }
+}
+
+/** Returns undefined for a source that is undefined, or a manifest that does not exist. */
+export async function readSettings(
+  at: Equipped,
+  ...sources: readonly (SettingsSource | undefined)[]
+): Promise<(Settings | undefined)[]> {
+  const wanted = sources.filter((source) => source !== undefined);
+  const answers = wanted.length > 0 ? await askHost(at, "settings", wanted) : [];
+  return sources.map((source) => {
+    const found = source && answers[wanted.indexOf(source)];
+    return found ? new Settings(found) : undefined;
+  });
 }

@@ -1,4 +1,5 @@
 // Asks systemd about units, and stops and starts them.
+import type { Account } from "./agent/tls.ts";
 import { linesOf } from "./execute.ts";
 import type { Host } from "./ssh.ts";
 
@@ -6,6 +7,9 @@ import type { Host } from "./ssh.ts";
 const STOPPED_WITH = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
 /** These start the unit whenever they restart, or when their time has come. */
 const STARTING = ["WantedBy", "UpheldBy", "TriggeredBy"];
+
+const OWN_ROOT = ["RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths"];
+const PREPARING = ["ExecStartPre", "RuntimeDirectory"];
 
 export interface Unit {
   /** Without `.service`. */
@@ -15,7 +19,22 @@ export interface Unit {
   readonly isRunning: boolean;
   readonly isActive: boolean;
   readonly isEnabled: boolean;
+  /** Its last start has ended, and none is waiting. */
+  readonly hasExited: boolean;
+  /** Since it was last started by hand. */
+  readonly restarts: number;
+  /** Its files have changed since systemd has read them. */
+  readonly needsReload: boolean;
+  /** 0 if it has none. */
+  readonly mainPid: number;
   readonly user: string;
+  /** Undefined if it may read any file, or if its user exists only while it runs. */
+  readonly account: Account | undefined;
+  readonly workingDirectory: string;
+  /** Its paths are not those of the host. */
+  readonly hasOwnRoot: boolean;
+  /** Files may come into being only when it starts. */
+  readonly preparesFiles: boolean;
   readonly execStart: string;
   /** As systemd prints it: assignments, with spaces between them. */
   readonly environment: string;
@@ -33,7 +52,19 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     "LoadState",
     "ActiveState",
     "UnitFileState",
+    "SubState",
+    "Job",
+    "NRestarts",
+    "NeedDaemonReload",
+    "MainPID",
     "User",
+    "Group",
+    "SupplementaryGroups",
+    "DynamicUser",
+    "AmbientCapabilities",
+    "WorkingDirectory",
+    ...OWN_ROOT,
+    ...PREPARING,
     "ExecStart",
     "Environment",
     "EnvironmentFiles",
@@ -50,13 +81,26 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     properties.flatMap((property) => value(property).split(" ").filter(Boolean).map(unquoted));
 
   const state = value("ActiveState");
+  const isRunning = state !== "inactive" && state !== "failed";
+  const isSet = (property: string): boolean => value(property) !== "";
+  const isRestricted =
+    isSet("User") && value("DynamicUser") !== "yes" && !value("AmbientCapabilities").includes("cap_dac");
+  const groups = `${value("Group")} ${value("SupplementaryGroups")}`.split(" ").filter(Boolean);
   return {
     name: shortName(value("Id") || name),
     isLoaded: value("LoadState") === "loaded",
-    isRunning: state !== "inactive" && state !== "failed",
+    isRunning,
     isActive: state === "active",
     isEnabled: !["disabled", "linked"].includes(value("UnitFileState")),
+    hasExited: isRunning ? value("SubState").startsWith("auto-restart") : !isSet("Job"),
+    restarts: Number(value("NRestarts")),
+    needsReload: value("NeedDaemonReload") === "yes",
+    mainPid: Number(value("MainPID")),
     user: value("User"),
+    account: isRestricted ? { user: value("User"), groups } : undefined,
+    workingDirectory: value("WorkingDirectory").replace(/^[!-]/, ""),
+    hasOwnRoot: OWN_ROOT.some(isSet),
+    preparesFiles: PREPARING.some(isSet),
     execStart: value("ExecStart"),
     environment: value("Environment"),
     environmentFiles: lines.flatMap((line) => /^EnvironmentFiles=(.+) \(ignore_errors=/.exec(line)?.[1] ?? []),
@@ -109,6 +153,12 @@ export const namesOf = (units: readonly Unit[]): string[] => units.map(({ name }
 
 export async function stopUnits(host: Host, names: readonly string[]): Promise<void> {
   if (names.length > 0) await host.must(["systemctl", "stop", "--", ...names], `cannot stop ${names.join(", ")}`);
+}
+
+/** Otherwise the next start would ignore an edit, and the next boot would not. */
+export async function reloadIfChanged(host: Host, name: string): Promise<void> {
+  if ((await showUnit(host, name)).needsReload)
+    await host.must(["systemctl", "daemon-reload"], "cannot reload systemd");
 }
 
 /** Does not wait, because etcd's unit is ready only when it has a quorum. */

@@ -1,7 +1,8 @@
 // What to do about a host that is lost, or a kubeadm node that was reinstalled: restore the others, and add it afterwards.
 import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { NO_MANIFEST } from "../../hosts/examine.ts";
 import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
-import type { Machine } from "../../hosts/machine.ts";
+import { isKubeadm, type Machine } from "../../hosts/machine.ts";
 import type { Unreached } from "../../hosts/session.ts";
 import { UnreachableHostError } from "../../hosts/ssh.ts";
 import { HostError } from "../../hosts/steps.ts";
@@ -11,12 +12,12 @@ export type CommandFor = (machines: readonly Machine[], flags: readonly string[]
 
 const MAY_SERVE =
   "If the others already serve the data of the earlier restore, a new one discards their writes. " +
-  "Then only replace the lost member, with `etcdctl member remove` and `etcdctl member add`.";
+  "Then only replace the lost member, with `etcdctl cluster join`.";
 
-function entriesOf({ data, controlPlane, name: given }: Machine): string[] {
-  const name = given || controlPlane?.etcd.flag("name") || data.member?.name || "NAME";
-  const advertised = controlPlane?.etcd.flag("initial-advertise-peer-urls");
-  const urls = advertised ? advertised.split(",") : (data.member?.peerURLs ?? ["PEER_URL"]);
+function entriesOf({ data, settings, name: given }: Machine): string[] {
+  const name = given || data.member?.name || settings.flag("name") || "NAME";
+  const advertised = settings.list("initial-advertise-peer-urls");
+  const urls = advertised.length > 0 ? advertised : (data.member?.peerURLs ?? ["PEER_URL"]);
   return urls.map((url) => `${name}=${url}`);
 }
 
@@ -24,11 +25,11 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
   const restore = commandLine(
     shellCommand(commandFor(others, ["--initial-cluster", others.flatMap(entriesOf).join()])),
   );
-  const node = others.find(({ controlPlane }) => controlPlane);
+  const node = others.find(isKubeadm);
   if (!node)
     return [
       restore,
-      sentence("Afterwards, take it out of your endpoints, and add its successor with `etcdctl member add`."),
+      sentence("Afterwards, take it out of your endpoints, and add its successor with `etcdctl cluster join`."),
     ];
   return [
     restore,
@@ -50,9 +51,12 @@ export function requireAllHosts(
   unreached: readonly Unreached[],
   { commandFor, hasKeptPlan }: { readonly commandFor: CommandFor; readonly hasKeptPlan: boolean },
 ): void {
-  const isKubeadm = machines.some(({ controlPlane }) => controlPlane);
-  const isReinstalled = ({ controlPlane, data, unit }: Machine): boolean =>
-    isKubeadm && !controlPlane && !data.member && (unit.name === "kubelet" || !unit.isRunning);
+  const hasManifest = (machine: Machine): boolean => isKubeadm(machine) && machine.settings !== NO_MANIFEST;
+  const isReinstalled = (machine: Machine): boolean =>
+    machines.some(hasManifest) &&
+    !hasManifest(machine) &&
+    !machine.data.member &&
+    (isKubeadm(machine) || !machine.runner.unit.isRunning);
   const others = machines.filter((machine) => !isReinstalled(machine));
 
   if (unreached.length > 0) {

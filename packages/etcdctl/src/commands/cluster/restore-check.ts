@@ -18,6 +18,8 @@ import type { Finding } from "../doctor/finding.ts";
 import type { Clients } from "./clients.ts";
 
 const MEMBERS_WAIT_MS = 120_000;
+/** A member stores its client URLs when it has joined a quorum. */
+const PUBLISH_WAIT_MS = 30_000;
 const API_WAIT_MS = 300_000;
 const UNITS_WAIT_MS = 10_000;
 
@@ -39,17 +41,12 @@ function areRestored({ restoreVerdict, members, clusters }: DoctorAnswer, names:
 }
 
 /** Warns before the question if the final check is likely to fail for a reason other than the restore. */
-export async function reachReport(checker: Checker, machines: readonly Machine[]): Promise<Report> {
-  if (!machines.every(({ data }) => data.isRunning)) return undefined;
-  const result = await checker.run("endpoint", "status", "--write-out=json", "--command-timeout=2s");
-  if (answerOf<unknown[] | null>(result)?.length) return undefined;
-  return [
-    warning(
-      "the members run, but none answers there, so that check may fail. Check the endpoints, certificates and login.",
-    ),
-    errorsOf(result),
-  ];
-}
+export const reachReport = (checker: Checker, machines: readonly Machine[]): Report =>
+  !checker.isSettled &&
+  machines.every(({ data }) => data.isRunning) &&
+  warning(
+    "the members run, but none answers there, so that check may fail. Check the endpoints, certificates and login.",
+  );
 
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
 export async function awaitMembers(
@@ -58,10 +55,18 @@ export async function awaitMembers(
   { restored, members }: Pick<AnyMachinePlan, "restored" | "members">,
 ): Promise<readonly Finding[]> {
   session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
-  await checker.findEndpoints?.();
+  const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
+  // The restored members may have other URLs, or be the first that answer at all.
+  const findWay = async (): Promise<boolean> => {
+    const isPublished = await checker.readEndpoints();
+    if (isPublished) await checker.settle();
+    return isPublished;
+  };
+  if (!checker.isSettled || !checker.isOnGivenEndpoints)
+    await poll(findWay, Boolean, { ...wait, timeoutMs: PUBLISH_WAIT_MS });
+
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
   const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
-  const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
   const isFinal = (each: DoctorAnswer | undefined): boolean =>
     each?.restoreVerdict !== "not known yet" || areRestored(each, members);
   const answer = await poll(ask, isFinal, wait);

@@ -12,11 +12,12 @@ import {
 } from "@etcd-ts/cli";
 import { lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
-import type { Machine } from "../../hosts/machine.ts";
+import { isKubeadm, type Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
 import { requireLeftOutStopped } from "./left-out.ts";
 import { isOld, makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
+import { requireStart } from "./restore-start.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
 import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
 
@@ -40,10 +41,18 @@ interface Planned extends Omit<KeptPlan, "units"> {
 export interface Preview extends Planned {
   readonly clients: AllClients;
   readonly secrets: Secrets;
-  /** Warnings about the old voters that are left out. */
-  readonly leftOut: Report;
+  /** About the members' next start. */
+  readonly doubts: Report;
   /** Whether an unfinished restore has another snapshot, or other flags. */
   readonly replacesPlan: boolean;
+}
+
+/** The old data gives the members, and the revision that the new one must exceed. A damaged database hides that. */
+function plannerAmong(machines: readonly Machine[]): Machine {
+  const first = machines[0] as Machine;
+  const isSound = ({ data }: Machine): boolean =>
+    data.revision !== undefined && data.members.filter(({ isLearner }) => !isLearner).length === machines.length;
+  return first.data.revision === undefined ? (machines.find(isSound) ?? first) : first;
 }
 
 async function choosePlan(
@@ -59,7 +68,7 @@ async function choosePlan(
       return { key, since: same.since, plan: same.plan, targets, warnings: [], isResumed: true };
   }
 
-  const { plan, warnings } = await makePlan(machines[0]!, options.flags);
+  const { plan, warnings } = await makePlan(plannerAmong(machines), options.flags);
   const targets = await onAll(machines, (machine) => targetOf(machine, plan.anyMachine));
   const since = new Date().toISOString().replace(/\.\d+/, "");
   return { key, since, plan, targets, warnings, isResumed: false, finished: same };
@@ -87,17 +96,18 @@ export async function preview(
       OTHER_MEMBERS,
     );
 
-  const leftOut = await requireLeftOutStopped(machines, planned.plan.anyMachine);
+  await requireLeftOutStopped(machines, planned.plan.anyMachine);
+  const doubts = await requireStart(planned.targets, planned.plan.anyMachine);
 
   const earlierOf = (i: number) => kept[0]?.units.find(({ member }) => member === planned.targets[i]?.name);
   const hosts = clients.hosts.map((each, i) => withEarlier(each, earlierOf(i)));
   const replacesPlan = kept.some(({ key }) => key !== planned.key);
-  return { ...planned, clients: { ...clients, hosts }, secrets: await checking, leftOut, replacesPlan };
+  return { ...planned, clients: { ...clients, hosts }, secrets: await checking, doubts, replacesPlan };
 }
 
 export function previewReport(previewed: Preview, { file }: Snapshot, checker: Checker): Report {
   const { plan, targets, warnings, clients, secrets, since, isResumed, finished } = previewed;
-  const first = targets[0]!.machine;
+  const first = plannerAmong(targets.map(({ machine }) => machine));
   const row = (data: DataSummary | undefined, title: string): string[] =>
     data
       ? [`${data.revision ?? "unknown"}`, `${data.currentKeys ?? "unknown"}`, title]
@@ -109,7 +119,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     // Most hosts only repeat the warnings of the plan.
     own.some((line) => !warnings.includes(line)) && own.map((line) => commandLine(line)),
     machine.warnings.map((text) => warning(text, { lead: "  " })),
-    machine.controlPlane &&
+    isKubeadm(machine) &&
       isOld({ state }) &&
       sentence("This is a kubeadm node, so its kubelet and its control plane will be stopped.", { lead: "  " }),
     lacksKubectl(machine) &&
@@ -126,7 +136,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     targets.map(hostReport),
     blankLine,
     secrets.warnings,
-    previewed.leftOut,
+    previewed.doubts,
     elsewhereReport(clients),
     finished && [
       sentence(`The restore of ${finished.since} is complete, so this is a new one.`),

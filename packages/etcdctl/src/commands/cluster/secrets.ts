@@ -1,6 +1,7 @@
 // An API server that cannot read one Secret never becomes ready.
 import { commandLine, type EncryptionAnswer, type EncryptionGroup, type Report, sentence, warning } from "@etcd-ts/cli";
-import { hasApiServer, withLooseApiServer } from "../../hosts/api-server.ts";
+import { apiServersOn } from "../../hosts/api-server.ts";
+import type { Settings } from "../../hosts/settings.ts";
 import { askEtcdutl, type Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { COPY } from "./work-directory.ts";
@@ -9,6 +10,8 @@ export interface Secrets {
   readonly warnings: Report;
   /** The keys in etcd of the objects that some API server cannot read. */
   readonly unreadable: readonly string[];
+  /** Set if the snapshot has encrypted objects that nothing could check. A sentence. */
+  readonly unchecked: string | undefined;
 }
 
 interface Finding {
@@ -17,8 +20,8 @@ interface Finding {
   readonly group: EncryptionGroup;
 }
 
-async function findingsOn(machine: Machine): Promise<Finding[]> {
-  const apiServer = machine.controlPlane?.apiServer ?? machine.looseApiServer;
+/** Without an API server, all that is encrypted counts as unreadable. */
+async function findingsOn(machine: Machine, apiServer?: Settings): Promise<Finding[]> {
   const file = apiServer?.file("encryption-provider-config") ?? "";
   const prefix = apiServer?.flag("etcd-prefix");
   const flags = [...(file ? [`--encryption-config=${file}`] : []), ...(prefix ? [`--etcd-prefix=${prefix}`] : [])];
@@ -45,12 +48,16 @@ function findingText({ machine: { address }, file, group }: Finding): string {
 
 /** @throws HostError if an API server could not read the snapshot, unless the user accepts that */
 export async function checkSecrets(machines: readonly Machine[], acceptsLoss: boolean): Promise<Secrets> {
-  const check = (machine: Machine): Promise<Finding[] | HostError> =>
-    findingsOn(machine).catch((error: unknown) => {
+  const check = (machine: Machine, apiServer?: Settings): Promise<Finding[] | HostError> =>
+    findingsOn(machine, apiServer).catch((error: unknown) => {
       if (error instanceof HostError) return error;
       throw error;
     });
-  const results = await onAll([...machines.filter(hasApiServer), ...withLooseApiServer(machines)], check);
+  const all = machines.flatMap((machine) =>
+    apiServersOn(machine, machines).map(({ settings }) => ({ machine, settings })),
+  );
+  const known = all.filter(({ settings }) => settings.doubt === undefined);
+  const results = await onAll(known, ({ machine, settings }) => check(machine, settings));
   const failures = results.filter((each) => each instanceof HostError);
   const findings = results.flatMap((each) => (each instanceof HostError ? [] : each));
   const lost = findings.filter(({ group }) => group.state !== "unknown");
@@ -75,8 +82,22 @@ export async function checkSecrets(machines: readonly Machine[], acceptsLoss: bo
     );
   }
 
+  const doubts = all.flatMap(({ machine, settings }) =>
+    settings.doubt ? `on ${machine.address}, ${settings.doubt}` : [],
+  );
+  const reasons = all.length === 0 ? ["none of the hosts has an API server of this cluster"] : doubts;
+  const encrypted = reasons.length > 0 ? await check(machines[0] as Machine) : [];
+  const isUnchecked = Array.isArray(encrypted) && encrypted.length > 0;
+  const isUnsure = isUnchecked || failures.length > 0 || findings.length > lost.length;
+
   return {
+    unchecked: isUnsure ? "Whether the API servers can read the snapshot's encrypted Secrets is unknown." : undefined,
     warnings: [
+      isUnchecked &&
+        warning(
+          `the snapshot has encrypted Secrets, with ${encrypted.map(({ group }) => group.key).join(", ")}, and they are not checked: ${reasons.join("; ")}.`,
+        ),
+      isUnchecked && sentence("Check them where an API server has its configuration, with `etcdutl check encryption`."),
       failures.map(({ message, details }) => [warning(message), details]),
       findings.map((finding) => warning(findingText(finding))),
     ],

@@ -3,7 +3,6 @@ import { commandLine, sentence } from "@etcd-ts/cli";
 import type { Checker } from "../../hosts/checker.ts";
 import { isSameMember, membersIn } from "../../hosts/patroni.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
-import { otherDataDir } from "../../hosts/unit-data-dir.ts";
 import type { Preview } from "./restore-preview.ts";
 import { PLAN } from "./work-directory.ts";
 
@@ -18,27 +17,11 @@ function refuseRepetition({ finished }: Preview, checker: Checker): void {
   );
 }
 
-/** An empty directory is a new disk, or a mistake that would start an old member beside the restored ones. */
-async function refuseOtherDataDir({ targets }: Preview): Promise<void> {
-  await onAll(
-    targets.filter(({ state }) => state === "none"),
-    async ({ machine }) => {
-      const { address, dataDir } = machine;
-      const other = await otherDataDir(machine);
-      if (other === undefined) return;
-      throw new HostError(
-        `${address} has no member in ${dataDir}, and the settings of its etcd name ${other}`,
-        sentence(`List that host as ${address}:${other}, or correct those settings.`),
-      );
-    },
-  );
-}
-
 /** Without a quorum, no lease ends, and the keys say nothing. The read then fails, so that the restore can go on. */
 async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker: Checker): Promise<void> {
-  const namespaces = [...new Set(elsewhere.map(({ namespace }) => namespace))];
-  const live = await onAll(namespaces, async (namespace) =>
-    membersIn(await checker.run("get", namespace, "--prefix", "--write-out=json"), namespace),
+  const scopes = [...new Set(elsewhere.map(({ namespace, scope }) => `${namespace}${scope}/`))];
+  const live = await onAll(scopes, async (prefix) =>
+    membersIn(await checker.run("get", prefix, "--prefix", "--write-out=json")),
   );
   const running = live
     .flat()
@@ -55,6 +38,5 @@ async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker
 /** @throws HostError */
 export async function requireSafeUnattended(previewed: Preview, checker: Checker): Promise<void> {
   refuseRepetition(previewed, checker);
-  await refuseOtherDataDir(previewed);
   await refuseRunningPatroni(previewed, checker);
 }

@@ -1,0 +1,151 @@
+// Decides what `cluster join` has to do for a host, and whether it may.
+import { humanBytes, sentence } from "@etcd-ts/cli";
+import type { MemberView, View } from "../../hosts/agent/view.ts";
+import type { Machine } from "../../hosts/machine.ts";
+import { minorOf, type Obstacle } from "../../hosts/next-start.ts";
+import type { Release } from "../../hosts/runner.ts";
+import { HostError } from "../../hosts/steps.ts";
+import { idOf, silenceReport } from "./rolling-checks.ts";
+import { isConnected, serves, titleOf } from "./spare.ts";
+
+const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
+/** That of a cluster that has never had a key. */
+const EMPTY_REVISION = 1;
+const KEEP_DATA = sentence(
+  "It may have the only copy of some writes. If the others have lost their data, follow docs/operating/recovery.md of etcd-ts. " +
+    "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
+);
+
+export interface Identity {
+  readonly name: string;
+  readonly peerUrls: readonly string[];
+}
+
+export interface JoinPlan extends Identity {
+  /** The member that the host has, or replaces. */
+  readonly old: MemberView | undefined;
+  /** `promote`: its learner runs, as after an interruption. */
+  readonly step: "nothing" | "promote" | "add";
+}
+
+/** @throws HostError if the host's settings do not tell */
+export function identityOf({ address, settings, data, name: given }: Machine): Identity {
+  const isKnown = settings.doubt === undefined;
+  const name = settings.flag("name") || (isKnown ? "default" : (given ?? data.member?.name));
+  const own = settings.list("initial-advertise-peer-urls");
+  const peerUrls = own.length > 0 ? own : (data.member?.peerURLs ?? []);
+  if (name && peerUrls.length > 0) return { name, peerUrls };
+
+  const cause = isKnown ? "its settings lack initial-advertise-peer-urls" : settings.doubt;
+  throw new HostError(`the name or the peer URL of the member on ${address} is unknown, because ${cause}`);
+}
+
+function requireOneCluster(view: View, machine: Machine, isNamed: boolean): void {
+  const { address } = machine;
+  const isOwn = ({ id }: { id: string }): boolean => id === idOf(machine) && machine.data.isRunning;
+  const strangers = view.strangers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
+  if (strangers.length > 0) {
+    throw new HostError(
+      `the endpoints belong to two clusters: ${strangers.join(", ")} to one, and the others to another`,
+      sentence("Run `etcdctl doctor`, and name only the members that have your data in --endpoints."),
+    );
+  }
+  if (view.strangers.some((each) => isOwn(each) && each.isInUse))
+    throw new HostError(`the etcd on ${address} serves in another cluster, which has further members`);
+
+  // A member that has lost its data may have founded a cluster of its own.
+  const isAlone = view.members.every(isOwn);
+  if (view.members.length === 0 || (isAlone && (!isNamed || view.failures.length > 0))) {
+    const advice = sentence("Name the cluster's other members with --endpoints.");
+    throw new HostError(`no other member than that of ${address} answers`, silenceReport(view), advice);
+  }
+  if (view.leader === undefined) {
+    const advice = sentence(
+      "Start its members with `etcdctl cluster restart`, or follow docs/operating/recovery.md of etcd-ts.",
+    );
+    throw new HostError("the cluster has no leader, so it cannot take a member", silenceReport(view), advice);
+  }
+}
+
+function requireNothingLost(view: View, { address, data }: Machine): void {
+  const revision = Math.max(
+    ...view.members.filter(({ id }) => id !== data.member?.id).map(({ status }) => status?.revision ?? 0),
+  );
+  const hasData = data.revision === undefined ? data.members.length > 0 : data.revision > EMPTY_REVISION;
+  if (hasData && revision <= EMPTY_REVISION)
+    throw new HostError(`${address} has data, and the cluster is empty`, KEEP_DATA);
+  if ((data.revision ?? 0) > revision)
+    throw new HostError(`${address} has revision ${data.revision}, and the cluster has only ${revision}`, KEEP_DATA);
+}
+
+/** @param isNamed the user has given endpoints @throws HostError */
+export function planJoin(view: View, machine: Machine, isNamed: boolean): JoinPlan {
+  const { address, data } = machine;
+  requireOneCluster(view, machine, isNamed);
+  const { name, peerUrls } = identityOf(machine);
+  // The data comes last, because a disk may be a copy of another member's.
+  const old =
+    view.members.find((member) => member.peerUrls.some((url) => peerUrls.includes(url))) ??
+    view.members.find((member) => member.name === name && (name !== "default" || member.id === idOf(machine)));
+  const plan = { name, peerUrls, old };
+
+  const isOwn = old?.id === idOf(machine) && data.isRunning && !view.strangers.some(({ id }) => id === old.id);
+  const isCorrupt = view.alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === old?.id);
+  if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
+  if (isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt) return { ...plan, step: "nothing" };
+
+  const live = [old, data.isRunning ? view.members.find(({ id }) => id === idOf(machine)) : undefined].find(
+    (member) => member && !(isOwn && member.status) && (serves(member) || isConnected(view, member)),
+  );
+  if (live) {
+    throw new HostError(
+      `member ${titleOf(live)} at ${live.peerUrls.join()} still runs in the cluster`,
+      sentence(
+        `Correct the name and the peer URL in the settings on ${address}. If you mean to replace that member, stop its etcd first.`,
+      ),
+    );
+  }
+  requireNothingLost(view, machine);
+  return { ...plan, step: "add" };
+}
+
+/** Returns what keeps the host's etcd from running in this cluster, apart from its certificates. */
+export function obstaclesToJoin(view: View, { address, settings }: Machine, release: Release | undefined): Obstacle[] {
+  const others = view.members.flatMap(({ status }) => status ?? []);
+  const texts: string[] = [];
+
+  const quota = Number(settings.flag("quota-backend-bytes")) || DEFAULT_QUOTA_BYTES;
+  const quotas = others.flatMap((status) => status.quota ?? []);
+  const needed = quotas.length > 0 ? Math.min(...quotas) : Math.min(...others.map(({ dbSize }) => dbSize));
+  if (quota > 0 && quota < needed) {
+    texts.push(
+      `${address} has a quota of ${humanBytes(quota)}, and the others have ${quotas.length > 0 ? "one" : "databases"} of ${humanBytes(needed)}. ` +
+        `The first member that is full stops all writes, so set quota-backend-bytes there to ${quotas.length > 0 ? needed : "theirs"}.`,
+    );
+  }
+
+  const oldest = Math.min(...others.map(({ version }) => minorOf(version)));
+  const step = release ? minorOf(release.version) - oldest : 0;
+  if (step < 0 || step > 1)
+    texts.push(`${address} has etcd ${release?.version}, and the cluster runs 3.${oldest}. Install that version.`);
+
+  if (settings.isOn("enable-v2")) {
+    texts.push(
+      `enable-v2 is set in ${settings.originOf("enable-v2")} on ${address}, and this command copies no keys of the v2 API. ` +
+        "Remove that setting, or take the single steps in docs/operating/replace-member.md of etcd-ts.",
+    );
+  }
+  return texts.map((text) => ({ text, isCertain: settings.doubt === undefined }));
+}
+
+/** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
+export function foundsCluster({ settings }: Machine): boolean {
+  const names = new Set(settings.list("initial-cluster").map((entry) => entry.split("=")[0]));
+  const isDiscovered = ["discovery", "discovery-srv", "discovery-token"].some((name) => settings.flag(name) !== "");
+  return (
+    settings.doubt === undefined &&
+    !isDiscovered &&
+    names.size <= 1 &&
+    settings.flag("initial-cluster-state") !== "existing"
+  );
+}

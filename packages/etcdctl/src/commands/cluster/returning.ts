@@ -1,0 +1,106 @@
+// Starts a member, and waits until it is back.
+import { type Report, sentence } from "@etcd-ts/cli";
+import type { MemberView, View } from "../../hosts/agent/view.ts";
+import { awaitApiServer, hasApiServer } from "../../hosts/api-server.ts";
+import type { Checker } from "../../hosts/checker.ts";
+import { isStopped, type Machine } from "../../hosts/machine.ts";
+import type { StartWatch } from "../../hosts/runner.ts";
+import type { Session } from "../../hosts/session.ts";
+import { HostError, poll } from "../../hosts/steps.ts";
+import { dependentsOf, inactiveOf, namesOf, type Unit } from "../../hosts/systemd.ts";
+import { isPatroni } from "../../hosts/patroni.ts";
+import { serves } from "./spare.ts";
+
+/** For a member, its API server and its other units, each. */
+const RETURN_WAIT_MS = 300_000;
+
+/** A member that is stopped and started again. */
+export interface Turn {
+  readonly machine: Machine;
+  /** systemd stops these together with etcd. */
+  readonly dependents: readonly Unit[];
+}
+
+export const unitsOf = ({ machine, dependents }: Turn): string[] => namesOf([machine.runner.unit, ...dependents]);
+
+/** @param otherWay how to do the job without a stop @throws HostError if Patroni would stop too */
+export async function turnOf(machine: Machine, otherWay?: Report): Promise<Turn> {
+  const { address, host, runner } = machine;
+  const dependents = await dependentsOf(host, [runner.unit], "stopped");
+  const patroni = dependents.find(isPatroni);
+  if (!patroni) return { machine, dependents };
+
+  throw new HostError(
+    `systemd would stop ${patroni.name} together with ${runner.unit.name} on ${address}, and PostgreSQL would fail over`,
+    otherWay ?? sentence(`Let ${patroni.name} only want that unit, and not require it.`),
+  );
+}
+
+/** @throws HostError if etcd has outlived the stop */
+export async function stopMember(session: Session, machine: Machine): Promise<void> {
+  const { address, host, runner } = machine;
+  session.say(sentence(`Stopping ${runner.title} on ${address}`));
+  await runner.stop(host, { keepsData: true });
+  if (await isStopped(machine)) return;
+  throw new HostError(`etcd still runs on ${address}, so the unit that was stopped is not etcd's. Name it with --unit`);
+}
+
+export interface Started extends Turn {
+  readonly id: string;
+  readonly watch: StartWatch;
+}
+
+/**
+ * Waits until `look` returns no reason to go on waiting.
+ * @throws HostError with the end of the member's log, if it exits or the time is up
+ */
+export async function awaitWhileRunning(
+  { signal }: Session,
+  { machine, watch }: Started,
+  look: () => Promise<string | undefined>,
+): Promise<void> {
+  const attempt = async () => {
+    const reason = await look();
+    return { reason, hasExited: reason !== undefined && (await watch.hasExited()) };
+  };
+  const wait = { timeoutMs: RETURN_WAIT_MS, signal };
+  const { reason, hasExited } = await poll(attempt, (each) => each.reason === undefined || each.hasExited, wait);
+  if (reason === undefined) return;
+
+  const text = hasExited ? "has exited" : `${reason} after ${RETURN_WAIT_MS / 60_000} minutes`;
+  throw new HostError(`etcd on ${machine.address} ${text}`, await watch.log());
+}
+
+/** The old process was seen to end, so any answer of that member comes from a new one. */
+export async function awaitServing(
+  session: Session,
+  checker: Checker,
+  started: Started,
+  onView: (view: View) => void = () => {},
+): Promise<MemberView> {
+  let member: MemberView | undefined;
+  await awaitWhileRunning(session, started, async () => {
+    if (!checker.isSettled) await checker.settle();
+    const view = await checker.view();
+    onView(view);
+    member = view.members.find(({ id }) => id === started.id);
+    if (!member?.status) return member?.silence ?? `does not answer ${checker.place}`;
+    if (!serves(member) || member.status.leader !== view.leader) return "has no leader";
+    return member.status.isCaughtUp ? undefined : "has not caught up";
+  });
+  return member as MemberView;
+}
+
+/** Waits for the API server, and for the units that were active before the stop. */
+export async function awaitClients({ signal }: Session, { machine, dependents }: Turn): Promise<void> {
+  const wait = { timeoutMs: RETURN_WAIT_MS, signal };
+  if (hasApiServer(machine)) await awaitApiServer(machine, wait);
+
+  const awaited = namesOf(dependents.filter(({ isActive }) => isActive));
+  const inactive = await poll(
+    () => inactiveOf(machine.host, awaited),
+    ({ length }) => length === 0,
+    wait,
+  );
+  if (inactive.length > 0) throw new HostError(`started on ${machine.address}, but not active: ${inactive.join(", ")}`);
+}

@@ -1,0 +1,142 @@
+// The one question before a member stops: can it be spared, and will it start again?
+import { commandLine, type Report, sentence } from "@etcd-ts/cli";
+import type { MemberView, View } from "../../hosts/agent/view.ts";
+import { isApiServerReady, lacksKubectl } from "../../hosts/api-server.ts";
+import type { Checker } from "../../hosts/checker.ts";
+import type { Machine } from "../../hosts/machine.ts";
+import { failedHandshakes, type Obstacle, obstaclesInFiles, obstaclesToRelease } from "../../hosts/next-start.ts";
+import { HostError, onAll } from "../../hosts/steps.ts";
+import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "./spare.ts";
+
+export const idOf = ({ data }: Machine): string => data.member?.id ?? "";
+
+export const memberOf = (view: View, machine: Machine): MemberView | undefined =>
+  view.members.find(({ id }) => id === idOf(machine));
+
+export const silenceReport = ({ failures }: View): Report => failures.map((line) => commandLine(line));
+
+/** @throws HostError if kubectl cannot tell when an API server is ready */
+export function requireKubectl(machines: readonly Machine[]): void {
+  const unasked = machines.find(lacksKubectl);
+  if (!unasked) return;
+  throw new HostError(
+    `root cannot run kubectl on ${unasked.address}`,
+    sentence("It tells when the next API server may stop. If it is missing, install the package kubectl."),
+  );
+}
+
+/** @throws HostError unless each host has another member of the cluster */
+export function requireMembers(view: View, machines: readonly Machine[], checker: Checker): void {
+  for (const machine of machines) {
+    const { address, dataDir, data } = machine;
+    if (!data.member) {
+      throw new HostError(
+        `there is no member in ${dataDir} of ${address}`,
+        sentence("Name etcd's own data directory. If the member has lost its data, use `etcdctl cluster join`."),
+      );
+    }
+    const title = `member ${data.member.name} on ${address}`;
+    if (machines.find((each) => idOf(each) === idOf(machine)) !== machine)
+      throw new HostError(`${title} is listed twice`);
+    if (view.members.length > 0 && !memberOf(view, machine))
+      throw new HostError(`${title} is not a member of the cluster at ${checker.endpoints}`);
+  }
+}
+
+/** @throws HostError if a restart has changed the members, as force-new-cluster does */
+export function requireSameMembers(before: readonly Pick<MemberView, "id" | "name">[], view: View): void {
+  const listOf = (members: typeof before): string => members.map(({ id, name }) => `${name} (${id})`).join(", ");
+  const idsOf = (members: typeof before): string =>
+    members
+      .map(({ id }) => id)
+      .sort()
+      .join();
+  if (view.leader === undefined || idsOf(before) === idsOf(view.members)) return;
+  throw new HostError(
+    `the members have changed from ${listOf(before)} to ${listOf(view.members)}`,
+    sentence(
+      "Unless somebody has changed them meanwhile, look for force-new-cluster in the settings, and run `etcdctl doctor`.",
+    ),
+  );
+}
+
+export interface Return {
+  readonly obstacles: readonly Obstacle[];
+  /** The peers that it cannot connect to, while it reaches others. */
+  readonly missingLinks: readonly Obstacle[];
+}
+
+/** @param version the one with which the member has run, if it is known */
+export async function checkReturn(view: View, machine: Machine, version: string | undefined): Promise<Return> {
+  const { host, runner, settings, data } = machine;
+  const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
+  const peerUrls = data.members.length > 1 || peers.length > 0 ? (data.member?.peerURLs ?? []) : [];
+  const release = await runner.releaseOf(host, settings.found.program);
+  const [inFiles, toRelease] = await Promise.all([
+    obstaclesInFiles([{ machine, peerUrls }]),
+    obstaclesToRelease(machine, release, version),
+  ]);
+  // A fault in its own files explains the handshakes too.
+  const failed = inFiles.length > 0 ? [] : await failedHandshakes(machine, peers);
+  const isCutOff = failed.length === peers.length;
+  return { obstacles: [...inFiles, ...toRelease, ...(isCutOff ? failed : [])], missingLinks: isCutOff ? [] : failed };
+}
+
+/** Returns the machines in the order of their turns: those that are down first, and the leader last. */
+export function inOrder<Each extends { readonly machine: Machine }>(view: View, all: readonly Each[]): Each[] {
+  const rankOf = ({ machine }: Each): number => {
+    const member = memberOf(view, machine);
+    if (!member || !serves(member)) return 0;
+    return member.id === view.leader ? 2 : 1;
+  };
+  return all.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** Returns why a member must not stop now. @param machines all that are listed */
+export async function reasonsToWait(view: View, machine: Machine, machines: readonly Machine[]): Promise<string[]> {
+  const member = memberOf(view, machine);
+  if (!member || (!machine.data.isRunning && !member.status)) return [];
+  const reasons = reasonsToKeep(view, member);
+  if (reasons.length > 0) return reasons;
+
+  const readiness = await onAll(machines, isApiServerReady);
+  const unready = machines.filter((_, i) => readiness[i] === false).map(({ address }) => address);
+  const isMissed = readiness[machines.findIndex(({ address }) => address === machine.address)] === true;
+  return isMissed ? unready.map((address) => `the API server on ${address} is not ready`) : [];
+}
+
+/** Returns the members that go next: one, or without a quorum all that are down. Otherwise returns the refusal. */
+export async function nextGroup<Each extends { readonly machine: Machine }>(
+  view: View,
+  left: readonly Each[],
+  { machines, checker }: { readonly machines: readonly Machine[]; readonly checker: Checker },
+): Promise<Each[] | HostError> {
+  const unhealthy = `the cluster at ${checker.endpoints} is not healthy, as seen ${checker.place}`;
+  if (!view.members.some(serves)) {
+    const known = view.members.length > 0 ? view.members : (machines[0]?.data.members ?? []);
+    const listed = left.map((each) => {
+      const id = idOf(each.machine);
+      return {
+        each,
+        id,
+        isLearner: known.some((member) => member.id === id && member.isLearner),
+        isRunning: each.machine.data.isRunning,
+      };
+    });
+    const group = groupWithoutQuorum(view, listed, known.filter(({ isLearner }) => !isLearner).length);
+    return group.length > 0 ? group.map(({ each }) => each) : new HostError(unhealthy, silenceReport(view));
+  }
+
+  const refusals: Report[] = [];
+  for (const each of inOrder(view, left)) {
+    const reasons = await reasonsToWait(view, each.machine, machines);
+    if (reasons.length === 0) return [each];
+    refusals.push(refusals.length === 0 && cannotSpare(each.machine, reasons));
+  }
+  return new HostError(unhealthy, refusals);
+}
+
+export const cannotSpare = ({ address }: Machine, reasons: readonly string[]): Report => [
+  sentence(`It cannot spare ${address}:`),
+  reasons.map((reason) => sentence(`${reason}.`, { lead: "- " })),
+];

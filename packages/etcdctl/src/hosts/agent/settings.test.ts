@@ -1,0 +1,113 @@
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { afterEach, beforeEach, expect, it } from "vitest";
+import { Settings } from "../settings.ts";
+import type { Unit } from "../systemd.ts";
+import { type SettingsSource, settings } from "./settings.ts";
+import { parseEnvironmentFile } from "./systemd-syntax.ts";
+
+let folder: string;
+beforeEach(() => {
+  folder = fs.mkdtempSync(path.join(os.tmpdir(), "settings-"));
+});
+afterEach(() => fs.rmSync(folder, { recursive: true }));
+
+function write(name: string, text: string): string {
+  fs.writeFileSync(path.join(folder, name), text);
+  return path.join(folder, name);
+}
+
+const read = (source: SettingsSource) => new Settings(settings([source])[0]!);
+const ofUnit = (line: string, more: Partial<Unit> = {}) => {
+  const execStart = `{ path=${line.split(" ")[0]} ; argv[]=${line} ; ignore_errors=no ; status=0/0 }`;
+  return read({ unit: { name: "etcd", execStart, environment: "", environmentFiles: [], ...more } as Unit });
+};
+
+it("an environment file is read as systemd reads it", () => {
+  const text = '# A=1\n;B=1\nexport C=1\n D = "a \\"b\\"" \r\nE=\'x\ny\'\nF=one\\\ntwo\nG=1 # text\nH=$D\nI=\n';
+  expect(Object.fromEntries(parseEnvironmentFile(text))).toEqual({
+    D: 'a "b"',
+    E: "x\ny",
+    F: "onetwo",
+    G: "1 # text",
+    H: "$D",
+    I: "",
+  });
+});
+
+it("a unit's files override its variables, and its flags are expanded", () => {
+  write("1.env", "ETCD_NAME=first\nARGS=\"--wal-dir '/a b' -force-new-cluster\"\nBASE=/srv");
+  const last = write("2.env", "ETCD_NAME=second");
+  const environmentFiles = [`${folder}/*.env`, `${folder}/missing`];
+  const environment = 'ETCD_NAME=unit "ETCD_CERT_FILE=my cert"';
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: systemd's syntax
+  const found = ofUnit("/bin/etcd $ARGS --data-dir=${BASE}/my data", {
+    environment,
+    environmentFiles,
+    workingDirectory: "/w",
+  });
+  expect([found.flag("name"), found.originOf("name"), found.doubt]).toEqual(["second", last, undefined]);
+  expect(["wal-dir", "data-dir", "cert-file"].map((name) => found.file(name))).toEqual([
+    "/a b",
+    "/srv/my data",
+    "/w/my cert",
+  ]);
+  expect(found.isOn("force-new-cluster")).toBe(true);
+});
+
+it("a configuration file takes the place of all flags and variables", () => {
+  const config = write(
+    "etcd.yml",
+    "name: 010\nForce-New-Cluster: yes\npeer-transport-security: {cert-file: /p, allowed-cn: [\na, b]}\n---\n",
+  );
+  const environmentFiles = [write("default", `DAEMON_ARGS="--config-file ${config}"`)];
+  const found = ofUnit("/bin/etcd $DAEMON_ARGS", { environment: "ETCD_DATA_DIR=/unused", environmentFiles });
+  expect(["name", "data-dir", "peer-cert-file"].map((name) => found.flag(name))).toEqual(["010", "", "/p"]);
+  expect([found.isOn("force-new-cluster"), found.list("peer-cert-allowed-cn")]).toEqual([true, ["a", "b"]]);
+});
+
+it("settings that cannot be read are in doubt, and the reason quotes no file", () => {
+  const config = write("etcd.yml", "password: [secret\n  - x: {");
+  expect(ofUnit(`/bin/etcd --config-file ${config}`).doubt).toMatch(/^cannot read \S+: line \d is not valid YAML$/);
+  expect(ofUnit("/bin/sh -c exec etcd --data-dir /d").doubt).toBe("the unit etcd starts /bin/sh");
+  expect(ofUnit("/bin/etcd", { hasOwnRoot: true }).doubt).toContain("file system of its own");
+  expect(read({ manifest: write("etcd.yaml", "") }).doubt).toContain("describes no pod");
+});
+
+it.each([
+  ["exec etcd --force-new-cluster", true],
+  ["ETCD_FORCE_NEW_CLUSTER=false exec etcd # --force-new-cluster", false],
+])("a wrapper with the line %j forces a new cluster: %s", (line, isForced) => {
+  const found = ofUnit(write("etcd", `#!/bin/bash\n${line}\n`));
+  expect([found.doubt !== undefined, found.isOn("force-new-cluster")]).toEqual([true, isForced]);
+});
+
+it("a manifest is read as the kubelet reads it, and a second file with the same pod is noticed", () => {
+  const text = `metadata: {name: etcd}
+disk: &disk {hostPath: {path: /mnt/fast}}
+spec:
+  containers:
+  - command: [etcd,
+"--data-dir=/var/lib/etcd/d", "--name=$(NODE)"]# a comment
+    env: [{name: NODE, value: a}, {name: ETCD_SNAPSHOT_COUNT, value: "5"}]
+    volumeMounts: [{name: data, mountPath: /var/lib/etcd}]
+  volumes: [{<<: *disk, name: data}]
+---
+`;
+  const rival = write("etcd.yaml.bak", text);
+  write(".etcd.yaml.swp", text);
+  const found = read({ manifest: write("etcd.yaml", text) });
+  expect([found.file("data-dir"), found.flag("name"), found.flag("snapshot-count")]).toEqual(["/mnt/fast/d", "a", "5"]);
+  expect([found.mounts("/mnt/fast/"), found.found.rivals]).toEqual([true, [rival]]);
+});
+
+it("the changes between two settings hide a password", () => {
+  const changes = ofUnit("/bin/etcd --name a --discovery-password x").changesSince(
+    ofUnit("/bin/etcd --name a --debug"),
+  );
+  expect(changes).toEqual([
+    { setting: "debug", before: "true", after: undefined },
+    { setting: "discovery-password", before: undefined, after: "***" },
+  ]);
+});

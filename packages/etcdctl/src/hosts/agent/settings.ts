@@ -1,0 +1,216 @@
+// Reads the settings with which a program runs, or will start: those of a process, a unit or a static pod.
+import fs from "node:fs";
+import path from "node:path";
+import { decodeText, readSmallFile, TextError } from "@etcd-ts/client/text";
+import { isSameFile } from "@etcd-ts/formats/disk-space";
+import { errnoText } from "@etcd-ts/formats/go/errno";
+import { parseYamlAsText } from "@etcd-ts/formats/yaml";
+import { fieldAt, isObject, type KubernetesJson, listAt, textAt } from "@etcd-ts/kubernetes";
+import type { Setting, SettingsAnswer } from "../settings.ts";
+import type { Unit } from "../systemd.ts";
+import { readProc, readProcLink } from "./processes.ts";
+import { commandOf, parseEnvironmentFile, splitWords } from "./systemd-syntax.ts";
+
+const FILE_BYTES_MAX = 2 ** 20;
+const FLAG = /^--?([a-z][\w-]*)(?:=(.*))?$/s;
+const SECTIONS: Readonly<Record<string, string>> = {
+  "client-transport-security": "",
+  "peer-transport-security": "peer-",
+};
+const FORCE_IN_SCRIPT = /^[^#\n]*force[-_]new[-_]cluster(?!=["']?(?:false|0))/im;
+
+type Text = Omit<Setting, "path">;
+
+interface Start {
+  readonly program: string;
+  readonly args: readonly string[];
+  /** Where the arguments are written. */
+  readonly origin: string;
+  readonly variables: ReadonlyMap<string, Text>;
+  /** Returns where the host has a file that the program names. */
+  onHost(file: string): string;
+}
+
+/** The parser's message may quote the file, which may have passwords. */
+function readYaml(file: string): KubernetesJson {
+  try {
+    return parseYamlAsText(decodeText(readSmallFile(file, FILE_BYTES_MAX)));
+  } catch (error) {
+    const reason = error instanceof TextError ? `line ${error.line} is not valid YAML` : errnoText(error);
+    throw new Error(`cannot read ${file}: ${reason}`, { cause: error });
+  }
+}
+
+/** Returns null if the file cannot be read. */
+export function yaml({ file }: { readonly file: string }): KubernetesJson {
+  try {
+    return readYaml(file);
+  } catch {
+    return null;
+  }
+}
+
+/** etcd takes no other arguments than flags, so any further word belongs to the value before it. */
+function flagsIn({ args, origin }: Start): [string, Text][] {
+  const flags: [name: string, words: string[]][] = [];
+  for (const word of args) {
+    const [, name, value] = FLAG.exec(word) ?? [];
+    if (name === undefined) flags.at(-1)?.[1].push(word);
+    else flags.push([name, value === undefined ? [] : [value]]);
+  }
+  return flags.map(([name, words]) => [name, { value: words.length > 0 ? words.join(" ").trim() : "true", origin }]);
+}
+
+const variablesIn = ({ variables }: Start, prefix: string): [string, Text][] =>
+  [...variables]
+    .filter(([name, { value }]) => name.startsWith(prefix) && name === name.toUpperCase() && value !== "")
+    .map(([name, text]) => [name.slice(prefix.length).toLowerCase().replaceAll("_", "-"), text]);
+
+function keysIn(map: KubernetesJson, origin: string, prefix = ""): [string, Text][] {
+  return Object.entries(isObject(map) ? map : {}).flatMap(([written, value]): [string, Text][] => {
+    const key = written.toLowerCase();
+    if (Object.hasOwn(SECTIONS, key)) return keysIn(value, origin, SECTIONS[key]);
+    if (value === null || isObject(value)) return [];
+    return [[prefix + key.replace(/^allowed-/, "cert-allowed-"), { value: String(value), origin }]];
+  });
+}
+
+/** With a configuration file, etcd ignores all other flags and variables. */
+function interpret(start: Start): SettingsAnswer {
+  const placed = (all: [string, Text][]): Record<string, Setting> =>
+    Object.fromEntries(all.map(([name, text]) => [name, { ...text, path: start.onHost(text.value) }]));
+  const given = placed([...variablesIn(start, "ETCD_"), ...flagsIn(start)]);
+  const config = given["config-file"];
+  const known = { program: start.program, ofEtcdctl: placed(variablesIn(start, "ETCDCTL_")) };
+  if (!config) return { ...known, entries: given };
+
+  try {
+    const entries = { ...placed(keysIn(readYaml(config.path), config.path)), "config-file": config };
+    return { ...known, entries, configChangedMs: fs.statSync(config.path).mtimeMs };
+  } catch (error) {
+    return { ...known, entries: {}, doubt: errnoText(error), isUnreadable: true };
+  }
+}
+
+function ofProcess(pid: number): SettingsAnswer {
+  const [program = "", ...args] = readProc(pid, "cmdline").split("\0").slice(0, -1);
+  const origin = `the process ${pid}`;
+  const onHost = (file: string): string => {
+    const inside = path.resolve(readProcLink(pid, "cwd"), file);
+    const throughProc = `/proc/${pid}/root${inside}`;
+    return isSameFile(inside, throughProc) || !fs.existsSync(throughProc) ? inside : throughProc;
+  };
+  const variables = assignmentsIn(readProc(pid, "environ").split("\0"), origin);
+  const startedMs = startOf(pid);
+  const isReplaced = readProcLink(pid, "exe").endsWith(" (deleted)");
+  return { ...interpret({ program, args, origin, variables: new Map(variables), onHost }), startedMs, isReplaced };
+}
+
+/** The kernel counts hundredths of a second since the boot. */
+function startOf(pid: number): number {
+  const ticksOf = (each: number | "self"): number => Number(readProc(each, "stat").split(") ").at(-1)?.split(" ")[19]);
+  return performance.timeOrigin - 10 * (ticksOf("self") - ticksOf(pid));
+}
+
+const assignmentsIn = (words: readonly string[], origin: string): [string, Text][] =>
+  words.map((word) => [word.split("=")[0] ?? "", { value: word.replace(/^[^=]*=?/, ""), origin }]);
+
+function filesMatching(pattern: string): string[] {
+  const folder = path.dirname(pattern);
+  if (!/[*?]/.test(pattern) || !fs.existsSync(folder)) return [pattern];
+  const escaped = path.basename(pattern).replace(/[^\w*?]/g, "\\$&");
+  const matcher = new RegExp(`^(?!\\.)${escaped.replaceAll("*", ".*").replaceAll("?", ".")}$`);
+  const names = fs.readdirSync(folder).filter((name) => matcher.test(name));
+  return names.sort().map((name) => path.join(folder, name));
+}
+
+/** Returns the text of a shell script; undefined for any other program. */
+function scriptIn(program: string): string | undefined {
+  try {
+    const text = Buffer.from(readSmallFile(program, FILE_BYTES_MAX)).toString();
+    return /^#!.*sh\b/.test(text) ? text : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function ofUnit(unit: Unit): SettingsAnswer {
+  const origin = `the unit ${unit.name}`;
+  const variables = new Map(assignmentsIn(splitWords(unit.environment), origin));
+  for (const file of unit.environmentFiles.flatMap(filesMatching).filter((each) => fs.existsSync(each))) {
+    for (const [name, value] of parseEnvironmentFile(fs.readFileSync(file, "utf8")))
+      variables.set(name, { value, origin: file });
+  }
+  const [program = "", ...args] = commandOf(unit.execStart, (name) => variables.get(name)?.value ?? "");
+  const expanded = [...unit.execStart.matchAll(/\$\{?(\w+)/g)].flatMap(([, name = ""]) => variables.get(name) ?? []);
+  const origins = new Set([origin, ...expanded.map((each) => each.origin)]);
+  const onHost = (file: string): string => path.resolve(unit.workingDirectory || "/", file);
+  const start = { program, args, origin: [...origins].join(" or "), variables, onHost };
+
+  const script = scriptIn(program);
+  const isDirect = script === undefined && /^(?:etcd|kube-apiserver)/.test(path.basename(program));
+  if (isDirect && !unit.hasOwnRoot) return interpret(start);
+
+  const found = interpret({ ...start, args: [] });
+  const isForced = FORCE_IN_SCRIPT.test(`${args.join(" ")}\n${script}`);
+  const force = { value: "true", path: "", origin: script === undefined ? origin : program };
+  const doubt = isDirect
+    ? `${origin} has a file system of its own`
+    : `${origin} starts ${program || "an unknown program"}`;
+  return { ...found, entries: { ...found.entries, ...(isForced && { "force-new-cluster": force }) }, doubt };
+}
+
+function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
+  const [container] = listAt(pod, "spec", "containers");
+  if (container === undefined) throw new Error(`${origin} describes no pod`);
+  const volumes = listAt(pod, "spec", "volumes").filter((volume) => textAt(volume, "hostPath", "path") !== "");
+  const mounts = listAt(container, "volumeMounts")
+    .flatMap((mount) => {
+      const volume = volumes.find((each) => textAt(each, "name") === textAt(mount, "name"));
+      if (volume === undefined) return [];
+      const outside = path.join(textAt(volume, "hostPath", "path"), textAt(mount, "subPath"));
+      return { inside: path.resolve("/", textAt(mount, "mountPath")), outside };
+    })
+    .sort((a, b) => b.inside.length - a.inside.length);
+  const onHost = (file: string): string => {
+    const mount = mounts.find(({ inside }) => `${file}/`.startsWith(`${inside}/`));
+    return mount ? path.resolve("/", mount.outside + file.slice(mount.inside.length)) : file;
+  };
+
+  const variables = new Map<string, Text>();
+  const expand = (word: KubernetesJson): string =>
+    String(word).replace(/\$\((\w+)\)/g, (all, name: string) => variables.get(name)?.value ?? all);
+  for (const each of listAt(container, "env").filter((variable) => fieldAt(variable, "valueFrom") === undefined))
+    variables.set(textAt(each, "name"), { value: expand(textAt(each, "value")), origin });
+  const args = [...listAt(container, "command"), ...listAt(container, "args")].map(expand);
+
+  const found = interpret({ program: textAt(container, "image"), args, origin, variables, onHost });
+  const hostPaths = volumes.map((volume) => path.resolve("/", textAt(volume, "hostPath", "path")));
+  const isWrapped = /(?:^|\/)(?:ba)?sh$/.test(args[0] ?? "");
+  return { ...found, hostPaths, ...(isWrapped && { doubt: `${origin} starts a shell` }) };
+}
+
+function ofManifest(file: string): SettingsAnswer {
+  const pod = readYaml(file);
+  const name = textAt(pod, "metadata", "name");
+  // The kubelet reads every file whose name does not begin with a dot.
+  const rivals = filesMatching(path.join(path.dirname(file), "*")).filter(
+    (other) => other !== file && name !== "" && textAt(yaml({ file: other }), "metadata", "name") === name,
+  );
+  return { ...ofPod(pod, file), rivals };
+}
+
+export type SettingsSource = { readonly pid: number } | { readonly unit: Unit } | { readonly manifest: string };
+
+/** Returns null for a manifest that does not exist. */
+function read(source: SettingsSource): SettingsAnswer | null {
+  try {
+    if ("pid" in source) return ofProcess(source.pid);
+    if ("unit" in source) return ofUnit(source.unit);
+    return fs.existsSync(source.manifest) ? ofManifest(source.manifest) : null;
+  } catch (error) {
+    return { program: "", entries: {}, ofEtcdctl: {}, doubt: errnoText(error), isUnreadable: true };
+  }
+}
+
+export const settings = (sources: readonly SettingsSource[]): (SettingsAnswer | null)[] => sources.map(read);

@@ -1,0 +1,176 @@
+// Finds out what runs etcd on a host, and reads its settings. It changes nothing.
+import path from "node:path";
+import { sentence } from "@etcd-ts/cli";
+import { askHost } from "./agent/ask.ts";
+import type { MemberProcess, Processes } from "./agent/processes.ts";
+import { API_SERVER_MANIFEST, ETCD_MANIFEST, kubeadmRunner, listEtcd } from "./kubeadm.ts";
+import { type ApiServer, isKubeadm, type Machine, type Operand, readMember } from "./machine.ts";
+import { isDedicated, refuseOtherManagers, requireListed, requireOwner, serviceOf } from "./owner.ts";
+import type { Runner } from "./runner.ts";
+import { readSettings, Settings } from "./settings.ts";
+import { HostError } from "./steps.ts";
+import { listServices, showUnit, type Unit } from "./systemd.ts";
+import { systemdRunner } from "./systemd-runner.ts";
+import type { Equipped } from "./tools.ts";
+
+const DEFAULT_UNIT = "etcd";
+export const NO_MANIFEST = new Settings({
+  program: "",
+  entries: {},
+  ofEtcdctl: {},
+  doubt: `${ETCD_MANIFEST} is missing`,
+});
+
+interface Seen extends Equipped, Processes {
+  readonly address: string;
+  /** Of etcd's static pod. */
+  readonly pod: Settings | undefined;
+  /** The one that the user has named, or else the default. */
+  readonly unit: Unit;
+  readonly isNamed: boolean;
+}
+
+/** Returns the directory on which etcd would start; empty if that is unknown. */
+export function dataDirIn(runner: Runner, settings: Settings): string {
+  if (settings.doubt !== undefined) return "";
+  const byDefault = path.posix.resolve(
+    runner.unit.workingDirectory || "/",
+    `${settings.flag("name") || "default"}.etcd`,
+  );
+  return settings.file("data-dir") || (runner.kind === "systemd" ? byDefault : "");
+}
+
+/** Returns the units whose names suggest etcd, each with the data directory that its settings name. */
+async function etcdUnits(seen: Seen): Promise<{ unit: Unit; dataDir: string }[]> {
+  const units = await listServices(seen.host, "*etcd*");
+  const all = await readSettings(seen, ...units.map((unit) => ({ unit })));
+  return units.map((unit, i) => ({ unit, dataDir: all[i]?.file("data-dir") ?? "" }));
+}
+
+/** A second etcd counts also while it is down, because that is when it is restored. */
+async function hasSeveral(seen: Seen): Promise<boolean> {
+  const { members, pod } = seen;
+  const inUse = (await etcdUnits(seen)).filter(({ unit }) => unit.isRunning || (unit.isEnabled && pod === undefined));
+  const named = new Set([pod?.file("data-dir"), ...inUse.map(({ dataDir }) => dataDir)].filter(Boolean));
+  const inUnits = members.filter((each) => serviceOf(each) !== undefined).length;
+  return named.size > 1 || inUnits + Number(pod !== undefined) > 1;
+}
+
+async function findDataDir(seen: Seen): Promise<string> {
+  const { address, members, pod, unit, isNamed } = seen;
+  if (!isNamed && (await hasSeveral(seen)))
+    throw new HostError(
+      `${address} has more than one etcd`,
+      sentence("Name the data directory, or the unit with --unit."),
+    );
+
+  const isPod = pod !== undefined && (!isNamed || unit.name === "kubelet");
+  const [settings] = isPod ? [pod] : await readSettings(seen, unit.isLoaded ? { unit } : undefined);
+  const named = settings && dataDirIn(isPod ? kubeadmRunner(unit) : systemdRunner(unit), settings);
+  const owned = members.filter((each) => !isNamed || [unit.name, undefined].includes(serviceOf(each)));
+  // The unit etcd of a package may be unused.
+  const isIdle = !isNamed && !isPod && !unit.isRunning && owned.some((each) => serviceOf(each) !== undefined);
+  return (!isIdle && named) || (owned.length === 1 && owned[0]?.dataDir) || "";
+}
+
+/** Returns the unit whose settings name the directory of a stopped member, if only one does. */
+async function unitByDataDir(seen: Seen, dataDir: string): Promise<Unit | undefined> {
+  const naming = (await etcdUnits(seen)).filter((each) => each.dataDir === path.posix.resolve(dataDir));
+  return naming.length === 1 ? naming[0]?.unit : undefined;
+}
+
+async function findUnit(seen: Seen, dataDir: string, own: MemberProcess | undefined): Promise<Unit> {
+  if (seen.isNamed) return seen.unit;
+  if (!own) return (await unitByDataDir(seen, dataDir)) ?? seen.unit;
+
+  const service = serviceOf(own);
+  const unit = service === undefined || service === seen.unit.name ? seen.unit : await showUnit(seen.host, service);
+  return isDedicated(unit, own) ? unit : seen.unit;
+}
+
+async function findRunner(seen: Seen, dataDir: string, own: MemberProcess | undefined): Promise<Runner> {
+  const { address, host, pod, members, isNamed } = seen;
+  const place = { address, dataDir };
+  const service = own && serviceOf(own);
+  refuseOtherManagers(place, isNamed ? seen.unit.name : (service ?? ""));
+
+  // A kubeadm node may also have an unused unit etcd, or a unit for a second etcd with another directory.
+  const isOnlyEtcd = !isNamed && (!seen.unit.isLoaded || (own?.isContained === true && !seen.unit.isRunning));
+  const isPod = pod !== undefined && (seen.unit.name === "kubelet" || isOnlyEtcd || pod.mounts(dataDir));
+  if (isPod && service === undefined) {
+    requireListed(place, own, await listEtcd(host));
+    return kubeadmRunner(await showUnit(host, "kubelet"));
+  }
+  // Its manifests may have been moved away.
+  if (seen.unit.name === "kubelet" && service === undefined) return kubeadmRunner(seen.unit);
+
+  const unit = await findUnit(seen, dataDir, own);
+  if (unit.isLoaded || own?.cgroup || own?.isContained) requireOwner({ ...place, members, unit, isNamed });
+  return systemdRunner(unit);
+}
+
+/** A manifest or a unit tells how the API server will start, and also shows one that is down. */
+async function findApiServers(seen: Seen, runner: Runner, manifest: Settings | undefined): Promise<ApiServer[]> {
+  const { host } = seen;
+  if (isKubeadm({ runner })) {
+    const hasKubectl = manifest !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
+    return manifest ? [{ settings: manifest, isStacked: true, kubectlHost: hasKubectl ? host : undefined }] : [];
+  }
+
+  const units = (await listServices(host, "*kube-apiserver*")).map((unit) => ({ unit }));
+  const sources = seen.apiServers.length > 0 ? seen.apiServers.map((pid) => ({ pid })) : units;
+  const found = manifest && !manifest.doubt ? [manifest] : [manifest, ...(await readSettings(seen, ...sources))];
+  return found.flatMap((settings) => (settings ? { settings, isStacked: false } : []));
+}
+
+function warningsAbout(address: string, { unit }: Runner, settings: Settings): string[] {
+  const warnings: string[] = [];
+  if (settings.doubt === NO_MANIFEST.doubt)
+    warnings.push(`${address} has no ${ETCD_MANIFEST}. Put it back, or etcd will not start.`);
+  else if (settings.doubt) warnings.push(`the settings of etcd's next start are unknown, because ${settings.doubt}.`);
+  for (const file of settings.found.rivals ?? [])
+    warnings.push(
+      `${file} describes the same pod as etcd.yaml, and the kubelet may start either. Move it out of that directory.`,
+    );
+  if (!unit.isEnabled)
+    warnings.push(
+      `${unit.name} is not enabled. Run systemctl enable ${unit.name} afterwards, or a reboot loses this member.`,
+    );
+  return warnings;
+}
+
+/** @param unitName undefined unless the user has named it @throws HostError if stopping its unit would not stop that etcd */
+export async function examine(operand: Operand, at: Equipped, unitName: string | undefined): Promise<Machine> {
+  const { address } = operand;
+  const [processes, unit, [pod, apiManifest]] = await Promise.all([
+    askHost(at, "processes", { dataDir: operand.dataDir }),
+    showUnit(at.host, unitName ?? DEFAULT_UNIT),
+    readSettings(at, { manifest: ETCD_MANIFEST }, { manifest: API_SERVER_MANIFEST }),
+  ]);
+  const first = { ...at, ...processes, address, pod, unit, isNamed: unitName !== undefined };
+  const dataDir = operand.dataDir || (await findDataDir(first));
+  const seen = dataDir === operand.dataDir ? first : { ...first, ...(await askHost(at, "processes", { dataDir })) };
+
+  const own = seen.members.find(({ isHolder }) => isHolder);
+  const runner = await findRunner(seen, dataDir, own);
+  const [[next = NO_MANIFEST, running], apiServers] = await Promise.all([
+    readSettings(at, runner.source, own && { pid: own.pid }),
+    findApiServers(seen, runner, apiManifest),
+  ]);
+  const settings = next.or(running);
+  const walDir = own?.walDir ?? (settings.doubt === undefined ? settings.file("wal-dir") : undefined);
+  const data = await readMember({ ...at, dataDir, walDir });
+  const warnings = warningsAbout(address, runner, settings);
+  return { ...operand, ...at, dataDir, runner, settings, process: own, running, walDir, apiServers, data, warnings };
+}
+
+/** Looks again at a machine whose unit and directory are known. */
+export async function reexamine(machine: Machine): Promise<Machine> {
+  const now = await examine(machine, machine, machine.runner.unit.name);
+  return {
+    ...now,
+    settings: now.settings.or(machine.settings),
+    walDir: now.walDir ?? machine.walDir,
+    apiServers: machine.apiServers,
+  };
+}

@@ -1,0 +1,199 @@
+// Will a member start again? "It runs" does not tell: etcd keeps its connections, and reads its settings only once.
+import { commandLine, type Report, sentence, shellCommand, warning } from "@etcd-ts/cli";
+import { askHost } from "./agent/ask.ts";
+import type { MemberView } from "./agent/view.ts";
+import { expiredOn } from "./certificates.ts";
+import { dataDirIn } from "./examine.ts";
+import { linesOf } from "./execute.ts";
+import { askEtcdutl, directoryFlags, isKubeadm, type Machine } from "./machine.ts";
+import type { Release } from "./runner.ts";
+import { readSettings } from "./settings.ts";
+import { errorsOf, HostError, onAll } from "./steps.ts";
+import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
+
+const KUBEADM_NAMES = { server: "etcd-server", peer: "etcd-peer", peerClient: "etcd-peer" };
+
+export interface Obstacle {
+  /** Names the host, the file and the fix. */
+  readonly text: string;
+  readonly details?: Report;
+  /** False if it rests on settings that are in doubt. */
+  readonly isCertain: boolean;
+  /** It could cost the other members too, so even a doubt keeps the member from starting beside them. */
+  readonly isFatal?: boolean;
+}
+
+const reportOf = ({ text, details }: Obstacle): Report => [sentence(text, { lead: "- " }), details];
+
+/** @throws HostError with the obstacles, if there are any */
+export function refuse(
+  obstacles: readonly Obstacle[],
+  verdict = "etcd would not return at its next start",
+  advice?: Report,
+): void {
+  if (obstacles.length > 0) throw new HostError(verdict, obstacles.map(reportOf), advice);
+}
+
+export const isDecisive = ({ isCertain, isFatal = false }: Obstacle): boolean => isCertain || isFatal;
+
+export const asWarnings = (obstacles: readonly Obstacle[]): Report =>
+  obstacles.map(({ text, details }) => [warning(text), details]);
+
+const isKnown = ({ settings }: Machine): boolean => settings.doubt === undefined;
+
+/** The member would remove all others from the cluster. */
+async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
+  const manifests = (machine.settings.found.rivals ?? []).map((manifest) => ({ manifest }));
+  const all = [machine.settings, ...(await readSettings(machine, ...manifests))];
+  return all.flatMap((settings) => {
+    if (!settings?.isOn("force-new-cluster")) return [];
+    const where = `${settings.originOf("force-new-cluster")} on ${machine.address}`;
+    const isOfLastStart =
+      settings.originOf("force-new-cluster") === machine.running?.originOf("force-new-cluster") && !isKnown(machine);
+    const fix = isOfLastStart ? "Remove that setting, and restart this member by hand once." : "Remove that setting.";
+    return {
+      text: `force-new-cluster is set in ${where}, so its member would remove all others. ${fix}`,
+      isCertain: !isOfLastStart,
+      isFatal: true,
+    };
+  });
+}
+
+export async function startsElsewhere(machine: Machine): Promise<Obstacle[]> {
+  const { address, host, runner, settings, dataDir } = machine;
+  const named = dataDirIn(runner, settings);
+  if (named === "") return [];
+  const resolved = await host.run(["realpath", "-m", "--", named, dataDir]);
+  if (resolved.code !== 0 || new Set(linesOf(resolved.stdout)).size === 1) return [];
+  // A bind mount gives a directory a second path.
+  if (await host.succeeds(["test", named, "-ef", dataDir])) return [];
+
+  const origin = settings.originOf("data-dir") || `the unit ${runner.unit.name}`;
+  const fix = isKubeadm(machine)
+    ? "If an earlier restore has changed that hostPath, stop the control plane and set it back, as kubeadm upgrade would"
+    : `If you mean that etcd, list its host as ${address}:${named}. Otherwise correct those settings, or name another --unit`;
+  return [
+    { text: `By ${origin}, etcd on ${address} starts on ${named}, and not on ${dataDir}. ${fix}.`, isCertain: true },
+  ];
+}
+
+async function tlsFactsOf(machine: Machine, peerUrls: readonly string[]): Promise<TlsFacts> {
+  const { address, settings, runner } = machine;
+  const roles = rolesOf(settings);
+  const account = isKubeadm(machine) || !isKnown(machine) ? undefined : runner.unit.account;
+  const sets = roles.map((role) => tlsPathsOf(settings, role));
+  const files =
+    roles.length > 0 ? await askHost(machine, "tlsFiles", { sets, account }) : { nowMs: 0, loaded: [], unreadable: [] };
+  return {
+    ...files,
+    address,
+    settings,
+    peerUrls,
+    loaded: Object.fromEntries(roles.map((role, i) => [role, files.loaded[i]])),
+  };
+}
+
+function obstacleOf(machine: Machine, { role, text, fix, isOfAccess, isExpired }: TlsFault): Obstacle {
+  const isCertain =
+    isKnown(machine) && !(isOfAccess && (machine.runner.unit.preparesFiles || text.includes("/run/credentials/")));
+  if (!isKubeadm(machine) || !isExpired) return { text: `${text} ${fix}`, isCertain };
+  return {
+    text: `${text} Run as root there:`,
+    details: commandLine(`kubeadm certs renew ${KUBEADM_NAMES[role]}`),
+    isCertain,
+  };
+}
+
+export interface Starter {
+  readonly machine: Machine;
+  /** Those of its member. Empty if it will be the only one. */
+  readonly peerUrls: readonly string[];
+}
+
+/**
+ * Returns what the hosts' own files hold against their start.
+ * @param starters those that start together, so that each meets the others with the files that they have now
+ */
+export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Obstacle[]> {
+  const facts = await onAll(starters, ({ machine, peerUrls }) => tlsFactsOf(machine, peerUrls));
+  const all = await onAll([...starters.entries()], async ([i, { machine, peerUrls }]) => {
+    const own = facts[i] as TlsFacts;
+    const faults = ownFaults(own);
+    const [refusal] = facts.flatMap((peer) => (peer !== own && faults.length === 0 && faultTowards(own, peer)) || []);
+    const { isUnreadable, doubt } = machine.settings.found;
+    const others = await Promise.all([
+      peerUrls.length > 0 ? forcesNewCluster(machine) : [],
+      startsElsewhere(machine),
+      expiredOn(machine),
+    ]);
+    return [
+      ...(isUnreadable
+        ? [{ text: `On ${machine.address}, this command ${doubt}. Correct that file.`, isCertain: false }]
+        : []),
+      ...[...faults, ...(refusal ? [refusal] : [])].map((fault) => obstacleOf(machine, fault)),
+      ...others.flat(),
+    ];
+  });
+  return all.flat();
+}
+
+/** Connects from the host to running members, with the files of its next start. They trust the CAs of their own start. */
+export async function failedHandshakes(machine: Machine, peers: readonly MemberView[]): Promise<Obstacle[]> {
+  const { address, settings } = machine;
+  const as = peerTlsOf(settings);
+  const urls = peers.flatMap(({ peerUrls }) => peerUrls);
+  const errors = urls.length > 0 ? await askHost(machine, "dial", { urls, as }) : [];
+
+  return peers.flatMap(({ name, peerUrls }) => {
+    const causes = peerUrls.map((url) => errors[urls.indexOf(url)]);
+    if (causes.includes(null)) return [];
+    const fix =
+      as?.certFile && peerUrls[0]?.startsWith("https:")
+        ? `Check the firewall, the names in both certificates, and the CAs. ${name} trusts only those that its CA file had at its start, so restart all members with a new CA before you use it`
+        : "Check the firewall, and that URL";
+    const files = as?.certFile ? ` with ${as.certFile}` : "";
+    return {
+      text: `${address} cannot connect${files} to ${name} at ${peerUrls[0]}: ${causes[0]}. ${fix}.`,
+      isCertain: isKnown(machine),
+    };
+  });
+}
+
+export const minorOf = (version: string): number => Number(version.split(".")[1]);
+
+/** @param version that of the cluster's oldest member, or the one with which this member has run */
+export async function obstaclesToRelease(
+  machine: Machine,
+  next: Release | undefined,
+  version: string | undefined,
+): Promise<Obstacle[]> {
+  const { address, host, dataDir } = machine;
+  if (!next) return [];
+  const stop = (text: string, details?: Report): Obstacle[] => [{ text, details, isCertain: true }];
+  const migration = (...flags: string[]): Report =>
+    commandLine(shellCommand(["etcdutl-ts", "migrate", ...directoryFlags(machine), ...flags]));
+  const advice = "Run this there while it is stopped, as with --run:";
+  if (next.own === "" && (await host.succeeds(["test", "-e", `${dataDir}/member/snap/db.lmdb`])))
+    return stop(
+      `etcd ${next.version} cannot read the database that etcd-ts has written on ${address}. ${advice}`,
+      migration("--to=bbolt"),
+    );
+
+  const step = version === undefined ? 0 : minorOf(next.version) - minorOf(version);
+  const change = `${address} would go from etcd ${version} to ${next.version}`;
+  if (Math.abs(step) > 1) return stop(`${change}, but a cluster moves by one minor version at a time.`);
+  // The data directory of 3.4 needs no preparation.
+  if (step === 0 || (version !== undefined && Math.min(minorOf(version), minorOf(next.version)) < 5)) return [];
+
+  const target = `--target-version=3.${minorOf(next.version)}`;
+  const args = ["migrate", ...directoryFlags(machine), target, "--dry-run"];
+  const failure = `cannot check the data directory for etcd ${next.version}`;
+  const { answer, result } = await askEtcdutl<{ isChanged: boolean; obstacles?: unknown[] }>(machine, args, {
+    failure,
+  });
+  if (result.code !== 0) return stop(`${change}, and its data directory has an obstacle to that:`, errorsOf(result));
+  const isUnprepared = Boolean(answer.obstacles?.length) || (step < 0 && answer.isChanged);
+  return isUnprepared
+    ? stop(`${change}, and its data directory is not prepared for that. ${advice}`, migration(target))
+    : [];
+}

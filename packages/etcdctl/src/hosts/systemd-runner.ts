@@ -1,0 +1,43 @@
+// An etcd that a unit of systemd runs.
+import path from "node:path";
+import { logReport, type Runner } from "./runner.ts";
+import { showUnit, stopUnits, type Unit } from "./systemd.ts";
+
+export const systemdRunner = (unit: Unit): Runner => ({
+  kind: "systemd",
+  unit,
+  title: unit.name,
+  source: { unit },
+
+  stop: (host) => stopUnits(host, [unit.name]),
+
+  async watchStart(host) {
+    const since = (await host.run(["date", "+%s"])).stdout.trim();
+    let restarts: number | undefined;
+    return {
+      async hasExited() {
+        const now = await showUnit(host, unit.name);
+        restarts ??= now.restarts;
+        return now.hasExited || now.restarts > restarts;
+      },
+      async log() {
+        const words = [
+          "journalctl",
+          `--unit=${unit.name}`,
+          `--since=@${since}`,
+          "--lines=500",
+          "--output=cat",
+          "--no-pager",
+        ];
+        return logReport(`the journal of ${unit.name} on ${host.address}`, (await host.run(words)).stdout);
+      },
+    };
+  },
+
+  async releaseOf(host, program) {
+    if (!path.posix.basename(program).startsWith("etcd")) return undefined;
+    const { stdout } = await host.run(["timeout", "20", program, "--version"]);
+    const version = /^etcd Version: (\S+)/.exec(stdout)?.[1];
+    return version === undefined ? undefined : { version, own: /^Git SHA: etcd-ts-(\S+)/m.exec(stdout)?.[1] ?? "" };
+  },
+});

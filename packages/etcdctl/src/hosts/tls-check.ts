@@ -1,0 +1,149 @@
+// Judges the certificates with which a member would start, as its peers and its clients will.
+import {
+  Certificate,
+  checkAny,
+  isCertificateFor,
+  parseEndpoint,
+  pemBlocks,
+  type TlsPaths,
+  type Usage,
+  verifyChain,
+} from "@etcd-ts/client/net";
+import type { Loaded, PeerTls, TlsFiles } from "./agent/tls.ts";
+import type { Settings } from "./settings.ts";
+
+const OTHER_NAME = "Issue a certificate with that name among its subjectAltNames.";
+
+export const TLS_ROLES = ["server", "peer", "peerClient"] as const;
+export type TlsRole = (typeof TLS_ROLES)[number];
+
+/** What a member has, and for which of its connections it needs TLS. */
+export interface TlsFacts extends Omit<TlsFiles, "loaded"> {
+  readonly address: string;
+  readonly settings: Settings;
+  readonly loaded: Readonly<Partial<Record<TlsRole, Loaded>>>;
+  /** Those under which the others dial it. Empty if it has no peers. */
+  readonly peerUrls: readonly string[];
+}
+
+export interface TlsFault {
+  readonly address: string;
+  readonly role: TlsRole;
+  /** Names the file. */
+  readonly text: string;
+  readonly fix: string;
+  /** A file is missing or closed, which a step before the start may yet change. */
+  readonly isOfAccess?: boolean;
+  readonly isExpired?: boolean;
+}
+
+export function tlsPathsOf(settings: Settings, role: TlsRole): TlsPaths {
+  const side = role === "server" ? "" : "peer-";
+  const pair = role === "peerClient" && settings.flag("peer-client-cert-file") ? "peer-client-" : side;
+  const [certFile, keyFile] = [settings.file(`${pair}cert-file`), settings.file(`${pair}key-file`)];
+  return { caFile: settings.file(`${side}trusted-ca-file`), certFile, keyFile };
+}
+
+/** Returns undefined if it is unknown with which files the member dials its peers. */
+export function peerTlsOf(settings: Settings): PeerTls | undefined {
+  const paths = tlsPathsOf(settings, "peerClient");
+  if (paths.certFile !== "") return { ...paths, skipVerify: false };
+  return settings.doubt === undefined && !settings.isOn("peer-auto-tls") ? { ...paths, skipVerify: false } : undefined;
+}
+
+/** etcd ignores the files of a port without TLS. */
+export function rolesOf(settings: Settings): TlsRole[] {
+  const hasTls = (name: string): boolean => /(?:https|unixs):/.test(settings.flag(name));
+  const isUsed = (role: TlsRole): boolean => hasTls(role === "server" ? "listen-client-urls" : "listen-peer-urls");
+  return TLS_ROLES.filter((role) => isUsed(role) && tlsPathsOf(settings, role).certFile !== "");
+}
+
+function certificatesIn({ loaded }: TlsFacts, role: TlsRole, kind: "cert" | "ca"): Certificate[] {
+  const found = loaded[role];
+  if (!found || "problem" in found || found[kind] === "") return [];
+  return pemBlocks({ name: role, bytes: Buffer.from(found[kind]) }).map(({ der }) => new Certificate(der));
+}
+
+const usageOf = (role: TlsRole): Usage => (role === "peerClient" ? "clientAuth" : "serverAuth");
+const dateText = (ms: number): string => new Date(ms).toISOString().replace(".000", "");
+
+/** A member checks the certificate of a peer that dials it only if it has a CA, or is told to. */
+const asksPeers = ({ settings }: TlsFacts): boolean =>
+  settings.flag("peer-trusted-ca-file") !== "" || settings.isOn("peer-client-cert-auth");
+
+function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" | "role"> | undefined {
+  const { address, settings, nowMs, peerUrls } = facts;
+  const { certFile, keyFile, caFile } = tlsPathsOf(settings, role);
+  const loaded = facts.loaded[role];
+  if (!loaded) return undefined;
+  if ("problem" in loaded) {
+    const fix = `Correct the file, or its name in ${settings.originOf(role === "server" ? "cert-file" : "peer-cert-file")}.`;
+    return { text: `etcd on ${address} cannot load its TLS files: ${loaded.problem}.`, fix, isOfAccess: true };
+  }
+  const closed = [keyFile, certFile, caFile].find((file) => facts.unreadable.includes(file));
+  if (closed)
+    return {
+      text: `etcd's user cannot read ${address}:${closed}.`,
+      fix: "Give it to that user with chown.",
+      isOfAccess: true,
+    };
+
+  const [leaf] = certificatesIn(facts, role, "cert");
+  const isUnchecked = role !== "server" && (peerUrls.length === 0 || (role === "peerClient" && !asksPeers(facts)));
+  if (!leaf || isUnchecked) return undefined;
+  const file = `${address}:${certFile}`;
+  if (nowMs > leaf.notAfterMs)
+    return { text: `${file} expired at ${dateText(leaf.notAfterMs)}.`, fix: "Renew it.", isExpired: true };
+  if (nowMs < leaf.notBeforeMs)
+    return { text: `${file} is not valid before ${dateText(leaf.notBeforeMs)}.`, fix: "Check the clock of that host." };
+  try {
+    checkAny(leaf, usageOf(role), nowMs);
+  } catch (error) {
+    const usages = role === "server" ? "serverAuth" : "serverAuth and clientAuth";
+    return { text: `${file} would be refused: ${(error as Error).message}.`, fix: `Issue one that allows ${usages}.` };
+  }
+
+  const names = role === "peer" ? peerUrls.filter((url) => url.startsWith("https:")) : [];
+  const lacking = names
+    .map((url) => parseEndpoint(url, true).host)
+    .find((name) => !isCertificateFor(leaf.x509.toLegacyObject(), name));
+  return lacking === undefined
+    ? undefined
+    : { text: `${file} is not for ${lacking}, which is in its peer URL.`, fix: OTHER_NAME };
+}
+
+/** Returns the faults that a member has whatever its peers trust. */
+export function ownFaults(facts: TlsFacts): TlsFault[] {
+  const faults = TLS_ROLES.flatMap((role) => {
+    const fault = faultOfRole(facts, role);
+    return fault ? { ...fault, address: facts.address, role } : [];
+  });
+  return faults.filter((fault) => fault === faults.find(({ text }) => text === fault.text));
+}
+
+/** Returns why `peer` would not accept the certificates of `own`, if both start with the files that they have now. */
+export function faultTowards(own: TlsFacts, peer: TlsFacts): TlsFault | undefined {
+  const anchors = certificatesIn(peer, "peer", "ca");
+  const caFile = `${peer.address}:${tlsPathsOf(peer.settings, "peer").caFile}`;
+  const allowed = peer.settings.list("peer-cert-allowed-cn");
+  for (const role of ["peer", "peerClient"] as const) {
+    const [leaf, ...intermediates] = certificatesIn(own, role, "cert");
+    if (!leaf || anchors.length === 0) continue;
+    const refused = (reason: string, fix: string): TlsFault => {
+      const text = `${peer.address} would refuse ${own.address}:${tlsPathsOf(own.settings, role).certFile}: ${reason}.`;
+      return { address: own.address, role, text, fix };
+    };
+    try {
+      verifyChain(leaf, { anchors, intermediates, usage: usageOf(role), nowMs: peer.nowMs });
+    } catch (error) {
+      return refused((error as Error).message, `Put a valid certificate of its CA into ${caFile}.`);
+    }
+    const commonName = String(leaf.x509.toLegacyObject().subject?.CN ?? "");
+    if (role === "peerClient" && allowed.length > 0 && !allowed.includes(commonName))
+      return refused(
+        `its common name is not ${allowed.join(" or ")}`,
+        `Correct it, or ${peer.settings.originOf("peer-cert-allowed-cn")}.`,
+      );
+  }
+  return undefined;
+}

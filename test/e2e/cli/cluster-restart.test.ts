@@ -1,0 +1,135 @@
+/** `etcdctl cluster restart`, with stand-ins for ssh, systemd and the containers. */
+import fs from "node:fs";
+import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { type Ended, ourBin, type RunOptions } from "../harness/processes.ts";
+import { StandInHosts } from "../harness/stand-in-hosts.ts";
+import type { Slot } from "../harness/test-cluster.ts";
+
+const SLOW = { tags: ["slow"] };
+
+describe.runIf(process.platform === "linux")("cluster restart", () => {
+  let hosts: StandInHosts;
+  let followers: Slot[];
+  const restart = (words: readonly string[], options?: RunOptions): Promise<Ended> =>
+    hosts.etcdctl(["cluster", "restart", "--pause=0s", ...words], options);
+  const advised = ({ stderr }: Ended): string => /go on with:\n {2}(.*)/.exec(stderr)?.[1] ?? "";
+
+  beforeAll(async () => {
+    hosts = await StandInHosts.start(3);
+  });
+  beforeEach(async () => {
+    await hosts.reset();
+    const leader = await hosts.cluster.leader();
+    followers = hosts.cluster.slots.filter((slot) => slot !== leader);
+  });
+  afterAll(() => hosts?.[Symbol.asyncDispose]());
+
+  it("leaves a member stopped after a failed command, touches no other, and prints a command that goes on", async () => {
+    const [first, second] = followers.map(({ name }) => name);
+    const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
+    const failed = await restart(["--run", command, first!, second!]);
+    expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
+    expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
+    expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
+
+    hosts.write("fixed", "");
+    const { code, stdout, stderr } = await hosts.sh(advised(failed));
+    expect([code, hosts.events().slice(1)], stderr).toEqual([
+      0,
+      [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
+    ]);
+    expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
+  });
+
+  it("does not start a member whose command has set force-new-cluster", async () => {
+    const { name } = followers[0]!;
+    const { code, stderr } = await restart([
+      "--run",
+      'sed -i "s/ --name/ --force-new-cluster --name/" $STAND_IN_STATE/etcd.start',
+      name,
+    ]);
+    expect([code, hosts.events()]).toEqual([1, [`${name} stop etcd`]]);
+    expect(stderr).toContain(`force-new-cluster is set in the unit etcd on ${name}`);
+  });
+
+  it("stops at a member that exits, and shows its log", async () => {
+    const slot = followers[0]!;
+    const { flags } = slot;
+    slot.flags = [...flags, "--quota-backend-bytes=8GB"];
+    const { code, stderr } = await restart(followers.map(({ name }) => name)).finally(() => {
+      slot.flags = flags;
+    });
+    expect(stderr).toMatch(/has exited\nThe end of the journal.*8GB/s);
+    expect([code, hosts.events()]).toEqual([1, [`${slot.name} stop etcd`, `${slot.name} start etcd`]]);
+  });
+
+  it("refuses while an unlisted voter is down, and takes a listed one first", async () => {
+    const [up, down] = followers as [Slot, Slot];
+    await down.member!.stop();
+    expect((await restart([up.name])).stderr).toMatch(
+      new RegExp(`cannot spare ${up.name}:\n- voter ${down.name} does not answer`),
+    );
+    const { stdout } = await restart([up.name, down.name, "--dry-run", "-w=json"]);
+    expect([JSON.parse(stdout).hosts.map(({ host }: { host: string }) => host), hosts.events()]).toEqual([
+      [down.name, up.name],
+      [],
+    ]);
+  });
+
+  it("refuses to reboot its own machine, and prints the commands for both places", async () => {
+    hosts.write("m2/boot-id", fs.readFileSync("/proc/sys/kernel/random/boot_id", "utf8"));
+    const { code, stderr } = await restart(["--reboot", "m1", "m2"]);
+    expect(stderr).toMatch(/runs on m2.*--reboot m1\n.*another machine:\n.*--reboot m2\n/s);
+    expect([code, hosts.events()]).toEqual([1, []]);
+  });
+
+  it("starts a member only after its host has a new boot ID", SLOW, async () => {
+    const [first, second] = followers.map(({ name }) => name);
+    const { code, stderr } = await restart(["--reboot", first!, second!]);
+    const eventsOf = (name?: string) =>
+      ["stop etcd", "reboots", "has booted", "start etcd"].map((event) => `${name} ${event}`);
+    expect([code, hosts.events()], stderr).toEqual([0, [...eventsOf(first), ...eventsOf(second)]]);
+  });
+
+  it("starts all members that are down before it waits, if there is no quorum", SLOW, async () => {
+    for (const { member } of followers) await member!.stop();
+    const { code, stderr } = await restart(followers.map(({ name }) => name));
+    expect([code, hosts.events()], stderr).toEqual([0, followers.map(({ name }) => `${name} start etcd`)]);
+  });
+
+  it("shows the settings that wait on the disk, and those that have changed", SLOW, async () => {
+    const slot = followers[0]!;
+    slot.flags = [...slot.flags, "--snapshot-count=77"];
+    const unit = hosts.path(`${slot.name}/etcd.start`);
+    fs.writeFileSync(unit, fs.readFileSync(unit, "utf8").replace(" --name", " --snapshot-count=77 --name"));
+    const { stdout, stderr } = await restart([slot.name, "-w=json"]);
+    expect(stderr).toMatch(/with this restart:\n {2}snapshot-count: not set -> 77\n.*Go on/s);
+    expect(JSON.parse(stdout).hosts[0].changes).toEqual([{ setting: "snapshot-count", after: "77" }]);
+  });
+
+  it(
+    "goes on during NOSPACE and with a learner, and takes the leader last, after it has handed over",
+    SLOW,
+    async () => {
+      const leader = await hosts.cluster.leader();
+      const learner = await hosts.cluster.addMember(ourBin, { isLearner: true });
+      await hosts.cluster.launch(learner);
+      await hosts.addHost(learner);
+      await (await hosts.cluster.client).maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, leader.id!);
+      const { code, stdout, stderr } = await restart([leader.name, learner.name]);
+      expect([code, hosts.events().map((event) => event.slice(0, 2))], stderr).toEqual([
+        0,
+        ["m4", "m4", leader.name, leader.name],
+      ]);
+      expect(stdout).toContain("Transferring the leadership");
+    },
+  );
+});
+
+it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", async () => {
+  await using hosts = await StandInHosts.start(1);
+  const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "m1"]);
+  expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Go on?");
+  expect([code, hosts.events()]).toEqual([0, ["m1 stop etcd", "m1 start etcd"]]);
+});
