@@ -31,3 +31,15 @@ export async function readDebugVars(
     throw new Error(`another process answers at ${url}`);
   return { commandLine: cmdline.map(String), raftIds: Object.keys(raft?.progress ?? {}) };
 }
+
+/** Adds the command line of each member that shows it. */
+export const withCommandLines = (
+  members: readonly MemberMeasurements[],
+  connection: Connection,
+): Promise<MemberMeasurements[]> =>
+  Promise.all(
+    members.map(async (member) => {
+      const vars = await readDebugVars(member, connection).catch(() => undefined);
+      return vars ? { ...member, commandLine: vars.commandLine } : member;
+    }),
+  );

@@ -18,6 +18,8 @@ import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import { SLOW_READ_MS } from "./checks/latency.ts";
 import { compareMembers } from "./compare.ts";
+import { withCommandLines } from "./debug-vars.ts";
+import { fitnessOf } from "./fitness.ts";
 import { findFormerMembers } from "./checks/former-members.ts";
 import { clusterBehindLogin, findSides, keysAtLeader } from "./sides.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
@@ -132,7 +134,7 @@ export async function examine(
   const statuses = runs.map(({ target, after }) => ({ target, status: after.status }));
   const nowMs = Date.now();
   return {
-    members,
+    members: await withCommandLines(members, connected),
     sides: await findSides(context, connected, statuses, expected),
     leaderKeys: await keysAtLeader(context, members),
     formerIds: await findFormerMembers(members, connected),
@@ -310,21 +312,24 @@ async function serverCertificates(
   unchecked: string[],
 ): Promise<readonly Certificate[]> {
   const shown = targets.flatMap(({ name, endpoint, member }) => {
-    const peerUrl = member?.peerUrls.find((url) => url.startsWith("https://"));
+    const peerUrls = member?.peerUrls ?? [];
+    const peerUrl = peerUrls.find((url) => url.startsWith("https://"));
+    const hasTls = endpoint !== undefined && addressOf(endpoint, tls).isTls;
     return [
-      ...(endpoint !== undefined && addressOf(endpoint, tls).isTls ? [{ name, url: endpoint, title: "server" }] : []),
-      ...(peerUrl === undefined ? [] : [{ name, url: peerUrl, title: "peer" }]),
+      ...(hasTls ? [{ name, url: endpoint, urls: member?.clientUrls ?? [], title: "server" } as const] : []),
+      ...(peerUrl === undefined ? [] : [{ name, url: peerUrl, urls: peerUrls, title: "peer" } as const]),
     ];
   });
   const found = await Promise.all(
-    shown.map(async ({ name, url, title }): Promise<readonly Certificate[]> => {
+    shown.map(async ({ name, url, urls, title }): Promise<readonly Certificate[]> => {
       try {
         const leaf = await serverCertificate(url, tls);
         // curl shows no certificate if the server ends the handshake for lack of a client certificate, as with TLS 1.2.
         const connect = shellCommand(["openssl", "s_client", "-connect", addressOf(url, tls).authority]);
         const command = `${connect} </dev/null 2>/dev/null | openssl x509 -noout -subject -dates`;
         const authority = authorityOf(presentedWith(leaf), `${connect} -showcerts </dev/null 2>/dev/null`, caFile);
-        return [{ title: `${title} certificate`, ...datesOf(leaf), member: name, command }, ...authority];
+        const fitness = fitnessOf(presentedWith(leaf), title, urls);
+        return [{ title: `${title} certificate`, ...datesOf(leaf), member: name, command, fitness }, ...authority];
       } catch (error) {
         unchecked.push(`${title} certificate of ${name}: ${(error as Error).message}`);
         return [];

@@ -69,7 +69,7 @@ export interface MemberMeasurements {
   /** Endpoint to which the requests were sent; undefined if the member has never started, and so has no client URL. */
   readonly endpoint: string | undefined;
   readonly peerUrls: readonly string[];
-  /** Read only where a check needs it. It may contain secrets. */
+  /** Undefined if the member does not show it. It may contain secrets. */
   readonly commandLine?: readonly string[];
   /** Read only for a target version. Undefined if unknown. */
   readonly servesV2?: boolean | undefined;
@@ -130,6 +130,23 @@ export interface Certificate {
   readonly member: string | undefined;
   /** Command that prints its dates. */
   readonly command: string;
+  /** Set for a certificate that a member presents, and that others verify. */
+  readonly fitness?: Fitness | undefined;
+}
+
+export interface Fitness {
+  readonly role: "server" | "peer";
+  readonly allowsServer: boolean;
+  readonly allowsClient: boolean;
+  /** The member's host, if the certificate is for none of its URLs. */
+  readonly missingHost: string | undefined;
+  /** Those of the certificate, and of the others that the member sends with it. */
+  readonly issuers: readonly Issuer[];
+}
+
+export interface Issuer {
+  readonly name: string;
+  readonly keyId: string | undefined;
 }
 
 /** Returns whether a member has answered, if only to refuse the user. */

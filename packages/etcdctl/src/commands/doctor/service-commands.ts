@@ -7,6 +7,7 @@ import type { Examination } from "./measurements.ts";
 export interface ServiceCommands {
   readonly start: string;
   readonly status: string;
+  readonly settings: string;
   readonly wholeLog: string;
   readonly recentLog: string;
 }
@@ -14,6 +15,7 @@ export interface ServiceCommands {
 const SYSTEMD: ServiceCommands = {
   start: "systemctl start etcd",
   status: "systemctl status etcd",
+  settings: "systemctl cat etcd",
   wholeLog: "journalctl -u etcd",
   recentLog: "journalctl -u etcd -n 50",
 };
@@ -23,6 +25,7 @@ const POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd/*.log";
 const KUBEADM: ServiceCommands = {
   start: "systemctl start kubelet",
   status: `systemctl is-active kubelet; tail ${POD_LOGS}`,
+  settings: "cat /etc/kubernetes/manifests/etcd.yaml",
   wholeLog: `cat ${POD_LOGS}`,
   recentLog: `tail -n 50 ${POD_LOGS}`,
 };

@@ -16,13 +16,14 @@ import { checkData } from "./data.ts";
 import { checkDisk } from "./disk.ts";
 import { checkDurations, checkReads } from "./latency.ts";
 import { checkNetwork } from "./network.ts";
+import { checkForceFlag, checkIssuers, checkUnfitCertificates } from "./next-start.ts";
 import { checkFormerMembers } from "./former-members.ts";
 import { checkPeerLinks } from "./peer-links.ts";
 import { checkRestore } from "./restored.ts";
 import { checkRestoredData } from "./restored-data.ts";
 import { checkSides } from "./sides.ts";
 import { checkAlarms } from "./alarms.ts";
-import { checkDamage, checkRequests, checkSpace } from "./storage.ts";
+import { checkDamage, checkQuotas, checkRequests, checkSpace } from "./storage.ts";
 import { checkDowngrade, checkStorageVersions, checkTargetVersion } from "./version-change.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
@@ -39,7 +40,11 @@ export const checks: readonly ((examination: Examination) => readonly Finding[])
   checkData,
   checkDamage,
   checkCertificates,
+  checkUnfitCertificates,
+  checkIssuers,
+  checkForceFlag,
   checkSpace,
+  checkQuotas,
   checkDisk,
   checkDurations,
   checkNetwork,

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { examined, type MemberChanges } from "../../../testing/examination.ts";
 import { checkAlarms } from "./alarms.ts";
-import { checkDamage, checkSpace } from "./storage.ts";
+import { checkDamage, checkQuotas, checkSpace } from "./storage.ts";
 
 const QUOTA = "etcd_server_quota_backend_bytes 1e9";
 const ofOurs = (free: number) => [QUOTA, `etcd_ts_disk_free_bytes ${free}`, "etcd_ts_database_file_bytes 1e6"];
@@ -47,4 +47,13 @@ test.each([
   const page = [`etcd_ts_database_state{state="${state}"} 1`];
   const b = { status: { errors: ["etcdserver: in other words"] }, metrics: [page, page] as const };
   expect(checkDamage(examined({ b }))).toMatchObject([{ next }]);
+});
+
+test.each([
+  ["2e9", [{ severity: "notice", nextOn: "b", text: expect.stringContaining("a has 8.0 GB, b has 2.0 GB.") }]],
+  ["-1", [{ nextOn: "a", text: expect.stringContaining("b has none") }]],
+  ["8e9", []],
+])("checkQuotas() compares a quota of %s with the others that are known", (quota, findings) => {
+  const reporting = (bytes: string) => ({ metrics: [[], [`etcd_server_quota_backend_bytes ${bytes}`]] }) as const;
+  expect(checkQuotas(examined({ a: reporting("8e9"), b: reporting(quota) }))).toMatchObject(findings);
 });

@@ -11,6 +11,7 @@ import {
   type MemberMeasurements,
   quotaOf,
   REPAIRS_METRIC,
+  reportedQuotaOf,
   wasRepaired,
 } from "../measurements.ts";
 import { databaseStateOf } from "../database-state.ts";
@@ -175,6 +176,29 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     const remedy = member.isLearner && learnerRemedy(member.name, text);
     return [{ ...finding, severity: "notice", text, next, source: "Status: size and size in use", ...remedy }];
   });
+
+/** Finds unequal quotas, as after a misspelt variable. The alarm of any member stops the writes of all. */
+export function checkQuotas(examination: Examination): readonly Finding[] {
+  const known = examination.members.flatMap((member) => {
+    const quota = reportedQuotaOf(member);
+    return quota === undefined ? [] : [{ name: member.name, quota }];
+  });
+  const lowest = Math.min(...known.map(({ quota }) => quota));
+  const smallest = known.filter(({ quota }) => quota === lowest);
+  if (smallest.length === known.length) return [];
+
+  const list = known.map(({ name, quota }) => `${name} has ${Number.isFinite(quota) ? humanBytes(quota) : "none"}`);
+  return [
+    {
+      step: "quota",
+      severity: "notice",
+      text: `the quotas differ: ${list.join(", ")}. The cluster refuses writes at the smallest, so give all members the same quota-backend-bytes`,
+      source: "metrics page: quota",
+      next: `${serviceCommands(examination).wholeLog} | grep -i quota`,
+      nextOn: smallest.map(({ name }) => name).join(", "),
+    },
+  ];
+}
 
 const PUT_BYTES = "etcd_debugging_mvcc_total_put_size_in_bytes";
 const SENT_BYTES = "etcd_network_client_grpc_sent_bytes_total";

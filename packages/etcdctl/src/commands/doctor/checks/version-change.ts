@@ -59,10 +59,7 @@ const oldestMinorOf = (members: readonly MemberMeasurements[]): number =>
   Math.min(...members.flatMap(({ status }) => (status ? minorOf(status.last.version) : [])));
 
 /** Returns whether a member was left out of an offline rollback. Its raft snapshot would stop the older members. */
-export function isAheadOfPeers(
-  { status, metrics }: MemberMeasurements,
-  members: readonly MemberMeasurements[],
-): boolean {
+function isAheadOfPeers({ status, metrics }: MemberMeasurements, members: readonly MemberMeasurements[]): boolean {
   const oldest = oldestMinorOf(members);
   // In a healthy change of version, the storage version follows the cluster version within seconds.
   const versions = [...(metrics?.last.valuesBy("cluster_version", "etcd_cluster_version") ?? [])];

@@ -1,6 +1,5 @@
 // Reads the settings of the members, for a change of version.
 import { fetchPage, metricsUrl, NoHttpError } from "../../../cluster/metrics.ts";
-import { isAheadOfPeers } from "../checks/version-change.ts";
 import { type Connection, readDebugVars } from "../debug-vars.ts";
 import { uncheckedPages } from "../grpc-only.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
@@ -17,17 +16,6 @@ async function askForV2(
   const page = await fetchPage(url, tls, timeoutMs).catch(() => undefined);
   if (page?.status === 404) return false;
   return page?.status === 200 && page.text.startsWith('{"members":') ? true : undefined;
-}
-
-/** Adds the command lines of the members whose cure names their data directory, and that of an only member. */
-export async function withCommandLinesForCures(examination: Examination, connection: Connection): Promise<Examination> {
-  const members: MemberMeasurements[] = [];
-  for (const member of examination.members) {
-    const isNeeded = examination.members.length === 1 || isAheadOfPeers(member, examination.members);
-    const vars = isNeeded ? await readDebugVars(member, connection).catch(() => undefined) : undefined;
-    members.push(vars ? { ...member, commandLine: vars.commandLine } : member);
-  }
-  return { ...examination, members };
 }
 
 export async function withTargetVersion(
