@@ -308,6 +308,7 @@ const reasons: Readonly<Record<string, string>> = {
   EHOSTUNREACH: "no route",
   ENETUNREACH: "no route",
   ENOENT: "no such socket",
+  ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR: 'the server answers "internal error"',
 };
 
 function reason(error: unknown): string {
@@ -339,6 +340,9 @@ function tlsAdvice(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   if (/CERT_HAS_EXPIRED|expired/i.test(code + message))
     return "renew the server's certificate or its CA, or correct this machine's clock";
+  // etcd reads both files for each connection.
+  if (/alert internal error/.test(message))
+    return "the server probably cannot load its own certificate: check that etcd's user can read its --cert-file and --key-file, and that they match";
   if (/CERT_REJECTED|EXTENSION/.test(code)) return "issue the server's certificate again, without this defect";
   if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";
   return "the server may require a client certificate: --cert and --key";
