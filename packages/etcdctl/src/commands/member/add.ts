@@ -1,5 +1,5 @@
 import { badArgs, flag, type Io, isTty, quote, shellCommand, usesOwnWords } from "@etcd-ts/cli";
-import { Cluster } from "@etcd-ts/client/wire";
+import { Cluster, type MemberAddResponse } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { checkedUrls } from "./arguments.ts";
 
@@ -26,7 +26,7 @@ export const memberAdd = () =>
       }
       const urls = flags.string("peer-urls");
       if (urls === "") throw badArgs("member peer urls not provided");
-      await using connected = await context.connect();
+      await using connected = await context.connect({ cluster: "one" });
       await addMember(io, connected, { name, urls, isLearner: flags.bool("learner"), isForShell: isTty(io.out) });
     });
 
@@ -53,7 +53,15 @@ export async function addMember(
         "If the URL is wrong, `etcdctl doctor` says how to go on. A member that is added with --learner has no such risk.\n",
     );
   }
-  if (!printer.isForPeople) return;
+  if (printer.isForPeople) printSettings(io, response, { name, urls, isForShell });
+}
+
+/** Prints the environment variables to start the added member with. */
+export function printSettings(
+  io: Io,
+  response: Pick<MemberAddResponse, "member" | "members">,
+  { name, urls, isForShell }: Omit<NewMember, "isLearner">,
+): void {
   const cluster = response.members.flatMap((member) =>
     member.peerUrls.map((url) => `${member.id === response.member?.id ? name : member.name}=${url}`),
   );

@@ -204,3 +204,32 @@ test("member replace advises a promotion only if a learner takes the place of a 
   expect(changes(learner).at(-1)).toEqual(["MemberAdd", { peerUrls: ["http://m3:2380"], isLearner: true }]);
   expect(learner.err).not.toContain("member promote");
 });
+
+test("a repeated member replace prints the settings of the unstarted member again", async () => {
+  const answers = clusterOf(3, { silent: [3] });
+  const first = await replace(answers, "m3");
+  const unstarted = { id: 99n, name: "", peerUrls: ["http://m3:2380"], clientUrls: [], isLearner: false };
+  const MemberList: Answers[string] = (...args) => {
+    const list = answers["MemberList"]?.(...args) as { members: object[] };
+    return { ...list, members: [...list.members, unstarted] };
+  };
+  const later = { ...answers, MemberList };
+  const again = await replace(later, "m3");
+  expect([again.exit, again.out, changes(again)]).toEqual([0, first.out.replace(/^.* removed .*\n/, ""), []]);
+  expect((await replace(later, "c89feb932daef420")).err).toContain("to print its settings, add --name");
+  expect(await replace(later, "m3", "--peer-urls=http://m4:2380")).toMatchObject({ exit: 128, out: "" });
+});
+
+test.each([
+  [7, 0],
+  [1, 2],
+])("an empty cluster replaces a member with revision %d of another cluster in %d steps", async (revision, steps) => {
+  const answers = clusterOf(3);
+  const Status: Answers[string] = (request, options) =>
+    options.endpoint === "http://m3:2379"
+      ? { header: { ...header(revision), clusterId: 0xbadn } }
+      : answers["Status"]?.(request, options);
+  const outcome = await replace({ ...answers, Status }, "m3");
+  expect(changes(outcome)).toHaveLength(steps);
+  expect(outcome.err.includes("may have the last copy")).toBe(steps === 0);
+});

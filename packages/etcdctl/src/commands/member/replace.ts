@@ -11,7 +11,9 @@ import { isTransient, kindOf, withConsequence } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Step } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
-import { findMember, noSuchMember } from "./arguments.ts";
+import { repeatSettings } from "./repeated-replace.ts";
+import { findMember } from "./arguments.ts";
+import { refuseEmptyMajority } from "./empty-majority.ts";
 import { checkPeerAddresses } from "./peer-addresses.ts";
 import {
   checkNewMember,
@@ -61,7 +63,8 @@ async function replace(context: CommandContext, given: string): Promise<void> {
       "take the steps yourself while all other voters run: `etcdctl member remove ID`, and then `etcdctl member add NAME --learner --peer-urls=URL`",
   });
   const old = findMember(cluster.initial.members, given);
-  if (!old) throw noSuchMember(cluster.initial.members, given);
+  if (!old) return repeatSettings(context, cluster, given);
+  await refuseEmptyMajority(context, cluster.initial, old);
   const { count, answering } = remainingVoters(cluster.initial, old);
   const name = flags.string("name") || old.name;
   const urls = flags.string("peer-urls") || old.peerUrls.join(",");
