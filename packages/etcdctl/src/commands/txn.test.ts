@@ -110,3 +110,12 @@ test("txn reads UTF-16 only with a byte order mark", async () => {
     err: expect.stringContaining("save it as UTF-8"),
   });
 });
+
+test.each(['mod("k") = "0"\n', "\nput k v\n"])("txn names UTF-16 that was appended to %j", async (start) => {
+  const stdin = Buffer.concat([Buffer.from(start), Buffer.from("put b 2\r\n\r\n\r\n", "utf16le")]);
+  expect(await etcdctl(["txn"], { stdin, answers })).toMatchObject({
+    exit: 3,
+    calls: [],
+    err: expect.stringMatching(/^[^\0]*like UTF-16[^\0]*$/),
+  });
+});

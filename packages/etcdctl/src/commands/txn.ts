@@ -17,7 +17,7 @@ import {
   unquoteInside,
   usageText,
 } from "@etcd-ts/cli";
-import { TextError, utf8Chunks } from "@etcd-ts/client/text";
+import { TextError, utf8Chunks, ZERO_BYTES } from "@etcd-ts/client/text";
 import { type Compare, type Init, KV, type RequestOp } from "@etcd-ts/client/wire";
 import { canAsk } from "../args/confirm.ts";
 import { command } from "../context.ts";
@@ -39,6 +39,15 @@ async function* linesOf({ input }: Io): AsyncGenerator<string, void> {
     yield* inputLines(utf8Chunks(input.pieces()));
   } catch (error) {
     throw error instanceof TextError ? invalid(`standard input: ${error.message}`) : error;
+  }
+}
+
+/** A value may have zero bytes, so they count as the cause only in a line that is refused. */
+async function parseText<T>(line: string, parse: (line: string) => T | Promise<T>): Promise<T> {
+  try {
+    return await parse(line);
+  } catch (error) {
+    throw error instanceof ExitError && line.includes("\0") ? invalid(`standard input: ${ZERO_BYTES}`) : error;
   }
 }
 
@@ -79,7 +88,7 @@ export const txn = () =>
           }
           // Parsing is slow, so it waits for the end of the part, unless someone may be typing.
           if (line === "" || io.input.isTerminal || flags.bool("interactive")) {
-            for (const each of pending.splice(0)) items.push(await parse(each));
+            for (const each of pending.splice(0)) items.push(await parseText(each, parse));
           }
           if (next.done) throw new ExitError(INVALID_INPUT, "EOF", { advice: EOF_ADVICE });
           if (line === "") return items;
