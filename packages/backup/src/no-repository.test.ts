@@ -66,3 +66,10 @@ it.each(["nightly", "nightly/"])("the error for the folder %s lists its newest s
   bucket.fault = (request) => request.key === "nightly" && DENIED;
   expect(await errorAt(key)).toMatch(/ are s3:..bucket.nightly.fri.db .2026-01-04.*thu.db.*wed.db [^,]*$/);
 });
+
+it("a file of credentials in UTF-16 is named", async () => {
+  const file = `${stageFolder()}/credentials`;
+  fs.writeFileSync(file, "\ufeff[default]\r\naws_access_key_id=a\r\naws_secret_access_key=b\r\n", "utf16le");
+  vi.stubEnv("AWS_ACCESS_KEY_ID", undefined).stubEnv("AWS_SHARED_CREDENTIALS_FILE", file);
+  expect(await errorAt("s.db")).toContain(`${file} is UTF-16 text; save it as UTF-8`);
+});

@@ -1,4 +1,6 @@
 // Turns the errors of the S3 library into a cause, and what to do about it.
+import fs from "node:fs";
+import os from "node:os";
 import type { S3ServiceException } from "@aws-sdk/client-s3";
 import { NO_ROOM_ADVICE, type Refusal, RepositoryError } from "./object-store.ts";
 import type { S3Place } from "./s3-client.ts";
@@ -75,13 +77,22 @@ function adviceOn(error: Error, status: number): string | undefined {
   return status === 403 ? "check the credentials and their rights" : undefined;
 }
 
+/** The library finds no profile in such a file, and does not say so. */
+function isUtf16(file: string): boolean {
+  try {
+    const path = file.replace(/^~(?=\/)/, () => os.homedir());
+    return fs.statSync(path).isFile() && /^(?:\xff\xfe|\xfe\xff|.\0.\0)/s.test(fs.readFileSync(path, "latin1"));
+  } catch {
+    return false;
+  }
+}
+
 function credentialsProblem(text: string, { profile }: S3Place): string {
   const { env } = process;
+  const files = [env["AWS_CONFIG_FILE"] || "~/.aws/config", env["AWS_SHARED_CREDENTIALS_FILE"] || "~/.aws/credentials"];
+  const unread = NO_SOURCE.test(text) && files.find(isUtf16);
+  if (unread) return `no credentials: ${unread} is UTF-16 text; save it as UTF-8`;
   if (env["AWS_PROFILE"] && !profile?.isDefined) {
-    const files = [
-      env["AWS_CONFIG_FILE"] || "~/.aws/config",
-      env["AWS_SHARED_CREDENTIALS_FILE"] || "~/.aws/credentials",
-    ];
     return `the profile ${env["AWS_PROFILE"]} of AWS_PROFILE is not found in ${files.join(" or ")}`;
   }
   if (profile?.hasProcess)

@@ -66,3 +66,16 @@ it("with a time of grace, requests go on after the signal until the service is s
   bucket.fault = () => "silent";
   await expect(read(open({ signal, graceMs: 1 }))).rejects.toThrow("the service has not answered");
 });
+
+it("a store removes the unfinished uploads of every page", async () => {
+  const upload = (id: string): string => `<Upload><Key>etcd/chain-1</Key><UploadId>${id}</UploadId></Upload>`;
+  const more =
+    "<IsTruncated>true</IsTruncated><NextKeyMarker>etcd/chain-1</NextKeyMarker><NextUploadIdMarker>1</NextUploadIdMarker>";
+  bucket.fault = ({ action, query }) =>
+    action === "list" && {
+      body: `<Result>${query.get("upload-id-marker") === "1" ? upload("2") : more + upload("1")}</Result>`,
+    };
+  await open().removeUnfinished();
+  const aborted = bucket.requests.filter(({ action }) => action === "abort");
+  expect(aborted.map(({ query }) => query.get("uploadId"))).toEqual(["1", "2"]);
+});

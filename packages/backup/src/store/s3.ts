@@ -423,11 +423,18 @@ export class S3Store implements ObjectStore {
   removeUnfinished(): Promise<void> {
     return this.#attempt("remove the unfinished uploads of", "", async (client) => {
       const [Bucket, Prefix] = [this.#bucket, `${this.#prefix}chain-`];
-      const { Uploads = [] } = await client.send(new s3.ListMultipartUploadsCommand({ Bucket, Prefix }));
-      for (const { Key, UploadId } of Uploads) {
-        await client.send(new s3.AbortMultipartUploadCommand({ Bucket, Key, UploadId })).catch((error: Error) => {
-          if (error.name !== "NoSuchUpload") throw error;
-        });
+      for (let KeyMarker: string | undefined, UploadIdMarker: string | undefined; ; ) {
+        const request = { Bucket, Prefix, KeyMarker, UploadIdMarker };
+        const page: s3.ListMultipartUploadsOutput = await client.send(new s3.ListMultipartUploadsCommand(request));
+        for (const { Key, UploadId } of page.Uploads ?? []) {
+          await client.send(new s3.AbortMultipartUploadCommand({ Bucket, Key, UploadId })).catch((error: Error) => {
+            if (error.name !== "NoSuchUpload") throw error;
+          });
+        }
+        const hasMoved = page.NextKeyMarker !== KeyMarker || page.NextUploadIdMarker !== UploadIdMarker;
+        if (!page.IsTruncated || !hasMoved) return;
+        KeyMarker = page.NextKeyMarker;
+        UploadIdMarker = page.NextUploadIdMarker;
       }
     });
   }
