@@ -254,3 +254,17 @@ it("an archive of a data directory stands for its member, wherever the kept fold
   expect((await status(first)).out).toContain('"revision":6');
   expect((await status(first, second)).err).toContain("several databases");
 });
+
+it("the first and the last part of a split zip archive are named", async () => {
+  const { put, bytes } = setUp(1);
+  const zip = zipOf([["s", bytes]]);
+  for (const part of [put(Buffer.concat([Buffer.from("PK\x07\x08"), zip]), "s.z01"), put(zip.subarray(99), "s.zip")])
+    expect((await run(["verify", part])).err).toContain("part of a split zip archive");
+});
+
+it("get escapes the name of a damaged file", async () => {
+  const { put, bytes } = setUp();
+  const { err } = await run(["get", put(bytes.subarray(0, -10), "a\n\x1b[2Jb"), "key7"]);
+  expect(err).toContain("a\\n\\x1b[2Jb is damaged, ");
+  expect(err).not.toContain("\x1b");
+});

@@ -85,4 +85,5 @@ it("tarEntries() refuses a damaged header, and headers without end", async () =>
   expect((await ours(block("0", "first"), Buffer.from(ONE).fill("b", 0, 1))).error).toMatch(/tar header is invalid/);
   const endless = Array.from({ length: TAR_HEADER_BYTES_MAX / 1024 }, () => block("L", "name"));
   expect((await ours(...endless, ONE)).error).toMatch(/tar header above the limit/);
+  expect((await ours(tarHeader("meta", 5 * 2 ** 20, "x"), ONE)).error).toMatch(/tar header above the limit/);
 });

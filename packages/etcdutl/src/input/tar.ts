@@ -24,6 +24,8 @@ function hasRightChecksum(header: Buffer): boolean {
 const paxOf = (header: Header) => (header.pax ?? {}) as Partial<Record<string, string>>;
 
 const incomplete = (): ArchiveError => new ArchiveError("is incomplete: the tar archive ends too early");
+const headerTooLarge = (): ArchiveError =>
+  new ArchiveError(`has a tar header above the limit of ${TAR_HEADER_BYTES_MAX} bytes`, { isDamage: false });
 
 /** Reads the headers of one file. Returns undefined at the end marker. */
 async function nextHeader(stream: ByteStream, decoder: Extract): Promise<Header | undefined> {
@@ -38,7 +40,9 @@ async function nextHeader(stream: ByteStream, decoder: Extract): Promise<Header 
     if (doneBytes === 0 && block.every((byte) => byte === 0)) return undefined;
 
     decoder.write(block);
-    await once(decoder, "drain").catch(() => {
+    await once(decoder, "drain").catch((error: Error) => {
+      // tar-stream has a higher limit of its own, which it checks first.
+      if (error.message === "Header exceeds max size") throw headerTooLarge();
       throw new ArchiveError("is damaged: a tar header is invalid");
     });
     if (header === undefined) continue;
@@ -50,7 +54,7 @@ async function nextHeader(stream: ByteStream, decoder: Extract): Promise<Header 
     }
     return header;
   }
-  throw new ArchiveError(`has a tar header above the limit of ${TAR_HEADER_BYTES_MAX} bytes`, { isDamage: false });
+  throw headerTooLarge();
 }
 
 /** Leaves `stream` behind the first block of the end marker. */

@@ -55,6 +55,8 @@ export function databaseHead(head: Buffer): DatabaseHead | undefined {
   return { kind: "bbolt", declaredBytes: newest ? newest.highWater * newest.pageSizeBytes : 0 };
 }
 
+const SPLIT_ZIP = "a split zip archive: join the parts with `zip -s 0 NAME.zip --out whole.zip`";
+
 /** What people end up with in place of a snapshot, by its first bytes read as Latin-1. */
 const MISTAKES: readonly (readonly [start: RegExp, what: string])[] = [
   [/^(?:\xef\xbb\xbf)?\s*<(?:!doctype html|html|head|body|title|h1)/i, "an HTML page, as a failed download leaves it"],
@@ -64,6 +66,8 @@ const MISTAKES: readonly (readonly [start: RegExp, what: string])[] = [
   [/^(?:\xff\xfe|\xfe\xff)/, "UTF-16 text, into which `>` of PowerShell turns binary data"],
   [/^(?:AAAAAAAAAAAEAAAAAAAAAO3aDO0|H4sI|UEsDB)/, "base64 text: decode it with `base64 -d`"],
   [/^(?:Salted__|age-encryption\.org|-----BEGIN (?:PGP|AGE))/, "encrypted: decrypt it first"],
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the signature has them
+  [/^PK\x07\x08/, `the first part of ${SPLIT_ZIP}`],
 ];
 
 /** Returns the error for content that {@link databaseHead} does not recognize. */
@@ -78,6 +82,9 @@ export function notADatabase(name: string, head: Buffer): OfflineError {
   ) {
     return new DamagedFileError(`${name} is damaged: it was converted to UTF-8 text; copy it again as binary data`);
   }
+  // The last part starts in the middle of the data, so only its name tells it.
+  if (/\.zip$/i.test(name))
+    return new UnknownFormatError(`${name} does not start like a zip archive. It may be the last part of ${SPLIT_ZIP}`);
   return new UnknownFormatError(`${name} is not a snapshot or a database of etcd: invalid database`);
 }
 
