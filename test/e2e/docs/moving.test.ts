@@ -26,7 +26,7 @@ it.skipIf(!realBin)(
     for (const text of outputs) expect(output).toContain(text);
     // Before the first move and after each one, all three members have the same hash.
     const hashes = [...output.matchAll(/^http:\S+, (\d+)\nhttp:\S+, (\d+)\nhttp:\S+, (\d+)$/gm)];
-    expect(hashes).toHaveLength(7);
+    expect(hashes).toHaveLength(3);
     for (const [, a, b, c] of hashes) expect([b, c]).toEqual([a, a]);
   },
   900_000,

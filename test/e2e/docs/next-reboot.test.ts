@@ -10,7 +10,6 @@ it.each([
   ["recovery.md", "1. Find the newest data directory", "etcd"],
   ["recovery.md", "4. Start the cluster", "etcd"],
   ["replace-member.md", "2. Start the new member", "etcd"],
-  ["replace-member.md", "kubeadm", "kubelet"],
 ])("a machine that was disabled after a lost quorum is enabled by %s, %s", (page, heading, unit) => {
   const section = read(page)
     .split(/^##+ /m)

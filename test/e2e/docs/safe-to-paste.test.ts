@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
+import { indentedScript } from "../harness/advice.ts";
 import { codeBlocks } from "../harness/doc-blocks.ts";
 import { repoRoot, temporaryFolder } from "../harness/processes.ts";
 
@@ -25,8 +26,8 @@ const NEEDED: Record<string, string[]> = {
   ],
   // The step before it saves the history.
   "space.md": [`etcdctl-ts compaction "$(etcdctl-ts endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
-  // Both files were written by earlier steps of the page.
-  "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf &&", "rm /etc/kubernetes/manifests/etcd.yaml"],
+  // An earlier step of the page has written the file.
+  "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf' 10.0.0.1 10.0.0.2 10.0.0.3"],
 };
 
 /** Returns the lines of fenced and of indented blocks. */
@@ -56,16 +57,27 @@ it("the restores of containers.md end at the first failure, and then start no me
   expect(String(spawnSync("bash", ["-c", [programs, ...steps].join("\n")]).stdout)).toBe("on 0\nstop\non etcd1\n");
 });
 
-it("moving back to etcd stops no member if the data directory is wrong", () => {
-  using work = temporaryFolder("move-back");
-  const block = codeBlocks("docs/operating/moving.md", "sh").find((each) => each.includes("--to bbolt"));
-  const programs = "systemctl() { echo systemctl $1; }; etcdutl() { false; }; etcdctl() { :; }";
-  const run = (dataDir: string) =>
-    String(spawnSync("bash", ["-c", `${programs}\n${block?.replaceAll("/var/lib/etcd", dataDir)}`]).stdout);
-  fs.mkdirSync(`${work.path}/default/member`, { recursive: true });
+it.each([
+  [
+    "/etc/default/etcd",
+    "ETCD_NAME=a\nETCD_QUOTA_BACKEND_BYTES=1\n",
+    "ETCD_NAME=a\nETCD_QUOTA_BACKEND_BYTES=8589934592\n",
+  ],
+  [
+    "/etc/kubernetes/manifests/etcd.yaml",
+    "    - etcd\n    - --name=a\n",
+    "    - etcd\n    - --quota-backend-bytes=8589934592\n    - --name=a\n",
+  ],
+])("the edit of %s in restart.md is safe to repeat", (file, before, after) => {
+  using work = temporaryFolder("setting");
+  const copy = path.join(work.path, "settings");
+  fs.writeFileSync(copy, before);
+  const script = indentedScript("docs/operating/restart.md", new RegExp(file))
+    .replace("etcdctl-ts cluster restart --run", "sh -c")
+    .replaceAll(file, copy);
 
-  expect(run(work.path)).toBe("");
-  expect(run(`${work.path}/default`)).toMatch(/systemctl stop\n$/);
+  expect(spawnSync("sh", ["-ec", script.repeat(2)]).status).toBe(0);
+  expect(fs.readFileSync(copy, "utf8")).toBe(after);
 });
 
 it("stop_etcd stops no ready member without a snapshot or a claim, and a failed save keeps the earlier file", () => {
@@ -88,32 +100,25 @@ it("stop_etcd stops no ready member without a snapshot or a claim, and a failed 
 });
 
 it.each([
-  ["replace-member.md", /no member down.*3\. Stop the member/s],
+  ["replace-member.md", /no member down.*4\. Run \[`cluster restart`/s],
   ["containers.md", /all other members are healthy.*\n+```bash\ndocker stop etcd1 &&/],
   ["defragment.md", /no other member is down.*\n+```sh\nsystemctl stop/],
   ["space.md", /a voter runs, but.*Leave it running.*\n.*Remove it only if/],
-  ["tls-and-auth.md", /restart the etcd members.*\s.*one member at a time/],
-  ["upgrade-etcd.md", /zombie.*Stop one member.*start it/],
-  ["moving.md", /To abort it.*one at a time/],
+  ["tls-and-auth.md", /cluster restart.*Run that command after each step.*until all members have restarted/s],
+  ["upgrade-etcd.md", /zombie.*cluster restart/],
+  ["moving.md", /To abort it.*\(restart\.md\)/],
   ["salvage.md", /no other member is down.*start it again.*\n+Stop the member/],
 ])("%s keeps its reader from taking a second member out of service", (page, guard) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toMatch(guard);
 });
 
-it.each([
-  "replace-member.md",
-  "containers.md",
-  "defragment.md",
-  "moving.md",
-  "restore-kubernetes.md",
-  "space.md",
-  "tls-and-auth.md",
-  "upgrade-etcd.md",
-  "salvage.md",
-])("%s uses the shared check before it stops a member", (page) => {
-  const text = fs.readFileSync(path.join(folder, page), "utf8");
-  expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
-});
+it.each(["replace-member.md", "containers.md", "defragment.md", "moving.md", "restart.md", "salvage.md"])(
+  "%s uses the shared check before it stops a member",
+  (page) => {
+    const text = fs.readFileSync(path.join(folder, page), "utf8");
+    expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
+  },
+);
 
 it.each([
   ["containers.md", "stop_etcd && on 0"],

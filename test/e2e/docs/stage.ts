@@ -50,6 +50,7 @@ function onThisMachine(script: string): string {
       /https:\/\/10\.0\.0\.([123]):(23\d\d)/g,
       (_, n, port) => `http://127.0.0.1:${n === "1" ? "" : n}${port}`,
     )
+    .replaceAll("10.0.0.1 10.0.0.2 10.0.0.3", "a b c")
     .replaceAll(/\/(?:var\/lib\/etcd|etc\/default\/etcd|etc\/systemd|etc\/kubernetes|mnt)\b/g, "$$HOME/$$HERE$&");
   if (/\b10\.0\.0\./.test(local)) throw new Error("a block has an address that is not on this machine");
   return local;

@@ -60,8 +60,13 @@ it.each([
 it.skipIf(!BINS["3.6"] || !BINS["3.7"])("after a migration there and back, both 3.6 and 3.7 start", async () => {
   for (const release of ["3.6", "3.7"] as const) {
     await using cluster = StockCluster.recorded("upgraded-to-3.6");
-    const values = { "version 3.6": "version 3.7", "version 3.5": "version 3.6", "/var/lib/etcd": cluster.at("a") };
+    const values = {
+      "etcdctl-ts cluster restart --run": "sh -c",
+      "version 3.6": "version 3.7",
+      "version 3.5": "version 3.6",
+      "/var/lib/etcd": cluster.at("a"),
+    };
     const check = () => cluster.start(release);
-    await followAdvice({ page: "docs/operating/upgrade-etcd.md" }, { only: /&&/, values, check });
+    await followAdvice({ page: "docs/operating/upgrade-etcd.md" }, { only: /&& etcdutl/, values, check });
   }
 });

@@ -94,7 +94,13 @@ it.skipIf(!BINS["3.5.16"] || !BINS["3.6"] || !BINS["3.7"])(
         only,
         check,
         env: { ...env, ETCDCTL_USER: "root:top" },
-        values: { "version 3.6": `version ${version}`, "/var/lib/etcd": cluster.at(name) },
+        values: {
+          // The test stops and launches each member itself.
+          "etcdctl-ts cluster restart --run": "sh -c",
+          "&& install": "&& true",
+          "version 3.6": `version ${version}`,
+          "/var/lib/etcd": cluster.at(name),
+        },
         // On a busy machine, doctor finds slow disks.
         exitCodes: only.test("doctor") ? [0, 1] : [0],
       });
@@ -105,7 +111,7 @@ it.skipIf(!BINS["3.5.16"] || !BINS["3.6"] || !BINS["3.7"])(
         await follow(/--dry-run/, "a", version, (output) => expect(output).toContain("would migrate"));
         for (const member of all) {
           await cluster.members.get(member.name)?.stop();
-          await follow(/migrate.*3\.6$/, member.name, version, () => launch(member, version));
+          await follow(/migrate.*&& install/, member.name, version, () => launch(member, version));
           await serving(member.name);
         }
         for (const { name } of all) await untilLogged(name, new RegExp(`updated cluster version.*"to":"${version}"`));

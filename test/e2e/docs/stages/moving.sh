@@ -5,16 +5,25 @@ cluster a b c
 export ETCDCTL_ENDPOINTS=${CLIENT[a]},${CLIENT[b]},${CLIENT[c]}
 etcdctl put /config/color blue
 
+# These machines have no SSH, so a function takes the turns of `cluster restart --run COMMAND HOST...`.
+etcdctl() {
+  if [ "$1 $2 $3" = "cluster restart --run" ]; then take_turns "${@:4}"; else command etcdctl "$@"; fi
+}
+take_turns() {
+  for HERE in "${@:2}"; do
+    stop $HERE
+    HERE=$HERE sh -c "$1"
+    start $HERE
+    healthy --cluster
+  done
+}
+
 ## Move one member at a time
-for HERE in c b a; do
-  @block
-done
+@block
 etcdctl put /config/color green
 
 ## Move back to etcd
-for HERE in c b a; do
-  @block
-done
+@block
 etcdctl get /config/color
 
 ## Kubernetes with kubeadm
@@ -39,42 +48,35 @@ for next in "$ETCD_REAL_BIN/etcd" etcd; do
   stop a b c
 done
 
-# Stands in for the kubelet: runs the command of the manifest with the programs of its image, stops it when the manifest
-# changes or disappears, and records when the readiness probe succeeds.
-HERE=node
-kubelet() {
-  local current= next pid= command image program
-  trap '[ -z "$pid" ] || kill $pid; wait; exit' TERM
-  while true; do
-    next=$(cat node/etc/kubernetes/manifests/etcd.yaml 2> /dev/null || true)
-    if [ "$next" != "$current" ]; then
-      current=$next
-      [ -z "$pid" ] || { kill $pid; wait $pid || true; }
-      pid=
-      if [ -n "$current" ]; then
-        image=$(sed -n 's/^    image: //p' <<< "$current")
-        mapfile -t command < <(sed -n 's/^    - --/--/p' <<< "$current")
-        case $image in etcd-ts:*) program=etcd ;; *) program=$ETCD_REAL_BIN/etcd ;; esac
-        $program "${command[@]}" >> kubelet.log 2>&1 &
-        pid=$!
-        until node -e 'fetch(process.argv[1]).then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))' \
-          http://127.0.0.1:2381/readyz; do sleep 0.1; done
-        echo "${image%:*} is ready" >> ready.txt
-      fi
-    fi
-    sleep 0.1
-  done
+# Stands in for the kubelet: runs the command of the manifest with the programs of its image, and records when the
+# readiness probe succeeds.
+start_pod() {
+  local manifest=node/etc/kubernetes/manifests/etcd.yaml command image program
+  image=$(sed -n 's/^    image: //p' $manifest)
+  mapfile -t command < <(sed -n 's/^    - --/--/p' $manifest)
+  case $image in etcd-ts:*) program=etcd ;; *) program=$ETCD_REAL_BIN/etcd ;; esac
+  $program "${command[@]}" >> kubelet.log 2>&1 &
+  PID[node]=$!
+  until node -e 'fetch(process.argv[1]).then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))' \
+    http://127.0.0.1:2381/readyz; do sleep 0.1; done
+  echo "${image%:*} is ready" >> ready.txt
+}
+# The command runs twice, as it does when a failed run is repeated.
+take_turns() {
+  stop node
+  HERE=node sh -c "$1"
+  HERE=node sh -c "$1"
+  start_pod
 }
 mkdir -p node/etc/kubernetes/manifests
 sed -E "s,/(etc/kubernetes|var/lib/etcd),$HOME/node&,g" > node/etc/kubernetes/manifests/etcd.yaml << 'END'
 @manifest
 END
-kubelet &
-until [ -f ready.txt ]; do sleep 0.1; done
+start_pod
+@block
+diff node/etc/kubernetes/{etcd-go,manifests/etcd}.yaml || true
 
 ## Upgrade etcd-ts
-diff node/etc/kubernetes/etcd-{go,ts}.yaml || true
-until [ "$(wc -l < ready.txt)" = 3 ]; do sleep 0.1; done
 cat ready.txt
 
 #> "/config/color\ngreen\n"
