@@ -7,7 +7,7 @@ etcdctl put /config/color blue
 
 # These machines have no SSH, so a function takes the turns of `cluster restart --run COMMAND HOST...`.
 etcdctl() {
-  if [ "$1 $2 $3" = "cluster restart --run" ]; then take_turns "${@:4}"; else command etcdctl "$@"; fi
+  if [ "${*:1:3}" = "cluster restart --run" ]; then take_turns "${@:4}"; else command etcdctl "$@"; fi
 }
 take_turns() {
   for HERE in "${@:2}"; do
