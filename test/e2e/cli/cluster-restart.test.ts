@@ -53,6 +53,14 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect(stderr).toContain(`force-new-cluster is set in the unit etcd on ${name}`);
   });
 
+  it("keeps the command itself from starting a member with a forgotten force-new-cluster", async () => {
+    const { name } = followers[0]!;
+    hosts.write(`${name}/etcd.show`, "Environment=ETCD_FORCE_NEW_CLUSTER=true\n");
+    const { code } = await restart(["--run", "systemctl start etcd", name]);
+    expect([code, hosts.events()]).toEqual([1, [`${name} stop etcd`]]);
+    expect(fs.readdirSync(hosts.path(`${name}/systemd/etcd.service.d`))).toEqual([]);
+  });
+
   it("stops at a member that exits, and shows its log", async () => {
     const slot = followers[0]!;
     const { flags } = slot;

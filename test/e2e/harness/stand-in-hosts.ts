@@ -18,6 +18,7 @@ const MOVED = {
   "/run/etcd-ts-cluster.lock": "lock",
   "/proc/sys/kernel/random/boot_id": "boot-id",
   "/var/log/pods": "pods",
+  "/run/systemd/system": "systemd",
 };
 
 const standIns = (root: string): Readonly<Record<string, string>> => ({

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { sentence } from "@etcd-ts/cli";
 import type { Session } from "./session.ts";
 import type { Host } from "./ssh.ts";
-import { errorsOf, HostError, poll } from "./steps.ts";
+import { errorsOf, HostError, orHostError, poll } from "./steps.ts";
 
 const BOOT_ID = "/proc/sys/kernel/random/boot_id";
 /** A large server tests its memory for several minutes. */
@@ -15,21 +15,20 @@ const bootIdOf = async (host: Host): Promise<string> =>
 export const isThisMachine = async (host: Host): Promise<boolean> =>
   fs.existsSync(BOOT_ID) && fs.readFileSync(BOOT_ID, "utf8") === (await bootIdOf(host));
 
-/** Returns undefined if the host is away. */
-const ifThere = <T>(asked: Promise<T>): Promise<T | undefined> =>
-  asked.catch((error: unknown) => (error instanceof HostError ? undefined : Promise.reject(error)));
-
 export async function reboot(session: Session, host: Host): Promise<void> {
   const { address } = host;
   const before = await bootIdOf(host);
   session.say(sentence(`Rebooting ${address}`));
-  const result = await ifThere(host.run(["systemctl", "reboot"]));
-  if (result && result.code !== 0) throw new HostError(`cannot reboot ${address}`, errorsOf(result));
+  const result = await orHostError(host.run(["systemctl", "reboot"]));
+  // The connection may end with the command.
+  if (!(result instanceof HostError) && result.code !== 0)
+    throw new HostError(`cannot reboot ${address}`, errorsOf(result));
 
   // systemd refuses to start a unit during the shutdown, and sshd refuses other users than root early in the boot.
   const look = async (): Promise<boolean> => (await bootIdOf(await session.logInAgain(address))) !== before;
   const wait = { timeoutMs: BOOT_WAIT_MS, signal: session.signal };
-  if (!(await poll(() => ifThere(look()), Boolean, wait)))
+  const hasBooted = async (): Promise<boolean> => (await orHostError(look())) === true;
+  if (!(await poll(hasBooted, Boolean, wait)))
     throw new HostError(`${address} has not come back from its reboot after ${BOOT_WAIT_MS / 60_000} minutes`);
   await session.lockAgain(host);
 }

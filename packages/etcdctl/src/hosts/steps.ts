@@ -15,6 +15,10 @@ export class HostError extends ExitError {
   }
 }
 
+/** For a step whose failure the caller can do without. Ctrl-C and programming errors still pass through. */
+export const orHostError = <T>(step: Promise<T>): Promise<T | HostError> =>
+  step.catch((error: unknown) => (error instanceof HostError ? error : Promise.reject(error)));
+
 /** Returns the error output of a program as part of a report, without its log if it has said anything else. */
 export function errorsOf({ stderr }: Result): Report {
   const lines = linesOf(stderr);

@@ -6,13 +6,15 @@ import type { Checker } from "../../hosts/checker.ts";
 import { isStopped, type Machine } from "../../hosts/machine.ts";
 import type { StartWatch } from "../../hosts/runner.ts";
 import type { Session } from "../../hosts/session.ts";
-import { HostError, poll } from "../../hosts/steps.ts";
-import { dependentsOf, inactiveOf, namesOf, type Unit } from "../../hosts/systemd.ts";
+import { HostError, orHostError, poll } from "../../hosts/steps.ts";
+import { dependentsOf, inactiveOf, namesOf, startUnits, type Unit } from "../../hosts/systemd.ts";
 import { isPatroni } from "../../hosts/patroni.ts";
 import { serves } from "./spare.ts";
 
 /** For a member, its API server and its other units, each. */
 const RETURN_WAIT_MS = 300_000;
+/** For a lost connection to a host whose member is stopped. */
+const RECONNECT_WAIT_MS = 60_000;
 
 /** A member that is stopped and started again. */
 export interface Turn {
@@ -43,6 +45,21 @@ export async function stopMember(session: Session, machine: Machine): Promise<vo
   await runner.stop(host, { keepsData: true });
   if (await isStopped(machine)) return;
   throw new HostError(`etcd still runs on ${address}, so the unit that was stopped is not etcd's. Name it with --unit`);
+}
+
+/** Keeps trying, because the member is down. */
+export async function startAgain({ host, runner, dataDir }: Machine, units: readonly string[]): Promise<StartWatch> {
+  const attempt = async (): Promise<StartWatch> => {
+    // A job may have outlived a lost connection.
+    await host.run(["flock", dataDir, "true"]);
+    const watch = await runner.watchStart(host);
+    await startUnits(host, units);
+    return watch;
+  };
+  const isStarted = (result: StartWatch | HostError): boolean => !(result instanceof HostError);
+  const result = await poll(() => orHostError(attempt()), isStarted, { timeoutMs: RECONNECT_WAIT_MS });
+  if (result instanceof HostError) throw result;
+  return result;
 }
 
 export interface Started extends Turn {
@@ -81,7 +98,8 @@ export async function awaitServing(
   let member: MemberView | undefined;
   await awaitWhileRunning(session, started, async () => {
     if (!checker.isSettled) await checker.settle();
-    const view = await checker.view();
+    const view = await orHostError(checker.view());
+    if (view instanceof HostError) return `is not seen, because this command ${view.message}`;
     onView(view);
     member = view.members.find(({ id }) => id === started.id);
     if (!member?.status) return member?.silence ?? `does not answer ${checker.place}`;

@@ -74,7 +74,7 @@ export async function checkReturn(view: View, machine: Machine, version: string 
   const release = await runner.releaseOf(host, settings.found.program);
   const [inFiles, toRelease] = await Promise.all([
     obstaclesInFiles([{ machine, peerUrls }]),
-    obstaclesToRelease(machine, release, version),
+    obstaclesToRelease(machine, release, version ?? peers.map(({ status }) => status?.version).sort()[0]),
   ]);
   // A fault in its own files explains the handshakes too.
   const failed = inFiles.length > 0 ? [] : await failedHandshakes(machine, peers);

@@ -3,7 +3,7 @@ import { commandLine, type EncryptionAnswer, type EncryptionGroup, type Report, 
 import { apiServersOn } from "../../hosts/api-server.ts";
 import type { Settings } from "../../hosts/settings.ts";
 import { askEtcdutl, type Machine } from "../../hosts/machine.ts";
-import { HostError, onAll } from "../../hosts/steps.ts";
+import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { COPY } from "./work-directory.ts";
 
 export interface Secrets {
@@ -49,10 +49,7 @@ function findingText({ machine: { address }, file, group }: Finding): string {
 /** @throws HostError if an API server could not read the snapshot, unless the user accepts that */
 export async function checkSecrets(machines: readonly Machine[], acceptsLoss: boolean): Promise<Secrets> {
   const check = (machine: Machine, apiServer?: Settings): Promise<Finding[] | HostError> =>
-    findingsOn(machine, apiServer).catch((error: unknown) => {
-      if (error instanceof HostError) return error;
-      throw error;
-    });
+    orHostError(findingsOn(machine, apiServer));
   const all = machines.flatMap((machine) =>
     apiServersOn(machine, machines).map(({ settings }) => ({ machine, settings })),
   );
