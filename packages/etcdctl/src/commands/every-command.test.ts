@@ -229,7 +229,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   }),
   row(["snapshot save", path.join(folder, "s.db")], {}, `Snapshot saved at ${path.join(folder, "s.db")}\n`, {
     stream: () => [{ header: undefined, remainingBytes: 0, blob: createHash("sha256").digest() }],
-    calls: ["Status"],
+    calls: ["Status", "MemberList"],
   }),
   row(["snapshot restore", "s.db"], {}, "", etcdutl),
   row(["snapshot status", "s.db"], {}, "", etcdutl),
