@@ -20,7 +20,7 @@ import { silentLogger } from "../../lib/log.ts";
 import { systemRandom } from "../../lib/random.ts";
 import { deferred } from "../../lib/wait.ts";
 import { runGrpcProxy } from "./index.ts";
-import { FORWARDED_PER_CONNECTION_MAX } from "./limits.ts";
+import { FORWARDED_PER_CONNECTION_MAX, WAITING_RENEWALS_MAX } from "./limits.ts";
 
 /** By default, `expect.poll` gives up after a second, which a busy machine needs for a few hundred calls. */
 const eventually = <T>(read: () => T) => expect.poll(read, { timeout: 100_000 });
@@ -316,6 +316,19 @@ describe("etcd grpc-proxy", () => {
     expect([await bystander(), await bystander()]).toEqual([["put v"], ["put v"]]);
   });
 
+  it("starts a watch on a full etcd that refuses every transaction", async () => {
+    await using member = await FakeServer.start();
+    acceptWatches(member);
+    member.on(KV.methods.txn, () => {
+      throw new Status(8, "etcdserver: mvcc: database space exceeded");
+    });
+    using proxy = await openProxy(member);
+    const stream = await proxy.client.duplex(Watch.methods.watch, {});
+    stream.write({ requestUnion: { kind: "createRequest", value: { key: bytes("a") } } });
+    const { value } = await stream[Symbol.asyncIterator]().next();
+    expect(value).toMatchObject({ created: true, canceled: false, header: { revision: 10 } });
+  });
+
   it("ends a watch stream with Unavailable if the cluster refuses its token, so that any client resumes", async () => {
     await using member = await FakeServer.start();
     const { creates, streams } = acceptWatches(member);
@@ -359,5 +372,26 @@ describe("etcd grpc-proxy", () => {
     expect(renewed.map(({ value }) => value?.ttl)).toEqual([5, 6]);
     expect(streams).toHaveLength(2);
     for (const each of renewals) await each.return();
+  });
+
+  it("begins renewals at once, also after a client has left with many unanswered", async () => {
+    await using member = await FakeServer.start();
+    const asked = new Set<bigint>();
+    let closed = 0;
+    member.onStream(Lease.methods.leaseKeepAlive, (stream) => {
+      stream.onRequest(({ id }) => void asked.add(id));
+      stream.signal.addEventListener("abort", () => closed++);
+    });
+    using proxy = await openProxy(member);
+
+    const first = await proxy.client.duplex(Lease.methods.leaseKeepAlive, {});
+    for (let id = 1; id <= WAITING_RENEWALS_MAX; id++) first.write({ id: BigInt(id) });
+    await eventually(() => asked.size).toBe(WAITING_RENEWALS_MAX);
+    first.cancel();
+    await eventually(() => closed).toBe(1);
+
+    const second = await proxy.client.duplex(Lease.methods.leaseKeepAlive, {});
+    for (const id of [-1n, -2n]) second.write({ id });
+    await eventually(() => asked.has(-2n)).toBe(true);
   });
 });

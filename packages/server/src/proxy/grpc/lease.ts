@@ -8,12 +8,10 @@ import { type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveRespon
 import type { Clock } from "../../lib/clock.ts";
 import { type Deferred, deferred } from "../../lib/wait.ts";
 import { OrderedAnswers, type ServiceHandlers, type ServiceRegistration, serve } from "../../rpc/index.ts";
+import { WAITING_RENEWALS_MAX } from "./limits.ts";
 import { forwardingService, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 const RECONNECT_PAUSE_MS = 100;
-
-/** Unanswered renewals of all clients, beyond which each stream sends one at a time. */
-const WAITING_RENEWALS_MAX = 2048;
 
 /** Returns whether another member, or the same one after an election, may renew the lease. */
 const isMemberState = (error: unknown): boolean =>
@@ -49,8 +47,10 @@ class SharedRenewals {
     return renewal.promise;
   }
 
+  /** Fails the renewals that wait, so that they stop counting towards {@link WAITING_RENEWALS_MAX}. */
   close(): void {
     this.#stop.abort();
+    this.#fail(this.#stop.signal.reason);
   }
 
   /** Opens the stream, and reopens it after it ends as long as a client waits for a response. */

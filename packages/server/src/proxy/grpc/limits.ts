@@ -13,6 +13,8 @@ export const WATCHED_KEY_COPIES = 4;
  */
 export const FORWARDED_PER_CONNECTION_MAX = 64;
 export const FORWARDED_CALLS_MAX = 1024;
+/** Unanswered renewals of all clients, beyond which each stream sends one at a time. */
+export const WAITING_RENEWALS_MAX = 2048;
 
 /** Maximum age of a cached response. Bounds how long a user can read it after losing the permission. */
 export const CACHE_LIFETIME_MS = 5000;

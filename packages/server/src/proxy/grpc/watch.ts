@@ -2,6 +2,7 @@
  * Watch service of the proxy. Before it answers a create request, it asks the cluster for the client's permission
  * and the current revision, for watches without a start revision. The events come from {@link SharedWatches}.
  */
+import { EtcdError } from "@etcd-ts/client";
 import { codeOf } from "@etcd-ts/client/internal";
 import {
   Code,
@@ -259,7 +260,14 @@ class WatchStream {
   async #check({ key, rangeEnd }: WatchCreateRequest): Promise<ResponseHeader | undefined> {
     const value = { key, rangeEnd, serializable: true, countOnly: true };
     const request = { failure: [{ request: { kind: "requestRange" as const, value } }] };
-    return (await this.#deps.upstream.keys.call(KV.methods.txn, request, optionsOf(this.#call))).header;
+    const { keys } = this.#deps.upstream;
+    const options = optionsOf(this.#call);
+    const { header } = await keys.call(KV.methods.txn, request, options).catch((error: unknown) => {
+      // Above its quota, etcd 3.4 also refuses a transaction that writes nothing.
+      if (error instanceof EtcdError && error.kind === "NoSpace") return keys.call(KV.methods.range, value, options);
+      throw error;
+    });
+    return header;
   }
 
   #chooseId(wanted: bigint): bigint {
