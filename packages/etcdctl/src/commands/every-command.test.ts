@@ -282,7 +282,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
   ),
   row(
     ["role revoke-permission", "r", "k"],
-    { RoleRevokePermission: done },
+    { RoleGet: () => ({ perm: [] }), RoleRevokePermission: done },
     "Permission of key k is revoked from role r\n",
   ),
   row(["backup run", "repository", "--flush-interval=0"], {}, "", {

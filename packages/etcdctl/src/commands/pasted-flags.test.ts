@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { type Answers, etcdctl, header } from "../testing/harness.ts";
 
 const done = () => ({ header: header(2) });
-const answers: Answers = { DeleteRange: done, Put: done, RoleRevokePermission: done };
+const answers: Answers = { DeleteRange: done, Put: done, RoleGet: () => ({ perm: [] }), RoleRevokePermission: done };
 
 test.each(["del a \u2013dry-run", "del a \u2014prefix", "del \u2013prefix -- a"])(
   "%s deletes nothing",

@@ -15,8 +15,15 @@ const mayRead = (perm: readonly Entry[], name: string): boolean =>
       permType !== WRITE && Buffer.compare(key, bytes(name)) <= 0 && Buffer.compare(bytes(name), rangeEnd) < 0,
   );
 
-/** Grants `read` on [a, b) in a role that behaves as etcd's. The calls with the numbers in `failures` throw. */
-async function narrow(stored: readonly Entry[], failures: Record<number, Error> = {}) {
+/**
+ * Grants `read` on [a, b), or runs `words` on that range, in a role that behaves as etcd's.
+ * The calls with the numbers in `failures` throw.
+ */
+async function narrow(
+  stored: readonly Entry[],
+  failures: Record<number, Error> = {},
+  words = "grant-permission r read",
+) {
   let perm = stored;
   let count = 0;
   let wasAlwaysReadable = true;
@@ -40,7 +47,7 @@ async function narrow(stored: readonly Entry[], failures: Record<number, Error> 
       return first && isSame(first, added) ? perm.with(perm.indexOf(first), added) : [...perm, added];
     }),
   };
-  const { exit, out, err, calls } = await etcdctl(["role", "grant-permission", "r", "read", "a", "b"], { answers });
+  const { exit, out, err, calls } = await etcdctl(["role", ...words.split(" "), "a", "b"], { answers });
   const steps = calls.map(({ method }) => method.replace(/Role|Permission/g, "")).join(" ");
   return { exit, out, err, steps, perm, wasAlwaysReadable };
 }
@@ -81,5 +88,26 @@ test.each([3, 4, 5])(
     const failed = await narrow(HIDDEN, { [at]: outage(), [at + 1]: outage(), [at + 2]: outage() });
     expect(failed).toMatchObject({ exit: 1, out: "", err: expect.stringContaining("or none: repeat this command") });
     expect(textOf((await narrow(failed.perm)).perm)).toEqual(textOf(NARROWED));
+  },
+);
+
+test.each([3, 4, 5, 6, 7])(
+  "no temporary permission outlasts the next command after a failure at call %i",
+  async (at) => {
+    const { perm } = await narrow(HIDDEN, { [at]: outage(), [at + 1]: outage(), [at + 2]: outage() });
+    expect(textOf(perm)).toContain(textOf([entry(READ, "b", "a\0")])[0]);
+
+    const revoked = await narrow(perm, {}, "revoke-permission r");
+    expect([revoked.exit, textOf(revoked.perm)]).toEqual([0, textOf([entry(READ, "")])]);
+    const changed = await narrow(perm, {}, "grant-permission r write");
+    expect([changed.exit, textOf(changed.perm)]).toEqual([0, textOf([entry(READ, ""), entry(WRITE, "b")])]);
+  },
+);
+
+test.each(["grant-permission r read", "revoke-permission r"])(
+  "role %s leaves the user's own permission for the first key of the range",
+  async (words) => {
+    const own = entry(READ, "a\0");
+    expect(textOf((await narrow([entry(READ, "b"), own], {}, words)).perm)).toContain(textOf([own])[0]);
   },
 );

@@ -14,7 +14,9 @@ export interface Grant {
   readonly perm: Permission;
 }
 
-const isSameRange = (a: Permission, b: Permission): boolean =>
+type Range = Pick<Permission, "key" | "rangeEnd">;
+
+const isSameRange = (a: Range, b: Range): boolean =>
   Buffer.compare(a.key, b.key) === 0 && Buffer.compare(a.rangeEnd, b.rangeEnd) === 0;
 
 /** Returns whether the role would still allow more on the range than the grant does. */
@@ -23,11 +25,38 @@ function wouldKeepMore(stored: readonly Permission[], perm: Permission): boolean
   return atKey.slice(1).some((each) => isSameRange(each, perm) && each.permType !== perm.permType);
 }
 
-/** Returns permissions for the same keys under other ranges, which a revocation of `perm` therefore leaves. */
-function standInsOf(perm: Permission): Permission[] {
+/**
+ * Returns permissions for the same keys under other ranges, which a revocation of `perm` therefore leaves. They are
+ * granted in this order and revoked in the reverse, so the first, which no user would grant, marks an unfinished command.
+ */
+function standInsOf<T extends Range>(perm: T): T[] {
   const second = Buffer.concat([perm.key, Uint8Array.of(0)]);
-  const first = { ...perm, rangeEnd: second };
-  return perm.rangeEnd.length === 0 ? [first] : [first, { ...perm, key: second }];
+  const firstKey = { ...perm, rangeEnd: second };
+  return perm.rangeEnd.length === 0 ? [firstKey] : [{ ...perm, key: second }, firstKey];
+}
+
+/** Returns the stand-ins that an unfinished command has left for the range, in the order in which to revoke them. */
+function leftoversOf(stored: readonly Permission[], range: Range): Permission[] {
+  const found = standInsOf(range).map((standIn) => stored.find((each) => isSameRange(each, standIn)));
+  const type = found[0]?.permType;
+  if (type === undefined || type === PermissionType.ReadWrite) return [];
+  return found.flatMap((each) => (each?.permType === type ? [each] : [])).reverse();
+}
+
+/** Revokes the permission on a range with any stand-ins, because nobody can type their keys. */
+export async function revokePermission(
+  { client }: Connected,
+  role: string,
+  range: Range,
+): Promise<ResponseHeader | undefined> {
+  const stored = (await client.call(Auth.methods.roleGet, { role })).perm;
+  const leftovers = leftoversOf(stored, range);
+  const hasOnlyLeftovers = leftovers.length > 0 && !stored.some((each) => isSameRange(each, range));
+
+  let header: ResponseHeader | undefined;
+  for (const { key, rangeEnd } of hasOnlyLeftovers ? leftovers : [...leftovers, range])
+    header = (await client.call(Auth.methods.roleRevokePermission, { role, key, rangeEnd })).header;
+  return header;
 }
 
 /**
@@ -50,12 +79,17 @@ export async function grantPermission(
   if (perm.permType === PermissionType.ReadWrite) return await add(perm);
 
   let stored = await read();
+  // An unfinished grant of the other right must not outlast this one.
+  const outdated = leftoversOf(stored, perm).filter(({ permType }) => permType !== perm.permType);
+  for (const each of outdated) await revoke(each);
+  if (outdated.length > 0) stored = await read();
+
   const typesOn = (range: Permission): PermissionType[] =>
     stored.filter((each) => isSameRange(each, range)).map(({ permType }) => permType);
   const isStored = (range: Permission): boolean => typesOn(range).length > 0;
   // An entry of another type is the user's own, and stays as it is.
   const standIns = standInsOf(perm).filter((each) => typesOn(each).every((type) => type === perm.permType));
-  if (!wouldKeepMore(stored, perm) && !standIns.some(isStored)) return await add(perm);
+  if (!wouldKeepMore(stored, perm) && leftoversOf(stored, perm).length === 0) return await add(perm);
 
   io.catchSignals();
   timeoutMs = STEP_TIMEOUT_MS;
@@ -76,7 +110,7 @@ export async function grantPermission(
       let header: ResponseHeader | undefined;
       const isGranted = !mustRevoke && held.length > 0 && typesOn(perm)[0] === perm.permType;
       if (!isGranted) header = await add(perm);
-      for (const each of held) header = (await revoke(each)).header;
+      for (const each of held.toReversed()) header = (await revoke(each)).header;
       return header;
     } catch (error) {
       mayHaveChanged ||= isTransient(error);

@@ -4,7 +4,7 @@ import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { PREFIX_HINT } from "../args/keys.ts";
 import { command } from "../context.ts";
 import { changeAuth } from "./auth.ts";
-import { grantPermission } from "./role-grant.ts";
+import { grantPermission, revokePermission } from "./role-grant.ts";
 
 export const role = () =>
   command("role", "<subcommand>")
@@ -97,11 +97,12 @@ const roleRevokePermission = () =>
         throw badArgs("role revoke-permission command requires role name and key [endkey] as its argument");
       }
       const { key, rangeEnd } = permissionRange(context.flags, range);
-      const request = { role, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };
       const end = rangeEnd === "\0" ? "<open ended>" : `${rangeEnd})`;
       const subject = rangeEnd === "" ? `key ${given}` : `range [${given}, ${end}`;
       const message = `Permission of ${subject} is revoked from role ${role}`;
-      await changeAuth(context, Auth.methods.roleRevokePermission, request, message);
+      await using connected = await context.connect();
+      const header = await revokePermission(connected, role, { key: toBytes(key), rangeEnd: toBytes(rangeEnd) });
+      connected.printer.print("authChange", { header, message });
     });
 
 /** Flags that extend a permission from one key to a range. */
