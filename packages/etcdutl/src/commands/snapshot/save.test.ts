@@ -27,7 +27,8 @@ function snapshotWith(keys: number) {
 it("snapshot save keeps an earlier file that has a later revision", async () => {
   const folder = temporaryFolder();
   const save = (keys: number) => run(["snapshot", "save", `${folder}/s.db`, "--from", snapshotWith(keys).file]);
-  for (const keys of [4, 5]) expect(await save(keys)).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
+  for (const keys of [4, 5])
+    expect(await save(keys)).toMatchObject({ code: 0, err: expect.not.stringContaining("Warning") });
   expect(await save(1)).toMatchObject({ code: 0, err: expect.stringContaining("it has revision 6") });
 
   const statuses = fs.readdirSync(folder).map((name) => run(["snapshot", "status", `${folder}/${name}`, "-w=json"]));
