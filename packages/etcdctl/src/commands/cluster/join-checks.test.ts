@@ -3,7 +3,7 @@ import type { View } from "../../hosts/agent/view.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { Settings } from "../../hosts/settings.ts";
 import { viewOf } from "../../testing/views.ts";
-import { foundsCluster, obstaclesToJoin, planJoin } from "./join-checks.ts";
+import { foundsCluster, hasOwnWrites, obstaclesToJoin, planJoin } from "./join-checks.ts";
 
 function host(data: object = {}, flags: Record<string, string> = {}): Machine {
   const all = { name: "c", "initial-advertise-peer-urls": "http://c:2380", ...flags };
@@ -19,6 +19,7 @@ const lost = viewOf("abc", { c: "down" });
 const beside = (id: string, isInUse = false): View => ({ ...lost, strangers: [{ endpoint: "e", id, isInUse }] });
 const empty = viewOf("abc", { a: { revision: 1 }, b: { revision: 1 }, c: "down" });
 const corrupt = viewOf("abc", {}, { alarms: [{ memberId: "c", alarm: "CORRUPT" }] });
+const packaged = host({ ...running("a", 1), members: [{}] });
 
 it.each([
   ["a new host", viewOf("ab"), host(), "add", undefined],
@@ -27,6 +28,14 @@ it.each([
   ["a member on a new address", lost, host({}, { "initial-advertise-peer-urls": "http://d:2380" }), "add", "c"],
   ["a host that runs as an empty cluster", beside("x"), host(running("x", 1)), "add", "c"],
   ["such a host with the ID of the old member", beside("c"), host(running("c", 1)), "add", "c"],
+  [
+    "a new host whose package has founded a cluster with the first member's ID",
+    viewOf("ab"),
+    packaged,
+    "add",
+    undefined,
+  ],
+  ["such a host beside that member alone", viewOf("a"), packaged, "add", undefined],
   ["a member with the alarm CORRUPT", corrupt, host(running("c")), "add", "c"],
   ["a learner that runs", viewOf("abc", { c: { isLearner: true } }), host(running("c")), "promote", "c"],
   ["a voter that serves", viewOf("abc"), host(running("c")), "nothing", "c"],
@@ -49,6 +58,7 @@ it.each([
     host(running("c")),
     "still runs",
   ],
+  ["it would stop one of two voters", viewOf("ac", {}, { alarms: corrupt.alarms }), host(running("c")), "its quorum"],
   ["only the host answers", viewOf("c", {}, { failures: ["a"] }), host(running("c")), "no other member"],
   ["its settings lack a peer URL", lost, host({}, { "initial-advertise-peer-urls": "" }), "is unknown"],
 ])("join refuses if %s", (_, view, machine, error) => {
@@ -78,4 +88,9 @@ it("settings that list only their own member found a cluster, unless the state i
     false,
     false,
   ]);
+});
+
+it("a host has writes of its own only if it is a cluster of one that is not empty", () => {
+  const all = [host({ members: [{}], revision: 2 }), packaged, host({ members: [{}, {}], revision: 2 })];
+  expect(all.map(hasOwnWrites)).toEqual([true, false, false]);
 });

@@ -1,12 +1,12 @@
 // Decides what `cluster join` has to do for a host, and whether it may.
-import { humanBytes, sentence } from "@etcd-ts/cli";
+import { commandLine, humanBytes, type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../hosts/agent/view.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { minorOf, type Obstacle } from "../../hosts/next-start.ts";
 import type { Release } from "../../hosts/runner.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { idOf, silenceReport } from "./rolling-checks.ts";
-import { isConnected, serves, titleOf } from "./spare.ts";
+import { isConnected, serves, titleOf, votersOf } from "./spare.ts";
 
 const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
 /** That of a cluster that has never had a key. */
@@ -78,8 +78,23 @@ function requireNothingLost(view: View, { address, data }: Machine): void {
     throw new HostError(`${address} has revision ${data.revision}, and the cluster has only ${revision}`, KEEP_DATA);
 }
 
+/** An etcd that starts without settings always gets the same ID, so a new host may share it with the first member. */
+function withoutSharedId(view: View, machine: Machine): Machine {
+  const { data, settings } = machine;
+  const ownUrls = [...(data.member?.peerURLs ?? []), ...settings.list("initial-advertise-peer-urls")];
+  const isElsewhere = ({ id, peerUrls }: MemberView): boolean =>
+    id === idOf(machine) && !peerUrls.some((url) => ownUrls.includes(url));
+  return data.members.length === 1 && view.members.some(isElsewhere)
+    ? { ...machine, data: { ...data, member: undefined } }
+    : machine;
+}
+
+/** Unlike a stop, a removal costs no quorum: etcd refuses one that would. */
+const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
+
 /** @param isNamed the user has given endpoints @throws HostError */
-export function planJoin(view: View, machine: Machine, isNamed: boolean): JoinPlan {
+export function planJoin(view: View, given: Machine, isNamed: boolean): JoinPlan {
+  const machine = withoutSharedId(view, given);
   const { address, data } = machine;
   requireOneCluster(view, machine, isNamed);
   const { name, peerUrls } = identityOf(machine);
@@ -101,9 +116,14 @@ export function planJoin(view: View, machine: Machine, isNamed: boolean): JoinPl
     throw new HostError(
       `member ${titleOf(live)} at ${live.peerUrls.join()} still runs in the cluster`,
       sentence(
-        `Correct the name and the peer URL in the settings on ${address}. If you mean to replace that member, stop its etcd first.`,
+        `Correct the name and the peer URL in the settings on ${address}. If you mean to replace that member, remove it first:`,
       ),
+      removalOf(live),
     );
+  }
+  if (isOwn && !old.isLearner && votersOf(view).length === 2) {
+    const advice = sentence("Remove it while it runs, and repeat this command:");
+    throw new HostError(`the cluster would lose its quorum when ${titleOf(old)} stops`, advice, removalOf(old));
   }
   requireNothingLost(view, machine);
   return { ...plan, step: "add" };
@@ -137,6 +157,10 @@ export function obstaclesToJoin(view: View, { address, settings }: Machine, rele
   }
   return texts.map((text) => ({ text, isCertain: settings.doubt === undefined }));
 }
+
+/** Clients may have written to a host that has run as a cluster of its own. */
+export const hasOwnWrites = ({ data }: Machine): boolean =>
+  data.members.length === 1 && (data.revision ?? 0) > EMPTY_REVISION;
 
 /** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
 export function foundsCluster({ settings }: Machine): boolean {
