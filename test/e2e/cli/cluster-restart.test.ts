@@ -7,6 +7,7 @@ import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import type { Slot } from "../harness/test-cluster.ts";
 
 const SLOW = { tags: ["slow"] };
+const changeSetting = (from: string, to: string): string => `sed -i "s,${from},${to}," $STAND_IN_STATE/etcd.start`;
 
 describe.runIf(process.platform === "linux")("cluster restart", () => {
   let hosts: StandInHosts;
@@ -59,6 +60,39 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     const { code } = await restart(["--run", "systemctl start etcd", name]);
     expect([code, hosts.events()]).toEqual([1, [`${name} stop etcd`]]);
     expect(fs.readdirSync(hosts.path(`${name}/systemd/etcd.service.d`))).toEqual([]);
+  });
+
+  it("does not start a member whose command has taken its data away", async () => {
+    const { name, dataDir } = followers[0]!;
+    const { code, stderr } = await restart(["--run", `mv ${dataDir} ${dataDir}.away`, name]);
+    const events = hosts.events();
+    fs.renameSync(`${dataDir}.away`, dataDir);
+    expect([code, events]).toEqual([1, [`${name} stop etcd`]]);
+    expect(stderr).toContain(`the member ${name} is not there`);
+  });
+
+  it("does not start a member whose command has named an older copy of its data", async () => {
+    const slot = followers[0]!;
+    const { name, dataDir } = slot;
+    const older = `${dataDir}.older`;
+    await slot.member!.stop();
+    fs.cpSync(dataDir, older, { recursive: true });
+    await hosts.cluster.restart(slot);
+    await hosts.etcdctl(["put", "newer", "1"]);
+    await hosts.cluster.settledHash();
+    const refused = await restart(["--run", changeSetting(dataDir, older), name]);
+    expect([refused.stderr, hosts.events()]).toEqual([expect.stringContaining("an older copy"), [`${name} stop etcd`]]);
+  });
+
+  it("follows data that the command has moved together with its setting", SLOW, async () => {
+    const slot = followers[0]!;
+    const { name, dataDir } = slot;
+    const moved = `${dataDir}.moved`;
+    // The stand-in for systemd starts etcd on the slot's directory.
+    Object.assign(slot, { dataDir: moved });
+    const command = `mv ${dataDir} ${moved} && ${changeSetting(dataDir, moved)}`;
+    const { code, stdout, stderr } = await restart(["--run", command, name, "-w=json"]);
+    expect([code, stdout && JSON.parse(stdout).hosts[0].dataDir], stderr).toEqual([0, moved]);
   });
 
   it("stops at a member that exits, and shows its log", async () => {

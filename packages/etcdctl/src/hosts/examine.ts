@@ -167,10 +167,12 @@ export async function examine(operand: Operand, at: Equipped, unitName: string |
 /** Looks again at a machine whose unit and directory are known. */
 export async function reexamine(machine: Machine): Promise<Machine> {
   const now = await examine(machine, machine, machine.runner.unit.name);
+  const walDir = now.walDir ?? machine.walDir;
   return {
     ...now,
     settings: now.settings.or(machine.settings),
-    walDir: now.walDir ?? machine.walDir,
+    walDir,
+    data: walDir && walDir !== now.walDir ? await readMember({ ...now, walDir }) : now.data,
     apiServers: machine.apiServers,
   };
 }

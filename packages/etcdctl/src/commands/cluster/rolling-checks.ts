@@ -3,8 +3,15 @@ import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../hosts/agent/view.ts";
 import { isApiServerReady, lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
+import { dataDirIn, reexamine } from "../../hosts/examine.ts";
 import type { Machine } from "../../hosts/machine.ts";
-import { failedHandshakes, type Obstacle, obstaclesInFiles, obstaclesToRelease } from "../../hosts/next-start.ts";
+import {
+  failedHandshakes,
+  type Obstacle,
+  obstaclesInFiles,
+  obstaclesToRelease,
+  startsElsewhere,
+} from "../../hosts/next-start.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "./spare.ts";
 
@@ -58,6 +65,23 @@ export function requireSameMembers(before: readonly Pick<MemberView, "id" | "nam
       "Unless somebody has changed them meanwhile, look for force-new-cluster in the settings, and run `etcdctl doctor`.",
     ),
   );
+}
+
+/**
+ * Looks again at a host whose member is stopped, and follows data that has been moved together with its setting.
+ * @throws HostError if etcd would start without the member's data, and so fail, or found an empty cluster
+ */
+export async function findMemberAgain(before: Machine): Promise<Machine> {
+  const inPlace = await reexamine(before);
+  const isMoved = (await startsElsewhere(inPlace)).length > 0;
+  const now = isMoved ? await reexamine({ ...inPlace, dataDir: dataDirIn(inPlace.runner, inPlace.settings) }) : inPlace;
+  const start = `etcd on ${now.address} would start on ${now.dataDir}`;
+  const advice = sentence("Put the member's data there, or correct the settings.");
+  if (idOf(now) !== idOf(before))
+    throw new HostError(`${start}, and the member ${before.data.member?.name} is not there`, advice);
+  if (isMoved && (now.data.revision ?? 0) < (inPlace.data.revision ?? before.data.revision ?? 0))
+    throw new HostError(`${start}, which is an older copy of ${before.dataDir}`, advice);
+  return now;
 }
 
 export interface Return {
