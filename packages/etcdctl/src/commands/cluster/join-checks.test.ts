@@ -3,7 +3,7 @@ import type { View } from "../../hosts/agent/view.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { Settings } from "../../hosts/settings.ts";
 import { viewOf } from "../../testing/views.ts";
-import { foundsCluster, hasOwnWrites, obstaclesToJoin, planJoin } from "./join-checks.ts";
+import { foundsCluster, hasOwnWrites, obstaclesToJoin, planJoin, sourcesOf } from "./join-checks.ts";
 
 function host(data: object = {}, flags: Record<string, string> = {}): Machine {
   const all = { name: "c", "initial-advertise-peer-urls": "http://c:2380", ...flags };
@@ -93,4 +93,9 @@ it("settings that list only their own member found a cluster, unless the state i
 it("a host has writes of its own only if it is a cluster of one that is not empty", () => {
   const all = [host({ members: [{}], revision: 2 }), packaged, host({ members: [{}, {}], revision: 2 })];
   expect(all.map(hasOwnWrites)).toEqual([true, false, false]);
+});
+
+it("the data comes from a follower, unless that has the alarm CORRUPT", () => {
+  const firstOf = (view: View) => sourcesOf(view, undefined)[0]?.id;
+  expect([firstOf(viewOf("ac")), firstOf(viewOf("ac", {}, { alarms: corrupt.alarms }))]).toEqual(["c", "a"]);
 });

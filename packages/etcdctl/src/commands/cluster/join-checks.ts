@@ -28,6 +28,18 @@ export interface JoinPlan extends Identity {
   readonly step: "nothing" | "promote" | "add";
 }
 
+const hasCorruptAlarm = ({ alarms }: View, member: MemberView | undefined): boolean =>
+  alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === member?.id);
+
+/** Returns the other voters that serve. The first is the best one to copy: its data is sound, and it does not lead. */
+export function sourcesOf(view: View, old: MemberView | undefined): MemberView[] {
+  const rankOf = (member: MemberView): number =>
+    2 * Number(hasCorruptAlarm(view, member)) + Number(member.id === view.leader);
+  return votersOf(view)
+    .filter((member) => serves(member) && member.id !== old?.id)
+    .sort((a, b) => rankOf(a) - rankOf(b));
+}
+
 /** @throws HostError if the host's settings do not tell */
 export function identityOf({ address, settings, data, name: given }: Machine): Identity {
   const isKnown = settings.doubt === undefined;
@@ -105,7 +117,7 @@ export function planJoin(view: View, given: Machine, isNamed: boolean): JoinPlan
   const plan = { name, peerUrls, old };
 
   const isOwn = old?.id === idOf(machine) && data.isRunning && !view.strangers.some(({ id }) => id === old.id);
-  const isCorrupt = view.alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === old?.id);
+  const isCorrupt = hasCorruptAlarm(view, old);
   if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
   if (isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt) return { ...plan, step: "nothing" };
 
