@@ -95,6 +95,21 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect([code, stdout && JSON.parse(stdout).hosts[0].dataDir], stderr).toEqual([0, moved]);
   });
 
+  it("after Ctrl-C in the command, starts the member, or says why not", SLOW, async () => {
+    const { name } = followers[0]!;
+    const interrupt = (command: string) =>
+      restart(["--run", `${command}; echo begun`, name, "-w=json"], { interruptAt: /\n {2}begun\n$/ });
+    expect([(await interrupt("true")).code, hosts.events()]).toEqual([
+      130,
+      [`${name} stop etcd`, `${name} start etcd`],
+    ]);
+
+    await hosts.reset();
+    const { code, stderr } = await interrupt(changeSetting(" --name", " --force-new-cluster --name"));
+    expect([code, hosts.events()]).toEqual([130, [`${name} stop etcd`]]);
+    expect(stderr).toContain("force-new-cluster is set");
+  });
+
   it("stops at a member that exits, and shows its log", async () => {
     const slot = followers[0]!;
     const { flags } = slot;
