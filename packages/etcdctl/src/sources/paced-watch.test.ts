@@ -35,7 +35,9 @@ async function replay(spans: KeySpan[], options: Record<string, unknown>) {
   const pause = async () => void steps.push("pause");
   const client = { duplex, isStaleLogin: () => false } as never;
   const revisions: number[] = [];
-  const batches = watchedChanges(client, spans, { from: 1, to, latest, pause, silenceMs: 1, blockedMsMax: 2_000 });
+  const databaseBytes = async () => options["databaseBytes"] as number | undefined;
+  const request = { from: 1, to, latest, pause, databaseBytes, silenceMs: 1, blockedMsMax: 2_000 };
+  const batches = watchedChanges(client, spans, request);
   let batch = await batches.next();
   for (; !batch.done; batch = await batches.next()) revisions.push(...batch.value.map(({ revision }) => revision));
   const next = batch.value;
@@ -58,6 +60,11 @@ test("a replay closes its watch after each response, and pauses only while other
 test("a replay goes on after a lost watch, and does without fragments of very many events", async () => {
   expect(await replay([ALL_KEYS], { to: 1_500, failsAt: 2 })).toEqual(["watch 1", "watch 1001", "watch 1001"]);
   expect(await replay([ALL_KEYS], { to: 50, isCostly: true })).toEqual(["watch 1 in fragments", "watch 1"]);
+});
+
+test("a replay asks for fragments only if the database may be large", async () => {
+  expect(await replay([ALL_KEYS], { to: 50, isCostly: true, databaseBytes: 5e6 })).toEqual(["watch 1"]);
+  expect(await replay([ALL_KEYS], { to: 50, isCostly: true, databaseBytes: 5e8 })).toContain("watch 1 in fragments");
 });
 
 test("a replay of several ranges is in the order of the revisions", async () => {
