@@ -208,3 +208,26 @@ test("make-mirror writes its first keys before it has read the last", async () =
   await mirror({ call } as Store, destination, ["p/", "p/"], []);
   expect(contents(destination)).toEqual(contents(source));
 });
+
+test.each([
+  ["small", "", 32],
+  ["large", "x".repeat(600_000), 2],
+])("make-mirror puts %s values at once, and knows its copies in any order of revisions", async (_, value, atOnce) => {
+  const source = new Store();
+  const destination = new Store();
+  for (let i = 0; i < 40; i++) source.put(`p/${i}`, value);
+  const waiting: (() => void)[] = [];
+  let most = 0;
+  const call: Store["call"] = (method, request) =>
+    new Promise((resolve) => {
+      const count = waiting.push(() => resolve(destination.call(method, request)));
+      most = Math.max(most, count);
+      setImmediate(() => waiting.pop()?.());
+    });
+  function* compaction() {
+    source.keys.delete("p/7");
+    yield watchResponse({ compactRevision: 100 });
+  }
+  await mirror(source, { call } as Store, ["p/", "p/"], [compaction()]);
+  expect([most, [...destination.keys.keys()].sort()]).toEqual([atOnce, [...source.keys.keys()].sort()]);
+});
