@@ -18,11 +18,11 @@ const FOLDERS = [
 /** Leaves out decrements and the variables of CSS. */
 const FLAG = /(?<![\w-]|var\()--[a-z][a-z\d-]*(?![\w$-]|\.[\w#]|":)/g;
 /** Flags of other programs. */
-const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--norc", "--wait"];
-/** Those of kubeadm, kubectl, crictl, systemctl and sudo, which `etcdctl cluster` runs or prints. */
+const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--norc", "--out", "--wait"];
+/** Those of kubeadm, kubectl, crictl, systemctl, journalctl and sudo, which `etcdctl cluster` runs or prints. */
 const OF_HOSTS = `--certificate-key --client-name --node-name --org --print-join-command --upload-certs
   --client --ignore-not-found --kubeconfig --request-timeout --selector --server --tls-server-name --label
-  --full --no-block --no-legend --plain --property --type --prompt`.split(/\s+/);
+  --full --no-block --no-legend --plain --property --type --lines --no-pager --prompt`.split(/\s+/);
 /** A family of flags, a field of the web page, and a mistake in a message of etcd. */
 const OTHER_WORDS = ["--keep", "--time", "--revision-bump"];
 
