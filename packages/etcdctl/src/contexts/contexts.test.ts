@@ -391,6 +391,7 @@ test("snapshot save chooses a healthy follower among the endpoints of a context 
     const { exit, err, calls } = await save(flags);
     expect([exit, err]).toEqual([0, ""]);
     expect(calls).toContainEqual(expect.objectContaining({ method: "Range", endpoint: "follower:1" }));
+    fs.rmSync(path.join(folder, "s.db"));
   }
   const noLeader = () => {
     throw new Error("no leader");
