@@ -1,5 +1,6 @@
 import fs from "node:fs";
 import { CRL_FILE_BYTES_MAX, PEM_FILE_BYTES_MAX } from "@etcd-ts/client/net";
+import { CONFIG_NESTING_MAX, CONFIG_VALUES_MAX } from "@etcd-ts/formats/yaml";
 import { expect, test } from "vitest";
 import * as auth from "./auth/limits.ts";
 import { flagSpecs } from "./config/index.ts";
@@ -13,6 +14,8 @@ import * as rpc from "./rpc/limits.ts";
 import * as transport from "./transport/limits.ts";
 
 const constants: Readonly<Record<string, unknown>> = {
+  CONFIG_NESTING_MAX,
+  CONFIG_VALUES_MAX,
   CRL_FILE_BYTES_MAX,
   PEM_FILE_BYTES_MAX,
   ...auth,
