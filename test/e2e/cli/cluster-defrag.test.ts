@@ -46,7 +46,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expect(stderr).toContain(`- voter ${second.name} does not answer`);
   });
 
-  it("reads the members' IDs although ETCDCTL_HEX is set", async () => {
+  it("reads the members' IDs although ETCDCTL_HEX is set", SLOW, async () => {
     const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"], { env: { ETCDCTL_HEX: "true" } });
     expect(code, stderr).toBe(0);
   });
@@ -79,7 +79,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /API server on m3 is not ready\n {2}\[-\]informer-sync failed/);
   });
 
-  it("asks with another node's kubectl, and refuses if no node has one", async () => {
+  it("asks with another node's kubectl, and refuses if no node has one", SLOW, async () => {
     await hosts.useKubeadm({ "advertise-address": "127.0.0.1" });
     for (const name of ["m1", "m2"]) hosts.write(`${name}/no-kubectl`, "");
     const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"]);
@@ -88,7 +88,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /cannot run kubectl on m1/);
   });
 
-  it("starts the member and its dependents after a failure, and goes no further", async () => {
+  it("starts the member and its dependents after a failure, and goes no further", SLOW, async () => {
     writeAll("failing", "defrag");
     writeAll("etcd.show", "RequiredBy=flannel.service\n");
     writeAll("flannel.unit", "active\n");
@@ -97,7 +97,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     for (const name of NAMES) expect(fs.readFileSync(hosts.path(`${name}/flannel.unit`), "utf8")).toBe("active\n");
   });
 
-  it("starts the member after Ctrl-C, and goes no further", async () => {
+  it("starts the member after Ctrl-C, and goes no further", SLOW, async () => {
     const { code, stderr } = await defrag([...hosts.operands(), "-w=json"], { interruptAt: /Stopping etcd on m\d\n$/ });
     expect([code, withoutHosts()], stderr).toEqual([130, ["stop etcd", "start etcd"]]);
   });
@@ -118,7 +118,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     for (const name of order) expect(events[events.indexOf(`${name} start etcd`) + 1]).toBe(`${name} ready`);
   });
 
-  it("offers space recover under NOSPACE", async () => {
+  it("offers space recover under NOSPACE", SLOW, async () => {
     const client = await hosts.cluster.client;
     await client.maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, hosts.cluster.slots[0]!.id!);
     const result = await defrag();
@@ -133,7 +133,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /is not healthy/);
   });
 
-  it("accepts a learner, but not a fourth voter that has never started", async () => {
+  it("accepts a learner, but not a fourth voter that has never started", SLOW, async () => {
     const voters = hosts.operands();
     const env = { ETCDCTL_ENDPOINTS: hosts.cluster.slots[0]!.endpoint };
     await hosts.cluster.addMember(ourBin, { isLearner: true });

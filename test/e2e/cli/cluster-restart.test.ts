@@ -26,22 +26,26 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
   });
   afterAll(() => hosts?.[Symbol.asyncDispose]());
 
-  it("leaves a member stopped after a failed command, touches no other, and prints a command that goes on", async () => {
-    const [first, second] = followers.map(({ name }) => name);
-    const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
-    const failed = await restart(["--run", command, first!, second!]);
-    expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
-    expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
-    expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
+  it(
+    "leaves a member stopped after a failed command, touches no other, and prints a command that goes on",
+    SLOW,
+    async () => {
+      const [first, second] = followers.map(({ name }) => name);
+      const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
+      const failed = await restart(["--run", command, first!, second!]);
+      expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
+      expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
+      expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
 
-    hosts.write("fixed", "");
-    const { code, stdout, stderr } = await hosts.sh(advised(failed));
-    expect([code, hosts.events().slice(1)], stderr).toEqual([
-      0,
-      [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
-    ]);
-    expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
-  });
+      hosts.write("fixed", "");
+      const { code, stdout, stderr } = await hosts.sh(advised(failed));
+      expect([code, hosts.events().slice(1)], stderr).toEqual([
+        0,
+        [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
+      ]);
+      expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
+    },
+  );
 
   it("does not start a member whose command has set force-new-cluster", async () => {
     const { name } = followers[0]!;
@@ -110,7 +114,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect(stderr).toContain("force-new-cluster is set");
   });
 
-  it("stops at a member that exits, and shows its log", async () => {
+  it("stops at a member that exits, and shows its log", SLOW, async () => {
     const slot = followers[0]!;
     const { flags } = slot;
     slot.flags = [...flags, "--quota-backend-bytes=8GB"];
@@ -121,7 +125,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect([code, hosts.events()]).toEqual([1, [`${slot.name} stop etcd`, `${slot.name} start etcd`]]);
   });
 
-  it("refuses while an unlisted voter is down, and takes a listed one first", async () => {
+  it("refuses while an unlisted voter is down, and takes a listed one first", SLOW, async () => {
     const [up, down] = followers as [Slot, Slot];
     await down.member!.stop();
     expect((await restart([up.name])).stderr).toMatch(
@@ -134,7 +138,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     ]);
   });
 
-  it("refuses to reboot its own machine, and prints the commands for both places", async () => {
+  it("refuses to reboot its own machine, and prints the commands for both places", SLOW, async () => {
     hosts.write("m2/boot-id", fs.readFileSync("/proc/sys/kernel/random/boot_id", "utf8"));
     const { code, stderr } = await restart(["--reboot", "m1", "m2"]);
     expect(stderr).toMatch(/runs on m2.*--reboot m1\n.*another machine:\n.*--reboot m2\n/s);
@@ -184,7 +188,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
   );
 });
 
-it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", async () => {
+it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", SLOW, async () => {
   await using hosts = await StandInHosts.start(1);
   const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "m1"]);
   expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Go on?");

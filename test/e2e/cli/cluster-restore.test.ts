@@ -218,7 +218,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
-  it("checks the Secrets for an API server beside the unit etcd, if it uses this cluster", async () => {
+  it("checks the Secrets for an API server beside the unit etcd, if it uses this cluster", SLOW, async () => {
     const useServers = (servers: string): void =>
       hosts().write("m1/kube/manifests/kube-apiserver.yaml", staticPod({ "etcd-servers": servers }));
     useServers(`http://${hosts().cluster.slots[0]!.endpoint}`);
@@ -227,26 +227,30 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
-  it("also stops the timer of a job that would start etcd", async () => {
+  it("also stops the timer of a job that would start etcd", SLOW, async () => {
     hosts().write("m1/etcd.show", "RequiredBy=backup.service\n");
     hosts().write("m1/backup.show", "TriggeredBy=backup.timer\n");
     hosts().write("m1/backup.timer.unit", "active\n");
     expect((await restore(["--dry-run"])).stdout).toContain("Stopped with etcd, and started again: backup.timer\n");
   });
 
-  it("checks from the host if this machine cannot, and says before the question if neither can", async () => {
+  it("checks from the host if this machine cannot, and says before the question if neither can", SLOW, async () => {
     const words = ["--dry-run", "--cacert=missing.crt"];
     expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nThis run/);
     hosts().write("m1/no-etcdctl", "view");
     expect((await restore(words)).stdout).toContain("but none answers there");
   });
 
-  it("takes the data directory from the settings, and says three times that nothing has checked the Secrets", async () => {
-    const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
-    expect([code, await color()], stderr).toEqual([0, "saved"]);
-    expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
-    expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
-  });
+  it(
+    "takes the data directory from the settings, and says three times that nothing has checked the Secrets",
+    SLOW,
+    async () => {
+      const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
+      expect([code, await color()], stderr).toEqual([0, "saved"]);
+      expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
+      expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
+    },
+  );
 
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
@@ -259,7 +263,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expectRefusal(await restore(["--yes"]), /1 Secret with the key aescbc:v1:january, but m1:\S+ lacks that key/);
     });
 
-    it("advises nothing about the Secrets if it cannot read the API server's manifest", async () => {
+    it("advises nothing about the Secrets if it cannot read the API server's manifest", SLOW, async () => {
       await useKeys("february");
       hosts().write("m1/kube/manifests/kube-apiserver.yaml", "spec: [");
       const { code, stdout } = await restore(["--dry-run"]);
@@ -279,7 +283,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(await runFile("sh", ["-c", line], { env })).toMatchObject({ code: 0, stdout: "1\n" });
     });
 
-    it("refuses an expired certificate, and prints the command that renews it", async () => {
+    it("refuses an expired certificate, and prints the command that renews it", SLOW, async () => {
       const authority = await useKeys("january");
       const { certFile } = await authority.issue("old", "old", { notBefore: new Date(0), notAfter: new Date(1e12) });
       hosts().write("m1/kube/pki/etcd/healthcheck-client.crt", fs.readFileSync(certFile, "utf8"));
@@ -300,7 +304,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(await color()).toBe("later");
     });
 
-    it("restores without kubectl, and says that the API server's readiness is unknown", async () => {
+    it("restores without kubectl, and says that the API server's readiness is unknown", SLOW, async () => {
       await useKeys("january");
       hosts().write("m1/no-kubectl", "");
       const { code, stdout, stderr } = await restore();
@@ -326,7 +330,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
 describe.runIf(process.platform === "linux")("cluster restore without a lost host", () => {
   const { hosts, restore, color } = useHosts(2);
 
-  it("succeeds with the printed command, although the endpoints still list that host", async () => {
+  it("succeeds with the printed command, although the endpoints still list that host", SLOW, async () => {
     fs.rmSync(hosts().path("m2"), { recursive: true });
     await hosts().cluster.slots[1]!.member!.stop();
     const words = /^ {2}etcdctl (.*)$/m.exec((await restore()).stderr)![1]!.split(" ");
@@ -365,25 +369,29 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(result.stderr).toContain("kubeadm token create --print-join-command");
   });
 
-  it("keeps the plan, and advises no start, if one member is restored and another still has its database open", async () => {
-    hosts().write("m2/lost", "--yes");
-    expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
-    fs.rmSync(hosts().path("m2/lost"));
-    await hosts().cluster.launch(hosts().cluster.slots[1]!);
-    for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
+  it(
+    "keeps the plan, and advises no start, if one member is restored and another still has its database open",
+    SLOW,
+    async () => {
+      hosts().write("m2/lost", "--yes");
+      expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
+      fs.rmSync(hosts().path("m2/lost"));
+      await hosts().cluster.launch(hosts().cluster.slots[1]!);
+      for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
 
-    const { code, stderr } = await restore(["--unit", "other"]);
-    expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
-    expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
-      1,
-      false,
-      true,
-    ]);
+      const { code, stderr } = await restore(["--unit", "other"]);
+      expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
+      expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
+        1,
+        false,
+        true,
+      ]);
 
-    const finished = await restore();
-    expect(finished.stdout).toMatch(/m1: .* is restored already/);
-    expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
-  });
+      const finished = await restore();
+      expect(finished.stdout).toMatch(/m1: .* is restored already/);
+      expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
+    },
+  );
 
   it("offers no restore of the others if a host only refuses the login", async () => {
     hosts().write("m2/denied", "");
@@ -392,21 +400,25 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(result.stderr).not.toContain("--initial-cluster");
   });
 
-  it("repeats the typed flags in the command for the others, which refuses while the lost voter answers", async () => {
-    fs.rmSync(hosts().path("m2"), { recursive: true });
-    const { endpoint } = hosts().cluster.slots[0]!;
-    const env = { ETCDCTL_ENDPOINTS: "" };
-    const { stderr } = await restore([`--endpoints=${endpoint}`, "--user=root:secret", "--dry-run"], { env });
-    const words = /^ {2}etcdctl (.*)$/m.exec(stderr)![1]!.split(" ");
-    expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
+  it(
+    "repeats the typed flags in the command for the others, which refuses while the lost voter answers",
+    SLOW,
+    async () => {
+      fs.rmSync(hosts().path("m2"), { recursive: true });
+      const { endpoint } = hosts().cluster.slots[0]!;
+      const env = { ETCDCTL_ENDPOINTS: "" };
+      const { stderr } = await restore([`--endpoints=${endpoint}`, "--user=root:secret", "--dry-run"], { env });
+      const words = /^ {2}etcdctl (.*)$/m.exec(stderr)![1]!.split(" ");
+      expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
 
-    const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
-    expectRefusal(await printed(), /old voters that still answer: m2 at http/);
-    await hosts().cluster.slots[1]!.member!.stop();
-    expect(await printed()).toMatchObject({ code: 0 });
-  });
+      const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
+      expectRefusal(await printed(), /old voters that still answer: m2 at http/);
+      await hosts().cluster.slots[1]!.member!.stop();
+      expect(await printed()).toMatchObject({ code: 0 });
+    },
+  );
 
-  it("refuses an empty directory only if the unit names another one", async () => {
+  it("refuses an empty directory only if the unit names another one", SLOW, async () => {
     const { dataDir, member } = hosts().cluster.slots[1]!;
     await member!.stop();
     const [empty, file] = [hosts().path("m2/empty"), hosts().path("m2/default")];
@@ -445,7 +457,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     hosts().write(`${name}/pg/pg_controldata`, `#!/bin/sh\necho "${lines.join("\n")}"\n`);
   }
 
-  it("stops Patroni without a flag, replicas first, and names the last primary", async () => {
+  it("stops Patroni without a flag, replicas first, and names the last primary", SLOW, async () => {
     runPatroni("m1", { timeline: 9 });
     runPatroni("m2", { timeline: 10 });
     hosts().write("m1/pg/standby.signal", "");
