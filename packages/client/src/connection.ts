@@ -12,6 +12,7 @@ import { CLIENT_WINDOW_BYTES } from "./net/index.ts";
 import type { ClientOptions } from "./options.ts";
 import { type RouteMemory, routeTo } from "./route.ts";
 import type { Turns } from "./turns.ts";
+import { cutMarkedWatches } from "./watch-fragments.ts";
 import { Code } from "./wire/index.ts";
 import { retryPolicy } from "./wire/internal.ts";
 
@@ -111,6 +112,7 @@ export class Connection {
     if (!this.#session) return undefined;
 
     allowPingsWhileClosing(this.#session);
+    cutMarkedWatches(this.#session);
     onGoaway(this.#session, (code, reason) => {
       this.wasAborted ||= code !== 0 && this.#hasCalls;
       const isPingedTooOften = reason === "too_many_pings";

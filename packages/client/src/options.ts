@@ -107,6 +107,8 @@ export interface CallOptions {
   readonly startTimeoutMs?: number | undefined;
   /** The call does not wait for the start of a watch, because it is one. @internal */
   readonly startsWatch?: boolean | undefined;
+  /** For a watch: a large response arrives in fragments, which the client cuts itself. @internal */
+  readonly inFragments?: boolean | undefined;
   /** Use only this endpoint, whatever cluster it belongs to. */
   readonly endpoint?: string | undefined;
   /**

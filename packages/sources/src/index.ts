@@ -70,7 +70,7 @@ export {
   type StoredKey,
   UnreadableError,
 } from "./source.ts";
-export { bytesOf, FRAGMENTS, type WatchClient, WatchCompactedError, watchRevisions } from "./watch.ts";
+export { bytesOf, type WatchClient, WatchCompactedError, watchRevisions } from "./watch.ts";
 export {
   DEADLINE_TEXT,
   errorText,

@@ -1,19 +1,11 @@
 // One watch of a range on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
 import type { Client, Duplex } from "@etcd-ts/client";
-import { type KeySpan, throwIfCanceled } from "@etcd-ts/client/internal";
-import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
+import { codeOf, type KeySpan, throwIfCanceled } from "@etcd-ts/client/internal";
+import { Code, type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
 
-/**
- * etcd sends up to 1,000 missed revisions in one response. So a watch that starts this far behind in a database of this size
- * tries fragments, which need little memory, unless one has events in a number that the member takes long to cut.
- */
-export const FRAGMENTS = { revisionsMin: 20, databaseBytesMin: 48e6, eventsMax: 2_000 };
 /** Interval between progress requests. The member answers one only after it has sent all events. */
 const PROGRESS_INTERVAL_MS = 50;
-
-/** A whole response above this ends the watch: the connection would read ahead many more of them. */
-const READ_AHEAD_BYTES_MAX = 8 * 2 ** 20;
 
 export class WatchCompactedError extends Error {
   readonly revision: number;
@@ -33,10 +25,8 @@ export interface WatchOptions extends KeySpan {
   /** The watch fails if the member sends nothing for so long. Default: no limit. */
   readonly silenceMs?: number;
   readonly startRevision: number;
-  /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
-  readonly fragment: boolean;
   readonly signal: AbortSignal;
-  /** Called for each response, also for one that completes no revision. Returns false to end the watch before it. */
+  /** Called for each response or fragment, also if it completes no revision. Returns false to end the watch before it. */
   onResponse(response: WatchResponse): boolean;
   /** Returns true to end the watch with this response, before its events are processed. */
   endsAfter?(response: WatchResponse): boolean;
@@ -44,14 +34,29 @@ export interface WatchOptions extends KeySpan {
 
 /** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
 export async function* watchRevisions(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
-  const { key, rangeEnd, startRevision, fragment, prevKv, signal, silenceMs } = options;
-  const callOptions = { signal, requireLeader: true, timeoutMs: silenceMs, timesOutOnSilence: true };
+  let { startRevision } = options;
+  try {
+    for await (const events of watchOnce(client, options, false)) {
+      startRevision = events[0]!.kv!.modRevision + 1;
+      yield events;
+    }
+  } catch (error) {
+    if (codeOf(error) !== Code.ResourceExhausted) throw error;
+    // The member cannot send a response above 2 GiB, so it has to cut this one itself, whatever that costs it.
+    yield* watchOnce(client, { ...options, startRevision }, true);
+  }
+}
+
+/** With `fragment`, the member cuts the responses, and the watch ends once it has caught up. */
+async function* watchOnce(client: WatchClient, options: WatchOptions, fragment: boolean): AsyncGenerator<Event[]> {
+  const { key, rangeEnd, startRevision, prevKv, signal, silenceMs } = options;
+  const callOptions = { signal, requireLeader: true, timeoutMs: silenceMs, timesOutOnSilence: true, inFragments: true };
   const stream = await client.duplex(Watch.methods.watch, callOptions);
   stream.write({ requestUnion: { kind: "createRequest", value: { key, rangeEnd, startRevision, fragment, prevKv } } });
   const askForProgress = (): unknown => stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
   const timer = options.asksForProgress ? setInterval(askForProgress, PROGRESS_INTERVAL_MS) : undefined;
   try {
-    yield* revisionsOf(stream, options);
+    yield* revisionsOf(stream, options, fragment);
   } catch (error) {
     // A restarted member has forgotten the token, and the other calls may all reach members that still know it.
     if (client.isStaleLogin(error)) await client.renewLogin(stream.logins);
@@ -64,8 +69,8 @@ export async function* watchRevisions(client: WatchClient, options: WatchOptions
 async function* revisionsOf(
   stream: Duplex<Init<WatchRequest>, WatchResponse>,
   options: WatchOptions,
+  endsWhenCaughtUp: boolean,
 ): AsyncGenerator<Event[]> {
-  const { startRevision, fragment } = options;
   let pending: Event[] = [];
   for await (const response of stream) {
     if (response.compactRevision > 0) throw new WatchCompactedError(response.compactRevision);
@@ -73,9 +78,11 @@ async function* revisionsOf(
     if (!options.onResponse(response)) return;
     const { events, header } = response;
     const lastRevision = events.at(-1)?.kv?.modRevision ?? 0;
-    const isDone = fragment
-      ? !response.fragment && lastRevision >= header!.revision && lastRevision > startRevision
-      : lastRevision > (events[0]?.kv?.modRevision ?? 0) && bytesOf(events) > READ_AHEAD_BYTES_MAX;
+    const isDone =
+      endsWhenCaughtUp &&
+      !response.fragment &&
+      lastRevision >= header!.revision &&
+      lastRevision > options.startRevision;
     const isLast = isDone || options.endsAfter?.(response);
     if (isLast) stream.cancel();
     for (const event of events) {

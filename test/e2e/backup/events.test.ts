@@ -67,14 +67,11 @@ it("the end of a lease with many keys is followed, and does not count as a loss"
   expect((await backup("verify", s.repository)).stdout).toMatch(/as the cluster had\nclean\n$/);
 });
 
-it.each([
-  ["in one response", []],
-  ["in fragments", ["--max-recv-bytes=4000000"]],
-])("a long way with large values is caught up %s", async (_how, flags) => {
+it("a long way with large values is caught up in fragments", async () => {
   await using s = await stage();
   await s.once();
   for (let n = 0; n < 12; n++) await s.client.put(`/large/${n % 2}`, Buffer.alloc(1_400_000, `${n}`));
-  await s.once(...flags);
+  await s.once("--max-recv-bytes=4000000");
   expect(await rangesOf(s.repository)).toMatchObject([{ firstRevision: 1, lastRevision: 13 }]);
   expect((await backup("verify", s.repository)).stdout).toMatch(/revision 13: .*as the cluster had\nclean\n$/);
 });

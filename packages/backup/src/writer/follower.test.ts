@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
+import { RpcError } from "@etcd-ts/client";
 import { Code, EtcdError, type Init, KeyValue, WatchResponse } from "@etcd-ts/client/wire";
 import type { Change, ChangeRequest } from "@etcd-ts/sources";
 import { expect, it, vi } from "vitest";
@@ -31,7 +32,7 @@ function follow(
   const renewLogin = vi.fn(async () => {});
   const isStaleLogin = (error: unknown) => error instanceof EtcdError && error.kind === "InvalidAuthToken";
   const options = {
-    client: { duplex, isStaleLogin, renewLogin, call: async () => ({ dbSize: 2 ** 30 }) } as never,
+    client: { duplex, isStaleLogin, renewLogin } as never,
     clock: { now: () => 1 },
     hidesValues,
     log() {},
@@ -81,14 +82,13 @@ it.each([
 });
 
 it("a watch asks for fragments only after a response was too large, and only until it has caught up", async () => {
-  const tooLarge = Object.assign(new Error("larger than max"), { code: Code.ResourceExhausted });
+  const tooLarge = new RpcError(Code.ResourceExhausted, "larger than max");
   const header = { revision: 3 };
   const fragments = [
     { header, events: [event(2), event(3)], fragment: true },
     { header, events: [event(3)] },
   ];
   const { follower, requests } = follow([[tooLarge], fragments]);
-  await follower.reach(4, 10_000);
   await follower.reach(4, 10_000);
   expect(requests).toMatchObject([
     { startRevision: 1, fragment: false },
@@ -101,12 +101,10 @@ it("a watch asks for fragments only after a response was too large, and only unt
   ]);
 });
 
-it("a watch far behind in a large database tries fragments, and gives them up for many small events", async () => {
-  const events = Array.from({ length: 3000 }, () => event(2));
-  const { follower, requests } = follow([[{ events, fragment: true }], [{ events }]]);
+it("a watch that is far behind does not make the member cut its responses", async () => {
+  const { follower, requests } = follow([[{ events: [event(2)] }]]);
   await follower.reach(100, 10_000);
-  expect(requests.map(({ fragment }) => fragment)).toEqual([true, false]);
-  expect(await revisionsIn(follower)).toEqual([[2, 3000]]);
+  expect(requests).toMatchObject([{ fragment: false }]);
 });
 
 it("a revision whose last fragment does not arrive is not stored in part", async () => {

@@ -6,11 +6,10 @@
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "@etcd-ts/client";
-import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse } from "@etcd-ts/client/wire";
+import { type Event, EventType, KeyValue, type WatchResponse } from "@etcd-ts/client/wire";
 import {
   ALL_KEYS,
   bytesOf,
-  FRAGMENTS,
   type Change,
   type Source,
   type WatchClient,
@@ -21,9 +20,6 @@ import { ContentWriter } from "../index.ts";
 import { catchUp, type Revision } from "./catch-up.ts";
 import type { Clock } from "./clock.ts";
 
-/** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
-export const WATCH_BYTES_MAX = 256 * 2 ** 20;
-const STATUS_TIMEOUT_MS = 2_000;
 /** Further behind, a watch would block the member's writes. The backup then has to {@link catchUp}. */
 const WATCHED_REVISIONS_MAX = 2_000;
 /** Above this, the watch is not read until the changes have been taken. */
@@ -59,7 +55,7 @@ export interface Batch extends Position {
 }
 
 export interface FollowerOptions {
-  readonly client: WatchClient & Pick<Client, "call" | "bytesRead">;
+  readonly client: WatchClient & Pick<Client, "bytesRead">;
   /** Opens the history of all keys, which is read without harm to the member however long it is. */
   openHistory(): Pick<Source, "changes"> & AsyncDisposable;
   readonly clock: Pick<Clock, "now">;
@@ -84,8 +80,6 @@ export class Follower {
   #watch: AbortController | undefined;
   #isAnswered = false;
   #isReadingHistory = false;
-  /** What responses have shown since the watch was last up to date. */
-  #fragments: "needed" | "costly" | undefined;
   #target = 0;
   /** The cluster's revision according to the current watch. */
   #latest = 0;
@@ -148,7 +142,6 @@ export class Follower {
       if (this.ending !== undefined || !this.#watch) return false;
       if (this.#revision >= revision && this.#isAnswered && performance.now() >= this.#recognizedByMs) {
         [this.#waitingMs, this.#stallMs, this.#failures] = [undefined, STALL_MS, 0];
-        if (this.#fragments === "costly") this.#fragments = undefined;
         return true;
       }
       if (this.isFull || performance.now() > endMs) return false;
@@ -215,8 +208,7 @@ export class Follower {
           // Without progress the first revision is compacted, which the watch reports exactly.
           if (startRevision > from) continue;
         }
-        const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
-        if (!(await addAll(this.#watchOnce({ startRevision, fragment, signal }, () => false)))) return;
+        if (!(await addAll(this.#watchOnce(startRevision, () => false, signal)))) return;
       } catch (error) {
         if (!(error instanceof WatchCompactedError) || error.revision > this.#revision) throw error;
         if (startRevision === this.#revision) throw error;
@@ -226,16 +218,11 @@ export class Follower {
   }
 
   /** Ends without an error if it should be opened again, or if it has fallen far behind. */
-  async *#watchOnce(
-    start: { readonly startRevision: number; readonly fragment: boolean; readonly signal: AbortSignal },
-    isBuffered: () => boolean,
-  ): AsyncGenerator<readonly Event[]> {
-    const onResponse = ({ fragment, events }: WatchResponse): boolean => {
+  #watchOnce(startRevision: number, isBuffered: () => boolean, signal: AbortSignal): AsyncGenerator<readonly Event[]> {
+    const onResponse = (): boolean => {
       this.#isAnswered = true;
       this.#waitingMs = undefined;
-      if (!fragment || events.length <= FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
-      this.#fragments = "costly";
-      return false;
+      return true;
     };
     // A watch falls behind while the repository does not take the changes.
     const endsAfter = ({ fragment, events, header }: WatchResponse): boolean => {
@@ -243,13 +230,7 @@ export class Follower {
       const behind = this.#latest - (events.at(-1)?.kv?.modRevision ?? this.#latest);
       return !fragment && behind > WATCHED_REVISIONS_MAX && !isBuffered();
     };
-    try {
-      yield* watchRevisions(this.#options.client, { ...ALL_KEYS, ...start, onResponse, endsAfter });
-    } catch (error) {
-      if ((error as { code?: number }).code === Code.ResourceExhausted) this.#fragments = "needed";
-      throw error;
-    }
-    if (this.#fragments === "needed") this.#fragments = undefined;
+    return watchRevisions(this.#options.client, { ...ALL_KEYS, startRevision, signal, onResponse, endsAfter });
   }
 
   /** Opens the watch of a catch-up again for as long as it is buffered: a new catch-up could cost another snapshot. */
@@ -261,8 +242,7 @@ export class Follower {
     let startRevision = from;
     do {
       try {
-        const start = { startRevision, fragment: this.#fragments === "needed", signal };
-        for await (const events of this.#watchOnce(start, isBuffered)) {
+        for await (const events of this.#watchOnce(startRevision, isBuffered, signal)) {
           startRevision = events[0]!.kv!.modRevision;
           yield events;
         }
@@ -295,13 +275,6 @@ export class Follower {
     } finally {
       this.#isReadingHistory = false;
     }
-  }
-
-  async #expectsLargeResponse(signal: AbortSignal): Promise<boolean> {
-    if (this.#target - this.#revision < FRAGMENTS.revisionsMin) return false;
-    const options = { signal, timeoutMs: STATUS_TIMEOUT_MS };
-    const status = await this.#options.client.call(Maintenance.methods.status, {}, options).catch(() => undefined);
-    return (status?.dbSize ?? 0) >= FRAGMENTS.databaseBytesMin;
   }
 
   #add({ events, timeMs = this.#options.clock.now(), wasBuffered = false }: Revision): void {

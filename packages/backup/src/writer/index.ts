@@ -1,5 +1,4 @@
 /** The writer of a repository: follows a cluster, and applies retention and verification while it does. */
-export { WATCH_BYTES_MAX } from "./follower.ts";
 export type { Verdict } from "./housekeeper.ts";
 export { type Figures, newFigures } from "./figures.ts";
 export type { Cluster } from "./source.ts";

@@ -1,12 +1,13 @@
-import { WatchResponse } from "@etcd-ts/client/wire";
+import { RpcError } from "@etcd-ts/client";
+import { Code, WatchResponse } from "@etcd-ts/client/wire";
 import { ALL_KEYS, type KeySpan, prefixSpan } from "@etcd-ts/sources";
 import { expect, test } from "vitest";
 import { watchedChanges } from "./paced-watch.ts";
 
 /** Answers each watch as etcd does: 1,000 revisions at a time. Every `step`th revision changes the first key of the range. */
 async function replay(spans: KeySpan[], options: Record<string, unknown>) {
-  const defaults = { to: 2_500, othersWrite: false, isCostly: false, failsAt: 0, bytes: 0, step: 1 };
-  const { to, othersWrite, isCostly, failsAt, bytes, step } = { ...defaults, ...options };
+  const defaults = { to: 2_500, othersWrite: false, isTooLarge: false, failsAt: 0, bytes: 0, step: 1 };
+  const { to, othersWrite, isTooLarge, failsAt, bytes, step } = { ...defaults, ...options };
   const value = new Uint8Array(bytes);
   const steps: string[] = [];
   const changed = Array.from({ length: to / step }, (_, i) => 1 + i * step);
@@ -20,12 +21,13 @@ async function replay(spans: KeySpan[], options: Record<string, unknown>) {
       cancel() {},
       async *[Symbol.asyncIterator]() {
         const { key, startRevision, fragment } = request;
-        if (steps.push(`watch ${startRevision}${fragment && isCostly ? " in fragments" : ""}`) === failsAt)
-          throw new Error("lost");
+        if (steps.push(`watch ${startRevision}${fragment ? " in fragments" : ""}`) === failsAt) throw new Error("lost");
         const header = { revision: othersWrite ? ++latest : latest };
         const eventsOf = (revisions: number[]) => revisions.map((modRevision) => ({ kv: { key, value, modRevision } }));
-        if (isCostly && fragment)
-          yield WatchResponse.create({ header, fragment, events: eventsOf(Array(3_000).fill(startRevision)) });
+        if (isTooLarge && !fragment) {
+          yield WatchResponse.create({ header, fragment: true, events: eventsOf([1, 2, 3]) });
+          throw new RpcError(Code.ResourceExhausted, "larger than max");
+        }
         const matching = changed.filter((revision) => revision >= startRevision);
         while (matching.length > 0) yield WatchResponse.create({ header, events: eventsOf(matching.splice(0, 1_000)) });
         yield WatchResponse.create({ header });
@@ -35,8 +37,7 @@ async function replay(spans: KeySpan[], options: Record<string, unknown>) {
   const pause = async () => void steps.push("pause");
   const client = { duplex, isStaleLogin: () => false } as never;
   const revisions: number[] = [];
-  const databaseBytes = async () => options["databaseBytes"] as number | undefined;
-  const request = { from: 1, to, latest, pause, databaseBytes, silenceMs: 1, blockedMsMax: 2_000 };
+  const request = { from: 1, to, latest, pause, silenceMs: 1, blockedMsMax: 2_000 };
   const batches = watchedChanges(client, spans, request);
   let batch = await batches.next();
   for (; !batch.done; batch = await batches.next()) revisions.push(...batch.value.map(({ revision }) => revision));
@@ -57,14 +58,12 @@ test("a replay closes its watch after each response, and pauses only while other
   ]);
 });
 
-test("a replay goes on after a lost watch, and does without fragments of very many events", async () => {
+test("a replay goes on after a lost watch", async () => {
   expect(await replay([ALL_KEYS], { to: 1_500, failsAt: 2 })).toEqual(["watch 1", "watch 1001", "watch 1001"]);
-  expect(await replay([ALL_KEYS], { to: 50, isCostly: true })).toEqual(["watch 1 in fragments", "watch 1"]);
 });
 
-test("a replay asks for fragments only if the database may be large", async () => {
-  expect(await replay([ALL_KEYS], { to: 50, isCostly: true, databaseBytes: 5e6 })).toEqual(["watch 1"]);
-  expect(await replay([ALL_KEYS], { to: 50, isCostly: true, databaseBytes: 5e8 })).toContain("watch 1 in fragments");
+test("a replay makes the member cut only a response that is too large, and repeats no change", async () => {
+  expect(await replay([ALL_KEYS], { to: 50, isTooLarge: true })).toEqual(["watch 1", "watch 3 in fragments"]);
 });
 
 test("a replay of several ranges is in the order of the revisions", async () => {

@@ -1,7 +1,7 @@
 // Connects the backup's writer to the cluster.
 import { setTimeout as delay } from "node:timers/promises";
 import type { Alarm } from "@etcd-ts/backup";
-import { type Cluster, WATCH_BYTES_MAX } from "@etcd-ts/backup/writer";
+import type { Cluster } from "@etcd-ts/backup/writer";
 import { ExitError } from "@etcd-ts/cli";
 import type { Client } from "@etcd-ts/client";
 import { Maintenance } from "@etcd-ts/client/wire";
@@ -44,10 +44,6 @@ export async function waitForCluster(
 
 /** With --user, this logs in, and so fails if the cluster does not answer. */
 export async function openCluster(context: CommandContext, log: (line: string) => void): Promise<OpenCluster> {
-  const { flags } = context;
-  if (!flags.changed("max-recv-bytes")) {
-    flags.setFromEnvironment("max-recv-bytes", String(Math.max(WATCH_BYTES_MAX, flags.number("max-request-bytes"))));
-  }
   const options: ConnectOptions = {
     isProbe: true,
     cluster: "followed",
