@@ -16,12 +16,15 @@ function framed(body: Uint8Array, isCompressed = false): Buffer {
 
 function passed(bytes: Buffer, chunkBytes: number): Buffer[] {
   const cut = fragmenter(100);
+  const pieces: Buffer[] = [];
+  for (let at = 0; at < bytes.length; at += chunkBytes) pieces.push(...cut(bytes.subarray(at, at + chunkBytes)));
   const messages: Buffer[] = [];
-  for (let at = 0; at < bytes.length; at += chunkBytes) messages.push(...cut(bytes.subarray(at, at + chunkBytes)));
+  for (let rest = Buffer.concat(pieces); rest.length > 0; rest = rest.subarray(messages.at(-1)!.length))
+    messages.push(rest.subarray(0, 5 + rest.readUInt32BE(1)));
   return messages;
 }
 
-it.each([1, 2, 3, 7, 64, 333])("fragments add up to their responses, in chunks of %i bytes", (chunkBytes) => {
+it.each([1, 2, 3, 7, 64, 333, 100_000])("fragments add up to their responses, in chunks of %i bytes", (chunkBytes) => {
   const responses = [
     { header, created: true },
     { header, watchId: 3n, events: eventsOf([...Array(50).fill(5), 900, 1, 400, 400, 0]) },
