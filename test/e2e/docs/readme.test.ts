@@ -59,6 +59,7 @@ it("all shell blocks of README.md work in order", async () => {
   });
   expect(output).toMatch(/exit code 0$/);
   expect(output).toMatch(/^\/demo\/color\nblue$/m);
+  expect(output).toMatch(/^released .* of 1 members$/m);
 }, 900_000);
 
 it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {

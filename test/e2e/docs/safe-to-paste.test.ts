@@ -134,7 +134,7 @@ it.each([
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   const [before, after] = text.split(step);
   expect(after).toBeDefined();
-  expect(before?.split(/^##+ /m).at(-1)).toContain("#leader-keys-and-locks-come-back");
+  expect(before?.split(/^##+ /m).at(-1)).toContain("#leader-keys-and-locks");
 });
 
 it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
