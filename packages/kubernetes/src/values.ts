@@ -34,7 +34,8 @@ export function parseJson(text: string): KubernetesJson {
 export function jsonText(value: KubernetesJson): string {
   const mark = crypto.randomUUID();
   const text = JSON.stringify(value, (_name, each: unknown) => (typeof each === "bigint" ? `${mark}${each}` : each));
-  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
+  // Compiling the pattern costs more than all the rest.
+  return text.includes(mark) ? text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : text;
 }
 
 /** Returns the field at a path of names; undefined if there is none. */
