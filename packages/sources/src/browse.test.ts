@@ -85,6 +85,10 @@ test("levelBatches() gives each folder before its entries, down to a depth", asy
     }
     const found: string[] = [];
     for await (const { entries } of levelBatches(source, { prefix: bytes(prefix), separator: bytes("/"), depth })) {
+      for (const { key, keyCount } of entries.filter((each) => each.keyCount !== undefined)) {
+        const folder = text(key);
+        expect(keyCount).toBe(source.keys.filter((each) => each.startsWith(folder)).length);
+      }
       found.push(...entries.map(({ key, stored }) => `${!stored} ${text(key)}`));
     }
     expect(found).toEqual([...expected]);
@@ -110,6 +114,16 @@ test.each<[string, NameOf, number, number]>([
   expect(source.cost.counted).toBeLessThan(300_000);
   expect(source.cost.returned).toBeLessThanOrEqual(Math.min(128 * length, 100_000));
   expect(source.cost.requests).toBeLessThan(requestsMax);
+});
+
+test("measure() asks only for the counts of folders that reach the end of a page", async () => {
+  const source = sourceOf(numbered(4_000, (n, i) => `/${i >> 2}/${n}`));
+  const sizes: number[] = [];
+  for await (const { entries } of levelBatches(source, { prefix: bytes("/"), separator: bytes("/") })) {
+    sizes.push(...(await measure(source, entries, 7)).map(({ size }) => size));
+  }
+  expect(sizes).toEqual(new Array(1_000).fill(4));
+  expect(source.cost.requests).toBeLessThan(10);
 });
 
 async function search(source: KeySource, patterns: Patterns, prefix = "") {

@@ -1,6 +1,6 @@
 // Lists one level of keys: those directly under a prefix, and the folders that hold the others.
 import { keyAfter, keyAndEnd, scanPages } from "@etcd-ts/client/internal";
-import { commonLength } from "@etcd-ts/cli";
+import { commonLength, mapBounded } from "@etcd-ts/cli";
 import { SkippingScan } from "./skipping-scan.ts";
 import { withoutValue } from "./sorted-keys.ts";
 import type { KeySource, StoredKey } from "./source.ts";
@@ -18,6 +18,23 @@ export interface Entry {
   readonly key: Uint8Array;
   /** Undefined for a folder. Its value may be empty. */
   readonly stored?: StoredKey;
+  /** Number of keys in a folder, if the listing has seen them all in one page. */
+  readonly keyCount?: number | undefined;
+}
+
+/** A folder that began in the current page, and has the latest key. */
+interface OpenFolder {
+  readonly entry: { readonly key: Uint8Array; keyCount: number | undefined };
+  /** Index of its first key in the page. */
+  readonly first: number;
+}
+
+/** Ends the folders whose names are longer than `keptLength`, before the key at index `end`. */
+function closeFolders(open: OpenFolder[], { keptLength, end }: { keptLength: number; end: number }): void {
+  for (let last = open.at(-1); last && last.entry.key.length > keptLength; last = open.at(-1)) {
+    last.entry.keyCount = end - last.first;
+    open.pop();
+  }
 }
 
 export interface LevelOptions {
@@ -65,20 +82,26 @@ export async function* levelBatches(
     const kvs = await scan.next(pageKeys);
     const entries: Entry[] = [];
     let closedFolder: Uint8Array | undefined;
-    for (const stored of kvs) {
+    const open: OpenFolder[] = [];
+    for (const [index, stored] of kvs.entries()) {
       const key = Buffer.from(stored.key.buffer, stored.key.byteOffset, stored.key.length);
       const listedLength = commonLength(previous, key);
       previous = key;
+      closeFolders(open, { keptLength: listedLength, end: index });
       let level = 0;
       let end = prefix.length;
       for (let at = key.indexOf(separator, end); at >= 0 && level < depth; at = key.indexOf(separator, end)) {
         level++;
         end = at + separator.length;
-        if (end > listedLength) entries.push({ key: key.subarray(0, end) });
+        if (end <= listedLength) continue;
+        const entry = { key: key.subarray(0, end), keyCount: undefined };
+        entries.push(entry);
+        open.push({ entry, first: index });
       }
       closedFolder = level === depth ? key.subarray(0, end) : undefined;
       if (!closedFolder) entries.push({ key, stored });
     }
+    if (!scan.position) closeFolders(open, { keptLength: 0, end: kvs.length });
     if (closedFolder) scan.skip(closedFolder);
     if (kvs.length === pageKeys) {
       pageKeys = Math.max(Math.min(entries.length * PAGE.keysPerEntry, limit + 1, PAGE.keysMax), PAGE.keysMin);
@@ -117,15 +140,16 @@ export async function measure(
   entries: readonly Entry[],
   revision: number,
 ): Promise<MeasuredEntry[]> {
+  const uncounted = entries.filter(({ stored, keyCount }) => !stored && keyCount === undefined);
+  const count = async (folder: Entry) => [folder, await countKeys(source, folder.key, revision)] as const;
+  const counts = new Map(await mapBounded(uncounted, COUNTS_AT_ONCE, count));
+
   const measured: MeasuredEntry[] = [];
   while (measured.length < entries.length) {
-    const { key, stored } = entries[measured.length] as Entry;
+    const entry = entries[measured.length] as Entry;
+    const { key, stored, keyCount } = entry;
     if (!stored) {
-      const next = entries.slice(measured.length, measured.length + COUNTS_AT_ONCE);
-      const firstKey = next.findIndex((entry) => entry.stored);
-      const folders = firstKey < 0 ? next : next.slice(0, firstKey);
-      const count = async (folder: Entry) => ({ ...folder, size: await countKeys(source, folder.key, revision) });
-      measured.push(...(await Promise.all(folders.map(count))));
+      measured.push({ key, size: keyCount ?? (counts.get(entry) as number) });
       continue;
     }
     let last = measured.length;
