@@ -70,11 +70,25 @@ it("putBatch() refuses keys that are out of order within a leaf", () => {
   expect(() => fileWith((bucket) => bucket.putBatch(store.cursor("key")))).toThrow("keys out of order");
 });
 
-it.each([0, 5])("hashKeyValues() at revision %i refuses a last leaf that was overwritten with zeros", (revision) => {
+it.each([0, 500])("hashKeyValues() at revision %i refuses a last leaf that was overwritten with zeros", (revision) => {
   const bytes = fileOf(Array.from({ length: 500 }, (_, i) => [revisionKey(i + 1, 0), Buffer.from("value")]));
   const leaf = 4096 * Math.floor(bytes.indexOf(revisionKey(500, 0)) / 4096);
   using store = storeOf(bytes.fill(0, leaf + 8, leaf + 4096));
   expect(() => hashKeyValues(store, revision, -1)).toThrow("neither branch nor leaf");
+});
+
+it.each([
+  { revision: 0, compactRevision: -1, passes: 1 },
+  { revision: 0, compactRevision: 10, passes: 2 },
+  { revision: 250, compactRevision: -1, passes: 0.5 },
+])("hashKeyValues() reads no row more often than it must: %j", ({ revision, compactRevision, passes }) => {
+  const rowAt = (main: number): Row => {
+    const kv = { key: Buffer.from(`/${main}`), value: Buffer.alloc(20_000), lease: 0n };
+    return [revisionKey(main, 0), encodeKeyValue({ ...kv, createRevision: main, modRevision: main, version: 1 })];
+  };
+  using store = storeOf(fileOf(Array.from({ length: 500 }, (_, i) => rowAt(i + 1))));
+  expect(hashKeyValues(store, revision, compactRevision).hashRevision).toBe(revision || 500);
+  expect(store.bytesRead / store.sizeBytes).toBeLessThan(passes + 0.3);
 });
 
 it("the search for current rows skips long values, but sees whole keys and the leases behind the values", () => {
