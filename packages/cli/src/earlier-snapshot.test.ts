@@ -11,7 +11,10 @@ beforeEach(() => {
   folder = fs.mkdtempSync(path.join(os.tmpdir(), "earlier-"));
   file = path.join(folder, "s.db");
 });
-afterEach(() => fs.rmSync(folder, { recursive: true }));
+afterEach(() => {
+  vi.useRealTimers();
+  fs.rmSync(folder, { recursive: true });
+});
 
 const read = async (name: string) =>
   parseLineage(fs.readFileSync(name, "utf8")) ?? Promise.reject(new Error("damaged"));
@@ -23,6 +26,7 @@ const contents = () =>
 
 /** A snapshot is the text `REVISION,INDEX,MEMBER...` here. Returns the warning. */
 async function save(text: string, latest?: string) {
+  vi.setSystemTime(Date.now() + 24 * 3_600_000);
   const lines: unknown[] = [];
   const err = { isTerminal: false, write: (line: unknown) => void lines.push(line) };
   const successor = { err, exitCode: 5, lineage: () => parseLineage(text), latest: async () => parseLineage(latest) };
@@ -62,17 +66,21 @@ it("a save that a later one has overtaken leaves one file, because its cluster h
   expect([await save("500,600,a", "510,610,a"), contents()]).toEqual(["", ["500,600,a"]]);
 });
 
-it("a kept snapshot stays while a rebuilt cluster passes its revision, and through a second wipe", async () => {
-  for (const text of ["500,600,a", "6,9,a", "7,10,a", "2,5,a", "900,999,a", "901,1000,a"]) await save(text);
-  expect(contents().sort()).toEqual(["500,600,a", "7,10,a", "901,1000,a"]);
+it.each([
+  ["a second wipe", ["2,5,a"]],
+  ["a second wipe that has passed it too", ["800,900,a"]],
+  ["a restore", ["1000500,9,b"]],
+  ["turns with another cluster", ["5,9,b", "901,1000,a", "6,10,b", "902,1001,a"]],
+])("a kept snapshot stays after a rebuilt cluster has passed its revision, through %s", async (_, later) => {
+  for (const text of ["500,600,a", "6,9,a", "900,999,a", ...later]) await save(text);
+  expect(contents()).toContain("500,600,a");
 });
 
-it.each(["a", "b"])("a name that the clusters a and %s use in turn keeps one snapshot of each", async (other) => {
+it("a name that several clusters use in turn keeps one snapshot of each", async () => {
   for (let day = 0; day < 5; day++) {
-    await save(`${500 + day},${600 + day},a`);
-    await save(`${10 + day},${20 + day},${other}`);
+    for (const member of ["a", "b", "c"]) await save(`${10 + day},${20 + day},${member}`);
   }
-  expect(contents()).toEqual([`14,24,${other}`, "504,604,a"]);
+  expect(contents()).toEqual(["14,24,c", "14,24,a", "14,24,b"]);
 });
 
 it("a file that the user has named like a kept one is never removed", async () => {

@@ -9,11 +9,13 @@ export interface Lineage {
   readonly index: number;
 }
 
+export const sharesMember = (a: Lineage, b: Lineage): boolean => a.memberIds.some((id) => b.memberIds.includes(id));
+
 /** Returns why `later` does not continue `earlier`, as words that follow "because"; undefined if it does. */
 export function breakBetween(earlier: Lineage, later: Lineage): string | undefined {
   // A database that a restore has just written lists no member.
   const listsMembers = earlier.memberIds.length + later.memberIds.length > 0;
-  if (listsMembers && !earlier.memberIds.some((id) => later.memberIds.includes(id))) {
+  if (listsMembers && !sharesMember(earlier, later)) {
     return "it shares no member with the new one";
   }
   if (later.revision < earlier.revision) {
