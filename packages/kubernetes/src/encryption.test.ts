@@ -37,6 +37,17 @@ test.for(["aescbc", "aesgcm", "secretbox"])(
   },
 );
 
+test.for(["null", "~", ""])("identity set to '%s' counts only in an entry without another provider", async (none) => {
+  const secretbox = `secretbox: {keys: [{name: a, secret: ${secret(1)}}]}`;
+  const encryption = await read(
+    config(["secrets", `{aescbc: ${none}, identity: ${none}, ${secretbox}}`], ["events", `{identity: ${none}}`]),
+  );
+  expect(["secrets", "events"].map((plural) => encryption.currentKey(plural, "").label)).toEqual([
+    "secretbox:v1:a",
+    "identity",
+  ]);
+});
+
 test("the current key is the first of the first entry that names a resource", async () => {
   const encryption = await read(
     config(
