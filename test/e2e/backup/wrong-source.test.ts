@@ -79,6 +79,13 @@ it("after a wipe, a restore and a revert from a repository need a restore point,
   expect(latest).toEqual(["--to-time=latest"]);
   expect((await utl(...restore, ...latest, "--data-dir", at("empty"))).code).toBe(0);
   expect((await utl("export", at("empty"))).stdout).toBe("");
+
+  const early = [...restore, "--chain=1", "--to-revision=2", "--mark-compacted", "--data-dir", at("early")];
+  const tooLow = await utl(...early, "--bump-revision=5");
+  expect(tooLow).toMatchObject({ code: 1, stderr: expect.stringContaining(`below the revision ${KEYS + 1} `) });
+  expect(
+    (await utl(...early, ...(/(?<=use )--bump-revision \d+/.exec(tooLow.stderr)?.[0].split(" ") ?? []))).code,
+  ).toBe(0);
   expect((await ctl(wiped, ...revert, ...before)).code).toBe(0);
   expect(await valuesOf(wiped)).toBe(ALL_VALUES);
 });

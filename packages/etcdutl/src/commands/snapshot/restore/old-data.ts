@@ -19,6 +19,8 @@ export interface OldData {
   readonly memberDir: string;
   readonly database: string | undefined;
   readonly revision: number | undefined;
+  /** If it is a restore that etcd has never used: the revision of the data from before that. */
+  readonly keptRevision?: number | undefined;
   readonly members: readonly Member[];
   readonly own: Member | undefined;
   /** The highest index in its files. */
@@ -56,6 +58,7 @@ export async function readOldData({ dataDir, walDir = "", snapshotName }: Option
     memberDir,
     database,
     revision,
+    keptRevision: served.database && served.database !== database ? revisionOf(served.database) : undefined,
     members,
     lastIndex,
     isEmpty: state === "empty",
@@ -104,7 +107,8 @@ export function checkAgainstOldData(context: Restore, snapshotRevision: number):
   const start = BigInt(snapshotRevision) + bump.value;
   // No client has seen the revision of a member that ran the command of another output, and so found no quorum.
   const isUnused = isPrinted && old.members.length > 1 && old.lastIndex === old.members.length;
-  const goesBack = bump.value > 0n && start < (old.revision ?? 0) && !isUnused;
+  const seen = Math.max(isUnused ? 0 : (old.revision ?? 0), old.keptRevision ?? 0);
+  const goesBack = bump.value > 0n && start < seen;
   if (hasRunOnResult(context, old, start)) {
     const text = `this command has restored ${old.memberDir} already, and etcd has run on the result`;
     if (isPrinted || goesBack) {
@@ -119,7 +123,7 @@ export function checkAgainstOldData(context: Restore, snapshotRevision: number):
   if (!goesBack) return;
   throw new ExitError(
     ERROR,
-    `--bump-revision ${bump.value} leads to revision ${start}, below the revision ${old.revision} of the old data, ` +
+    `--bump-revision ${bump.value} leads to revision ${start}, below the revision ${seen} of the old data, ` +
       "so clients would miss changes: run the command without --bump-revision and --initial-cluster-token",
   );
 }

@@ -1,8 +1,8 @@
 import fs from "node:fs";
 import path from "node:path";
-import { openStore, rewriteSnapshot } from "@etcd-ts/server/storage";
+import { encodeTombstone, openStore, rewriteSnapshot, tombstoneKey } from "@etcd-ts/server/storage";
 import { expect, it } from "vitest";
-import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../../testing/harness.ts";
+import { run, temporaryFolder, writeChanges, writeRows, writeSnapshot } from "../../../testing/harness.ts";
 
 const THREE = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
 const TEST = ["--name=t", "--initial-cluster=t=http://127.0.0.1:9", "--initial-advertise-peer-urls=http://127.0.0.1:9"];
@@ -53,6 +53,16 @@ it("--replace keeps the member's peers, its other files, its owner and mode, and
   expect((await replace("--initial-advertise-peer-urls=http://127.0.0.1:8")).out).toContain(
     "name       t (from the old data)\npeer URLs  http://127.0.0.1:8 (from the flags)\n",
   );
+});
+
+it("--replace stays above the data that an unused restore has set aside", async () => {
+  const { dir, replace } = await staged();
+  writeRows(`${dir}/member/snap/db`, [[tombstoneKey(900_000_000_000_008, 0), encodeTombstone(Buffer.from("k"))]]);
+  expect((await replace("--bump-revision=0")).code).toBe(0);
+
+  expect((await replace("--bump-revision=1000")).err).toContain("below the revision 900000000000008");
+  expect((await replace()).code).toBe(0);
+  expect((await verified(`--data-dir=${dir}`)).revision).toBeGreaterThan(900_000_000_000_008);
 });
 
 it("--replace compares the data in a dry run and in its question, and changes nothing without a yes", async () => {

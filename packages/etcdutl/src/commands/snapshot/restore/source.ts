@@ -1,6 +1,6 @@
 // Reads the facts that the plan needs, and turns the plan into the options of the storage.
 import fs from "node:fs";
-import { badArgs, isBucketAddress } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, isBucketAddress } from "@etcd-ts/cli";
 import {
   damageAsError,
   identifyDatabase,
@@ -19,6 +19,7 @@ import type { Chosen } from "../../../repository/moment.ts";
 import { generateToken, type OldData } from "./old-data.ts";
 import type { Options, RestoreContext } from "./options.ts";
 import { type Facts, type Plan, planRestore } from "./plan.ts";
+import { newRevision } from "./revision.ts";
 
 export interface Source {
   /** The database; absent if it is not on this machine. */
@@ -39,7 +40,7 @@ export function readFacts({ snapshotName: name }: Options, { file, point, old }:
     revision: file === undefined ? 0 : (revisionOf(file) ?? 0),
     snapshotMembers: file === undefined ? [] : membersOfSnapshot(file),
     takenMs: takenMs ?? nowMs,
-    highest: Math.max(point?.highestRevision ?? 0, old?.revision ?? 0),
+    highest: Math.max(point?.highestRevision ?? 0, old?.revision ?? 0, old?.keptRevision ?? 0),
     old,
     nowMs,
     newToken: generateToken(),
@@ -93,6 +94,22 @@ async function readContent({ mode, bumpRevision }: Options, { file, old }: Sourc
   return { isAsNewAsOld: await isAsNew(file, old.servedFiles) };
 }
 
+/** A repository tells which revisions clients have seen since the restore point, even if the old data is gone. */
+function refuseLowBump(options: Options, { bump, members, local, printsCommands }: Plan, point: Chosen): void {
+  // The backup may follow the members that this same restore has been run for already.
+  const isOneOfSeveral = members.urlsByName.size > 1 && local !== undefined && !printsCommands;
+  const seen = Math.max(...(isOneOfSeveral ? point.laterEnds.slice(0, 1) : point.laterEnds));
+  const start = BigInt(point.revision) + bump.value;
+  if (bump.value === 0n || start >= seen) return;
+
+  const { amount } = newRevision({ ...readFacts(options, { point }), revision: point.revision });
+  throw new ExitError(
+    ERROR,
+    `--bump-revision ${bump.value} leads to revision ${start}, below the revision ${seen} that the backup has recorded, ` +
+      `so clients would miss changes: use --bump-revision ${amount} for all members`,
+  );
+}
+
 export async function planFor(options: Options, source: Source): Promise<Plan> {
   const content = await readContent(options, source);
   // Most plans of a single restore need nothing else from the snapshot, whose hash is not checked yet.
@@ -100,6 +117,7 @@ export async function planFor(options: Options, source: Source): Promise<Plan> {
   const plan = planRestore(options, { ...readFacts(options, needsSource ? source : {}), ...content });
   if (plan?.dropsShortLeases.value && plan.bump.value === 0n)
     throw badArgs("--drop-short-leases requires --bump-revision, or clients would not notice that keys are gone");
+  if (plan && source.point) refuseLowBump(options, plan, source.point);
   if (plan) return plan;
   // A file that is no whole snapshot has a more exact error.
   if (source.file !== undefined) requireReadable(source.file, options);
