@@ -17,6 +17,7 @@ import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
 import { requireLeftOutStopped } from "./left-out.ts";
 import { isOld, makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
+import { raisedBump } from "./restore-bump.ts";
 import { requireStart } from "./restore-start.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
 import { type KeptPlan, PLAN, type Snapshot } from "./work-directory.ts";
@@ -68,7 +69,10 @@ async function choosePlan(
       return { key, since: same.since, plan: same.plan, targets, warnings: [], isResumed: true };
   }
 
-  const { plan, warnings } = await makePlan(plannerAmong(machines), options.flags);
+  const planner = plannerAmong(machines);
+  const first = await makePlan(planner, options.flags);
+  const raised = raisedBump(first.plan, options.flags, machines);
+  const { plan, warnings } = raised ? await makePlan(planner, [...options.flags, raised]) : first;
   const targets = await onAll(machines, (machine) => targetOf(machine, plan.anyMachine));
   const since = new Date().toISOString().replace(/\.\d+/, "");
   return { key, since, plan, targets, warnings, isResumed: false, finished: same };
