@@ -10,8 +10,7 @@ import { connectionErrorIn, errorText, isRefused } from "../../errors.ts";
 import { peerLinks } from "../../maintenance/links.ts";
 import { type Answering, isProxy, PROXY_PROBLEM } from "../../maintenance/survey.ts";
 
-/** Lets a member under load apply what was committed while the others answered. */
-const SECOND_LOOK_MS = 200;
+const NEXT_LOOK_MS = 200;
 
 export interface ViewRequest {
   /** Asked in addition to the endpoints. */
@@ -29,6 +28,7 @@ export interface MemberStatus {
   readonly leader: string | undefined;
   readonly revision: number;
   readonly dbSize: number;
+  /** It has applied, within the command timeout, what was committed when the members first answered. */
   readonly isCaughtUp: boolean;
   readonly quota?: number | undefined;
   /** The IDs of the members to which it is connected. Undefined if its metrics do not tell. */
@@ -181,6 +181,16 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
   const answers = members.flatMap((member) => answerOf(member) ?? []);
   const committed = Math.max(...answers.map(({ status }) => status.raftIndex));
 
+  // Under load, a member with a slow disk or a long link is always behind the others, and serves all the same.
+  const deadlineMs = performance.now() + context.flags.milliseconds("command-timeout");
+  const catchesUp = async ({ endpoint, status }: Told): Promise<boolean> => {
+    if (status.raftAppliedIndex >= committed) return true;
+    if (status.leader === 0n || performance.now() > deadlineMs) return false;
+    await delay(NEXT_LOOK_MS);
+    const [next] = await asker.statuses([endpoint]);
+    return next !== undefined && catchesUp(next);
+  };
+
   const describe = async (member: Member): Promise<MemberView> => {
     const answer = answerOf(member);
     if (!answer) {
@@ -193,16 +203,13 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
     }
 
     const { endpoint, status } = answer;
-    const hasApplied = (each: Told): boolean => each.status.raftAppliedIndex >= committed;
-    const isCaughtUp =
-      hasApplied(answer) || (await delay(SECOND_LOOK_MS).then(() => asker.statuses([endpoint]))).some(hasApplied);
     const facts = {
       endpoint,
       version: status.version,
       leader: status.leader === 0n ? undefined : hexId(status.leader),
       revision: status.header?.revision ?? 0,
       dbSize: status.dbSize,
-      isCaughtUp,
+      isCaughtUp: await catchesUp(answer),
     };
     const at = { member, endpoint, status, isLeader: isLeader(answer) };
     return { ...recordOf(member), status: { ...facts, ...(withMetrics && (await metricsOf(asker, at, members))) } };
