@@ -25,7 +25,7 @@ const ofUnit = (line: string, more: Partial<Unit> = {}) => {
 };
 
 it("an environment file is read as systemd reads it", () => {
-  const text = '# A=1\n;B=1\nexport C=1\n D = "a \\"b\\"" \r\nE=\'x\ny\'\nF=one\\\ntwo\nG=1 # text\nH=$D\nI=\n';
+  const text = '# A=1\n;B=1\nexport C=1\n D = "a \\"b\\"" \r\nE=\'x\ny\'\nF=one\\\ntwo\nG=1 # text\rH=$D\nI=\n';
   expect(Object.fromEntries(parseEnvironmentFile(text))).toEqual({
     D: 'a "b"',
     E: "x\ny",
@@ -73,6 +73,17 @@ it("settings that cannot be read are in doubt, and the reason quotes no file", (
   expect(ofUnit("/bin/sh -c exec etcd --data-dir /d").doubt).toBe("the unit etcd starts /bin/sh");
   expect(ofUnit("/bin/etcd", { hasOwnRoot: true }).doubt).toContain("file system of its own");
   expect(read({ manifest: write("etcd.yaml", "") }).doubt).toContain("describes no pod");
+});
+
+it.each([
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: systemd's syntax
+  ["--key-file ${CREDENTIALS_DIRECTORY}/key", [], "$CREDENTIALS_DIRECTORY"],
+  ["--data-dir $STATE_DIRECTORY", [], "$STATE_DIRECTORY"],
+  ["$DAEMON_ARGS", ["/run/no-such-unit/env"], "/run/no-such-unit/env"],
+])("the settings of `etcd %s` with the files %j are in doubt, and not empty", (args, environmentFiles, unknown) => {
+  const { doubt, found } = ofUnit(`/bin/etcd ${args}`, { environmentFiles });
+  expect([doubt, found.entries]).toEqual([`the unit etcd gets ${unknown} only when it starts`, {}]);
+  expect(ofUnit("/bin/etcd $DAEMON_ARGS", { environmentFiles: [`${folder}/missing`] }).doubt).toBeUndefined();
 });
 
 it.each([

@@ -17,6 +17,7 @@ const SECTIONS: Readonly<Record<string, string>> = {
   "client-transport-security": "",
   "peer-transport-security": "peer-",
 };
+const RUNTIME_FILE = /^(?:\/var)?\/run\//;
 const FORCE_IN_SCRIPT = /^[^#\n]*force[-_]new[-_]cluster(?!=["']?(?:false|0))/im;
 
 type Text = Omit<Setting, "path">;
@@ -134,6 +135,15 @@ function scriptIn(program: string): string | undefined {
   }
 }
 
+/** Returns what only the start itself will tell: a variable that systemd supplies, or a file that is written for it. */
+function unknownUntilStart(unit: Unit, variables: ReadonlyMap<string, Text>): string | undefined {
+  // A word such as $DAEMON_ARGS is usually just unset.
+  const names = [...unit.execStart.matchAll(/\$\{(\w+)\}|\$(\w+_DIRECTORY)\b/g)].map(([, a, b]) => a ?? b ?? "");
+  const supplied = names.find((name) => !variables.has(name));
+  if (supplied !== undefined) return `$${supplied}`;
+  return unit.environmentFiles.find((file) => RUNTIME_FILE.test(file) && !filesMatching(file).some(fs.existsSync));
+}
+
 function ofUnit(unit: Unit): SettingsAnswer {
   const origin = `the unit ${unit.name}`;
   const variables = new Map(assignmentsIn(splitWords(unit.environment), origin));
@@ -149,14 +159,14 @@ function ofUnit(unit: Unit): SettingsAnswer {
 
   const script = scriptIn(program);
   const isDirect = script === undefined && /^(?:etcd|kube-apiserver)/.test(path.basename(program));
-  if (isDirect && !unit.hasOwnRoot) return interpret(start);
+  const unknown = unknownUntilStart(unit, variables);
+  if (isDirect && !unit.hasOwnRoot && unknown === undefined) return interpret(start);
 
   const found = interpret({ ...start, args: [] });
   const isForced = FORCE_IN_SCRIPT.test(`${args.join(" ")}\n${script}`);
   const force = { value: "true", path: "", origin: script === undefined ? origin : program };
-  const doubt = isDirect
-    ? `${origin} has a file system of its own`
-    : `${origin} starts ${program || "an unknown program"}`;
+  const ownDoubt = unit.hasOwnRoot ? "has a file system of its own" : `gets ${unknown} only when it starts`;
+  const doubt = `${origin} ${isDirect ? ownDoubt : `starts ${program || "an unknown program"}`}`;
   return { ...found, entries: { ...found.entries, ...(isForced && { "force-new-cluster": force }) }, doubt };
 }
 

@@ -8,7 +8,7 @@ const withoutContinuation = (_: string, character: string): string => (character
 
 /** Unlike a shell, systemd expands nothing here, ignores lines with `export`, and takes a `#` after a value for text. */
 export function parseEnvironmentFile(text: string): [name: string, value: string][] {
-  return [...text.replaceAll("\r\n", "\n").matchAll(ASSIGNMENT)].map(([, name = "", quoted = "", bare = ""]) => {
+  return [...text.replace(/\r\n?/g, "\n").matchAll(ASSIGNMENT)].map(([, name = "", quoted = "", bare = ""]) => {
     const parts = [...quoted.matchAll(QUOTED)].map(
       ([, single, double = ""]) => single ?? double.replace(/\\(["\\`$\n])/g, withoutContinuation),
     );
