@@ -132,6 +132,16 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expectRefusal(await restore(["--unit", "etcd-member"]), /m1 has no unit etcd-member/);
   });
 
+  it("does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {
+    const { dataDir, member } = hosts().cluster.slots[0]!;
+    await member!.stop();
+    hosts().write("m1/etcd.start", "ExecStart={ path=/bin/sh ; argv[]=/bin/sh /opt/start-etcd ; }\n");
+    hosts().write("m1/etcd-nightly.unit", "inactive\n");
+    hosts().write("m1/etcd-nightly.show", `Type=oneshot\nEnvironment=ETCD_DATA_DIR=${dataDir}\n`);
+    const { stdout, stderr } = await restore(["--dry-run", "-w=json"]);
+    expect(stdout, stderr).toContain('"unit":"etcd"');
+  });
+
   it("refuses a unit of --stop that no host has, and keeps its name text", async () => {
     const name = "a'; touch made; echo '$(touch made)\\\n!";
     expectRefusal(await restore([`--stop=${name}`]), /no host has the unit a'; touch made; echo '\$\(touch made\)\\/);

@@ -42,7 +42,8 @@ export function dataDirIn(runner: Runner, settings: Settings): string {
 
 /** Returns the units whose names suggest etcd, each with the data directory that its settings name. */
 async function etcdUnits(seen: Seen): Promise<{ unit: Unit; dataDir: string }[]> {
-  const units = await listServices(seen.host, "*etcd*");
+  // A backup job may name the data directory too.
+  const units = (await listServices(seen.host, "*etcd*")).filter(({ isJob }) => !isJob);
   const all = await readSettings(seen, ...units.map((unit) => ({ unit })));
   return units.map((unit, i) => ({ unit, dataDir: all[i]?.file("data-dir") ?? "" }));
 }

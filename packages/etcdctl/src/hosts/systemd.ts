@@ -19,6 +19,8 @@ export interface Unit {
   readonly isRunning: boolean;
   readonly isActive: boolean;
   readonly isEnabled: boolean;
+  /** It runs to its end, or a timer starts it. */
+  readonly isJob: boolean;
   /** Its last start has ended, and none is waiting. */
   readonly hasExited: boolean;
   /** Since it was last started by hand. */
@@ -52,6 +54,8 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     "LoadState",
     "ActiveState",
     "UnitFileState",
+    "Type",
+    "RemainAfterExit",
     "SubState",
     "Job",
     "NRestarts",
@@ -85,6 +89,7 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
   const isSet = (property: string): boolean => value(property) !== "";
   const isRestricted =
     isSet("User") && value("DynamicUser") !== "yes" && !value("AmbientCapabilities").includes("cap_dac");
+  const isOneshot = value("Type") === "oneshot" && value("RemainAfterExit") !== "yes";
   const groups = `${value("Group")} ${value("SupplementaryGroups")}`.split(" ").filter(Boolean);
   return {
     name: shortName(value("Id") || name),
@@ -92,6 +97,7 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     isRunning,
     isActive: state === "active",
     isEnabled: !["disabled", "linked"].includes(value("UnitFileState")),
+    isJob: isOneshot || value("TriggeredBy").includes(".timer"),
     hasExited: isRunning ? value("SubState").startsWith("auto-restart") : !isSet("Job"),
     restarts: Number(value("NRestarts")),
     needsReload: value("NeedDaemonReload") === "yes",
