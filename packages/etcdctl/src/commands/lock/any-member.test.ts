@@ -1,15 +1,16 @@
 import type { Session } from "@etcd-ts/client";
 import { ClusterChoice } from "@etcd-ts/client/internal";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { Connected, CtlClient } from "../../context.ts";
+import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { renewThroughAnyMember } from "./any-member.ts";
 
 const URLS = ["http://a:2379", "http://b:2379", "http://c:2379"];
 
 test.each([
-  ["has failed", { lastError: new Error("connection lost") }],
-  ["is overdue", { expiresAtMs: 0 }],
-])("lock turns to the other members only once a renewal %s", async (_, trouble) => {
+  ["turns to the other members only once a renewal has failed", { lastError: new Error("connection lost") }, []],
+  ["turns to the other members only once a renewal is overdue", { expiresAtMs: 0 }, []],
+  ["keeps to the endpoints that its context does not verify", { expiresAtMs: 0 }, ["insecure-skip-tls-verify"]],
+])("lock %s", async (_, trouble, applied) => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const members = URLS.map((url) => ({ clientUrls: [url] }));
@@ -20,10 +21,11 @@ test.each([
   const session = { ttlSeconds: 10, leaseState: { expiresAtMs: performance.now() + 10_000 } };
 
   const connected = { client, clusterChoice } as unknown as Connected<CtlClient>;
-  using _renewals = await renewThroughAnyMember(connected, session as Session);
+  const context = { flags: { bool: () => true }, savedContext: () => ({ applied }) } as unknown as CommandContext;
+  using _renewals = await renewThroughAnyMember(context, connected, session as Session);
   vi.advanceTimersByTime(1_000);
   expect(client.setEndpoints).not.toHaveBeenCalled();
   Object.assign(session.leaseState, trouble);
   vi.advanceTimersByTime(1_000);
-  expect(client.setEndpoints.mock.calls).toEqual([[URLS]]);
+  expect(client.setEndpoints.mock.calls).toEqual(applied.length > 0 ? [] : [[URLS]]);
 });
