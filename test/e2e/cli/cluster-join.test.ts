@@ -72,6 +72,18 @@ describe.runIf(process.platform === "linux")("cluster join", () => {
     );
   }
 
+  it("sends the promotion only to the leader, because a follower of etcd 3.5.16 drops its login", SLOW, async () => {
+    await using hosts = await StandInHosts.start(3);
+    const { slots } = hosts.cluster;
+    await hosts.cluster.moveLeader(slots[0]!);
+    await slots[2]!.member!.stop();
+    fs.rmSync(slots[2]!.dataDir, { recursive: true });
+    // The missing file moves the requests to the host, whose etcdctl fails a promotion that names the follower.
+    hosts.write("m3/no-etcdctl", `promote .*${slots[1]!.endpoint}`);
+    const { code, stdout, stderr } = await hosts.etcdctl(["cluster", "join", "--cacert=missing.crt", "m3"]);
+    expect([code, stdout], stderr).toEqual([0, expect.stringContaining("is a voter, and serves")]);
+  });
+
   it("leaves a learner unpromoted that does not answer at its peer URL", SLOW, async () => {
     await using hosts = await StandInHosts.start(3);
     const slot = hosts.cluster.slots[2]!;
