@@ -83,6 +83,8 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
     const server = { "listen-client-urls": URL, "cert-file": expired.certFile, "key-file": expired.keyFile };
     expect(await textsOf([machineOf(expired)])).toMatch(/^a:\S+expired.crt expired at 2001-\S+ Renew it.$/);
     expect(await textsOf([machineOf(good, server)], [])).toContain("expired.crt expired");
+    expect(await textsOf([machineOf(good, server, { isUnverified: true })])).toBe("");
+    expect(await textsOf([machineOf(expired, server, { isUnverified: true })])).toContain("expired.crt expired");
     expect(await textsOf([machineOf(early)])).toContain("early.crt is not valid before");
     expect(await textsOf([machineOf(onlyServer)])).toContain("lacks clientAuth");
     expect(await textsOf([machineOf(good)], ["https://b:2380"])).toContain("good.crt is not for b");

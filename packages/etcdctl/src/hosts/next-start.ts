@@ -89,6 +89,8 @@ async function tlsFactsOf(machine: Machine, peerUrls: readonly string[]): Promis
     address,
     settings,
     peerUrls,
+    // An API server always verifies.
+    isUnverified: machine.isUnverified === true && !isKubeadm(machine),
     loaded: Object.fromEntries(roles.map((role, i) => [role, files.loaded[i]])),
   };
 }

@@ -24,6 +24,8 @@ export interface TlsFacts extends Omit<TlsFiles, "loaded"> {
   readonly loaded: Readonly<Partial<Record<TlsRole, Loaded>>>;
   /** Those under which the others dial it. Empty if it has no peers. */
   readonly peerUrls: readonly string[];
+  /** Its clients do not verify the server certificate, so etcd only has to load that. */
+  readonly isUnverified: boolean;
 }
 
 export interface TlsFault {
@@ -89,7 +91,8 @@ function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" |
     };
 
   const [leaf] = certificatesIn(facts, role, "cert");
-  const isUnchecked = role !== "server" && (peerUrls.length === 0 || (role === "peerClient" && !asksPeers(facts)));
+  const isUncheckedByPeers = peerUrls.length === 0 || (role === "peerClient" && !asksPeers(facts));
+  const isUnchecked = role === "server" ? facts.isUnverified : isUncheckedByPeers;
   if (!leaf || isUnchecked) return undefined;
   const file = `${address}:${certFile}`;
   if (nowMs > leaf.notAfterMs)
