@@ -25,6 +25,8 @@ export interface WatchOptions extends KeySpan {
   /** The watch fails if the member sends nothing for so long. Default: no limit. */
   readonly silenceMs?: number;
   readonly startRevision: number;
+  /** Lets the member cut large responses, which spares it memory, but takes it seconds for many small events. */
+  readonly fragment?: boolean;
   readonly signal: AbortSignal;
   /** Called for each response or fragment, also if it completes no revision. Returns false to end the watch before it. */
   onResponse(response: WatchResponse): boolean;
@@ -36,27 +38,27 @@ export interface WatchOptions extends KeySpan {
 export async function* watchRevisions(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
   let { startRevision } = options;
   try {
-    for await (const events of watchOnce(client, options, false)) {
+    for await (const events of watchOnce(client, options)) {
       startRevision = events[0]!.kv!.modRevision + 1;
       yield events;
     }
   } catch (error) {
     if (codeOf(error) !== Code.ResourceExhausted) throw error;
     // The member cannot send a response above 2 GiB, so it has to cut this one itself, whatever that costs it.
-    yield* watchOnce(client, { ...options, startRevision }, true);
+    yield* watchOnce(client, { ...options, startRevision, fragment: true });
   }
 }
 
-/** With `fragment`, the member cuts the responses, and the watch ends once it has caught up. */
-async function* watchOnce(client: WatchClient, options: WatchOptions, fragment: boolean): AsyncGenerator<Event[]> {
-  const { key, rangeEnd, startRevision, prevKv, signal, silenceMs } = options;
+/** With `fragment`, the watch ends once it has caught up. */
+async function* watchOnce(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
+  const { key, rangeEnd, startRevision, fragment = false, prevKv, signal, silenceMs } = options;
   const callOptions = { signal, requireLeader: true, timeoutMs: silenceMs, timesOutOnSilence: true, inFragments: true };
   const stream = await client.duplex(Watch.methods.watch, callOptions);
   stream.write({ requestUnion: { kind: "createRequest", value: { key, rangeEnd, startRevision, fragment, prevKv } } });
   const askForProgress = (): unknown => stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
   const timer = options.asksForProgress ? setInterval(askForProgress, PROGRESS_INTERVAL_MS) : undefined;
   try {
-    yield* revisionsOf(stream, options, fragment);
+    yield* revisionsOf(stream, options);
   } catch (error) {
     // A restarted member has forgotten the token, and the other calls may all reach members that still know it.
     if (client.isStaleLogin(error)) await client.renewLogin(stream.logins);
@@ -69,7 +71,6 @@ async function* watchOnce(client: WatchClient, options: WatchOptions, fragment: 
 async function* revisionsOf(
   stream: Duplex<Init<WatchRequest>, WatchResponse>,
   options: WatchOptions,
-  endsWhenCaughtUp: boolean,
 ): AsyncGenerator<Event[]> {
   let pending: Event[] = [];
   for await (const response of stream) {
@@ -79,7 +80,7 @@ async function* revisionsOf(
     const { events, header } = response;
     const lastRevision = events.at(-1)?.kv?.modRevision ?? 0;
     const isDone =
-      endsWhenCaughtUp &&
+      options.fragment &&
       !response.fragment &&
       lastRevision >= header!.revision &&
       lastRevision > options.startRevision;

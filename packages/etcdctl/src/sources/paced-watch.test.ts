@@ -28,6 +28,8 @@ async function replay(spans: KeySpan[], options: Record<string, unknown>) {
           yield WatchResponse.create({ header, fragment: true, events: eventsOf([1, 2, 3]) });
           throw new RpcError(Code.ResourceExhausted, "larger than max");
         }
+        if (options["isCostly"] && fragment)
+          yield WatchResponse.create({ header, fragment, events: eventsOf(Array(3_000).fill(startRevision)) });
         const matching = changed.filter((revision) => revision >= startRevision);
         while (matching.length > 0) yield WatchResponse.create({ header, events: eventsOf(matching.splice(0, 1_000)) });
         yield WatchResponse.create({ header });
@@ -37,7 +39,9 @@ async function replay(spans: KeySpan[], options: Record<string, unknown>) {
   const pause = async () => void steps.push("pause");
   const client = { duplex, isStaleLogin: () => false } as never;
   const revisions: number[] = [];
-  const request = { from: 1, to, latest, pause, silenceMs: 1, blockedMsMax: 2_000 };
+  const databaseBytes = async () => Number(options["databaseBytes"] ?? 0);
+  const withPrevious = options["withPrevious"] !== false;
+  const request = { from: 1, to, latest, pause, databaseBytes, withPrevious, silenceMs: 1, blockedMsMax: 2_000 };
   const batches = watchedChanges(client, spans, request);
   let batch = await batches.next();
   for (; !batch.done; batch = await batches.next()) revisions.push(...batch.value.map(({ revision }) => revision));
@@ -62,8 +66,17 @@ test("a replay goes on after a lost watch", async () => {
   expect(await replay([ALL_KEYS], { to: 1_500, failsAt: 2 })).toEqual(["watch 1", "watch 1001", "watch 1001"]);
 });
 
-test("a replay makes the member cut only a response that is too large, and repeats no change", async () => {
+test("a replay makes the member cut a response that was too large, and repeats no change", async () => {
   expect(await replay([ALL_KEYS], { to: 50, isTooLarge: true })).toEqual(["watch 1", "watch 3 in fragments"]);
+});
+
+test.each([
+  [{ databaseBytes: 1e9 }, ["watch 1"]],
+  [{ databaseBytes: 2e9, withPrevious: false }, ["watch 1"]],
+  [{ databaseBytes: 2e9 }, ["watch 1 in fragments"]],
+  [{ databaseBytes: 2e9, isCostly: true }, ["watch 1 in fragments", "watch 1"]],
+])("the member cuts a response that might exceed 2 GiB, unless its events are small: %j", async (options, steps) => {
+  expect(await replay([ALL_KEYS], { to: 50, ...options })).toEqual(steps);
 });
 
 test("a replay of several ranges is in the order of the revisions", async () => {
