@@ -86,7 +86,7 @@ const rows: readonly Row[] = [
   row(["history", "k"], past.answers, "revision 2: PUT 1 byte\n  + 1\n", { calls: ["Range", "Range"] }),
   row(["deletions"], past.answers, "", {
     watch: past.watch,
-    calls: ["Range", "Range", "Range", "Range", "Watch"],
+    calls: ["Range", "Range", "Range", "Range", "Status", "Watch"],
     err:
       "No accident with missing keys was found in these revisions.\n" +
       "Overwritten values, users and roles were not searched. For the values, run: etcdctl --endpoints=127.0.0.1:2379 history --prefix ''\n" +
