@@ -76,11 +76,16 @@ it.each([
   expect(contents()).toContain("500,600,a");
 });
 
-it("a name that several clusters use in turn keeps one snapshot of each", async () => {
+it("a kept snapshot stays if its cluster is restored, and then rebuilt with its first settings", async () => {
+  for (const text of ["500,600,a", "1000500,9,b", "900,999,a"]) await save(text);
+  expect(contents()).toEqual(["900,999,a", "500,600,a", "1000500,9,b"]);
+});
+
+it("a name that several clusters use in turn keeps the first and the latest snapshot of each", async () => {
   for (let day = 0; day < 5; day++) {
     for (const member of ["a", "b", "c"]) await save(`${10 + day},${20 + day},${member}`);
   }
-  expect(contents()).toEqual(["14,24,c", "14,24,a", "14,24,b"]);
+  expect(contents()).toEqual(["14,24,c", "10,20,a", "10,20,b", "10,20,c", "14,24,a", "14,24,b"]);
 });
 
 it("a file that the user has named like a kept one is never removed", async () => {
