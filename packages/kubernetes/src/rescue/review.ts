@@ -136,9 +136,12 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     const opened = object && encryption.open(key, value);
     if (!object || !opened) return value;
     const later = laterOwners(object);
+    const by = keys.get(object) ?? opened.by;
+    // Without the key, only the same ciphertext shows that an object is back.
+    if (later.length === 0 && by === opened.by) return value;
     const owners = object.owners.filter((each) => !later.includes(each));
     const plain = later.length > 0 ? withOwners(opened.plain, owners) : opened.plain;
-    return encrypt(keys.get(object) ?? opened.by, key, plain);
+    return encrypt(by, key, plain);
   };
   const valueFor: Arrangement["valueFor"] = (key, value) => prepared(key, takenBack.get(fromBytes(key)) ?? value);
   const valueAfterUpdate: Arrangement["valueAfterUpdate"] = (key, current) =>

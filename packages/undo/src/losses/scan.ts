@@ -32,6 +32,8 @@ export interface Deleted {
   isTakenBack?: boolean;
   /** The revision at which the key was last created again. */
   recreatedRevision?: number;
+  /** What it was created with, unless only a later value is known. */
+  recreatedIdentity?: string;
   /** The key that was created again has been written since. */
   isUpdated?: boolean;
 }
@@ -41,7 +43,7 @@ const OPEN_MAX = 8;
 /** The key of a lock or an election ends with its lease. Its owner may have moved on, and would never delete it. */
 export const isLock = ({ key, lease }: Deleted): boolean => lease !== 0n && key.endsWith(`/${lease.toString(16)}`);
 
-const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string =>
+export const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string =>
   object?.uid || createHash("sha256").update(value).digest("base64");
 
 export class Recorder {
@@ -158,6 +160,7 @@ export class Recorder {
       each.hasSubstitute ||= each.object && now.object ? servesAsWell(each.object, now.object) : each.lease !== 0n;
       each.isUpdated = isUpdated;
       each.recreatedRevision = now.createRevision;
+      if (!isUpdated) each.recreatedIdentity = now.identity;
       if (each.state === "restored") each.backRevision = now.revision;
     }
     // Only the latest few can still be of interest for a key that comes and goes.

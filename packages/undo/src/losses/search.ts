@@ -22,7 +22,7 @@ import { KEY_CALLS_MAX, readsAtOnce } from "../limits.ts";
 import { changesSince, compare, type LiveCluster } from "./comparison.ts";
 import { type Deletion, type Draft, entryOf } from "./entry.ts";
 import { withoutExcused } from "./excused.ts";
-import { type Deleted, Recorder } from "./scan.ts";
+import { type Deleted, identityOf, Recorder } from "./scan.ts";
 import { isLossless, type Survivors } from "./survivors.ts";
 import { draftsOf, groupDeletions } from "./grouping.ts";
 import type { Deletions, DeletionsRequest } from "./request.ts";
@@ -97,6 +97,7 @@ export async function searchOnce(
     await settleTerminating(listed, current, search.objects);
   }
   await settleUpdated(search, listed, current);
+  await settleEncrypted(search, drafts);
 
   const grantedTtls = (leases: readonly bigint[]) => current.keys.grantedTtls(leases, current.revision);
   const entries: Deletion[] = [];
@@ -258,6 +259,18 @@ async function settleUpdated(
     );
     for (const stored of states) if (stored) await recorder.add({ revision: undated, key: stored.key, stored });
   }
+}
+
+/** Notes that an encrypted object is back as it was before the accident, if that has written it before deleting it. */
+async function settleEncrypted({ source, request, first }: Search, drafts: readonly Draft[]): Promise<void> {
+  const rewritten = drafts
+    .flatMap(({ members }) => members)
+    .filter(({ deleted }) => deleted.object?.uid === "" && deleted.state === "replaced")
+    .filter(({ deleted, stateRevision }) => first <= stateRevision && stateRevision < deleted.modRevision);
+  await mapBounded(rewritten, readsAtOnce(source), async ({ deleted, stateRevision }) => {
+    const before = await readWithin(request.span, { keys: source, revision: stateRevision }, deleted.key);
+    if (before && identityOf(before.value, deleted.object) === deleted.recreatedIdentity) deleted.state = "restored";
+  });
 }
 
 /** Notes which of the objects that were terminating in an earlier part of a backup are back by now. */

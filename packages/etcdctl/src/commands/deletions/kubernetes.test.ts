@@ -327,3 +327,17 @@ test("an object that was terminating before its namespace does not keep the entr
   const [entry] = await cluster.deleteShop().deletions();
   expect([(await cluster.revert(...entry!.words)).exit, await cluster.deletions()]).toEqual([0, []]);
 });
+
+test.each([
+  ["as it was before the uninstallation", "deployed", []],
+  ["with another value", "new", ["Helm release web in shop: 1 ConfigMap"]],
+])("an encrypted record of Helm that comes back first, %s", async (_, state, listed) => {
+  const record = (text: string) => ({ "secrets/shop/sh.helm.release.v1.web.v1": `k8s:enc:aescbc:v1:key1:${text}` });
+  const annotations = { "meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop" };
+  const installed = { "configmaps/shop/settings": object("ConfigMap", "settings", { metadata: { annotations } }) };
+  const cluster = new Kubernetes({ ...installed, ...record("deployed") }).write(record("uninstalling"));
+  cluster.remove(/settings/).remove(/helm/);
+  cluster.write(record(state)).write(installed);
+  expect(await summaries(cluster)).toEqual(listed);
+  expect(await summaries(cluster.write(record("superseded")))).toEqual(listed);
+});

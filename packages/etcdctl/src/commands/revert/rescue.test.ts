@@ -221,6 +221,13 @@ test.for([["--namespace=shop"], ["/registry/secrets/shop/login", "--rev=2"]])(
   },
 );
 
+test("a Secret that revert has restored with its key counts as restored without that key", async () => {
+  const cluster = new Kubernetes({ "secrets/shop/login": encrypted("new"), "secrets/x/y": encrypted("new") });
+  const [entry] = await cluster.remove(/login/).deletions();
+  expect((await cluster.revert(...entry!.words, configFlag("new"))).exit).toBe(0);
+  expect(await cluster.deletions()).toEqual([]);
+});
+
 test("revert keeps the cluster's key if the file is ahead of the API server", async () => {
   const cluster = new Kubernetes({ "secrets/shop/login": encrypted("old"), "secrets/x/y": encrypted("old") });
   const { exit, err } = await cluster.deleteShop().revert("--namespace=shop", configFlag("new", "old"));
