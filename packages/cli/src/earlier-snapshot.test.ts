@@ -81,6 +81,11 @@ it("a kept snapshot stays if its cluster is restored, and then rebuilt with its 
   expect(contents()).toEqual(["900,999,a", "500,600,a", "1000500,9,b"]);
 });
 
+it("a kept snapshot stays if its cluster was wiped before, and is then restored and rebuilt", async () => {
+  for (const text of ["11,20,a", "4,9,a", "24,40,a", "1000024,9,b", "41,60,a"]) await save(text);
+  expect(contents()).toContain("24,40,a");
+});
+
 it("a name that several clusters use in turn keeps the first and the latest snapshot of each", async () => {
   for (let day = 0; day < 5; day++) {
     for (const member of ["a", "b", "c"]) await save(`${10 + day},${20 + day},${member}`);
