@@ -72,6 +72,11 @@ export interface EncryptionRule {
 
 export const labelOf = (value: Uint8Array): string => encryptionLabel(value) ?? IDENTITY;
 
+const secretOf = ({ cipher }: EncryptionKey): Uint8Array => cipher?.secret ?? new Uint8Array(0);
+
+export const isSameKey = (a: EncryptionKey, b: EncryptionKey): boolean =>
+  a.label === b.label && Buffer.compare(secretOf(a), secretOf(b)) === 0;
+
 export const isKms = (label: string): boolean => label.startsWith("kms:");
 
 const headerOf = (label: string): Buffer => Buffer.concat([ENCRYPTED, Buffer.from(`${label}:`)]);

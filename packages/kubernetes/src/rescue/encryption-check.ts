@@ -2,7 +2,7 @@
 // fails every list of that kind, and keeps it from starting. The values in the cluster show which keys it has. The name of
 // a key shows that only within one cluster: every k3s, for one, calls its key `aescbckey`.
 import { toBytes } from "@etcd-ts/cli";
-import { type EncryptionKey, IDENTITY, isKms, labelOf } from "../encryption.ts";
+import { type EncryptionKey, IDENTITY, isKms, isSameKey, labelOf } from "../encryption.ts";
 import { directoryOf, shortName } from "../keys.ts";
 import { groupOf } from "../kinds.ts";
 import { type Cluster, READ_KEYS } from "./cluster.ts";
@@ -70,7 +70,7 @@ async function provenKey(outcome: Outcome, objects: readonly Stored[], current: 
   const keyOf = ({ key, value }: Sample): EncryptionKey | undefined => cluster.encryption.open(key, value)?.by;
   const isCurrent = (sample: Sample): boolean => {
     const by = keyOf(sample);
-    return by?.label === current.label && Buffer.compare(secretOf(by), secretOf(current)) === 0;
+    return by !== undefined && isSameKey(by, current);
   };
   const { newest, isFound } = await search(cluster, first, isCurrent);
   const { resource } = first.place;
@@ -96,8 +96,6 @@ async function provenKey(outcome: Outcome, objects: readonly Stored[], current: 
   );
   return current;
 }
-
-const secretOf = ({ cipher }: EncryptionKey): Uint8Array => cipher?.secret ?? new Uint8Array(0);
 
 /** @param objects of one resource, with the same label */
 async function checkUnchanged(outcome: Outcome, objects: readonly Stored[]): Promise<void> {

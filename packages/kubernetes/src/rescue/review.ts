@@ -2,7 +2,7 @@
 // and with which values to write the rest.
 import { ERROR, ExitError, fromBytes, terminalText } from "@etcd-ts/cli";
 import { withOwners } from "../encode.ts";
-import { encrypt } from "../encryption.ts";
+import { encrypt, isSameKey } from "../encryption.ts";
 import { isApiServerValue, keyOf } from "../keys.ts";
 import type { ObjectName } from "../kinds.ts";
 import type { KubernetesObject } from "../values.ts";
@@ -138,7 +138,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     const later = laterOwners(object);
     const by = keys.get(object) ?? opened.by;
     // Without the key, only the same ciphertext shows that an object is back.
-    if (later.length === 0 && by === opened.by) return value;
+    if (later.length === 0 && isSameKey(by, opened.by)) return value;
     const owners = object.owners.filter((each) => !later.includes(each));
     const plain = later.length > 0 ? withOwners(opened.plain, owners) : opened.plain;
     return encrypt(by, key, plain);

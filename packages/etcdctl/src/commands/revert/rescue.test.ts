@@ -193,7 +193,7 @@ function encrypted(name: string, secret = secretOf(name)): Buffer {
 
 function configFlag(...names: string[]): string {
   const keys = names.map((name) => ({ name, secret: secretOf(name).toString("base64") }));
-  const resources = [{ resources: ["secrets"], providers: [{ aescbc: { keys } }] }];
+  const resources = ["widgets", "secrets"].map((each) => ({ resources: [each], providers: [{ aescbc: { keys } }] }));
   const file = path.join(folder, names.join("-"));
   fs.writeFileSync(file, JSON.stringify({ kind: "EncryptionConfiguration", resources }));
   return `--encryption-config=${file}`;
