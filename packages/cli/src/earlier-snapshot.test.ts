@@ -81,8 +81,12 @@ it("a kept snapshot stays if its cluster is restored, and then rebuilt with its 
   expect(contents()).toEqual(["900,999,a", "500,600,a", "1000500,9,b"]);
 });
 
-it("a kept snapshot stays if its cluster was wiped before, and is then restored and rebuilt", async () => {
-  for (const text of ["11,20,a", "4,9,a", "24,40,a", "1000024,9,b", "41,60,a"]) await save(text);
+it.each([
+  ["was wiped before", ["11,20,a", "4,9,a"]],
+  ["has followed another, and was wiped", ["5,9,c", "11,20,a", "4,9,a"]],
+  ["was restored and rebuilt before", ["11,20,a", "1000011,9,c"]],
+])("a kept snapshot stays if its cluster %s, and is then restored and rebuilt", async (_, before) => {
+  for (const text of [...before, "24,40,a", "1000024,9,b", "41,60,a"]) await save(text);
   expect(contents()).toContain("24,40,a");
 });
 
