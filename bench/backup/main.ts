@@ -93,7 +93,7 @@ async function largeDeletion(folder: string, bin: string, { keys, keyBytes, valu
   await using member = await Member.start({ dataDir: path.join(folder, "data"), bin, flags: ["--max-txn-ops=5000"] });
   await using client = await connect({ endpoints: member.endpoint });
   const perTxn = Math.min(5000, Math.floor(1e6 / (keyBytes + valueBytes)));
-  for (let n = 0; n < keys; ) {
+  for (let n = 0; n < keys;) {
     const put = () => putOp(`/many/${n++}/`.padEnd(keyBytes, "k"), "v".repeat(valueBytes));
     await client.kv
       .txn()

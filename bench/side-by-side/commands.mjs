@@ -53,7 +53,7 @@ function timeEach({ scratch, seconds }, commands) {
   commands.map(once);
   /** @type {number[][]} */
   const rounds = [];
-  for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs; ) rounds.push(commands.map(once));
+  for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs;) rounds.push(commands.map(once));
   return commands.map((_, i) => Number(median(rounds.map((times) => times[i]))));
 }
 

@@ -139,7 +139,7 @@ export class Cluster {
     const endpoint = `--endpoints=https://127.0.0.1:${this.members[0].port}`;
     const flags = [endpoint, `--cacert=${certFile}`, `--cert=${certFile}`, `--key=${keyFile}`];
     const times = [];
-    for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs;) {
       const startMs = performance.now();
       await outputOf(this.kind, path.join(this.kind.bin, "etcdctl"), [...flags, ...args]);
       times.push(performance.now() - startMs);

@@ -165,7 +165,7 @@ export function tableOf(types, groupOf) {
   for (const { name } of kinds) reach(name);
   // Partition refinement: start with one class and split it until all messages in a class have the same fields.
   let classes = new Map([...reached.keys()].map((name) => [name, 0]));
-  for (let count = 1; ; ) {
+  for (let count = 1; ;) {
     const numbers = new Map();
     const next = new Map();
     for (const [name, fields] of reached) {

@@ -57,8 +57,7 @@ export interface LaunchStep {
 }
 
 export type ServerStep =
-  | LaunchStep
-  | { readonly server: "stop" | "kill" | "start" | "restart" | "ready"; readonly member?: string };
+  LaunchStep | { readonly server: "stop" | "kill" | "start" | "restart" | "ready"; readonly member?: string };
 
 export interface FileStep {
   readonly file: string;

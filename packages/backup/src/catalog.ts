@@ -231,7 +231,7 @@ export function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
     chain.bases.at(-1)?.frame ?? 0,
   );
   const spans: Span[] = [];
-  for (let bases = chain.bases; bases[0]; ) {
+  for (let bases = chain.bases; bases[0];) {
     const [first] = bases;
     if (!hasSnapshot(chain, first)) {
       bases = bases.slice(1);

@@ -96,7 +96,7 @@ export class ContentWriter {
 export async function* decodeContent(pieces: Pieces): AsyncGenerator<Recorded[]> {
   await using reader = new ByteStream(pieces);
   let change: Change | undefined;
-  for (let needed = RECORD_START_BYTES; await reader.fill(needed); ) {
+  for (let needed = RECORD_START_BYTES; await reader.fill(needed);) {
     const content = reader.buffered;
     const numberAt = (at: number): number => content.readUInt32BE(at) * 2 ** 32 + content.readUInt32BE(at + 4);
     const recorded: Recorded[] = [];

@@ -71,7 +71,7 @@ export async function* decodeFrames(segment: Pieces, path: string): AsyncGenerat
   const damaged = (problem: string) => new UnusableObjectError(`${path} is damaged: ${problem}`);
   await using reader = new ByteStream(segment);
   if (!(await reader.fill(1))) throw damaged("it is empty");
-  for (let at = 0; await reader.fill(1); ) {
+  for (let at = 0; await reader.fill(1);) {
     const hasStart = (await reader.fill(START_BYTES)) && MAGIC.equals(reader.buffered.subarray(0, 4));
     if (!hasStart || reader.buffered.readUInt32BE(4) > JSON_BYTES_MAX) throw damaged(`no frame starts at byte ${at}`);
     const [headerBytes, contentBytes] = [reader.buffered.readUInt32BE(4), reader.buffered.readUInt32BE(8)];

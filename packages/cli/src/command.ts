@@ -372,7 +372,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   /** Parses `-abc`, `-wjson`, `-w=json` or `-w json`. */
   #readShort(word: string, rest: string[]): void {
-    for (let letters = word; letters !== ""; ) {
+    for (let letters = word; letters !== "";) {
       const letter = String.fromCodePoint(letters.codePointAt(0) as number);
       const after = letters.slice(letter.length);
       const found = this.findFlag(`-${letter}`);

@@ -14,7 +14,7 @@ test("inputLines() joins chunks, keeps all bytes, and drops an unfinished line",
 
 test("inputLines() refuses a line that never ends", async () => {
   function* endless() {
-    for (const chunk = new Uint8Array(65_536); ; ) yield chunk;
+    for (const chunk = new Uint8Array(65_536); ;) yield chunk;
   }
   await expect(linesOf(endless())).rejects.toThrow("line 1 of standard input is longer than the limit");
 });

@@ -70,7 +70,7 @@ export class PartFile implements AsyncDisposable {
 
   write(piece: Uint8Array): void {
     try {
-      for (let done = 0; done < piece.length; ) done += fs.writeSync(this.#descriptor, piece, done);
+      for (let done = 0; done < piece.length;) done += fs.writeSync(this.#descriptor, piece, done);
     } catch (error) {
       throw new ExitError(this.#writer.exitCode, `write ${this.path}: ${errnoText(error)}`, { cause: error });
     }

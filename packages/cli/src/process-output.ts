@@ -66,7 +66,7 @@ function writeAll(fd: 1 | 2, bytes: Uint8Array): void {
     terminalStream(fd).write(bytes);
     return;
   }
-  for (let done = 0, pauseMs = FULL_PAUSE_MS.first; done < bytes.length; ) {
+  for (let done = 0, pauseMs = FULL_PAUSE_MS.first; done < bytes.length;) {
     const written = writeSome(fd, bytes, done);
     if (written === 0) pause(pauseMs);
     pauseMs = written === 0 ? Math.min(2 * pauseMs, FULL_PAUSE_MS.last) : FULL_PAUSE_MS.first;

@@ -127,7 +127,7 @@ export class Spool implements Disposable {
 }
 
 function* recordsOf(block: Buffer): Generator<Uint8Array> {
-  for (let at = 0; at < block.length; ) {
+  for (let at = 0; at < block.length;) {
     const start = at + LENGTH_BYTES;
     at = start + block.readUInt32LE(at);
     yield block.subarray(start, at);

@@ -94,7 +94,7 @@ export function openTemporaryFile(options: TemporaryFileOptions = {}): Temporary
   const write = (position: number, bytes: Uint8Array): void => {
     requireRoom(position + bytes.length);
     try {
-      for (let done = 0; done < bytes.length; ) {
+      for (let done = 0; done < bytes.length;) {
         done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
       }
     } catch (error) {
@@ -113,7 +113,7 @@ export function openTemporaryFile(options: TemporaryFileOptions = {}): Temporary
     requireRoom,
     read(position, length) {
       const bytes = Buffer.allocUnsafe(length);
-      for (let done = 0; done < length; ) {
+      for (let done = 0; done < length;) {
         const count = fs.readSync(descriptor, bytes, done, length - done, position + done);
         if (count === 0) throw new ExitError(ERROR, `a temporary file in ${folder} was cut off`);
         done += count;

@@ -103,7 +103,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   }
 
   async *#states(consumer: { readonly isStopped: boolean }): AsyncGenerator<Cache, void, void> {
-    for (let seenVersion = 0; !consumer.isStopped; ) {
+    for (let seenVersion = 0; !consumer.isStopped;) {
       if (this.#end) {
         if (this.#end.error !== undefined) throw this.#end.error;
         return;

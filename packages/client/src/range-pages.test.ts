@@ -19,7 +19,7 @@ function memberWith(data: Data, { bytesMax = Number.POSITIVE_INFINITY, code = 0 
   const cost = { requests: 0, largest: 0, failures: 0, counted: 0 };
   const positionOf = (key: Uint8Array) => {
     let low = 0;
-    for (let high = kvs.length; low < high; ) {
+    for (let high = kvs.length; low < high;) {
       const middle = (low + high) >>> 1;
       if (kvs[middle]!.key.compare(key) < 0) low = middle + 1;
       else high = middle;

@@ -61,7 +61,7 @@ export function fragmenter(fragmentBytes: number = FRAGMENT_BYTES): (chunk: Buff
   let cutting: { readonly fields: Fields; head?: Buffer; held: Buffer[]; heldBytes: number } | undefined;
 
   return function* (chunk) {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (prefixBytes < PREFIX_BYTES) {
         const copied = chunk.copy(prefix, prefixBytes, at);
         prefixBytes += copied;

@@ -161,7 +161,7 @@ export class AuditFile {
     [this.#pieces, this.#waitingBytes, this.#lostBefore, this.#lostAfter] = [[], 0, 0, 0];
     try {
       await this.#followPath();
-      for (let mayRepeat = true; left.length > 0 || this.#isTruncated; ) {
+      for (let mayRepeat = true; left.length > 0 || this.#isTruncated;) {
         if (this.#isTruncated) left.unshift({ bytes: Buffer.from(marker(undefined)), lines: 0 });
         this.#isTruncated = false;
         const written = await this.#writeSome(left);

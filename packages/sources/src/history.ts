@@ -126,7 +126,7 @@ export async function* keyHistory(source: Source, key: Uint8Array, options: KeyH
       revision = change.revision - 1;
 
       const versions = new EarlierVersions(source);
-      for (let newer: StoredKey | undefined = change.stored; newer && newer.version > 1; ) {
+      for (let newer: StoredKey | undefined = change.stored; newer && newer.version > 1;) {
         left -= 1;
         newer = await versions.before(newer, left);
         if (!newer) break;

@@ -13,7 +13,7 @@ export async function* eachListedKey(
   keys: readonly Uint8Array[],
   revision: number,
 ): AsyncGenerator<StoredKey> {
-  for (let at = 0, size = FIRST_PAGE_KEYS; at < keys.length; ) {
+  for (let at = 0, size = FIRST_PAGE_KEYS; at < keys.length;) {
     const group = keys.slice(at, at + size);
     const span = { key: group[0] as Uint8Array, rangeEnd: keyAfter(group.at(-1) as Uint8Array) };
     const { kvs, count } = await source.read({ ...span, revision, limit: group.length, keysOnly: false });

@@ -22,7 +22,7 @@ export function readSorted(
 ): KeyResponse {
   const countWhile = (holds: (key: Uint8Array) => boolean): number => {
     let low = 0;
-    for (let high = keys.length; low < high; ) {
+    for (let high = keys.length; low < high;) {
       const middle = (low + high) >>> 1;
       if (holds(keys.keyAt(middle))) low = middle + 1;
       else high = middle;
@@ -32,7 +32,7 @@ export function readSorted(
   const start = countWhile((each) => Buffer.compare(each, request.key) < 0);
   const count = Math.max(countWhile((each) => isBeforeEnd(each, request.rangeEnd)) - start, 0);
   const kvs: StoredKey[] = [];
-  for (let bytes = 0; kvs.length < Math.min(count, request.limit) && bytes < responseBytes; ) {
+  for (let bytes = 0; kvs.length < Math.min(count, request.limit) && bytes < responseBytes;) {
     const found = keys.storedAt(start + kvs.length);
     const stored = request.keysOnly ? withoutValue(found) : found;
     kvs.push(stored);

@@ -95,7 +95,7 @@ export async function autoDefragUnderLoad({
   };
   let largestBytes = 0;
   const hasRunTwice = async (): Promise<boolean> => (await Promise.all(ours.map(runsOf))).every((runs) => runs >= 2);
-  for (const endMs = performance.now() + minutes * 60_000; performance.now() < endMs || !(await hasRunTwice()); ) {
+  for (const endMs = performance.now() + minutes * 60_000; performance.now() < endMs || !(await hasRunTwice());) {
     await load.writes(ROUND_WRITES);
     largestBytes = Math.max(largestBytes, ...ours.map(fileBytes));
     if (largestBytes > FILE_BYTES_MAX) throw new Error(`a file has grown to ${largestBytes} bytes`);

@@ -37,7 +37,7 @@ function usedPages(file: string): { at: number; bytes: number }[] {
   const pages = [0, 1].map((page) => ({ at: page * pageBytes, bytes: pageBytes }));
   const add = (page: number, count: number) => void pages.push({ at: page * pageBytes, bytes: count * pageBytes });
   for (const tree of [meta.free, meta.names, ...tables.values()]) {
-    for (const rows = new TreeCursor(lmdb, tree, 0, "", add); rows.next(); );
+    for (const rows = new TreeCursor(lmdb, tree, 0, "", add); rows.next(););
   }
   return pages;
 }

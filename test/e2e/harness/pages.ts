@@ -111,7 +111,7 @@ export async function pageChurn({ rounds, seed, megabytes, print, ...options }: 
     await write(1, () => 0);
   };
   try {
-    for (let bytes = 0; bytes <= megabytes * 1e6; ) bytes += await write(TXN_OPERATIONS_MAX, () => keys++);
+    for (let bytes = 0; bytes <= megabytes * 1e6;) bytes += await write(TXN_OPERATIONS_MAX, () => keys++);
     for (let round = 1; round <= rounds; round++) {
       await churn();
       const before = { revision, hash: await hash(revision) };

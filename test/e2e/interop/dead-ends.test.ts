@@ -24,7 +24,7 @@ describe.skipIf(!realBin)("a stock member", () => {
     const slot = cluster.slots[0]!;
     const env = { ETCDCTL_ENDPOINTS: slot.endpoint };
     // The markers of these keys take 90% of the quota. Above the quota, the command would give other advice.
-    for (let n = 0; n < 5700; ) {
+    for (let n = 0; n < 5700;) {
       const puts = Array.from({ length: 50 }, () => client.put(`/jobs/${String(n++).padStart(90, "0")}`, "done"));
       await Promise.allSettled(puts);
       await client.maintenance.hashKv({ endpoint: slot.endpoint });

@@ -79,7 +79,7 @@ it.skipIf(!realBin)("verify tells that etcd has revived entries, and the log sta
 it("after a kill at any step of beginning the segment, the member is whole, and a second run completes the work", async () => {
   await using affected = await affectedMember();
   let step = 0;
-  for (let isKilled = true; isKilled; ) {
+  for (let isKilled = true; isKilled;) {
     await using cluster = new StockCluster();
     fs.cpSync(affected.at("a"), cluster.at("a"), { recursive: true });
     const options = { dataDir: cluster.at("a"), walDir: "", logger, force: false, target: parseTargetVersion("3.6") };

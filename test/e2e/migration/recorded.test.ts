@@ -30,7 +30,7 @@ async function factsOf(dataDir: string) {
   expect((await validSnapshots(walDir)).at(-1)).toMatchObject(metadata);
   using database = openStore(boltFile, "bbolt");
   const rows: ReturnType<typeof memberFromJson>[] = [];
-  for (const cursor = database.cursor("members"); cursor.next(); ) rows.push(memberFromJson(cursor.value.toString()));
+  for (const cursor = database.cursor("members"); cursor.next();) rows.push(memberFromJson(cursor.value.toString()));
   const store = decodeV2Store(data);
   expect(new Set(store.members.values())).toEqual(new Set(rows));
   const idsOf = (learners: boolean) => new Set(rows.flatMap(({ id, isLearner }) => (isLearner === learners ? id : [])));

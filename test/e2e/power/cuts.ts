@@ -60,8 +60,7 @@ export function readLarge(file: string): Buffer {
   const opened = fs.openSync(file, "r");
   try {
     const bytes = Buffer.allocUnsafe(fs.fstatSync(opened).size);
-    for (let at = 0; at < bytes.length; )
-      at += fs.readSync(opened, bytes, at, Math.min(2 ** 30, bytes.length - at), at);
+    for (let at = 0; at < bytes.length;) at += fs.readSync(opened, bytes, at, Math.min(2 ** 30, bytes.length - at), at);
     return bytes;
   } finally {
     fs.closeSync(opened);

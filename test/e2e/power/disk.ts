@@ -36,7 +36,7 @@ export interface LogRecord {
 }
 
 export function* readLog(log: Buffer): Generator<LogRecord> {
-  for (let at = 0; at + HEADER_BYTES <= log.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= log.length;) {
     const [pathBytes, targetBytes, dataBytes] = [28, 32, 36].map((offset) => log.readUInt32LE(at + offset)) as [
       number,
       number,
@@ -73,7 +73,7 @@ class Content {
   }
 
   write(data: Buffer, offset: number): void {
-    for (let done = 0; done < data.length; ) {
+    for (let done = 0; done < data.length;) {
       const page = Math.floor((offset + done) / PAGE_BYTES);
       const start = (offset + done) % PAGE_BYTES;
       const length = Math.min(PAGE_BYTES - start, data.length - done);
@@ -166,7 +166,7 @@ class File {
         continue;
       }
       const { size } = content;
-      for (let done = 0; done < data.length; ) {
+      for (let done = 0; done < data.length;) {
         const sector = Math.floor((offset + done) / unitBytes);
         const length = Math.min((sector + 1) * unitBytes - offset - done, data.length - done);
         const keptUntil = sectors.get(sector) ?? moment();

@@ -135,7 +135,7 @@ describe.runIf(hasSmallDisks)("a disk that fills", () => {
     const client = await cluster.client;
     const compactions = (): number => leader.member?.log.split("compacted Raft logs").length ?? 0;
     cluster.network.isolate(follower.name, [leader.name, other.name], "reset");
-    for (const before = compactions(); compactions() < before + 3; )
+    for (const before = compactions(); compactions() < before + 3;)
       await client.delete("absent", { endpoint: leader.endpoint });
     cluster.network.heal();
     await until("the download is named", () => !member.isRunning || member.log.includes("keeps the old database"));

@@ -69,7 +69,7 @@ test("a follower rewrites its own file, and names a damaged database from the le
 
   await follower.member?.stop();
   const compactions = (): number => leader.member?.log.split("compacted Raft logs").length ?? 0;
-  for (const before = compactions(); compactions() < before + 3; ) await put();
+  for (const before = compactions(); compactions() < before + 3;) await put();
   // The snapshot is then in the WAL, but its conversion is not installed yet.
   env = killAtRename(".lmdb");
   await (await cluster.launch(follower)).ended();

@@ -91,7 +91,7 @@ export class DirectoryStore implements ObjectStore {
 
   async *#pieces(name: string, handle: fs.FileHandle): AsyncGenerator<Uint8Array> {
     await using _closing = closing(handle);
-    for (let left = (await handle.stat()).size; left > 0; ) {
+    for (let left = (await handle.stat()).size; left > 0;) {
       const piece = Buffer.allocUnsafe(Math.min(left, READ_BYTES));
       const { bytesRead } = await this.#attempt("read", name, () => handle.read(piece, 0, piece.length, null));
       if (bytesRead === 0) return;

@@ -84,7 +84,7 @@ export class S3Store implements ObjectStore {
     return this.#attempt("list", folder, async (client) => {
       const found: StoredObject[] = [];
       const request = { Bucket: this.#bucket, Prefix: this.#prefix + folder };
-      for (let ContinuationToken: string | undefined; ; ) {
+      for (let ContinuationToken: string | undefined; ;) {
         const page = await client.send(new s3.ListObjectsV2Command({ ...request, ContinuationToken }));
         const { Contents = [], IsTruncated, NextContinuationToken: next } = page;
         for (const { Key = "/", Size = 0, LastModified } of Contents) {
@@ -423,7 +423,7 @@ export class S3Store implements ObjectStore {
   removeUnfinished(): Promise<void> {
     return this.#attempt("remove the unfinished uploads of", "", async (client) => {
       const [Bucket, Prefix] = [this.#bucket, `${this.#prefix}chain-`];
-      for (let KeyMarker: string | undefined, UploadIdMarker: string | undefined; ; ) {
+      for (let KeyMarker: string | undefined, UploadIdMarker: string | undefined; ;) {
         const request = { Bucket, Prefix, KeyMarker, UploadIdMarker };
         const page: s3.ListMultipartUploadsOutput = await client.send(new s3.ListMultipartUploadsCommand(request));
         for (const { Key, UploadId } of page.Uploads ?? []) {

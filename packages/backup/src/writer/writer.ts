@@ -86,7 +86,7 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
     }
   };
   let hasWorked = false;
-  for (let failures = 0; !stop.aborted; ) {
+  for (let failures = 0; !stop.aborted;) {
     const startMs = performance.now();
     try {
       const isCaughtUp = await recorder.round();

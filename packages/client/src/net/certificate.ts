@@ -74,7 +74,7 @@ function readTime(reader: DerReader): number {
 
 function readExtensions(bytes: Buffer | undefined): Map<string, Extension> {
   const extensions = new Map<string, Extension>();
-  for (const list = bytes && new DerReader(bytes).sequence(); list?.tag !== undefined; ) {
+  for (const list = bytes && new DerReader(bytes).sequence(); list?.tag !== undefined;) {
     const fields = list.sequence();
     const oid = fields.oid();
     if (extensions.has(oid)) throw new Error(`x509: certificate contains duplicate extension ${oid}`);

@@ -107,7 +107,7 @@ function withoutTrustSettings(file: TlsFile, block: PemBlock): PemBlock {
   if (!block.type.startsWith("TRUSTED")) return block;
   const reader = new DerReader(block.der);
   const { whole: der } = reader.next(Tag.sequence);
-  for (const settings = reader.tag === undefined ? reader : reader.sequence(); settings.tag !== undefined; ) {
+  for (const settings = reader.tag === undefined ? reader : reader.sequence(); settings.tag !== undefined;) {
     const { tag, content } = settings.next();
     const lacksTls = tag === Tag.sequence && !TLS_USES.some((oid) => content.includes(oid, 0, "hex"));
     if (tag !== REJECTED_USES && !lacksTls) continue;

@@ -33,7 +33,7 @@ function leafOf(socket: TLSSocket): Certificate | undefined {
   if (IS_BUN) return parseAll(presentedBy(socket).slice(0, 1))[0];
   // In Node 24, the socket's own method wraps a client's session in a format of Node.
   const session = handleOf(socket).getSession();
-  for (const fields = session && new DerReader(session).sequence(); fields?.tag !== undefined; ) {
+  for (const fields = session && new DerReader(session).sequence(); fields?.tag !== undefined;) {
     const { tag, content } = fields.next();
     if (tag === SESSION_PEER) return new Certificate(content);
   }

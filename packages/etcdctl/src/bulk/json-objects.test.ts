@@ -31,7 +31,7 @@ test.each([
 ])("jsonObjects() stops reading %s followed by endless %s", async (start, unit, message) => {
   function* endless() {
     yield Buffer.from(start);
-    for (const chunk = Buffer.from(unit.repeat(65_536)); ; ) yield chunk;
+    for (const chunk = Buffer.from(unit.repeat(65_536)); ;) yield chunk;
   }
   await expect(read(endless())).rejects.toThrow(`line 1: ${message}`);
 });

@@ -58,7 +58,7 @@ async function* piecesAt(file: number, start: number, bytes: number): AsyncGener
 /** Reads an archive that has lost its list of files, up to the first file whose header does not have its size. */
 export function* cutZipEntries(file: number): Generator<ArchiveEntry> {
   const { size } = fs.fstatSync(file);
-  for (let at = 0; at + 30 <= size; ) {
+  for (let at = 0; at + 30 <= size;) {
     const local = readAt(file, at, 30);
     const start = at + 30 + local.readUInt16LE(26) + local.readUInt16LE(28);
     if (local.readUInt32LE(0) !== LOCAL_HEADER || start > size) return;

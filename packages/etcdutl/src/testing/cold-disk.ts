@@ -71,7 +71,7 @@ interface Pointer {
 
 function boltPointers(bytes: Buffer): Pointer[] {
   const pointers: Pointer[] = [];
-  for (let page = 2 * PAGE_BYTES; page + PAGE_BYTES <= bytes.length; ) {
+  for (let page = 2 * PAGE_BYTES; page + PAGE_BYTES <= bytes.length;) {
     const children = bytes.readUInt16LE(page + 8) === 1 ? bytes.readUInt16LE(page + 10) : 0;
     for (let at = page + 24; at < page + 24 + 16 * children; at += 16) {
       pointers.push({ at, pages: 1 + bytes.readUInt32LE(bytes.readUInt32LE(at) * PAGE_BYTES + 12) });
@@ -83,7 +83,7 @@ function boltPointers(bytes: Buffer): Pointer[] {
 
 function lmdbPointers(bytes: Buffer): Pointer[] {
   const pointers: Pointer[] = [];
-  for (let page = 2 * PAGE_BYTES; page < bytes.length; ) {
+  for (let page = 2 * PAGE_BYTES; page < bytes.length;) {
     const kind = bytes.readUInt16LE(page + 18);
     const isOverflow = kind === 4;
     for (let i = 0; !isOverflow && i < bytes.readUInt16LE(page + 20); i += 2) {

@@ -26,7 +26,7 @@ export function fromBytes(bytes: Uint8Array): string {
   if (isUtf8(buffer)) return buffer.toString("utf8");
   const units = Buffer.allocUnsafe(2 * buffer.length);
   let size = 0;
-  for (let at = 0; at < buffer.length; ) {
+  for (let at = 0; at < buffer.length;) {
     const lead = buffer[at] as number;
     const length = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
     const isSequence = lead >= 0xc2 && ((buffer[at + 1] ?? 0) & 0xc0) === 0x80;

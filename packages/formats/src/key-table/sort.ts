@@ -74,7 +74,7 @@ function sharedBytes(keys: SortedBytes, order: Uint32Array, start: number, end: 
     const bytes = keys.bytesOf(order[i]!);
     const at = keys.startOf(order[i]!);
     const lengthMax = Math.min(shared, keys.endOf(order[i]!) - at);
-    for (shared = known; shared < lengthMax && bytes[at + shared] === first[firstAt + shared]; ) shared++;
+    for (shared = known; shared < lengthMax && bytes[at + shared] === first[firstAt + shared];) shared++;
   }
   return shared;
 }

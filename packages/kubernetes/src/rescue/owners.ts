@@ -104,7 +104,7 @@ export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored)
     return (planned && puts.has(planned.key)) || (await ownerOf(outcome, dependent, reference)) !== undefined;
   };
   const dropped = new Set<Stored>();
-  for (let size = -1; size !== puts.size; ) {
+  for (let size = -1; size !== puts.size;) {
     size = puts.size;
     for (const object of puts.values()) {
       let hasOwner = object.owners.length === 0;

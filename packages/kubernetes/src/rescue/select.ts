@@ -38,7 +38,7 @@ export const holdsOthers = (place: Place): boolean =>
 /** Returns the objects with what they own, and with the contents of the namespaces among them. */
 export function withContents(roots: readonly Stored[], all: readonly Stored[]): Set<Stored> {
   let found = new Set(roots);
-  for (let size = 0; size < found.size; ) {
+  for (let size = 0; size < found.size;) {
     size = found.size;
     const namespaces = new Set([...found].flatMap(({ place }) => (isNamespace(place) ? place.name : [])));
     found = withDependents([...found, ...all.filter(({ place }) => namespaces.has(place.namespace))], all);

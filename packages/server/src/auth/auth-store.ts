@@ -171,7 +171,7 @@ export class AuthStore {
     if (!this.#isEnabled || this.#isRoot(caller)) return;
     const user = caller ?? ANONYMOUS;
     // A lease can have millions of keys, so check only the first one in each permitted interval.
-    for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key; ) {
+    for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key;) {
       this.#checkKeys(user, key, EMPTY_BYTES, access);
       const gap = this.#permissionsOf(user.username)?.[access].gapAfter(key);
       key = gap && this.#leases.firstKeyOfLease(id, gap);

@@ -335,7 +335,7 @@ describe("permissions", () => {
     };
 
     const seen = new Map<string, number>();
-    for (let made = 0; made < DECISIONS; ) {
+    for (let made = 0; made < DECISIONS;) {
       for (let i = 0; i < 40; i++) randomChange();
       for (const id of LEASES.slice(1))
         model.leases.set(

@@ -35,11 +35,4 @@ export class DivergenceError extends DamageError {
 
 /** What a member's database needs. `etcdctl doctor` chooses its advice by these names, so they must not change. */
 export type DatabaseState =
-  | "intact"
-  | "repairing"
-  | "needs_space"
-  | "needs_leader"
-  | "needs_rebuild"
-  | "needs_salvage"
-  | "diverged"
-  | "disputed";
+  "intact" | "repairing" | "needs_space" | "needs_leader" | "needs_rebuild" | "needs_salvage" | "diverged" | "disputed";

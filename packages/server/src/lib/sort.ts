@@ -29,7 +29,7 @@ export function* sortInSlices<T extends object>(
   weightOf: (item: T) => number = () => 1,
 ): Slices<T[]> {
   let runs: T[][] = [];
-  for (let at = 0; at < items.length; ) {
+  for (let at = 0; at < items.length;) {
     const from = at;
     for (let weight = 0; at < items.length && weight < SORT_SLICE; at++) weight += weightOf(items[at] as T);
     runs.push(items.slice(from, at).sort(compare));
@@ -48,7 +48,7 @@ export function* sortInSlices<T extends object>(
 function* merge<T>(a: T[], b: T[], compare: Comparator<T>, weightOf: (item: T) => number): Slices<T[]> {
   const merged: T[] = [];
   let weight = 0;
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     const [first, second] = [a[i], b[j]];
     const taken = (first && (!second || compare(first, second) <= 0) ? a[i++] : b[j++]) as T;
     merged.push(taken);

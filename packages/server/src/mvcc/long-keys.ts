@@ -49,7 +49,7 @@ export class LongKeys implements IndexRows {
 
   /** Restores the rows. The tables must be empty, and the backend must not change between the slices. */
   *load(backend: BackendReader): Slices<void> {
-    for (let start: Uint8Array | undefined = LONG_KEY_REVISIONS.start; start; ) {
+    for (let start: Uint8Array | undefined = LONG_KEY_REVISIONS.start; start;) {
       const options = { start, end: LONG_KEY_REVISIONS.end, keysOnly: true };
       let bytes = 0;
       start = undefined;

@@ -43,7 +43,7 @@ export function isIndexUsable(reader: BackendReader): boolean {
 
 async function clear(backend: Backend, table: "live" | "past" | "leased"): Promise<void> {
   // Continue after the last key: a scan from the beginning would pass all buffered deletions again.
-  for (let start: Uint8Array | undefined; ; ) {
+  for (let start: Uint8Array | undefined; ;) {
     const keys: Uint8Array[] = [];
     backend.scan(table, { start, limit: SCAN_SLICE_ROWS, keysOnly: true }, (key) => {
       keys.push(copyBytes(key));

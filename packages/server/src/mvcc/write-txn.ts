@@ -239,7 +239,7 @@ export class WriteTxn {
   *deleteRange(request: DeleteRangeRequest, isAwaited: boolean): Slices<DeleteRangeResponse> {
     const countBefore = this.changes;
     const prevKvs: KeyValue[] = [];
-    for (let range = keyRange(request.key, request.rangeEnd); ; ) {
+    for (let range = keyRange(request.key, request.rangeEnd); ;) {
       const { found, next } = this.#findBatch(range);
       for (const { key, row } of found) {
         if (request.prevKv && isAwaited) prevKvs.push(this.#pairOf(row));

@@ -223,7 +223,7 @@ export class RaftLog {
 
   /** Returns whether any entry in [lo, hi) satisfies `test`. Reads pages of `pageBytes`. */
   some(lo: number, hi: number, pageBytes: number, test: (entry: Entry) => boolean): boolean {
-    for (let at = lo; at < hi; ) {
+    for (let at = lo; at < hi;) {
       const page = this.slice(at, hi, pageBytes);
       if (!page || page.length === 0) {
         throw new InvariantError(`error scanning unapplied entries [${lo}, ${hi}): got 0 entries in [${at}, ${hi})`);

@@ -104,7 +104,7 @@ function texts(messages: readonly Message[]): string[] {
 
 /** Delivers messages until there are none left. Messages from and to `deaf` members are lost. */
 function converse(members: readonly Member[], deaf: readonly bigint[] = []): void {
-  for (let isDone = false; !isDone; ) {
+  for (let isDone = false; !isDone;) {
     isDone = true;
     for (const member of members) {
       for (const m of member.take()) {

@@ -27,7 +27,7 @@ const plainHex = (serial: Buffer): string => serial.toString("hex").replace(/^0+
 /** Returns the values of a name, without the string types, in which a CA's lists and certificates may differ. */
 function nameText(name: Buffer): string {
   const values: string[] = [];
-  for (const sets = new DerReader(name); sets.tag !== undefined; ) {
+  for (const sets = new DerReader(name); sets.tag !== undefined;) {
     const attribute = new DerReader(sets.next().content).sequence();
     values.push(`${attribute.oid()}=${attribute.next().content.toString("latin1")}`);
   }
@@ -42,7 +42,7 @@ function parseList(der: Buffer): RevocationList {
   if (!isTime(fields.next().tag)) throw new Error("asn1: structure error: a time is missing");
   if (isTime(fields.tag)) fields.next(); // next update
   const serials = new Set<string>();
-  for (const entries = fields.tag === Tag.sequence ? fields.sequence() : undefined; entries?.tag !== undefined; ) {
+  for (const entries = fields.tag === Tag.sequence ? fields.sequence() : undefined; entries?.tag !== undefined;) {
     serials.add(plainHex(entries.sequence().next(Tag.integer).content));
   }
   return { issuer, serials };

@@ -40,7 +40,7 @@ export function createRecordSplitter(): Splitter {
   let bodyBytesLeft = 0;
   return (bytes) => {
     let end = 0;
-    for (let records = 0; end < bytes.length && records < PIECE_ITEMS_MAX; ) {
+    for (let records = 0; end < bytes.length && records < PIECE_ITEMS_MAX;) {
       if (bodyBytesLeft > 0) {
         const count = Math.min(bodyBytesLeft, bytes.length - end);
         bodyBytesLeft -= count;

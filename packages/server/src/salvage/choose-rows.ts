@@ -69,7 +69,7 @@ export function chooseRows(found: FoundRows, { holesBefore, isLonger, compactRev
   const order: number[] = [];
   const removed: number[] = [];
   const uncovered: Span[] = [];
-  for (let at = 0, nextOfTree = 0; at < sorted.length; ) {
+  for (let at = 0, nextOfTree = 0; at < sorted.length;) {
     const first = sorted[at] as number;
     const { end, followers } = copiesAt(found, at);
     const row = end - at === 1 ? first : bestCopy(rows, sorted.slice(at, end), isLogged);

@@ -196,7 +196,7 @@ export const systemFiles: FileSystem = {
  * errors.
  */
 export async function writeFully(file: OpenFile, bytes: Uint8Array, length: number, position: number): Promise<void> {
-  for (let done = 0; done < length; ) {
+  for (let done = 0; done < length;) {
     let written: number;
     try {
       written = await file.write(bytes, done, length - done, position + done);

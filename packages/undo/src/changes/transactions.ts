@@ -63,7 +63,7 @@ export class Transactions {
   ): Promise<TxnResponse["responses"]> {
     const responses: TxnResponse["responses"][number][] = [];
     let size = keys.length;
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       const part = keys.slice(at, at + Math.min(size, this.#operationsMax));
       try {
         responses.push(...(await this.send(requestFor(part))).responses);

@@ -11,7 +11,7 @@ async function run(attacker: Attacker): Promise<void> {
   const { random } = attacker;
   const socket = await attacker.open(attacker.port("client", "peer"), "h2");
   const bytes = Buffer.concat([PREFACE, ...clientFrames(random, FRAMES_PER_CONNECTION, paths)]);
-  for (let at = 0; at < bytes.length && !socket.destroyed; ) {
+  for (let at = 0; at < bytes.length && !socket.destroyed;) {
     const end = at + 1 + random.below(random.below(3) === 0 ? 20 : 8_000);
     socket.write(bytes.subarray(at, end));
     at = end;

@@ -28,7 +28,7 @@ async function* blocksOf(pieces: AsyncIterable<Uint8Array>, count: number): Asyn
   const ring = Buffer.allocUnsafeSlow(count * BLOCK_BYTES);
   let [start, end] = [0, 0];
   for await (const piece of pieces) {
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       const part = piece.subarray(at, at + start + BLOCK_BYTES - end);
       ring.set(part, end);
       at += part.length;

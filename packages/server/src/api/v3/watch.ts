@@ -265,7 +265,7 @@ class WatchSession {
     if (this.#checkedChanges !== this.#permissionChanges.count) this.#cancelBarred();
     const { clock, server } = this.#deps;
     const observer = server.observer?.isTiming?.() ? server.observer : undefined;
-    for (let sent = 0; sent < UNITS_PER_SHARE; ) {
+    for (let sent = 0; sent < UNITS_PER_SHARE;) {
       const delivery = this.#stream.take();
       if (!delivery) return "empty";
       let delayed: Promise<void> | undefined;

@@ -13,7 +13,7 @@ it("the scheduler runs short work at once up to a budget, and long work one slic
   const refuse = () => new Error("too much");
   const scheduler = new Scheduler({ clock, pause, refuse, waitingMax: 100, waitingPerClientMax: 4 });
   const work = function* (name: string, slices: number): Slices<string> {
-    for (let left = slices; ; ) {
+    for (let left = slices; ;) {
       clock.advance(1);
       done.push(name);
       if (--left === 0) return name;

@@ -179,7 +179,7 @@ export function passesFilter(request: RangeRequest, { main, createRevision }: Li
 /** Counts the keys of a range by scanning it. */
 export function* countKeys(view: ReadView, range: KeyRange): Slices<number> {
   let count = 0;
-  for (let start = range.start; ; ) {
+  for (let start = range.start; ;) {
     // Try the block counts in every slice: after a start, they are ready long before this scan would end.
     const unchanged = view.countUnchanged({ ...range, start });
     count += unchanged.keys;

@@ -57,7 +57,7 @@ export function sortListing(
 
   const pairs: (Ranked & { readonly stored: Uint8Array })[] = [];
   for (const piece of body.take()) {
-    for (const cursor = new VarintCursor(piece); !cursor.isAtEnd; ) {
+    for (const cursor = new VarintCursor(piece); !cursor.isAtEnd;) {
       cursor.next(); // the tag
       const stored = cursor.nextBytes();
       const { modRevision, createRevision, version, value } = readKeyValue(stored);

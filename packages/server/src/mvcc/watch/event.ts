@@ -31,7 +31,7 @@ function writePutPrefix(into: Uint8Array, offset: number, rowBytes: number): num
 
 /** Appends the memory ranges of the events to `pieces`, and returns it. Adjacent events are merged. */
 export function piecesOf(events: readonly WatchEvent[], pieces: Uint8Array[] = []): Uint8Array[] {
-  for (let i = 0; i < events.length; ) {
+  for (let i = 0; i < events.length;) {
     const { memory, from, to } = events[i++] as WatchEvent;
     let end = to;
     while (i < events.length) {

@@ -521,7 +521,7 @@ export class WatchHub {
     let upTo = currentRevision;
     let last = 0;
     let [revisions, changes, bytes] = [0, 0, 0];
-    for (let start: Uint8Array | undefined = revisionKey(from, 0); start; ) {
+    for (let start: Uint8Array | undefined = revisionKey(from, 0); start;) {
       let next: Uint8Array | undefined;
       const [changesBefore, bytesBefore] = [changes, bytes];
       this.#source.reader.scan("key", { start, end }, (rowKey, stored) => {

@@ -450,7 +450,7 @@ export class Interaction {
     if (wanted !== undefined) this.#setLevel(wanted);
     const named = this.#nodesOf(d);
     const nodes = named.length > 0 ? named : this.#nodes;
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       isDone = true;
       const all = (isDue: (node: Node) => boolean, what: string, body: (node: Node) => void): void => {
         for (const node of nodes) {

@@ -50,7 +50,7 @@ class Wire extends Duplex {
   frames(): { type: number; flags: number; streamId: number; payload: Buffer }[] {
     const frames = [];
     const { sent } = this;
-    for (let at = 0; at + 9 <= sent.length; ) {
+    for (let at = 0; at + 9 <= sent.length;) {
       const length = sent.readUIntBE(at, 3);
       frames.push({
         type: sent[at + 3] as number,
@@ -446,7 +446,7 @@ describe("a connection", () => {
       for (let flips = random.below(6); flips > 0; flips--) {
         bytes[spared + random.below(bytes.length - spared)] = random.below(256);
       }
-      for (let at = 0; at < bytes.length && !wire.destroyed; ) {
+      for (let at = 0; at < bytes.length && !wire.destroyed;) {
         const end = at + 1 + random.below(200);
         wire.push(bytes.subarray(at, end));
         at = end;

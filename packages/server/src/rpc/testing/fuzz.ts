@@ -301,7 +301,7 @@ export async function fuzzConnection(seed: number, framesPerConnection = 100): P
   server.accept(wire, { address: "127.0.0.1:1", isTls: false, commonName: undefined });
   const frames = clientFrames(random, framesPerConnection, PATHS);
   const bytes = Buffer.concat([PREFACE, ...frames]);
-  for (let at = 0; at < bytes.length && !wire.destroyed && !wire.writableEnded; ) {
+  for (let at = 0; at < bytes.length && !wire.destroyed && !wire.writableEnded;) {
     const end = at + 1 + random.below(random.below(3) === 0 ? 20 : 4000);
     wire.push(bytes.subarray(at, end));
     at = end;

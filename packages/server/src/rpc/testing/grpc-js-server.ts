@@ -46,9 +46,7 @@ import {
 } from "../status.ts";
 
 type AnyCall =
-  | ServerUnaryCall<Buffer, Buffer>
-  | ServerWritableStream<Buffer, Buffer>
-  | ServerDuplexStream<Buffer, Buffer>;
+  ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer> | ServerDuplexStream<Buffer, Buffer>;
 
 class JsMetadata implements CallMetadata {
   readonly #metadata: Metadata;

@@ -79,7 +79,7 @@ export class BatchRows {
 
   #read(start: number, end: number): void {
     const { bytes } = this;
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       const keyBytes = bytes.readUInt16LE(at + 2);
       const length = bytes.readUInt32LE(at + 4);
       const valueBytes = length === DELETED ? NO_VALUE : length;

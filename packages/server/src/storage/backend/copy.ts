@@ -20,7 +20,7 @@ export function copyRows(source: Environment, target: Environment): void {
       const to = target.stores[table] as Store;
       const addsSums = to.sumBytes > 0 && from.sumBytes === 0;
       const rows = from.getRange({ transaction })[Symbol.iterator]();
-      for (let more = true; more; ) {
+      for (let more = true; more;) {
         target.transact((tally) => {
           let bytes = 0;
           for (let count = 0; count < BATCH_ROWS_MAX && bytes < BATCH_BYTES_MAX; count++) {

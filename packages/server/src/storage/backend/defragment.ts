@@ -46,7 +46,7 @@ export class Replay {
 
   /** Resolves when all layers are written; rejects if one could not be. */
   async settled(): Promise<void> {
-    for (let last: Promise<void> | undefined; last !== this.#last; ) {
+    for (let last: Promise<void> | undefined; last !== this.#last;) {
       last = this.#last;
       await last;
     }

@@ -44,7 +44,7 @@ async function filled(sizes: readonly number[]) {
 function stored(file: string) {
   using lmdb = new LmdbFile(file);
   const rows: string[] = [];
-  for (const cursor = lmdb.cursor("key"); cursor.next(); ) rows.push(`${cursor.key}=${cursor.value}`);
+  for (const cursor = lmdb.cursor("key"); cursor.next();) rows.push(`${cursor.key}=${cursor.value}`);
   return { rows, leaves: lmdb.tables.get("key")?.leafPages ?? 0 };
 }
 

@@ -15,7 +15,7 @@ const PASS_PAUSE_MS = 10_000;
 function* pass(reader: BackendReader): Generator<void> {
   let [rows, bytes] = [0, 0];
   for (const table of TABLES) {
-    for (let start: Uint8Array | undefined; ; ) {
+    for (let start: Uint8Array | undefined; ;) {
       let next: Uint8Array | undefined;
       reader.scan(table, { start, withDeleted: true }, (key, value) => {
         if (rows++ >= SLICE_ROWS_MAX || bytes >= SLICE_BYTES_MAX) next = key;

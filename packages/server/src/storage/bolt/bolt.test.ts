@@ -263,7 +263,7 @@ describe("BoltWriter and BoltFile", () => {
 function branchCounts(file: string, pageSizeBytes: number): number[] {
   const image = fs.readFileSync(file);
   const counts: number[] = [];
-  for (let at = 2 * pageSizeBytes; at < image.length; ) {
+  for (let at = 2 * pageSizeBytes; at < image.length;) {
     if (image.readUInt16LE(at + 8) === 1) counts.push(image.readUInt16LE(at + 10));
     at += (image.readUInt32LE(at + 12) + 1) * pageSizeBytes;
   }

@@ -42,7 +42,7 @@ export function inspectFile(path: string, onProgress?: (bytesRead: number) => vo
     for (const [name, root] of roots) {
       sum.hash = crc32c(utf8Bytes(name), sum.hash);
       const isKey = name === "key";
-      for (const walk = new LeafWalk(pages, root); walk.next(); ) {
+      for (const walk = new LeafWalk(pages, root); walk.next();) {
         sumLeaf(walk, isKey, sum);
         if (typeof root === "number") onProgress?.(pages.file.bytesRead);
       }

@@ -126,7 +126,7 @@ class InlineExport implements BoltExport {
       memory: () => Buffer.allocUnsafeSlow(CHUNK_BYTES),
       filled: (chunk) => full.push(chunk),
     });
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       this.#signal?.throwIfAborted();
       if (!this.#isOpen) throw new Error("the image is closed");
       isDone = file.next().done ?? false;
@@ -222,7 +222,7 @@ class WorkerExport implements BoltExport {
   }
 
   async *chunks(): AsyncGenerator<Uint8Array> {
-    for (let n = 0; ; ) {
+    for (let n = 0; ;) {
       const length = this.#chunks.shift();
       if (length !== undefined) {
         yield Buffer.from(this.#memory, (n++ % CHUNKS) * CHUNK_BYTES, length);

@@ -111,7 +111,7 @@ class ChunkBuffer implements PageBuffer {
   #copySeparate(): void {
     if (!this.#isSeparate) return;
     this.#isSeparate = false;
-    for (let from = 0; from < this.buffer.length; ) {
+    for (let from = 0; from < this.buffer.length;) {
       if (this.#used === this.#chunk.length) this.#nextChunk();
       const count = this.buffer.copy(this.#chunk, this.#used, from);
       from += count;

@@ -153,7 +153,7 @@ function branchKey({ page, number }: Branch, i: number): Bound {
 /** Returns the buckets of a file in order. */
 export function bucketRoots(pages: BoltPages, root = pages.meta.root): [name: string, root: Root][] {
   const roots: [string, Root][] = [];
-  for (const walk = new LeafWalk(pages, root); walk.next(); ) {
+  for (const walk = new LeafWalk(pages, root); walk.next();) {
     const { number, count, buffer, at, bytes } = walk;
     const page = { number, flags: FLAG_LEAF, count, bytes: Buffer.from(buffer.subarray(at, at + bytes)) };
     for (let i = 0; i < count; i++) {

@@ -63,7 +63,7 @@ export async function convert(store: Store, options: ConvertOptions): Promise<Co
 /** Returns the `dbSize` that {@link convert} would, and writes nothing. */
 export function plannedDbSize(store: Store, { to, changes = {} }: Pick<ConvertOptions, "to" | "changes">): number {
   const eachSize = (bucket: string, visit: SizeVisitor): void => {
-    for (const rows = changedCursor(store, bucket, changes); rows.next(); ) {
+    for (const rows = changedCursor(store, bucket, changes); rows.next();) {
       visit(rows.keyEnd - rows.keyAt, rows.valueEnd - rows.valueAt);
     }
   };

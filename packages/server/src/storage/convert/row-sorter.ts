@@ -309,7 +309,7 @@ function comesBefore(a: RunReader, b: RunReader): boolean {
 }
 
 function siftDown(heap: RunReader[], from: number): void {
-  for (let i = from; ; ) {
+  for (let i = from; ;) {
     let least = i;
     for (let child = 2 * i + 1; child <= 2 * i + 2; child++) {
       const candidate = heap[child];
@@ -369,7 +369,7 @@ function sortRecords(arena: Buffer, offsets: Uint32Array, from: number, to: numb
   for (let i = 0; i < count; i++) {
     offsets[from + i] = before[(halves[2 * i + low] as number) & (INDEX_COUNT - 1)] as number;
   }
-  for (let i = 0; i < count; ) {
+  for (let i = 0; i < count;) {
     const prefix = halves[2 * i + high] as number;
     const more = (halves[2 * i + low] as number) >>> INDEX_BITS;
     let j = i + 1;

@@ -47,7 +47,7 @@ export class LmdbBuckets implements RowStore {
   /** Visits the lengths of all rows, which is cheaper than reading them. */
   eachSize(bucket: string, visit: SizeVisitor): void {
     if (!isKeyedByName(bucket)) this.file.eachSize(bucket, visit);
-    else for (const rows = this.cursor(bucket); rows.next(); ) visit(rows.key.length, rows.value.length);
+    else for (const rows = this.cursor(bucket); rows.next();) visit(rows.key.length, rows.value.length);
   }
 
   /** Scans the bucket, which should be small. */

@@ -109,7 +109,7 @@ function encodeFreeList({ meta, pageBytes }: LmdbFile, states: Uint8Array): Enco
 }
 
 function writeDurably(descriptor: number, bytes: Uint8Array, position: number): void {
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
   }
   fs.fdatasyncSync(descriptor);

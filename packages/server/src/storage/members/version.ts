@@ -60,7 +60,7 @@ export function schemaProblem(current: Version, target: Version, entries: readon
     return "cannot create migration plan: changing major storage version is not supported";
   }
   // The schemas of the known releases differ only in the storage version.
-  for (let minor = current.minor; minor !== target.minor; ) {
+  for (let minor = current.minor; minor !== target.minor;) {
     const isUpgrade = minor < target.minor;
     const higher = isUpgrade ? minor + 1 : minor;
     const name = `${current.major}.${higher}`;

@@ -378,7 +378,7 @@ describe("SortThread", () => {
     }
     for (const takesAll of [true, false]) {
       const thread = new SortThread(base);
-      for (const cursor = new ListCursor(rows); cursor.next(); ) await thread.add(cursor);
+      for (const cursor = new ListCursor(rows); cursor.next();) await thread.add(cursor);
       let count = (await thread.more()) ? 1 : 0;
       // The records do not fit into the thread's memory, so it has spilled them to a file.
       expect(fs.statSync(`${base}.keys`).size).toBeGreaterThan(0);

@@ -164,7 +164,7 @@ async function restored(folder: string, backend: "lmdb" | "bbolt"): Promise<stri
 function digestOf(file: string, kind: "lmdb" | "bbolt", bucket: string): string {
   using store = openStore(file, kind);
   const hash = createHash("sha256");
-  for (const rows = store.cursor(bucket); rows.next(); ) {
+  for (const rows = store.cursor(bucket); rows.next();) {
     hash.update(`${rows.key.length} ${rows.value.length} `).update(rows.key).update(rows.value);
   }
   return hash.digest("hex");
@@ -209,7 +209,7 @@ describe("random data dirs", () => {
         using file = new LmdbFile(backendFile);
         for (const [table, expected] of index) {
           const found = new Map<string, string>();
-          for (const rows = file.cursor(table); rows.next(); ) {
+          for (const rows = file.cursor(table); rows.next();) {
             if (table === "past" && rows.key.length === 1) continue;
             found.set(rows.key.toString("latin1"), rows.value.toString("latin1"));
           }

@@ -45,7 +45,7 @@ function compactionOf(bolt: BoltFile): string {
 function sliceOf(bolt: BoltFile, start: Uint8Array | undefined, revision: number): { rows: Row[]; next?: Uint8Array } {
   const rows: Row[] = [];
   let bytes = 0;
-  for (const cursor = bolt.cursor("key", { start }); cursor.next() && mainOfRow(cursor) <= revision; ) {
+  for (const cursor = bolt.cursor("key", { start }); cursor.next() && mainOfRow(cursor) <= revision;) {
     const key = Buffer.from(cursor.key);
     if (bytes >= SLICE_BYTES) return { rows, next: key };
     rows.push([key, Buffer.from(cursor.value)]);

@@ -132,7 +132,7 @@ function lmdbBytes(file: string, kind: BackendKind): number {
   let bytes = 0;
   let leafFreeBytes = 0;
   for (const bucket of BUCKETS) {
-    for (const rows = store.cursor(bucket); rows.next(); ) {
+    for (const rows = store.cursor(bucket); rows.next();) {
       if (bucket === "key") bytes += 2 * keyOfKeyValue(rows.value).length + INDEX_ROW_BYTES + SORT_ROW_BYTES;
       const start = NODE_HEADER_BYTES + rows.keyEnd - rows.keyAt;
       const stored = rows.valueEnd - rows.valueAt + SUM_BYTES;

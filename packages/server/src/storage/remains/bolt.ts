@@ -208,7 +208,7 @@ class BoltRemains implements DatabaseRemains {
     try {
       while (walk.next()) {
         if (leafProblem(walk) !== undefined) return undefined;
-        for (const rows = new LeafRows(walk); rows.next(); ) {
+        for (const rows = new LeafRows(walk); rows.next();) {
           near = revisionOfRow(rows);
           if (!near || compareRevisions(near, from) >= 0) return near;
         }
@@ -241,7 +241,7 @@ class BoltRemains implements DatabaseRemains {
       // A leaf that begins among this one's overflow pages is for the scan to find.
       const pages = walk.number === 0 ? 0 : (foreignFrom - walk.at) / this.pageBytes;
       for (let i = 0; i < pages; i++) accepted.add(walk.number + i);
-      for (const rows = new LeafRows(walk); rows.next(); ) this.#emit(walk, rows, foreignFrom, sink);
+      for (const rows = new LeafRows(walk); rows.next();) this.#emit(walk, rows, foreignFrom, sink);
       sink.endLeaf();
     }
   }
@@ -298,7 +298,7 @@ class BoltRemains implements DatabaseRemains {
       for (let at = leaf.at + this.pageBytes; at < end; at += this.pageBytes) {
         if (skipped.has(number + (at - leaf.at) / this.pageBytes)) end = at;
       }
-      for (const rows = new LeafRows(leaf); rows.next() && rows.valueEnd <= end; ) this.#emit(leaf, rows, end, sink);
+      for (const rows = new LeafRows(leaf); rows.next() && rows.valueEnd <= end;) this.#emit(leaf, rows, end, sink);
       sink.endLeaf();
     }
     this.#rootPages = rootPages;

@@ -188,7 +188,7 @@ export class LogRemains implements Disposable {
         // A restore marks the log with a snapshot record, before the first entry of an elected leader.
         if ((this.#terms.at(-1) ?? 0) < 2) this.#mayBeRestored = true;
       };
-      for (let verifiedBytes = 0; ; ) {
+      for (let verifiedBytes = 0; ;) {
         const { offset: at, crc } = reader;
         onProgress(at);
         let record: Record | undefined;

@@ -127,7 +127,7 @@ export function keyOfKeyValue(stored: Uint8Array): Uint8Array {
 
 /** Returns as much of the user's value as the first bytes of a stored row have. Throws MalformedError. */
 export function startOfValue(head: Uint8Array): Uint8Array {
-  for (const cursor = new VarintCursor(head, 0); !cursor.isAtEnd; ) {
+  for (const cursor = new VarintCursor(head, 0); !cursor.isAtEnd;) {
     const tag = cursor.next();
     if (tag !== TAG_VALUE) {
       skipField(cursor, tag);

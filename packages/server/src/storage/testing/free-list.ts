@@ -17,7 +17,7 @@ export function patchNumbers(file: string, locate: (lmdb: LmdbFile) => readonly 
 export function patchFreeRecord(file: string, numbersOf: (pages: { used: number; free: number }) => number[]): void {
   patchNumbers(file, (lmdb) => {
     let last: { position: number; numbers: number[] } | undefined;
-    for (const rows = new TreeCursor(lmdb, lmdb.meta.free, 0, ""); rows.next(); ) {
+    for (const rows = new TreeCursor(lmdb, lmdb.meta.free, 0, ""); rows.next();) {
       const numbers = Array.from({ length: rows.value.length / 8 }, (_, i) => Number(rows.value.readBigInt64LE(8 * i)));
       last = { position: rows.valuePosition, numbers };
     }
@@ -36,7 +36,7 @@ export const listUsedPageAsFree = (file: string): void => patchFreeRecord(file, 
 export function useFormOfLmdb3(file: string): void {
   using lmdb = new LmdbFile(file);
   const content = fs.readFileSync(file);
-  for (const records = new TreeCursor(lmdb, lmdb.meta.free, 0, ""); records.next(); ) {
+  for (const records = new TreeCursor(lmdb, lmdb.meta.free, 0, ""); records.next();) {
     const pages = decodeFreeRecord(records, lmdb.meta.lastPage)
       .runs.map(({ first }) => first)
       .reverse();

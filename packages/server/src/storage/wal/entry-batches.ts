@@ -32,7 +32,7 @@ export async function readInBatches(
     let batch: Entry[] = [];
     let usedBytes = 0;
 
-    for (let index = firstIndex; index <= skimmed.lastIndex; ) {
+    for (let index = firstIndex; index <= skimmed.lastIndex;) {
       const next = reader.next();
       const record = next instanceof Promise ? await next : next;
       if (!record) throw new WalError("unexpectedEof", `wal: entry ${index} has disappeared from ${dir}`);

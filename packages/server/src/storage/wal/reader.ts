@@ -218,7 +218,7 @@ export class RecordReader {
   #hasZeroSector(frame: Uint8Array): boolean {
     if (this.#current !== this.#segments.length - 1) return false;
     const start = this.#validOffset + FRAME_HEADER_BYTES;
-    for (let from = 0; from < frame.length; ) {
+    for (let from = 0; from < frame.length;) {
       const to = Math.min(frame.length, from + SECTOR_BYTES - ((start + from) % SECTOR_BYTES));
       if (frame.subarray(from, to).every((byte) => byte === 0)) return true;
       from = to;

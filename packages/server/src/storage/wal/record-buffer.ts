@@ -52,12 +52,12 @@ export class RecordBuffer {
 
   /** Passes the records to `write` until it has accepted all bytes. */
   async writeWith(write: WritePieces<Promise<number>>, position: number): Promise<void> {
-    for (let done = 0; done < this.length; ) done += checkProgress(await write(this.pieces(done), position + done));
+    for (let done = 0; done < this.length;) done += checkProgress(await write(this.pieces(done), position + done));
   }
 
   /** Like {@link writeWith}, but synchronous. */
   writeNowWith(write: WritePieces<number>, position: number): void {
-    for (let done = 0; done < this.length; ) done += checkProgress(write(this.pieces(done), position + done));
+    for (let done = 0; done < this.length;) done += checkProgress(write(this.pieces(done), position + done));
   }
 
   /** Returns the records in order, without the first `skippedBytes`. Valid until the buffer changes. */

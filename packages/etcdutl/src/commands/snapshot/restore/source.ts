@@ -51,7 +51,7 @@ function requireReadable(file: string, { skipHashCheck }: Options): void {
   const { kind } = identifyDatabase(file, { acceptsDamagedHash: skipHashCheck });
   try {
     using store = openStore(file, kind);
-    for (const rows = store.cursor("members"); rows.next(); );
+    for (const rows = store.cursor("members"); rows.next(););
   } catch (error) {
     throw isAboutDamage(error) ? damageAsError(file, (error as Error).cause ?? error) : error;
   }

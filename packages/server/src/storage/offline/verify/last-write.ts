@@ -22,7 +22,7 @@ function decoded(entry: Entry): ReturnType<typeof requestOf> {
 /** Returns 0 if the key does not exist. Reads all rows. */
 function revisionOfKey(store: Store, key: Uint8Array): number {
   let revision = 0;
-  for (const rows = store.cursor("key"); rows.next(); ) {
+  for (const rows = store.cursor("key"); rows.next();) {
     const { value } = rows;
     if (value.length > 0 && equalBytes(keyOfKeyValue(value), key)) revision = readKeyValue(value).modRevision;
   }

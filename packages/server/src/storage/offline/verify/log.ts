@@ -198,7 +198,7 @@ async function hasLaterWrites(reader: RecordReader, lastIndex: number): Promise<
 async function verifyTail(file: OpenFile, size: number, from: number, state: State, report: FileReport): Promise<void> {
   const buffer = Buffer.allocUnsafeSlow(1024 * 1024);
   const zeros = Buffer.alloc(buffer.length);
-  for (let at = from; at < size; ) {
+  for (let at = from; at < size;) {
     const count = await file.read(buffer, 0, Math.min(buffer.length, size - at), at);
     if (count === 0) return;
     if (buffer.compare(zeros, 0, count, 0, count) !== 0) {
