@@ -2,7 +2,7 @@
 # docker run --publish 2379:2379 --volume etcd:/data etcd-ts
 #
 # ETCD_ variables change the settings. To use flags, replace the whole CMD: docker run ... etcd-ts etcd --data-dir /data --name a ...
-ARG BASE=node:24-slim
+ARG BASE=node:26-slim
 
 FROM ${BASE} AS build
 WORKDIR /src

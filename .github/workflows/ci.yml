@@ -16,7 +16,7 @@ jobs:
       matrix:
         level: ["", "--long"]
     # The script takes etcd from Debian. Tests of containers and of failing disks need namespaces and FUSE.
-    container: { image: "node:24-bookworm", options: --privileged --init }
+    container: { image: "node:26-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@v6
       - uses: mamba-org/setup-micromamba@v2
@@ -29,7 +29,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
-        node: [20, 24, latest]
+        node: [20, 24, 26]
     runs-on: ${{ matrix.os }}
     defaults:
       run: { shell: bash }
@@ -53,7 +53,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - run: npm run demo
       - run: npm test
 
@@ -78,7 +78,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user rpm
       - run: npm run release -- --publish

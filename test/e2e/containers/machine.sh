@@ -25,7 +25,7 @@ groups() {
 }
 join() { for group in $(< "$dir/cgroups"); do echo $BASHPID > "$group/cgroup.procs"; done; }
 
-# A minimal Debian with Node 24 stands in for the image node:24-slim.
+# A minimal Debian with Node 26 stands in for the image node:26-slim.
 make_base() {
   rm -rf "$dir"/{bootstrap,debian,node}
   mkdir -p "$dir/bootstrap/cache"
@@ -34,7 +34,7 @@ make_base() {
   DEBOOTSTRAP_DIR=$dir/bootstrap/usr/share/debootstrap unshare --mount --pid --fork "$dir/bootstrap/usr/sbin/debootstrap" \
     --cache-dir="$dir/bootstrap/cache" --variant=minbase bookworm "$dir/debian" "$mirror" > /dev/null
   rm -rf "$dir"/debian/var/cache/apt/archives/*.deb "$dir"/debian/var/lib/apt/lists/* "$dir"/debian/usr/share/{doc,man,locale}
-  micromamba create --quiet --yes --prefix "$dir/node" --channel conda-forge nodejs=24 > /dev/null
+  micromamba create --quiet --yes --prefix "$dir/node" --channel conda-forge nodejs=26 > /dev/null
   cp -a "$dir/node" "$dir/debian/opt/node"
   ln -s /opt/node/bin/{node,npm} "$dir/debian/usr/local/bin/"
   echo prefix=/usr/local > "$dir/debian/opt/node/lib/node_modules/npm/npmrc"
