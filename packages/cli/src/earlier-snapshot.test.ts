@@ -97,6 +97,14 @@ it("a name that several clusters use in turn keeps the first and the latest snap
   expect(contents()).toEqual(["14,24,c", "10,20,a", "10,20,b", "10,20,c", "14,24,a", "14,24,b"]);
 });
 
+it("a save names the kept snapshot that it removes", async () => {
+  for (const text of ["10,20,a", "10,20,b", "11,21,a"]) expect(await save(text)).not.toContain("Removed");
+  await save("11,21,b");
+  const last = path.join(folder, fs.readdirSync(folder).sort().at(-1)!);
+  expect(await save("12,22,a")).toContain(`Removed ${last},`);
+  expect(fs.existsSync(last)).toBe(false);
+});
+
 it("a file that the user has named like a kept one is never removed", async () => {
   fs.writeFileSync(`${file}.replaced-by-hand`, "2,3,a");
   for (const text of ["500,600,a", "6,9,a"]) await save(text);
