@@ -58,14 +58,18 @@ async function verdict({ anchors, chain }: Setup, side: Usage, maxVersion: tls.S
     requestCert: true,
     rejectUnauthorized: false,
   };
+  let refusal: string | undefined;
   const { address } = await listen(options, (socket) => {
     try {
       socket.end(trust.verify(socket, side).subject.CN === chain[0].subject.slice(3) ? "accepted" : "another name");
     } catch (error) {
-      socket.end((error as Error).message);
+      // A refused connection may carry no data: OpenSSL 3.5 fails it after it has tried the wrong CA of a name.
+      refusal = (error as Error).message;
+      socket.end();
     }
   });
-  return (await tls.connect({ ...address, ...own, rejectUnauthorized: false }).toArray()).join("");
+  const answer = await tls.connect({ ...address, ...own, rejectUnauthorized: false }).toArray();
+  return refusal ?? answer.join("");
 }
 
 /** Builds a root, an intermediate and a leaf. The intermediate is presented. */
@@ -104,6 +108,10 @@ const forms: Record<string, (leaf: Shape) => Promise<Setup>> = {
     const { root, chain } = await threeLevels(leaf);
     const twin = () => issue("root", { extensions: CA });
     return { anchors: [await twin(), root, await twin()], chain };
+  },
+  "the leaf itself in the CA file, beside another CA with the name of its issuer": async (leaf) => {
+    const { own } = await threeLevels(leaf);
+    return { anchors: [await issue("mid", { extensions: CA }), own], chain: [own] };
   },
   "a leaf with the name of its CA": (leaf) => threeLevels(leaf, {}, {}, "mid"),
   "a keyUsage without digitalSignature": adding(ENCIPHER_ONLY),
