@@ -10,7 +10,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
-import { exitWithUsageError, parseCommandLine } from "../scripts/bundled.mjs";
+import { exitWithUsageError, parseCommandLine } from "../scripts/command-line.mjs";
 import { ensure } from "../scripts/ensure.mjs";
 import { missingFromSummaries, missingFromTables } from "./missing-rows.mjs";
 

@@ -25,7 +25,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseCommandLine } from "../scripts/bundled.mjs";
+import { parseCommandLine } from "../scripts/command-line.mjs";
 import { ensure, root } from "../scripts/ensure.mjs";
 import { commandRows } from "./side-by-side/commands.mjs";
 import { h2loadRange } from "./side-by-side/h2load.mjs";

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { parseCommandLine } from "./bundled.mjs";
+import { parseCommandLine } from "./command-line.mjs";
 import { ensure, root } from "./ensure.mjs";
 import { freePorts } from "./free-ports.mjs";
 

@@ -15,7 +15,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { requirePrograms } from "./archives/required-programs.mjs";
-import { parseCommandLine } from "./bundled.mjs";
+import { parseCommandLine } from "./command-line.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 function readOptions() {

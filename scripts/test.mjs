@@ -12,7 +12,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { causeOfSkip } from "./check/skips.mjs";
-import { exitWithUsageError, parseCommandLine } from "./bundled.mjs";
+import { exitWithUsageError, parseCommandLine } from "./command-line.mjs";
 import { TYPE_CHECK } from "./check/types.mjs";
 import { ensure, root } from "./ensure.mjs";
 

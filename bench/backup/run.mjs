@@ -2,11 +2,11 @@
 //
 //   node bench/backup/run.mjs [--peer DIR]    DIR contains the real etcd
 // @ts-check
-import { exitOnSignals, importBundled, parseCommandLine } from "../../scripts/bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine } from "../../scripts/command-line.mjs";
 import { ensure } from "../../scripts/ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, { options: { peer: { type: "string" } } });
 ensure();
 exitOnSignals();
-const { measure } = await importBundled("bench/backup/main.ts");
+const { measure } = await importSource("bench/backup/main.ts");
 await measure(values["peer"]);

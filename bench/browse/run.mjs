@@ -4,7 +4,7 @@
 //     --peer DIR      also measure on the real etcd in DIR
 //     --before DIR    also time `get` with the etcdctl of an earlier build in DIR
 // @ts-check
-import { exitOnSignals, importBundled, parseCommandLine } from "../../scripts/bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine } from "../../scripts/command-line.mjs";
 import { ensure } from "../../scripts/ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -12,5 +12,5 @@ const { values } = parseCommandLine(import.meta.url, {
 });
 ensure();
 exitOnSignals();
-const { measure } = await importBundled("bench/browse/main.ts");
+const { measure } = await importSource("bench/browse/main.ts");
 await measure(values);

@@ -9,7 +9,7 @@
 //     --rounds N                          at most so many runs of each job; 3 by default
 //     --seconds N                         a job is not repeated once it has run for so long; 8 by default
 // @ts-check
-import { exitOnSignals, exitWithUsageError, importBundled, parseCommandLine } from "../../scripts/bundled.mjs";
+import { exitOnSignals, exitWithUsageError, importSource, parseCommandLine } from "../../scripts/command-line.mjs";
 import { ensure } from "../../scripts/ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -26,5 +26,5 @@ if (values["peer"] === undefined) exitWithUsageError("--peer DIR is required; se
 if (process.getuid?.() !== 0) exitWithUsageError("this benchmark needs root, because it mounts a disk of its own");
 ensure();
 exitOnSignals();
-const { measure } = await importBundled("bench/cold/main.ts");
+const { measure } = await importSource("bench/cold/main.ts");
 await measure(values);

@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { exitWithUsageError, importBundled, parseCommandLine } from "../../scripts/bundled.mjs";
+import { exitWithUsageError, importSource, parseCommandLine } from "../../scripts/command-line.mjs";
 import { root } from "../../scripts/ensure.mjs";
 import { measureIn } from "./measure.mjs";
 
@@ -22,8 +22,8 @@ const { values: options } = parseCommandLine(import.meta.url, {
 });
 if (!options.real) exitWithUsageError("--real DIR is required: the folder of the original programs");
 
-const { Member } = await importBundled("test/e2e/harness/processes.ts");
-const { connect } = await importBundled("packages/client/src/index.ts");
+const { Member } = await importSource("test/e2e/harness/processes.ts");
+const { connect } = await importSource("packages/client/src/index.ts");
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-wal-"));
 process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
 

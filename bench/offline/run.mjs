@@ -16,7 +16,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { importBundled } from "../../scripts/bundled.mjs";
+import { importSource } from "../../scripts/command-line.mjs";
 import { root } from "../../scripts/ensure.mjs";
 import { limitSeconds } from "./limit.mjs";
 import { measureIn } from "./measure.mjs";
@@ -37,8 +37,8 @@ const ours = path.resolve(options.ours, "etcdutl");
 const real = path.join(options.real, "etcdutl");
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
 process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
-const { productionSnapshot, smallKeysSnapshot } = await importBundled("test/e2e/harness/production-snapshot.ts");
-const { SHAPES, shapedSnapshot } = await importBundled("test/e2e/harness/shaped-snapshots.ts");
+const { productionSnapshot, smallKeysSnapshot } = await importSource("test/e2e/harness/production-snapshot.ts");
+const { SHAPES, shapedSnapshot } = await importSource("test/e2e/harness/shaped-snapshots.ts");
 const snapshot = await productionSnapshot(path.resolve(options.dir ?? folder), {
   bin: options.real,
   bytes: Number(options.megabytes) * 1e6,
@@ -71,7 +71,7 @@ function boltMember(file = snapshot) {
 const restoredMember = (backend) => () =>
   execFileSync(ours, restore("--backend", backend), { cwd: folder, stdio: "ignore" });
 
-const { Member, freePort } = await importBundled("test/e2e/harness/processes.ts");
+const { Member, freePort } = await importSource("test/e2e/harness/processes.ts");
 const clientPort = await freePort();
 const save = (...words) => ["etcdctl", `--endpoints=127.0.0.1:${clientPort}`, "snapshot", "save", ...words];
 const restoreOf = (file) => ["snapshot", "restore", file, "--data-dir", DATA_DIR];

@@ -2,7 +2,7 @@
 // @ts-check
 import fs from "node:fs";
 import path from "node:path";
-import { importBundled } from "../../scripts/bundled.mjs";
+import { importSource } from "../../scripts/command-line.mjs";
 import { leaderAmong } from "../generator/leader.mjs";
 import { recordCollections } from "./collections.mjs";
 import { memoryOf } from "./servers.mjs";
@@ -26,7 +26,7 @@ const LISTS_PER_SECOND = 0.1;
 /** @type {Promise<typeof import("../../test/e2e/power/mount.ts")> | undefined} */
 let imported;
 /** A file system slows both servers alike, whichever system calls they sync with. */
-const mounts = () => (imported ??= importBundled("test/e2e/power/mount.ts"));
+const mounts = () => (imported ??= importSource("test/e2e/power/mount.ts"));
 
 const everydayRun = sharedRun(async (/** @type {Run<Timed & Period>} */ { cluster, quick, seconds, generate }) => {
   const collectionsIn = recordCollections(cluster);

@@ -8,7 +8,7 @@
 //     --only TEXT      run only the commands that contain this text
 //     --bin DIR        measure the tools of another build
 // @ts-check
-import { exitOnSignals, importBundled, parseCommandLine } from "../../scripts/bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine } from "../../scripts/command-line.mjs";
 import { ensure } from "../../scripts/ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -23,5 +23,5 @@ const { values } = parseCommandLine(import.meta.url, {
 });
 ensure();
 exitOnSignals();
-const { measure } = await importBundled("bench/sources/main.ts");
+const { measure } = await importSource("bench/sources/main.ts");
 await measure(values);

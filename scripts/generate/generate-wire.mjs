@@ -13,7 +13,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import protobuf from "protobufjs";
-import { parseCommandLine } from "../bundled.mjs";
+import { parseCommandLine } from "../command-line.mjs";
 import { root } from "../ensure.mjs";
 import { fileCode } from "./generate-wire/file.mjs";
 

@@ -16,7 +16,13 @@
 // code is 1 otherwise.
 //
 //   npm run power -- --help                       prints this
-import { exitOnSignals, exitWithUsageError, importBundled, parseCommandLine, selectScenarios } from "../bundled.mjs";
+import {
+  exitOnSignals,
+  exitWithUsageError,
+  importSource,
+  parseCommandLine,
+  selectScenarios,
+} from "../command-line.mjs";
 import { ensure } from "../ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
@@ -32,7 +38,7 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 });
 
 ensure();
-const { runPower, scenarios, mountUnsupportedReason } = await importBundled("test/e2e/power/run.ts");
+const { runPower, scenarios, mountUnsupportedReason } = await importSource("test/e2e/power/run.ts");
 if (values.list) {
   for (const [name, { about }] of Object.entries(scenarios)) process.stdout.write(`${name.padEnd(22)}${about}\n`);
   process.exit(0);

@@ -4,7 +4,7 @@
 //   npm run sim -- --seed SEED --trace           one seed, with a trace of all events
 //
 // Exit code 1 if an invariant was violated; the output contains the command that replays it.
-import { importBundled, parseCommandLine } from "../bundled.mjs";
+import { importSource, parseCommandLine } from "../command-line.mjs";
 import { ensure } from "../ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -17,7 +17,7 @@ const { values } = parseCommandLine(import.meta.url, {
 });
 
 ensure({ installOnly: true });
-const { runSimulations } = await importBundled("packages/server/src/raft/sim/main.ts");
+const { runSimulations } = await importSource("packages/server/src/raft/sim/main.ts");
 
 process.exitCode = runSimulations(values, {
   write: (text) => process.stdout.write(text),

@@ -18,7 +18,7 @@
 //
 //   npm run soak -- --help                        prints this
 import path from "node:path";
-import { exitOnSignals, importBundled, parseCommandLine, selectScenarios } from "../bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine, selectScenarios } from "../command-line.mjs";
 import { ensure, root } from "../ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
@@ -36,7 +36,7 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 
 ensure();
 process.env.ETCD_TEST_BIN ??= path.join(root, "bin");
-const { runSoaks, soaks } = await importBundled("test/e2e/harness/soak.ts");
+const { runSoaks, soaks } = await importSource("test/e2e/harness/soak.ts");
 exitOnSignals();
 const hasPassed = await runSoaks({
   scenarios: selectScenarios(positionals, soaks),

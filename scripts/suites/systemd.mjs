@@ -5,7 +5,7 @@
 //     --debian DIR                      keeps the installed Debian in this folder, for the next run
 // @ts-check
 import path from "node:path";
-import { exitOnSignals, importBundled, parseCommandLine, selectScenarios } from "../bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine, selectScenarios } from "../command-line.mjs";
 import { ensure } from "../ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
@@ -14,7 +14,7 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 });
 ensure();
 exitOnSignals();
-const { runTrial, SCENARIOS } = await importBundled("test/e2e/systemd/run.ts");
+const { runTrial, SCENARIOS } = await importSource("test/e2e/systemd/run.ts");
 process.exit(
   (await runTrial(selectScenarios(positionals, SCENARIOS), values.debian && path.resolve(String(values.debian))))
     ? 0

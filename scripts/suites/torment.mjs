@@ -16,7 +16,7 @@
 //
 //   npm run torment -- --help                     prints this
 import path from "node:path";
-import { exitOnSignals, importBundled, parseCommandLine, selectScenarios } from "../bundled.mjs";
+import { exitOnSignals, importSource, parseCommandLine, selectScenarios } from "../command-line.mjs";
 import { ensure, root } from "../ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -35,7 +35,7 @@ ensure();
 process.env.ETCD_TEST_BIN = values.bin
   ? path.resolve(values.bin)
   : (process.env.ETCD_TEST_BIN ?? path.join(root, "bin"));
-const { attacks, quantile, torment } = await importBundled("test/e2e/torment/torment.ts");
+const { attacks, quantile, torment } = await importSource("test/e2e/torment/torment.ts");
 if (values.list) {
   for (const [name, { about }] of Object.entries(attacks)) process.stdout.write(`${name.padEnd(18)}${about}\n`);
   process.exit(0);

@@ -5,40 +5,24 @@ import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
-import { rolldown } from "rolldown";
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { lockForReading } from "./database-lock.ts";
 import { DataDirLockedError, lockDataDir, lockForServer, refuseIfInUse } from "./lock.ts";
 import { commandInNamespace } from "../testing/namespaces.ts";
 
 let dir: string;
-let program: string;
 const children: ChildProcess[] = [];
 
 /** Locks the directory for each line read from stdin, and prints the result. */
 const PROGRAM = `
   import { createInterface } from "node:readline";
-  import { lockDataDir } from ${JSON.stringify(path.join(import.meta.dirname, "lock.ts"))};
-  const dir = process.argv[2];
+  import { lockDataDir } from ${JSON.stringify(new URL("lock.ts", import.meta.url))};
+  const dir = process.argv[1];
   createInterface({ input: process.stdin }).on("line", () => lockDataDir({ memberDir: dir, walDir: dir + "/wal" }).then(
     () => console.log("locked"),
     (error) => console.log(error.name === "DataDirLockedError" ? "refused" : error.stack),
   ));
   console.log("ready");`;
-
-beforeAll(async () => {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "lock-test-program-"));
-  program = path.join(folder, "program.mjs");
-  fs.writeFileSync(path.join(folder, "source.mjs"), PROGRAM);
-  const build = await rolldown({
-    input: path.join(folder, "source.mjs"),
-    platform: "node",
-    resolve: { conditionNames: ["etcd-ts-source"] },
-  });
-  await build.write({ file: program, format: "esm" });
-  await build.close();
-});
-afterAll(() => fs.rmSync(path.dirname(program), { recursive: true, force: true }));
 
 beforeEach(() => {
   dir = fs.mkdtempSync(path.join(os.tmpdir(), "lock-test-"));
@@ -66,7 +50,7 @@ interface Contender {
 
 /** Starts another process that locks the directory on demand; `prefix` is a command to run it with. */
 async function contender(prefix: readonly string[] = []): Promise<Contender> {
-  const [command = "", ...args] = [...prefix, process.execPath, program, dir];
+  const [command = "", ...args] = [...prefix, process.execPath, "--conditions=etcd-ts-source", "--eval", PROGRAM, dir];
   const child = spawn(command, args, { stdio: ["pipe", "pipe", "inherit"] });
   children.push(child);
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();

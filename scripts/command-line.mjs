@@ -1,42 +1,20 @@
-// Helpers of scripts that run TypeScript from the repository: bundle and import a module, parse options, print the
-// usage.
+// What the scripts share: they parse options, print their usage, and import the TypeScript sources.
 import fs from "node:fs";
+import module from "node:module";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { root } from "./ensure.mjs";
 
-/** Bundles a module and the repository sources it imports into one file. */
-export async function bundle(input, file, options = {}) {
-  // Not at the top: in a new checkout, a script reads its flags before it installs the dependencies.
-  const { rolldown } = await import("rolldown");
-  const build = await rolldown({
-    input,
-    cwd: root,
-    platform: "node",
-    // Third-party packages stay external: the bundle is inside the repository's node_modules and finds them there.
-    // @oxc-project is bundled, because rolldown itself adds imports of it.
-    external: (id) => !path.isAbsolute(id) && !/^(\.|@etcd-ts\/|@oxc-project\/)/.test(id),
-    resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
-    transform: { target: "node26" },
-    ...options,
+/**
+ * Imports a module of the repository, with the sources of our packages in place of their builds. A script cannot do so
+ * at its top, because in a new checkout it reads its flags before it installs the dependencies.
+ */
+export function importSource(file) {
+  module.registerHooks({
+    resolve: (name, context, next) => next(name, { ...context, conditions: [...context.conditions, "etcd-ts-source"] }),
   });
-  await build.write({ file, format: "esm", codeSplitting: false, sourcemap: "inline" });
-  await build.close();
-}
-
-/** Bundles a module and imports the bundle. */
-export async function importBundled(input) {
-  // Keep this folder as deep as test/e2e/harness: the harness finds the repository root relative to its own file.
-  const folder = path.join(root, "node_modules", ".cache", "bundled");
-  const file = path.join(folder, `${path.parse(input).name}-${process.pid}.mjs`);
-  await bundle(input, file);
-  process.setSourceMapsEnabled(true);
-  try {
-    return await import(pathToFileURL(file).href);
-  } finally {
-    fs.rmSync(file, { force: true });
-  }
+  return import(pathToFileURL(path.resolve(root, file)).href);
 }
 
 /**
