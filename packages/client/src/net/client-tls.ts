@@ -17,10 +17,7 @@ export type TlsOptions = Credentials &
 
 export interface ClientTlsSettings extends TlsOptions {
   readonly protocol?: Pick<SecureContextOptions, "ciphers" | "minVersion" | "maxVersion">;
-  /**
-   * Keeps the CAs from OpenSSL, which saves Node 20 from parsing its own list of CAs for 50 ms. For short programs:
-   * each connection to a server with intermediates then costs memory for good.
-   */
+  /** Keeps the CAs from OpenSSL, which saves a short program from parsing them twice. */
   readonly isLean?: boolean;
   /** Further checks of a verified certificate; throws to refuse it. */
   readonly checkCertificate?: (certificate: PeerCertificate) => void;

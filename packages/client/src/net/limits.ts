@@ -12,8 +12,6 @@ export const SIGNATURE_CHECKS_MAX = 100;
 export const PRESENTED_INTERMEDIATES_MAX = 8;
 /** Intermediate certificates of accepted chains that are remembered. */
 export const KNOWN_INTERMEDIATES_MAX = 64;
-/** Intermediates read from unverified peers per hour. Node never frees what `getPeerX509Certificate()` has read. */
-export const UNVERIFIED_BYTES_PER_HOUR = 256 * 1024;
 
 /** Time for one name server to answer. */
 export const DNS_TIMEOUT_MS = 2000;
