@@ -25,6 +25,8 @@ const root = path.resolve(import.meta.dirname, "../../..");
 const folder = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts package-")));
 const project = path.join(folder, "project");
 const temporary = path.join(folder, "temporary");
+/** An example whose first line names its file. */
+const EXAMPLE = /```[jt]s\n\/\/ (\S+)\n(.*?)```/gs;
 const children: ChildProcess[] = [];
 
 function run(command: string, args: readonly string[], cwd = project): string {
@@ -74,7 +76,7 @@ beforeAll(() => {
   else unpack(tarballs);
   for (const tool of ["vitest", "typescript", "@types/node", "undici-types"]) link(tool);
   const readme = fs.readFileSync(path.join(project, "node_modules", "etcd-ts", "README.md"), "utf8");
-  for (const [, file, code] of readme.matchAll(/```[jt]s\n\/\/ (\S+)\n(.*?)```/gs)) {
+  for (const [, file, code] of readme.matchAll(EXAMPLE)) {
     fs.writeFileSync(path.join(project, file as string), code as string);
   }
 }, WAIT_LIMIT_MS);
@@ -105,7 +107,7 @@ it("the installed programs start a server, write, read and show versions", async
 
 it("the types compile with --strict and without skipLibCheck", () => {
   const options = ["--strict", "--noEmit", "--target", "es2022", "--module", "nodenext", "--types", "node"];
-  node("node_modules/typescript/bin/tsc", ...options, "embedded.ts");
+  node("node_modules/typescript/bin/tsc", ...options, "embedded.mts");
 });
 
 it("the entry points have types under the resolution that `module: commonjs` implies", () => {
@@ -164,9 +166,26 @@ it("the examples of the README pass as tests of a new project", () => {
       client.close();
     });`,
   );
-  expect(node("node_modules/vitest/vitest.mjs", "run", `--testTimeout=${WAIT_LIMIT_MS}`)).toMatch(/Tests .*3 passed/);
-  fs.copyFileSync(path.join(project, "embedded.ts"), path.join(project, "embedded.js"));
-  expect(node("embedded.js")).toMatch(/^http:\/\/127\.0\.0\.1:\d+\n$/);
+  expect(node("node_modules/vitest/vitest.mjs", "run", `--testTimeout=${WAIT_LIMIT_MS}`)).toMatch(/Tests .*2 passed/);
+});
+
+it("the first examples of both libraries run with `node FILE` in a project that `npm init` has made", () => {
+  const fresh = path.join(project, "fresh");
+  fs.mkdirSync(fresh);
+  run("npm", ["init", "--yes"], fresh);
+  const runExample = (library: string, index: number, change = (code: string) => code) => {
+    const readme = fs.readFileSync(path.join(project, "node_modules", library, "README.md"), "utf8");
+    const [, file = "", code = ""] = [...readme.matchAll(EXAMPLE)].at(index) ?? [];
+    fs.writeFileSync(path.join(fresh, file), change(code));
+    return run(process.execPath, [file], fresh);
+  };
+  const withServer = (code: string) => `import { startTestEtcd } from "etcd-ts";
+    await using etcd = await startTestEtcd();
+    ${code.replace("connect()", "connect({ endpoints: etcd.endpoint })")}`;
+
+  expect(runExample("@etcd-ts/client", 0, withServer)).toBe("hello\n");
+  expect(runExample("etcd-ts", 0)).toContain("pass 1");
+  expect(runExample("etcd-ts", -1)).toMatch(/^http:\/\/127\.0\.0\.1:\d+\n$/);
 });
 
 /** Starts a server, writes a key and prints it. */

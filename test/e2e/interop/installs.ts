@@ -32,7 +32,7 @@ export const isGitCheckout = fs.existsSync(path.join(repoRoot, ".git"));
 /** Installs the last commit, as docs/operating/deploy.md says. */
 export function installFromGit(folder: string): string {
   // `npm test` passes on `ignore-scripts` of this checkout's .npmrc, with which npm would not build the clone.
-  const flags = ["--ignore-scripts=false", "--prefer-offline", "--prefix", folder];
+  const flags = ["--ignore-scripts=false", "--allow-git=all", "--prefer-offline", "--prefix", folder];
   exec("npm", ["install", ...flags, `git+${pathToFileURL(repoRoot)}`], folder);
   const bin = path.join(folder, "bin");
   fs.mkdirSync(bin);
