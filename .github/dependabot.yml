@@ -8,12 +8,9 @@ updates:
     groups:
       npm:
         patterns: ["*"]
-    # The table of dependencies in docs/internals/architecture.md gives the reasons.
+    # The table of dependencies in docs/internals/architecture.md gives the reason.
     ignore:
       - dependency-name: lmdb
-      - dependency-name: "@aws-sdk/client-s3"
-      - dependency-name: "@peculiar/x509"
-        update-types: ["version-update:semver-major"]
       # These types must describe the oldest Node that we support.
       - dependency-name: "@types/node"
         update-types: ["version-update:semver-major"]

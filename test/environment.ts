@@ -1,7 +1,7 @@
 /** The environment of all tests, which must not depend on the shell that has started them. */
 import path from "node:path";
 
-/** What npm needs to reach its registry. Node 20 would parse the extra certificates at each start of a program. */
+/** What npm needs to reach its registry. Node would parse the extra certificates at each start of a program. */
 const FOR_REGISTRY = /^(?:(?:https?|all|no)_proxy|NODE_EXTRA_CA_CERTS|HOME|USERPROFILE)$/i;
 
 const REMOVED: readonly RegExp[] = [

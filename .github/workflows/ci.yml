@@ -29,7 +29,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
-        node: [20, 24, 26, latest]
+        node: ["26.10", 26, latest]
     runs-on: ${{ matrix.os }}
     defaults:
       run: { shell: bash }

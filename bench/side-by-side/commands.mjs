@@ -40,7 +40,7 @@ async function standalone() {
  * @param {readonly Words[]} commands
  */
 function timeEach({ scratch, seconds }, commands) {
-  // Without the caller's variables: NODE_EXTRA_CA_CERTS alone doubles the start of Node 20.
+  // Without the caller's variables: NODE_EXTRA_CA_CERTS makes each start of Node parse certificates.
   const env = { PATH: path.dirname(process.execPath), HOME: scratch };
   /** @param {Words} words */
   const once = ([file, ...args]) => {

@@ -31,20 +31,6 @@ export async function outputOf(kind, program, args) {
   return out;
 }
 
-/** Returns the first line of a program's output, and then kills it: `process.exit()` can hang for ever on Node 24. */
-export async function firstLineOf(kind, program, args) {
-  const child = start(kind, program, args, "pipe");
-  const ended = Promise.all([text(child.stderr), once(child, "close")]);
-  let out = "";
-  child.stdout.setEncoding("utf8").on("data", (piece) => {
-    out += piece;
-    if (out.endsWith("\n")) child.kill("SIGKILL");
-  });
-  const [err, [code, signal]] = await ended;
-  if (!out.endsWith("\n")) throw new Error(`${program} ended with ${signal ?? `code ${code}`}: ${err.slice(-2000)}`);
-  return out;
-}
-
 /**
  * Calls `run` for all kinds at once, but lets only the processes of one kind use the machine at any moment. `run` must
  * not block this process while another kind is measured, because that would lengthen a turn.

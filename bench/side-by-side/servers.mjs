@@ -5,7 +5,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
 import { freePorts } from "../../scripts/free-ports.mjs";
-import { firstLineOf, outputOf, start } from "./processes.mjs";
+import { outputOf, start } from "./processes.mjs";
 import { median } from "./report.mjs";
 
 const generatorFile = path.join(import.meta.dirname, "../generator/main.mjs");
@@ -13,7 +13,7 @@ const START_LIMIT_MS = 180_000;
 
 /** Runs the load generator with a job against a kind of server, and returns its results. */
 export async function generate(kind, job) {
-  return JSON.parse(await firstLineOf(kind, process.execPath, [generatorFile, JSON.stringify(job)]));
+  return JSON.parse(await outputOf(kind, process.execPath, [generatorFile, JSON.stringify(job)]));
 }
 
 /** Returns the memory of processes in bytes: anonymous, and file-backed, which the kernel can reclaim. */

@@ -14,7 +14,6 @@ import { systemClock } from "./lib/clock.ts";
 import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { VirtualClock } from "./lib/testing/virtual-clock.ts";
-import { deferred } from "./lib/wait.ts";
 import { WAITING_READS_PER_CLIENT_MAX } from "./mvcc/limits.ts";
 import { MvccStore } from "./mvcc/store.ts";
 import { removeFolders, temporaryFolder } from "./storage/testing/small-members.ts";
@@ -150,7 +149,7 @@ describe.each(["lock", "campaign"])("%s", (method) => {
     const { name, lease } = await held();
     const first = await queue(name);
     const calls = [first, await queue(name, first.lease)];
-    const resumed = deferred();
+    const resumed = Promise.withResolvers<void>();
     const { withdraw } = LocalClient.prototype;
     using spy = vi.spyOn(LocalClient.prototype, "withdraw").mockImplementation(async (queued) => {
       await resumed.promise;

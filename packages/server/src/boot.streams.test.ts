@@ -12,7 +12,6 @@ import { prefixEnd, utf8Bytes, utf8Text } from "./lib/bytes.ts";
 import { systemClock } from "./lib/clock.ts";
 import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
-import { deferred } from "./lib/wait.ts";
 import { EncodedMessage } from "./rpc/index.ts";
 import { removeFolders, temporaryFolder } from "./storage/testing/small-members.ts";
 
@@ -123,7 +122,7 @@ it("enabling auth ends a quiet anonymous watch, but not one whose certificate na
 
 it("a stream that is behind loses only its barred watcher", async () => {
   const watcher = await watch(await logIn(), "a/", "b/");
-  const reading = deferred();
+  const reading = Promise.withResolvers<void>();
   watcher.flow.paused = reading.promise;
   await put("a/1");
   await until(() => watcher.keys().length === 1);

@@ -3,7 +3,7 @@ import { type Config, requestTimeoutMs } from "./config/index.ts";
 import { type Discovered, discover } from "./discovery/index.ts";
 import { type HttpTransport, whileStarting } from "./transport/index.ts";
 import { hexId } from "./lib/bytes.ts";
-import { deferred, yieldToEventLoop } from "./lib/wait.ts";
+import { yieldToEventLoop } from "./lib/wait.ts";
 import type { Tracing } from "./tracing.ts";
 import { dataDirPaths, walExists } from "./storage/index.ts";
 import { configFields, urlFields } from "./boot/log-fields.ts";
@@ -42,7 +42,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
       peerHandler = handler;
       return ports.servePeerHttp((...exchange) => peerHandler(...exchange));
     };
-    const started = deferred<HttpTransport["handler"]>();
+    const started = Promise.withResolvers<HttpTransport["handler"]>();
     const isFounding = config.isNewCluster && config.initialCluster.size > 1 && !(await hasWal(config));
     if (isFounding) await servePeers(whileStarting(started.promise));
     const onRepair: MemberDeps["onRepair"] = (status) => void ports.serveRepair(status).catch(onFatal);

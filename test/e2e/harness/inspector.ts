@@ -1,6 +1,5 @@
 /** Talks to the inspector of a running Node process. */
 import { WebSocket } from "ws";
-import { type Deferred, deferred } from "../../../packages/server/src/lib/wait.ts";
 import { type Member, until } from "./processes.ts";
 
 /** Environment that makes a process open its inspector on a free port. */
@@ -10,7 +9,7 @@ const closedError = () => new Error("the connection to the inspector is closed")
 
 export class Inspector implements Disposable {
   readonly #socket: WebSocket;
-  readonly #pending = new Map<number, Deferred<unknown>>();
+  readonly #pending = new Map<number, PromiseWithResolvers<unknown>>();
   #lastId = 0;
 
   private constructor(socket: WebSocket) {
@@ -30,7 +29,7 @@ export class Inspector implements Disposable {
   static async open(member: Member): Promise<Inspector> {
     const url = await until("the inspector listens", () => /ws:\/\/127\.0\.0\.1:\S+/.exec(member.log)?.[0]);
     const socket = new WebSocket(url);
-    const isOpen = deferred();
+    const isOpen = Promise.withResolvers<void>();
     socket.once("open", () => isOpen.resolve());
     socket.once("error", (error) => isOpen.reject(error));
     await isOpen.promise;
@@ -40,10 +39,10 @@ export class Inspector implements Disposable {
   #request<T>(method: string, params: object = {}): Promise<T> {
     if (this.#socket.readyState !== WebSocket.OPEN) return Promise.reject(closedError());
     const id = ++this.#lastId;
-    const answer = deferred<T>();
+    const answer = Promise.withResolvers<unknown>();
     this.#pending.set(id, answer);
     this.#socket.send(JSON.stringify({ id, method, params }));
-    return answer.promise;
+    return answer.promise as Promise<T>;
   }
 
   /** Collects the garbage and returns the memory that is still in use: objects and buffers, in megabytes. */

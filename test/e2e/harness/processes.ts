@@ -93,7 +93,7 @@ export async function until<T>(
   }
 }
 
-/** With NODE_EXTRA_CA_CERTS, which no test inherits, each start of Node 20 takes four times the CPU time. */
+/** With NODE_EXTRA_CA_CERTS, which no test inherits, each start of Node parses those certificates. */
 export function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !/^(ETCD|NODE_EXTRA_CA_CERTS$)/.test(name));
   return { ...Object.fromEntries(kept), ...extra };

@@ -243,12 +243,7 @@ describe("flags with a visible effect", () => {
     await first.ready();
     expect(first.log).toContain('"msg":"configuring socket options","reuse-address":false,"reuse-port":true');
     await using second = await start("b");
-    if (first.log.includes("this version of Node cannot set SO_REUSEPORT")) {
-      await second.ended();
-      expect(second.log).toContain("bind: address already in use");
-    } else {
-      await until("the second one serves too", () => second.log.includes("ready to serve client requests"));
-    }
+    await until("the second one serves too", () => second.log.includes("ready to serve client requests"));
   });
 
   it("Unix sockets serve gRPC and HTTP, and are removed after a clean stop", async () => {

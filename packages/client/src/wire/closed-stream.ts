@@ -17,7 +17,7 @@ export const REFUSED_STREAM: Status = { code: Code.Unavailable, details: "Stream
 export const NOT_CONNECTED: Status = { code: Code.Unavailable, details: "No connection established" };
 export const CLOSED_BY_SERVER: Status = { code: Code.Unavailable, details: "the connection was closed by the server" };
 
-/** Under Node 24, a refusal has the second text if the request had not been written completely. */
+/** A refusal has the second text if the request had not been written completely. */
 const REFUSALS: ReadonlySet<string> = new Set([
   REFUSED_STREAM.details,
   "Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM",

@@ -207,10 +207,7 @@ async function runInteractive(context: CommandContext, environment: readonly str
   await using connected = await context.connectFully();
   const progress: (() => void)[] = [];
   let isOver = false;
-  let fail: (error: unknown) => void = () => {};
-  const failed = new Promise<never>((_, reject) => {
-    fail = reject;
-  });
+  const { promise: failed, reject: fail } = Promise.withResolvers<never>();
   failed.catch(() => {});
   const open = (request: Init<WatchCreateRequest>, command: readonly string[]): void => {
     let created: Watcher | undefined;

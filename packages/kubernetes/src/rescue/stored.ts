@@ -96,15 +96,9 @@ export function withDependents(roots: readonly Stored[], objects: readonly Store
   return found;
 }
 
-export function groupBy<T, K>(items: Iterable<T>, keyOf: (item: T) => K): Map<K, [T, ...T[]]> {
-  const groups = new Map<K, [T, ...T[]]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group) group.push(item);
-    else groups.set(keyOf(item), [item]);
-  }
-  return groups;
-}
+/** `Map.groupBy()`, with a type that says that no group is empty. */
+export const groupBy = <T, K>(items: Iterable<T>, keyOf: (item: T) => K) =>
+  Map.groupBy(items, keyOf) as Map<K, [T, ...T[]]>;
 
 /** Maximum number of objects that a message names. */
 const NAMES_MAX = 5;

@@ -14,7 +14,7 @@ import bcrypt from "bcryptjs";
 import { assert } from "../lib/assert.ts";
 import { utf8Bytes } from "../lib/bytes.ts";
 import type { Random } from "../lib/random.ts";
-import { type Deferred, deferred, orAborted } from "../lib/wait.ts";
+import { orAborted } from "../lib/wait.ts";
 import { workerFile } from "../lib/worker-file.ts";
 import { FairQueue } from "./fair-queue.ts";
 import { type PasswordJob, type PasswordResult, runJob } from "./password-job.ts";
@@ -62,7 +62,7 @@ export function hashOldPassword(entry: {
   return utf8Bytes(bcrypt.hashSync(entry.password, saltText(entry.cost, salt)));
 }
 
-interface PendingJob extends Deferred<PasswordResult> {
+interface PendingJob extends PromiseWithResolvers<PasswordResult> {
   readonly job: PasswordJob;
 }
 
@@ -109,7 +109,7 @@ export class Passwords {
     if (this.#options.threads === "inline") return runJob(job);
     if (this.#isStopped) throw new EtcdError("Stopped");
     signal?.throwIfAborted();
-    const waiting = { job, ...deferred<PasswordResult>() };
+    const waiting = { job, ...Promise.withResolvers<PasswordResult>() };
     this.#queue.push(group, waiting);
     if (this.#queue.size > PASSWORD_JOBS_MAX) this.#queue.dropFromLongest()?.reject(new EtcdError("TooManyRequests"));
     this.#next();

@@ -1,7 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { VirtualClock } from "../lib/testing/virtual-clock.ts";
 import { SeededRandom } from "../lib/testing/seeded-random.ts";
-import { deferred } from "../lib/wait.ts";
 import { SimpleTokens, type WaitForIndex } from "./simple-tokens.ts";
 
 function open(options: { ttlSeconds?: number; waitForIndex?: WaitForIndex } = {}) {
@@ -82,7 +81,7 @@ describe("simple tokens", () => {
   });
 
   it("forged tokens that wait for a log entry do not make a valid one fail", async () => {
-    const arrived = deferred<boolean>();
+    const arrived = Promise.withResolvers<boolean>();
     const { who, tokens } = open({ waitForIndex: () => arrived.promise });
     for (let i = 0; i < 2000; i++) void who(`invented.${i}`);
     const valid = who("abcdefghijklmnop.20");
@@ -92,7 +91,7 @@ describe("simple tokens", () => {
   });
 
   it("a token whose log entry is not applied yet is checked after the entry has been applied", async () => {
-    const arrived = deferred<boolean>();
+    const arrived = Promise.withResolvers<boolean>();
     const asked: number[] = [];
     const waitForIndex: WaitForIndex = (index) => {
       asked.push(index);

@@ -143,7 +143,7 @@ const member = section("Member", [
     "Time to wait for the response to a ping before the connection is closed; 0 means no limit.",
     { default: "20s" },
   ),
-  flag("bool", "socket-reuse-port", "Set SO_REUSEPORT on listeners. Requires Node 22.12 or later.", {
+  flag("bool", "socket-reuse-port", "Set SO_REUSEPORT on listeners.", {
     fileKey: "socket-options.reuse-port",
   }),
   flag("bool", "socket-reuse-address", "Set SO_REUSEADDR on listeners. Node sets it even without this flag.", {

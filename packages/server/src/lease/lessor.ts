@@ -17,7 +17,6 @@ import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import type { Slices } from "../lib/scheduling/slices.ts";
 import { sortInSlices } from "../lib/sort.ts";
-import { type Deferred, deferred } from "../lib/wait.ts";
 import { Lease as LeaseRecord } from "../pb/leasepb.ts";
 import { type BackendReader, type BackendTxn, compareIds } from "../storage/index.ts";
 import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
@@ -80,7 +79,7 @@ interface Lease {
   checkpointAtMs: number;
   /** Whether this leader has proposed a checkpoint, and has not cleared it. It may not be applied yet. */
   isCheckpointed: boolean;
-  revocation: Deferred | undefined;
+  revocation: PromiseWithResolvers<void> | undefined;
   /** Whether a revocation has been proposed, and is not due for a retry yet. */
   isClaimed: boolean;
 }
@@ -193,7 +192,7 @@ export class Lessor {
     const lease = this.#leases.get(id);
     if (!lease) return { kind: "unknown" };
     if (lease.expiresAtMs <= this.#clock.monotonicMs()) {
-      lease.revocation ??= deferred();
+      lease.revocation ??= Promise.withResolvers<void>();
       return { kind: "expired", settled: lease.revocation.promise };
     }
     failpoint("beforeCheckpointInLeaseRenew");

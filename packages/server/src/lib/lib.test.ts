@@ -3,7 +3,7 @@ import { compareBytes, keyBytes, keyString, prefixEnd, utf8Bytes } from "./bytes
 import { VirtualClock } from "./testing/virtual-clock.ts";
 import { crc32c } from "./crc32c.ts";
 import { SeededRandom } from "./testing/seeded-random.ts";
-import { deferred, orAborted } from "./wait.ts";
+import { orAborted } from "./wait.ts";
 
 describe("bytes", () => {
   it("keyString() preserves the byte order", () => {
@@ -81,7 +81,7 @@ describe("SeededRandom", () => {
 });
 
 it("orAborted() handles the rejection of a promise that is no longer awaited", async () => {
-  const late = deferred();
+  const late = Promise.withResolvers<void>();
   await expect(orAborted(late.promise, AbortSignal.abort("over"))).rejects.toBe("over");
   // Without a handler the rejection would end the process and fail the test run.
   late.reject(new Error("too late"));

@@ -3,23 +3,6 @@ import type { Readable } from "node:stream";
 import { assert } from "./assert.ts";
 import type { Clock } from "./clock.ts";
 
-export interface Deferred<T = void> {
-  readonly promise: Promise<T>;
-  resolve(value: T): void;
-  reject(reason: unknown): void;
-}
-
-/** Creates a promise with its resolve functions, like `Promise.withResolvers` in newer versions of Node. */
-export function deferred<T = void>(): Deferred<T> {
-  let resolve!: (value: T) => void;
-  let reject!: (reason: unknown) => void;
-  const promise = new Promise<T>((res, rej) => {
-    resolve = res;
-    reject = rej;
-  });
-  return { promise, resolve, reject };
-}
-
 /** Receives the outcome of a {@link CallbackResult}, once. Must not throw. */
 export interface ResultListener<T> {
   resolved(value: T): void;
@@ -109,8 +92,8 @@ export function orAborted<T>(promise: Promise<T>, signal: AbortSignal | undefine
 }
 
 /**
- * Runs `work` with a signal that is aborted when `first` or `second` is. Avoids `AbortSignal.any`, which in Node 20
- * leaks memory for as long as its source signals live.
+ * Runs `work` with a signal that is aborted when `first` or `second` is. Avoids `AbortSignal.any`, which takes four
+ * times as long, and keeps memory for each listener that is left on it, as sockets leave theirs.
  */
 export async function withEitherSignal<T>(
   first: AbortSignal | undefined,
@@ -132,7 +115,7 @@ export async function withEitherSignal<T>(
 /** A counting semaphore; waiters are served in order of arrival. */
 export class Slots {
   #free: number;
-  readonly #waiting: Deferred[] = [];
+  readonly #waiting: PromiseWithResolvers<void>[] = [];
 
   constructor(count: number) {
     this.#free = count;
@@ -152,7 +135,7 @@ export class Slots {
       this.#free--;
       return;
     }
-    const turn = deferred();
+    const turn = Promise.withResolvers<void>();
     this.#waiting.push(turn);
     try {
       await orAborted(turn.promise, signal);

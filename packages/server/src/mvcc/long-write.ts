@@ -6,7 +6,6 @@
  * - from reads: they wait for {@link StoreState.longWrite}, except for reads of a single unchanged key;
  * - from watchers: they get the whole revision after the last slice.
  */
-import { deferred } from "../lib/wait.ts";
 import { COMMIT_FIRST_CHANGES_MIN } from "./limits.ts";
 import type { StoreState } from "./state.ts";
 import type { WatchHub } from "./watch/hub.ts";
@@ -19,7 +18,7 @@ export class LongWrite {
   readonly #watch: WatchHub;
   readonly #txn: WriteTxn;
   readonly #releaseBatch: () => void;
-  readonly #ended = deferred();
+  readonly #ended = Promise.withResolvers<void>();
 
   /** Must be created within the backend's write of the first slice. */
   constructor(state: StoreState, watch: WatchHub, txn: WriteTxn) {

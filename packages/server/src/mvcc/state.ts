@@ -1,6 +1,5 @@
 /** Current state of the store, shared by reads and writes; only write transactions and the store change it. */
 import type { Clock, Timer } from "../lib/clock.ts";
-import type { Deferred } from "../lib/wait.ts";
 import type { Backend } from "../storage/index.ts";
 import { Counts } from "./counts.ts";
 import { IndexReader } from "./index-reader.ts";
@@ -36,7 +35,7 @@ export class StoreState {
   /** Set while reads must wait: for a write of several slices (long-write.ts), or for loading. Never rejects. */
   longWrite: Promise<void> | undefined;
   /** Set while the rows must be kept from clients. */
-  withheld: Deferred | undefined;
+  withheld: PromiseWithResolvers<void> | undefined;
   /** Set while the index of a received snapshot is loaded. */
   isLoading = false;
   /** Set once reads must fail. */

@@ -19,7 +19,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { describe, expect, it, vi } from "vitest";
 import { crc32c } from "../lib/crc32c.ts";
-import { deferred, yieldToEventLoop } from "../lib/wait.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { LONG_KEY_REVISIONS, readCompactRevisions } from "../storage/index.ts";
 import { UNREAD_CHECK_MS } from "./limits.ts";
 import { Harness } from "./testing/harness.ts";
@@ -735,7 +735,7 @@ describe("watching", () => {
     await using harness = await Harness.open();
     const stream = harness.store.watch.newStream();
     stream.create({ key: bytes("k"), rangeEnd: undefined });
-    let readable = deferred();
+    let readable = Promise.withResolvers<void>();
     let calls = 0;
     stream.onReadable = () => {
       calls++;
@@ -746,7 +746,7 @@ describe("watching", () => {
     await readable.promise;
     expect(calls).toBe(1);
     while (stream.take()) {}
-    readable = deferred();
+    readable = Promise.withResolvers<void>();
     put(harness, "k");
     await readable.promise;
     expect(calls).toBe(2);

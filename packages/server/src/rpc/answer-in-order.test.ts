@@ -1,22 +1,22 @@
 import { PassThrough } from "node:stream";
 import { expect, it } from "vitest";
-import { type Deferred, deferred, yieldToEventLoop } from "../lib/wait.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { OrderedAnswers } from "./answer-in-order.ts";
 
 /** Opens a stream of numbers. A negative one is answered at once, and the others when the test settles them. */
 function open(answers: OrderedAnswers, numbers: readonly number[]) {
   const requests = new PassThrough({ objectMode: true });
   for (const number of numbers) requests.write(number);
-  const begun = new Map<number, Deferred<number>>();
+  const begun = new Map<number, PromiseWithResolvers<number>>();
   const written: number[] = [];
   const client = { isReading: true };
   const write = (number: number): boolean => {
     written.push(number);
     return client.isReading;
   };
-  const out = { write, drained: () => deferred().promise };
+  const out = { write, drained: () => Promise.withResolvers<void>().promise };
   const served = answers.serve({ requests, out, call: new AbortController() }, (number: number) => {
-    const answer = deferred<number>();
+    const answer = Promise.withResolvers<number>();
     begun.set(number, answer);
     return number < 0 ? number : answer.promise;
   });

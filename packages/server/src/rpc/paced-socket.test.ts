@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { inputGate } from "../lib/scheduling/backlog.ts";
-import { deferred, yieldToEventLoop } from "../lib/wait.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { createRecordSplitter, PacedSocket, PIECE_ITEMS_MAX, splitLines } from "./paced-socket.ts";
 
 const PIECE = "line\r\n".repeat(PIECE_ITEMS_MAX);
@@ -35,7 +35,7 @@ it("delivers all input in pieces, then emits end, and stays writable", async () 
 
 it("holds input while the event-loop turn is full", async () => {
   const { client, socket, paced } = await connected();
-  const turn = deferred();
+  const turn = Promise.withResolvers<void>();
   vi.spyOn(inputGate, "isTurnFull").mockReturnValue(true);
   const next = vi.spyOn(inputGate, "next").mockReturnValue(turn.promise);
   let text = "";

@@ -18,7 +18,6 @@ import {
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { systemClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
-import { type Deferred, deferred } from "../lib/wait.ts";
 import {
   createRpcServer,
   EncodedMessage,
@@ -41,7 +40,7 @@ const REQUEST_BYTES_MAX = 4096;
 let listener: OnePortListener;
 let rpc: RpcServer;
 let client: grpc.Client;
-let lastSignal: Deferred<unknown>;
+let lastSignal: PromiseWithResolvers<unknown>;
 const ended: (string | undefined)[] = [];
 
 const unimplemented = () => {
@@ -249,7 +248,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
     });
 
     it("abort their signal at the deadline, with Go's text", async () => {
-      lastSignal = deferred();
+      lastSignal = Promise.withResolvers();
       // This client sends the deadline but does not enforce it. A client that did might cancel before the server.
       const session = http2.connect(`http://127.0.0.1:${listener.port}`);
       const message = RangeRequest.encode({ key: Buffer.from("wait") });
@@ -298,7 +297,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
     });
 
     it("abort their signal when the caller cancels", async () => {
-      lastSignal = deferred();
+      lastSignal = Promise.withResolvers();
       const call = open();
       call.on("error", () => {});
       call.on("data", () => {});
@@ -384,8 +383,8 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
   });
 
   it("stop() ends streams and waiting calls at once, and waits for pending responses", async () => {
-    const answers = deferred();
-    const arrived = deferred();
+    const answers = Promise.withResolvers<void>();
+    const arrived = Promise.withResolvers<void>();
     let waiting = 0;
     const arrive = () => {
       if (++waiting === 3) arrived.resolve();

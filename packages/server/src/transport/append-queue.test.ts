@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { type Deferred, deferred, yieldToEventLoop } from "../lib/wait.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { Entry, Message, MessageType } from "../pb/raftpb.ts";
 import { AppendQueue } from "./append-queue.ts";
 import { JOINED_APPEND_BYTES, STREAM_WAITING_BYTES_MAX } from "./limits.ts";
@@ -11,10 +11,10 @@ function append(index: number, { term = 1, data = new Uint8Array(1) } = {}): Mes
 
 function setUp() {
   const posted: Message[] = [];
-  let answer: Deferred<boolean> = deferred();
+  let answer: PromiseWithResolvers<boolean> = Promise.withResolvers();
   const queue = new AppendQueue((message) => {
     posted.push(message);
-    answer = deferred();
+    answer = Promise.withResolvers();
     return answer.promise;
   });
   const respond = (isTaken: boolean): Promise<void> => {

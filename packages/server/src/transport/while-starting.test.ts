@@ -2,11 +2,10 @@ import { once } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, it } from "vitest";
-import { deferred } from "../lib/wait.ts";
 import { PeerClient, whileStarting } from "./index.ts";
 
 it("a starting member says at once that it has no member list, and answers other requests once it runs", async () => {
-  const started = deferred<Awaited<Parameters<typeof whileStarting>[0]>>();
+  const started = Promise.withResolvers<Awaited<Parameters<typeof whileStarting>[0]>>();
   await using server = http.createServer(whileStarting(started.promise));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const urls = [`http://127.0.0.1:${(server.address() as AddressInfo).port}`];

@@ -2,7 +2,7 @@
 import { STATUS_CODES } from "node:http";
 import { finished } from "node:stream/promises";
 import { Code } from "@etcd-ts/client/wire";
-import { deferred, orAborted, yieldToEventLoop } from "../../lib/wait.ts";
+import { orAborted, yieldToEventLoop } from "../../lib/wait.ts";
 import type { HttpRequest, HttpResponse, StatusError } from "../../rpc/index.ts";
 import { answer } from "../http/responses.ts";
 import { JSON_PART_BYTES } from "./json-stream.ts";
@@ -145,7 +145,7 @@ export class HttpCarrier implements Carrier {
   async #writeText(text: string): Promise<void> {
     this.#signal.throwIfAborted();
     if (this.#response.write(text)) return;
-    const drained = deferred();
+    const drained = Promise.withResolvers<void>();
     this.#response.once("drain", drained.resolve);
     await orAborted(drained.promise, this.#signal);
   }

@@ -27,7 +27,6 @@ import { WebSocket } from "ws";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { JsonError, parseJson } from "../../lib/json.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { deferred } from "../../lib/wait.ts";
 import {
   EncodedMessage,
   HTTP_BODY_TIMEOUT_MS,
@@ -46,8 +45,8 @@ const unimplemented = () => {
   throw new StatusError(Code.Unimplemented, "not in this test");
 };
 
-const compacting = deferred();
-const compactionEnded = deferred();
+const compacting = Promise.withResolvers<void>();
+const compactionEnded = Promise.withResolvers<void>();
 const seen: { token?: string | undefined; accept?: string | undefined } = {};
 const kv = serve(KV, {
   range(request, call) {
@@ -410,7 +409,7 @@ describe("the JSON gateway over a WebSocket", () => {
       headers,
     });
     const messages: string[] = [];
-    let wake = deferred();
+    let wake = Promise.withResolvers<void>();
     socket.on("message", (data) => {
       messages.push(data.toString());
       wake.resolve();
@@ -419,7 +418,7 @@ describe("the JSON gateway over a WebSocket", () => {
     const next = async () => {
       while (messages.length === 0 && socket.readyState !== WebSocket.CLOSED) {
         await wake.promise;
-        wake = deferred();
+        wake = Promise.withResolvers<void>();
       }
       return messages.shift();
     };
@@ -465,7 +464,7 @@ describe("the JSON gateway over a WebSocket", () => {
   });
 
   it("ends a waiting call whose client sends more messages and disconnects", async () => {
-    const waiting = deferred<AbortSignal>();
+    const waiting = Promise.withResolvers<AbortSignal>();
     onWaiting = waiting.resolve;
     const { socket } = await open("/v3/election/campaign");
     socket.send("{}");
@@ -498,7 +497,7 @@ it("ends the call of a client that has closed its sending side", async () => {
 });
 
 it.each(["campaign", "observe"])("ends %s when its client sends extra data and disconnects", async (method) => {
-  const waiting = deferred<AbortSignal>();
+  const waiting = Promise.withResolvers<AbortSignal>();
   onWaiting = waiting.resolve;
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
   socket.write(`POST /v3/election/${method} HTTP/1.1\r\nHost: a\r\nContent-Length: 200002\r\n\r\n{}`);

@@ -4,7 +4,7 @@
  * own port: it calls the same handlers directly, with the same checks.
  */
 import { ServerResponse } from "node:http";
-import { type Deferred, deferred, Slots } from "../../lib/wait.ts";
+import { Slots } from "../../lib/wait.ts";
 import {
   canceledError,
   endingStatus,
@@ -46,7 +46,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   const slots = new Slots(options.concurrentStreamsMax);
   const calls = new Set<GatewayCall>();
-  let allEnded: Deferred | undefined;
+  let allEnded: PromiseWithResolvers<void> | undefined;
 
   async function serve(route: Route, call: GatewayCall, carrier: Carrier): Promise<void> {
     calls.add(call);
@@ -108,7 +108,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     handler,
     async stop(graceMs) {
       if (calls.size === 0) return;
-      allEnded = deferred();
+      allEnded = Promise.withResolvers<void>();
       const timer = options.clock.after(graceMs, () => allEnded?.resolve());
       for (const call of [...calls]) {
         if (!isShort(call) || !call.hasRequest) call.end(stoppedError());

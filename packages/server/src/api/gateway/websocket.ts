@@ -5,7 +5,6 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { type RawData, WebSocket, WebSocketServer } from "ws";
-import { deferred } from "../../lib/wait.ts";
 import { canceledError, type HttpRequest, type HttpResponse, type StatusError } from "../../rpc/index.ts";
 import { type Carrier, joinParts, unaryErrorJson, streamErrorJson } from "./carrier.ts";
 
@@ -55,7 +54,7 @@ export class WebSocketCarrier implements Carrier {
   readonly pieces: AsyncIterable<string>;
   readonly #socket: WebSocket;
   #unread = "";
-  #arrived = deferred();
+  #arrived = Promise.withResolvers<void>();
   #isInputNeeded = true;
 
   /** `onClose` is called when the connection has ended. */
@@ -92,7 +91,7 @@ export class WebSocketCarrier implements Carrier {
           if (this.#socket.isPaused) this.#socket.resume();
           yield text;
         } else if (this.#socket.readyState === WebSocket.OPEN) {
-          this.#arrived = deferred();
+          this.#arrived = Promise.withResolvers<void>();
           await this.#arrived.promise;
         } else return;
       }

@@ -16,7 +16,6 @@ import { ServerResponse } from "node:http";
 import type { HeapProfiler, Profiler, Runtime } from "node:inspector";
 import type { Session } from "node:inspector/promises";
 import type { Clock } from "../../lib/clock.ts";
-import { deferred } from "../../lib/wait.ts";
 import { type HttpRequest, type HttpResponse, reserveConnection, whenInputEnds } from "../../rpc/index.ts";
 import { encodeProfile, type ProfileContent, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
 import { answer, httpError, type Route, redirect, sendText } from "./responses.ts";
@@ -227,7 +226,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
   const trace: Route = async (_request, response, { query }) => {
     if (isTracing) return refuse(response, 500, "Could not enable tracing: tracing is already enabled");
     isTracing = true;
-    const complete = deferred();
+    const complete = Promise.withResolvers<void>();
     const events: string[] = [];
     let bytes = 0;
     const full = new AbortController();

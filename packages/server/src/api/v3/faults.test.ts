@@ -9,7 +9,7 @@ import type { EtcdServer } from "../../etcdserver/index.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { systemRandom } from "../../lib/random.ts";
-import { deferred, CallbackResult } from "../../lib/wait.ts";
+import { CallbackResult } from "../../lib/wait.ts";
 import { createRpcServer, OnePortListener, type RpcServer, type ServiceRegistration } from "../../rpc/index.ts";
 import { createRpcServer as createGrpcJsServer } from "../../rpc/testing/grpc-js-server.ts";
 import { createGateway } from "../gateway/gateway.ts";
@@ -113,7 +113,7 @@ describe.each([
     it("ends each call without revealing the exception, and leaves other streams open", async () => {
       // A client that waits during the whole test must still be connected at the end.
       const other = client.makeServerStreamRequest(Health.methods.watch.path, asIs, asIs, Buffer.alloc(0));
-      const first = deferred<Buffer>();
+      const first = Promise.withResolvers<Buffer>();
       other.on("data", (bytes: Buffer) => first.resolve(bytes));
       let otherEnd: unknown;
       other.on("error", (error) => {

@@ -7,7 +7,7 @@ import { Code, EtcdError } from "@etcd-ts/client/wire";
 import * as wire from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { formatLogTime, goDuration } from "../../lib/go-format.ts";
-import { deferred, CallbackResult } from "../../lib/wait.ts";
+import { CallbackResult } from "../../lib/wait.ts";
 import { putSize, putText, textOf, txnText } from "../../pb/text.ts";
 import {
   type CallContext,
@@ -96,7 +96,7 @@ export function withLeaderWatch(registration: ServiceRegistration, monitor: Lead
     const run = handlers[name] as StreamHandler<MethodDescriptor>;
     const guarded: StreamHandler<MethodDescriptor> = async (requests, out, call) => {
       if (!requiresLeader(call)) return run(requests, out, call);
-      const cut = deferred<never>();
+      const cut = Promise.withResolvers<never>();
       const unwatch = monitor.watch((reason) => cut.reject(reason));
       const running = run(requests, out, call);
       // After a cut, the transport ends the call and its handler; the handler's outcome is ignored then.

@@ -1,6 +1,5 @@
 /** grpc.health.v1 service. It has one status for the whole server, with an empty service name. */
 import { Code, Health, ServingStatus } from "@etcd-ts/client/wire";
-import { deferred } from "../../lib/wait.ts";
 import { type ServiceRegistration, StatusError, serve } from "../../rpc/index.ts";
 import type { ApiDeps } from "./context.ts";
 
@@ -34,13 +33,13 @@ export function healthService({ logger }: ApiDeps, state: ServingState): Service
     },
     async watch(requests, out, call) {
       for await (const request of requests) {
-        let changed = deferred();
+        let changed = Promise.withResolvers<void>();
         const unsubscribe = state.onChange(() => changed.resolve());
         const onAbort = () => changed.resolve();
         call.signal.addEventListener("abort", onAbort, { once: true });
         try {
           while (!call.signal.aborted) {
-            changed = deferred();
+            changed = Promise.withResolvers<void>();
             const status = request.service === "" ? state.status : ServingStatus.ServiceUnknown;
             if (!out.write({ status })) await out.drained();
             await changed.promise;

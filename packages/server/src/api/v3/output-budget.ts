@@ -3,13 +3,13 @@
  * units; callers that exceed it wait for a later turn in FIFO order. A thousand watchers thus delay a write by a few
  * milliseconds at a time, not until all their output has been sent.
  */
-import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 
 export class OutputBudget {
   readonly #unitsMax: number;
   #left: number;
   #isRefilling = false;
-  readonly #waiting = new Set<Deferred>();
+  readonly #waiting = new Set<PromiseWithResolvers<void>>();
 
   constructor(unitsMax: number) {
     this.#unitsMax = unitsMax;
@@ -29,7 +29,7 @@ export class OutputBudget {
 
   /** Resolves in a turn with budget left. The caller must do its work, and pay for it, without waiting in between. */
   next(): Promise<void> {
-    const waiter = deferred();
+    const waiter = Promise.withResolvers<void>();
     this.#waiting.add(waiter);
     if (!this.#isRefilling) void this.#refill();
     return waiter.promise;

@@ -13,7 +13,7 @@ import type { EtcdServer } from "../../etcdserver/index.ts";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { SeededRandom } from "../../lib/testing/seeded-random.ts";
-import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type CallContext,
   canceledError,
@@ -105,7 +105,7 @@ function setup({ messageBytesMax = 1 << 20, isSlow = false, isLoginPending = fal
     config: { ...configFromArguments([]), messageBytesMax, watchProgressNotifyIntervalMs: 1000 },
   });
   const requests: WatchRequest[] = [];
-  let more: Deferred<void> = deferred();
+  let more: PromiseWithResolvers<void> = Promise.withResolvers<void>();
   let isHalfClosed = false;
   const abort = new AbortController();
   async function* read(): AsyncGenerator<WatchRequest> {
@@ -115,12 +115,12 @@ function setup({ messageBytesMax = 1 << 20, isSlow = false, isLoginPending = fal
       else if (isHalfClosed) return;
       else {
         await more.promise;
-        more = deferred();
+        more = Promise.withResolvers<void>();
       }
     }
   }
   const sent: WatchResponse[] = [];
-  let drained = deferred();
+  let drained = Promise.withResolvers<void>();
   const out: ResponseSink<Init<WatchResponse>> = {
     write(message) {
       const bytes =
@@ -163,7 +163,7 @@ function setup({ messageBytesMax = 1 << 20, isSlow = false, isLoginPending = fal
     },
     async drain() {
       drained.resolve();
-      drained = deferred();
+      drained = Promise.withResolvers<void>();
       await yieldToEventLoop();
     },
   };

@@ -22,7 +22,6 @@ import type { Identity, PermissionChanges } from "../../auth/index.ts";
 import type { EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { deferred } from "../../lib/wait.ts";
 import { piecesOf, type WatchDelivery, type WatchStream } from "../../mvcc/index.ts";
 import {
   type CallContext,
@@ -99,12 +98,12 @@ class WatchSession {
   #checkedChanges: number;
   /** Undefined until a watcher is created while auth is enabled. */
   #identity: Identity | undefined;
-  #wake = deferred();
+  #wake = Promise.withResolvers<void>();
   #ticker: Timer | undefined;
   readonly #budget: OutputBudget;
   readonly #headers: Headers;
   /** Rejected by errors outside the send loop. */
-  readonly #failed = deferred<never>();
+  readonly #failed = Promise.withResolvers<never>();
 
   constructor(deps: ApiDeps, shared: { budget: OutputBudget; headers: Headers }, out: Sink, call: CallContext) {
     this.#deps = deps;
@@ -231,7 +230,7 @@ class WatchSession {
       if (state === "full") await this.#out.drained();
       if (state === "empty") {
         await this.#wake.promise;
-        this.#wake = deferred();
+        this.#wake = Promise.withResolvers<void>();
       }
     }
   }

@@ -7,7 +7,7 @@ import path from "node:path";
 import { publish } from "@etcd-ts/formats/publish";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
-import { deferred, orAborted } from "../../lib/wait.ts";
+import { orAborted } from "../../lib/wait.ts";
 import type { Backend } from "../../storage/index.ts";
 import type { PeerRelease } from "../transport.ts";
 
@@ -26,7 +26,7 @@ export class PeerReleases {
   readonly #logger: Logger;
   readonly #current: Map<bigint, PeerRelease>;
   #storedText: string;
-  #changed = deferred();
+  #changed = Promise.withResolvers<void>();
 
   constructor(file: string, logger: Logger) {
     this.#logger = logger;
@@ -51,7 +51,7 @@ export class PeerReleases {
   /** Must be called when the members have changed. */
   changed(): void {
     this.#changed.resolve();
-    this.#changed = deferred();
+    this.#changed = Promise.withResolvers<void>();
   }
 
   untilChanged(stop: AbortSignal): Promise<void> {

@@ -19,7 +19,6 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { repeat } from "../../lib/scheduling/repeat.ts";
-import { type Deferred, deferred } from "../../lib/wait.ts";
 import { type ConfChange, type Entry, EntryType, type Message, MessageType, type Snapshot } from "../../pb/raftpb.ts";
 import {
   LOCAL_APPEND_THREAD,
@@ -141,9 +140,9 @@ export class RaftLoop {
    * the older saves.
    */
   #appends: Append[] = [];
-  #saved: Deferred | undefined;
+  #saved: PromiseWithResolvers<void> | undefined;
   readonly #stop = new AbortController();
-  readonly #end: Deferred = deferred();
+  readonly #end: PromiseWithResolvers<void> = Promise.withResolvers<void>();
 
   constructor(deps: RaftLoopDeps) {
     this.#deps = deps;
@@ -236,7 +235,7 @@ export class RaftLoop {
   async stop(): Promise<void> {
     this.#finish(undefined);
     if (this.#appends.length > 0) {
-      this.#saved ??= deferred();
+      this.#saved ??= Promise.withResolvers<void>();
       await this.#saved.promise;
     }
   }

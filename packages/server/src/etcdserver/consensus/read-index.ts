@@ -9,7 +9,6 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { backlog } from "../../lib/scheduling/backlog.ts";
 import { goDuration } from "../../lib/go-format.ts";
-import { type Deferred, deferred } from "../../lib/wait.ts";
 import type { ReadState } from "../../raft/index.ts";
 import { READ_INDEX_RETRY_MS, READS_PER_ROUND_MAX, READS_RELEASED_AT_ONCE } from "../limits.ts";
 import { traceIfLong } from "../trace.ts";
@@ -28,18 +27,18 @@ export interface ReadIndexDeps extends Pick<Environment, "clock" | "logger" | "o
 interface Round {
   /** IDs of the requests so far. A response to any of them counts, or a slow link would fail every read. */
   readonly ids: bigint[];
-  readonly index: Deferred<number>;
+  readonly index: PromiseWithResolvers<number>;
 }
 
 /** Reads that wait for one round. They are released in groups, so that thousands do not block the event loop. */
 class Readers {
-  readonly #groups: Deferred[] = [];
+  readonly #groups: PromiseWithResolvers<void>[] = [];
   #count = 0;
 
   add(): Promise<void> {
     if (this.#count === READS_PER_ROUND_MAX) return Promise.reject(new EtcdError("TooManyRequests"));
-    if (this.#count++ % READS_RELEASED_AT_ONCE === 0) this.#groups.push(deferred());
-    return (this.#groups.at(-1) as Deferred).promise;
+    if (this.#count++ % READS_RELEASED_AT_ONCE === 0) this.#groups.push(Promise.withResolvers<void>());
+    return (this.#groups.at(-1) as PromiseWithResolvers<void>).promise;
   }
 
   resolve(): void {
@@ -50,7 +49,7 @@ class Readers {
     void this.#release((group) => group.reject(error));
   }
 
-  async #release(settle: (group: Deferred) => void): Promise<void> {
+  async #release(settle: (group: PromiseWithResolvers<void>) => void): Promise<void> {
     for (const group of this.#groups) {
       if (group !== this.#groups[0]) await backlog.next(this);
       settle(group);
@@ -63,7 +62,7 @@ export class ReadIndex {
   /** Waiters of the next round; undefined if there are none. */
   #next: Readers | undefined;
   /** Resolved when the next round confirms the leader, for callers that do not wait for apply. */
-  #nextConfirmation: Deferred | undefined;
+  #nextConfirmation: PromiseWithResolvers<void> | undefined;
   /** Starts the next round early, while the readers of the last one still wait for apply. */
   #startNextRound: (() => void) | undefined;
   #round: Round | undefined;
@@ -86,7 +85,7 @@ export class ReadIndex {
   /** Resolves when a quorum has confirmed the leader, however far apply lags. */
   confirmLeader(): Promise<void> {
     if (this.#stopError) return Promise.reject(this.#stopError);
-    this.#nextConfirmation ??= deferred();
+    this.#nextConfirmation ??= Promise.withResolvers<void>();
     const { promise } = this.#nextConfirmation;
     this.#startNextRound?.();
     if (!this.#isRunning) void this.#run();
@@ -187,7 +186,7 @@ export class ReadIndex {
 
   async #confirmedIndex(): Promise<number> {
     const { clock, logger, observer, timeoutMs } = this.#deps;
-    const round: Round = { ids: [], index: deferred<number>() };
+    const round: Round = { ids: [], index: Promise.withResolvers<number>() };
     this.#round = round;
     this.#request(round);
 

@@ -5,7 +5,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { CallbackResult, type Deferred, deferred, orAborted, withEitherSignal } from "../../lib/wait.ts";
+import { CallbackResult, orAborted, withEitherSignal } from "../../lib/wait.ts";
 import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { NUMBER_END } from "./request-ids.ts";
 
@@ -224,7 +224,7 @@ export class PendingRequests<R> {
 /** Waits for an applied index. There are few waiters at a time, so a plain set is enough. */
 export class IndexWaiters {
   #reached = 0;
-  readonly #waiting = new Set<{ readonly index: number; readonly done: Deferred }>();
+  readonly #waiting = new Set<{ readonly index: number; readonly done: PromiseWithResolvers<void> }>();
   /** Lower bound of all waiters' indexes. */
   #nearestIndex = Number.POSITIVE_INFINITY;
 
@@ -251,7 +251,7 @@ export class IndexWaiters {
   /** Rejects with the signal's reason if it is aborted first. */
   wait(index: number, signal?: AbortSignal): Promise<void> {
     if (index <= this.#reached) return Promise.resolve();
-    const waiter = { index, done: deferred() };
+    const waiter = { index, done: Promise.withResolvers<void>() };
     this.#waiting.add(waiter);
     this.#nearestIndex = Math.min(this.#nearestIndex, index);
     if (!signal) return waiter.done.promise;

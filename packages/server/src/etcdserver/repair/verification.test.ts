@@ -4,7 +4,7 @@ import { configFromArguments } from "../../config/testing/from-arguments.ts";
 import { DivergenceError } from "../../lib/damage.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
-import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import { VERIFICATION_RETRY_MS } from "../limits.ts";
 import { Verification, type VerificationDeps } from "./verification.ts";
 
@@ -41,7 +41,7 @@ function setUp(hashes: Record<string, number>, markerName?: string) {
     return { hash, compactRevision: -1, revision: at || currentRevision, currentRevision };
   };
   const catchUp = async (id: bigint) => {
-    if (id === state.stalledId) await deferred().promise;
+    if (id === state.stalledId) await Promise.withResolvers<void>().promise;
     return `${id}` in hashes ? false : undefined;
   };
   const store = {

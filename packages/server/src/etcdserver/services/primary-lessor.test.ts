@@ -2,7 +2,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { EXPIRED_LEASE_SCAN_MS, Lessor } from "../../lease/index.ts";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import type { BackendTxn } from "../../storage/index.ts";
 import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS } from "../limits.ts";
 import { PrimaryLessor, type PrimaryLessorDeps } from "./primary-lessor.ts";
@@ -20,7 +20,7 @@ async function setUp(count: number) {
   for (const id of ids) lessor.grant(tx, { id, ttlSeconds: 1 });
 
   const proposed: bigint[] = [];
-  const proposalsEnd = deferred();
+  const proposalsEnd = Promise.withResolvers<void>();
   const proposeLocally = ({ leaseRevoke }: { leaseRevoke: { id: bigint } }): Promise<void> => {
     proposed.push(leaseRevoke.id);
     return proposalsEnd.promise;

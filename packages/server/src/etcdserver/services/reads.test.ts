@@ -2,13 +2,12 @@ import { EtcdError, RangeRequest, RangeResponse, TxnRequest, TxnResponse } from 
 import { expect, it, vi } from "vitest";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { deferred } from "../../lib/wait.ts";
 import { Headers } from "../headers.ts";
 import { decodeAnswer, Reads, type ReadsDeps } from "./reads.ts";
 
 function setUp() {
-  const agreed = deferred();
-  const found = deferred<{ revision: number; pairs: number; count: number; pieces: Uint8Array[] }>();
+  const agreed = Promise.withResolvers<void>();
+  const found = Promise.withResolvers<{ revision: number; pairs: number; count: number; pieces: Uint8Array[] }>();
   const auth = {
     isEnabled: false,
     checkTxn() {

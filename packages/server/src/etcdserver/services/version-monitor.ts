@@ -2,7 +2,7 @@
 import { DowngradeAction, type DowngradeRequest, type DowngradeResponse, EtcdError } from "@etcd-ts/client/wire";
 import type { Logger } from "../../lib/log.ts";
 import type { Release } from "../../lib/releases.ts";
-import { deferred, orAborted } from "../../lib/wait.ts";
+import { orAborted } from "../../lib/wait.ts";
 import {
   allowedDowngradeVersion,
   type Cluster,
@@ -38,7 +38,7 @@ export interface VersionMonitorDeps {
 export class VersionMonitor {
   readonly #deps: VersionMonitorDeps;
   /** Ends the current pause. Each pause has its own, because a promise keeps every wait on it until it settles. */
-  #wake = deferred();
+  #wake = Promise.withResolvers<void>();
 
   constructor(deps: VersionMonitorDeps) {
     this.#deps = deps;
@@ -122,7 +122,7 @@ export class VersionMonitor {
     const { cluster, leadership, proposals, reads, transport } = this.#deps;
     const { clock, logger } = this.#deps.env;
     while (!stop.aborted) {
-      this.#wake = deferred();
+      this.#wake = Promise.withResolvers<void>();
       const timer = clock.after(CLUSTER_VERSION_CHECK_MS, this.#wake.resolve);
       await orAborted(this.#wake.promise, stop).catch(() => {});
       timer.cancel();

@@ -3,7 +3,7 @@
  * that a compaction should not remove yet.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
-import { type Deferred, deferred, orAborted } from "../../lib/wait.ts";
+import { orAborted } from "../../lib/wait.ts";
 import { ANSWER_UNCOUNTED_BYTES, READS_BYTES_MAX } from "../limits.ts";
 import type { Memory } from "./read.ts";
 
@@ -11,7 +11,7 @@ export class OpenReads {
   readonly answerBytesMax: number;
   readonly #all = new Set<OpenRead>();
   /** Resolved when the next read ends. */
-  #ended: Deferred | undefined;
+  #ended: PromiseWithResolvers<void> | undefined;
   /** Bytes held by all reads. */
   bytes = 0;
 
@@ -35,7 +35,7 @@ export class OpenReads {
   /** Resolves when there are no reads below `revision`. Rejects with the signal's reason. */
   async untilNoneBefore(revision: number, signal: AbortSignal): Promise<void> {
     while ([...this.#all].some((read) => read.revision < revision)) {
-      this.#ended ??= deferred();
+      this.#ended ??= Promise.withResolvers<void>();
       await orAborted(this.#ended.promise, signal);
     }
   }

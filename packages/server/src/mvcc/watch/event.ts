@@ -135,16 +135,16 @@ export function sizeOfEvents(events: readonly WatchEvent[]): number {
 
 /**
  * Small events are written one after another into a block, so that {@link piecesOf} can merge them. An event keeps its
- * whole block in memory, so blocks are no larger than those of Node's buffer pool.
+ * whole block in memory, so blocks are small, and do not come from the larger ones of Node's buffer pool.
  */
 const BLOCK_BYTES = 8 * 1024;
 let block = Buffer.alloc(0);
 let blockUsed = 0;
 
 function allocateEvent(isDelete: boolean, revision: number, bytes: number): WatchEvent {
-  if (bytes >= BLOCK_BYTES / 2) return new WatchEvent(isDelete, revision, Buffer.allocUnsafe(bytes), 0, bytes);
+  if (bytes >= BLOCK_BYTES / 2) return new WatchEvent(isDelete, revision, Buffer.allocUnsafeSlow(bytes), 0, bytes);
   if (blockUsed + bytes > block.length) {
-    block = Buffer.allocUnsafe(BLOCK_BYTES);
+    block = Buffer.allocUnsafeSlow(BLOCK_BYTES);
     blockUsed = 0;
   }
   blockUsed += bytes;

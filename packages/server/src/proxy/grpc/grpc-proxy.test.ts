@@ -18,7 +18,6 @@ import { FakeServer, type FakeStream, Status } from "../../../../client/src/test
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { systemRandom } from "../../lib/random.ts";
-import { deferred } from "../../lib/wait.ts";
 import { runGrpcProxy } from "./index.ts";
 import { FORWARDED_PER_CONNECTION_MAX, WAITING_RENEWALS_MAX } from "./limits.ts";
 
@@ -272,7 +271,7 @@ describe("etcd grpc-proxy", () => {
 
   it("forwards a limited number of calls for each connection", async () => {
     await using member = await FakeServer.start();
-    const released = deferred();
+    const released = Promise.withResolvers<void>();
     let reads = 0;
     member
       .on(KV.methods.put, () => ({}))

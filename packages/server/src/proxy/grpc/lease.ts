@@ -6,7 +6,6 @@ import { type Client, type Duplex, EtcdError } from "@etcd-ts/client";
 import { isBrokenConnection } from "@etcd-ts/client/internal";
 import { type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
-import { type Deferred, deferred } from "../../lib/wait.ts";
 import { OrderedAnswers, type ServiceHandlers, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { WAITING_RENEWALS_MAX } from "./limits.ts";
 import { forwardingService, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
@@ -23,7 +22,7 @@ class SharedRenewals {
   readonly #clock: Clock;
   readonly #token: string | undefined;
   readonly #stop = new AbortController();
-  readonly #waiting = new Map<bigint, Deferred<LeaseKeepAliveResponse>>();
+  readonly #waiting = new Map<bigint, PromiseWithResolvers<LeaseKeepAliveResponse>>();
   #stream: Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse> | undefined;
   #isRunning = false;
   /** Number of client streams that share this stream to the cluster. */
@@ -38,7 +37,7 @@ class SharedRenewals {
   renew(id: bigint): Promise<LeaseKeepAliveResponse> {
     let renewal = this.#waiting.get(id);
     if (!renewal) {
-      renewal = deferred();
+      renewal = Promise.withResolvers();
       renewal.promise.catch(() => {}); // all clients that wait for it may have gone
       this.#waiting.set(id, renewal);
       this.#stream?.write({ id });

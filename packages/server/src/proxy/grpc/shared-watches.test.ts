@@ -3,7 +3,7 @@ import type { Keyspace } from "@etcd-ts/client";
 import { EventType, WatchResponse } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { VirtualClock } from "../../lib/testing/virtual-clock.ts";
-import { deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import { CLUSTER_WATCH_COST_BYTES, UNREAD_WATCH_MS } from "./limits.ts";
 import { Batch, type Receiver, SharedWatches } from "./shared-watches.ts";
 
@@ -37,7 +37,7 @@ function setUp() {
 
 /** Returns a receiver that is full after each batch, until `reading` is resolved. */
 function slowReceiver() {
-  const reading = deferred();
+  const reading = Promise.withResolvers<void>();
   const receiver: Receiver & { chargedBytes: number } = {
     key,
     rangeEnd: Buffer.alloc(0),

@@ -19,7 +19,6 @@ import { backlog } from "../../lib/scheduling/backlog.ts";
 import { copyBytes, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
-import { deferred } from "../../lib/wait.ts";
 import {
   type CallContext,
   SharedMessage,
@@ -147,7 +146,7 @@ class WatchStream {
   readonly #call: CallContext;
   readonly #watchers = new Map<bigint, ClientWatcher>();
   readonly #progress: Progress<ClientWatcher>;
-  readonly #failure = deferred<never>();
+  readonly #failure = Promise.withResolvers<never>();
   #isOver = false;
   #nextId = 0n;
 

@@ -1,7 +1,6 @@
 import { KV, RangeRequest, Watch, WatchRequest } from "@etcd-ts/client/wire";
 import { expect, it, vi } from "vitest";
 import { BACKLOG_TURN_MS, INPUT_SLICE_MS } from "../../lib/scheduling/backlog.ts";
-import { deferred } from "../../lib/wait.ts";
 import { EncodedMessage, type MethodDescriptor, type ResponseSink, SharedMessage } from "../handlers.ts";
 import { GrpcCall } from "./call.ts";
 import { messagePrefix } from "./framing.ts";
@@ -10,7 +9,7 @@ const framed = (message: Uint8Array): Buffer => Buffer.concat([messagePrefix(mes
 
 /** Begins a call on a stream without send window. */
 function begin(method: MethodDescriptor, handler: unknown, monotonicMs = () => 0) {
-  const finished = deferred<unknown>();
+  const finished = Promise.withResolvers<unknown>();
   const stream = {
     hold: () => true,
     chargeMemory() {},

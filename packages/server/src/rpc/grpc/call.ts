@@ -9,7 +9,7 @@ import { Code } from "@etcd-ts/client/wire";
 import { backlog, INPUT_SLICE_MS } from "../../lib/scheduling/backlog.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { PIECE_COST_BYTES } from "../../lib/scheduling/memory-budget.ts";
-import { CallbackResult, type Deferred, deferred, type ResultListener } from "../../lib/wait.ts";
+import { CallbackResult, type ResultListener } from "../../lib/wait.ts";
 import {
   type CallContext,
   type CallMetadata,
@@ -95,11 +95,11 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #unsplit: Buffer[] | undefined;
   #isRequestEnded = false;
   /** Set while the handler waits for a message. */
-  #reader: Deferred<IteratorResult<unknown>> | undefined;
+  #reader: PromiseWithResolvers<IteratorResult<unknown>> | undefined;
   /** End of the time slice in which the handler may read queued messages without yielding. */
   #sliceEndMs: number | undefined;
-  #drain: Deferred<void> | undefined;
-  #sent: Deferred<void> | undefined;
+  #drain: PromiseWithResolvers<void> | undefined;
+  #sent: PromiseWithResolvers<void> | undefined;
 
   constructor(options: CallOptions, stream: ServerStream, head: RequestHead, peer: PeerInfo) {
     const { method, metadata, timeoutMs } = head;
@@ -356,7 +356,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       if (!message.isHeld) stream.chargeQueue();
       if (this.over) throw this.over;
       if (!hasSpace) {
-        this.#drain ??= deferred();
+        this.#drain ??= Promise.withResolvers<void>();
         await this.#drain.promise;
       }
       // Do not pause after the last part of a held response, so that the trailers are sent together with that part.
@@ -433,7 +433,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     if (this.#unread?.length || this.#unsplit?.length) return this.#nextUnread();
     if (this.#isRequestEnded) return Promise.resolve(NO_MORE_MESSAGES);
     this.#sliceEndMs = undefined;
-    this.#reader = deferred();
+    this.#reader = Promise.withResolvers();
     return this.#reader.promise;
   }
 
@@ -475,7 +475,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       drained: () => {
         if (this.over) return Promise.reject(this.over);
         if (canWrite || !stream.needsDrain) return Promise.resolve();
-        this.#drain ??= deferred();
+        this.#drain ??= Promise.withResolvers<void>();
         return this.#drain.promise;
       },
       sent: () => this.#untilSent(),
@@ -488,7 +488,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   /** Resolves when everything written has been sent. */
   #untilSent(): Promise<void> {
     if (this.over) return Promise.reject(this.over);
-    const sent = deferred<void>();
+    const sent = Promise.withResolvers<void>();
     this.#sent = sent;
     this.#stream.whenSent(() => sent.resolve());
     return sent.promise;

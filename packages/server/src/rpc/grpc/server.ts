@@ -3,7 +3,6 @@ import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Code } from "@etcd-ts/client/wire";
 import { InvariantError } from "../../lib/assert.ts";
-import { type Deferred, deferred } from "../../lib/wait.ts";
 import { startExchange } from "../exchange.ts";
 import type { CallMetadata, PeerInfo } from "../handlers.ts";
 import type { HttpHandler } from "../http.ts";
@@ -50,7 +49,7 @@ class GrpcServer implements RpcServer {
   readonly #serviceNames = new Set<string>();
   readonly #connections = new Set<ServerConnection>();
   #isStopping = false;
-  #stopped: Deferred<void> | undefined;
+  #stopped: PromiseWithResolvers<void> | undefined;
 
   constructor(options: RpcServerOptions) {
     this.#options = options;
@@ -175,7 +174,7 @@ class GrpcServer implements RpcServer {
         if (events instanceof GrpcCall) events.stop(this.#options.waitingMethods);
     }
     if (this.#connections.size === 0) return;
-    this.#stopped = deferred();
+    this.#stopped = Promise.withResolvers<void>();
     const timer = this.#options.clock.after(graceMs, () => this.destroy());
     await this.#stopped.promise;
     timer.cancel();

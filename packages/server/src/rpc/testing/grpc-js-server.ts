@@ -21,7 +21,7 @@ import {
 } from "@grpc/grpc-js";
 import { Code } from "@etcd-ts/client/wire";
 import { asBuffer } from "../../lib/bytes.ts";
-import { type Deferred, deferred, CallbackResult } from "../../lib/wait.ts";
+import { CallbackResult } from "../../lib/wait.ts";
 import {
   type CallContext,
   type CallMetadata,
@@ -173,7 +173,7 @@ class GrpcJsServer implements RpcServer {
   }
 
   async stop(graceMs: number): Promise<void> {
-    const done = deferred();
+    const done = Promise.withResolvers<void>();
     const timer = this.#options.clock.after(graceMs, () => this.destroy());
     this.#server.tryShutdown(() => done.resolve());
     this.#injector.drain(graceMs);
@@ -323,7 +323,7 @@ class GrpcJsServer implements RpcServer {
   ): AsyncGenerator<unknown> {
     const queue: Buffer[] = [];
     let isEnded = false;
-    let waiter: Deferred<void> | undefined;
+    let waiter: PromiseWithResolvers<void> | undefined;
     const wake = () => waiter?.resolve();
     call.on("data", (bytes: Buffer) => {
       queue.push(bytes);
@@ -344,7 +344,7 @@ class GrpcJsServer implements RpcServer {
       }
       if (context.over) throw context.over;
       if (isEnded) return;
-      waiter = deferred();
+      waiter = Promise.withResolvers<void>();
       await waiter.promise;
       waiter = undefined;
     }
@@ -355,7 +355,7 @@ class GrpcJsServer implements RpcServer {
     context: JsCall,
     call: ServerWritableStream<Buffer, Buffer> | ServerDuplexStream<Buffer, Buffer>,
   ): ResponseSink<unknown> {
-    const waiters = new Set<Deferred<void>>();
+    const waiters = new Set<PromiseWithResolvers<void>>();
     const settle = () => {
       for (const waiter of waiters) context.over ? waiter.reject(context.over) : waiter.resolve();
       waiters.clear();
@@ -370,7 +370,7 @@ class GrpcJsServer implements RpcServer {
       drained: () => {
         if (context.over) return Promise.reject(context.over);
         if (!call.writableNeedDrain) return Promise.resolve();
-        const waiter = deferred();
+        const waiter = Promise.withResolvers<void>();
         waiters.add(waiter);
         return waiter.promise;
       },

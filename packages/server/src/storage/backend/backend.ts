@@ -28,7 +28,6 @@ import type { Timer } from "../../lib/clock.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
-import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
 import { type Committed, InlineCommitter, WorkerCommitter } from "./committer.ts";
 import {
@@ -422,13 +421,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     if (!this.#isOverBufferLimit()) return undefined;
     this.#startCommit();
     if (!this.#isOverBufferLimit()) return undefined;
-    if (!this.#pressure) {
-      let resolve: () => void = () => {};
-      const promise = new Promise<void>((settle) => {
-        resolve = settle;
-      });
-      this.#pressure = { promise, resolve };
-    }
+    this.#pressure ??= Promise.withResolvers<void>();
     return this.#pressure.promise;
   }
 
@@ -473,7 +466,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   /** Serializes replacements of the file: a defragmentation during `replaceWith` would restore the old rows. */
   async #replace<T>(work: () => Promise<T>): Promise<T> {
     const before = this.#replacing;
-    const turn = deferred();
+    const turn = Promise.withResolvers<void>();
     this.#replacing = turn.promise;
     await before;
     try {

@@ -43,8 +43,6 @@ export type Store = Database<Uint8Array, Uint8Array> & {
 /** Methods of lmdb that are missing from its published types. */
 interface UntypedRootMethods {
   resetReadTxn(): void;
-  /** Replaces the read buffer of this thread with one of twice that size. */
-  _allocateGetBuffer(bytes: number): void;
 }
 
 /**
@@ -116,19 +114,6 @@ function mapBytesOf({ path: file, mapSizeBytes = DEFAULT_MAP_SIZE_BYTES }: Envir
   return Math.ceil(bytes / PAGE_BYTES_MAX) * PAGE_BYTES_MAX;
 }
 
-/** Only the part that the largest value has filled takes memory. */
-const READ_BUFFER_BYTES = 16 * 1024 * 1024;
-let hasReadBuffer = false;
-
-/**
- * Lets lmdb copy values. On Node 20, it returns those that exceed its own buffer of 16 KiB as views of the memory map,
- * and caches them by address, although a defragmentation replaces that map.
- */
-function provideReadBuffer(root: RootDatabase<Uint8Array, Uint8Array>): void {
-  if (!hasReadBuffer) (root as unknown as UntypedRootMethods)._allocateGetBuffer(READ_BUFFER_BYTES / 2);
-  hasReadBuffer = true;
-}
-
 export class Environment {
   readonly root: RootDatabase<Uint8Array, Uint8Array>;
   /** Indexed as in `TABLES`. */
@@ -159,7 +144,6 @@ export class Environment {
       maxReaders: READERS_MAX,
       mapSize,
     } as Parameters<typeof open>[0]) as RootDatabase<Uint8Array, Uint8Array>;
-    provideReadBuffer(this.root);
     this.descriptor = fs.openSync(options.path, "r");
     this.pageBytes = (this.root.getStats() as DbStats).pageSize;
     // Create all tables in one transaction: in a new file, each would need its own sync otherwise.

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { DamageError } from "../../lib/damage.ts";
-import { deferred, Slots, yieldToEventLoop } from "../../lib/wait.ts";
+import { Slots, yieldToEventLoop } from "../../lib/wait.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { TABLE_LIST, type Backend, type BackendSnapshot } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
@@ -170,7 +170,7 @@ class WorkerExport implements BoltExport {
   /** Lengths of the chunks received but not taken yet. */
   readonly #chunks: number[] = [];
   /** Resolved when the worker has loaded its modules. */
-  readonly #loaded = deferred();
+  readonly #loaded = Promise.withResolvers<void>();
   #isDone = false;
   #sha256: Uint8Array | undefined;
   #failure: { readonly error: unknown } | undefined;

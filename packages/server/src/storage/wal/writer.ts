@@ -69,12 +69,7 @@ interface Batch {
 }
 
 function newBatch(buffer: RecordBuffer, newSegment: SegmentName | undefined): Batch {
-  let resolve!: () => void;
-  let reject!: (error: Error) => void;
-  const done = new Promise<void>((onDone, onError) => {
-    resolve = onDone;
-    reject = onError;
-  });
+  const { promise: done, resolve, reject } = Promise.withResolvers<void>();
   // A batch without waiting callers may fail too; the next save reports the error.
   done.catch(() => {});
   return { buffer, newSegment, isLast: false, mustSync: false, mayBlock: true, done, resolve, reject };
