@@ -1,8 +1,10 @@
+import { execFileSync } from "node:child_process";
 import { expect, it } from "vitest";
 import {
   blankLine,
   commandLine,
   labelled,
+  outputLine,
   renderReport,
   type Report,
   sentence,
@@ -52,4 +54,33 @@ it("a report escapes every kind of part, but not its colours", () => {
 
 it("a report leaves out the parts whose condition is false", () => {
   expect(renderReport(PIPE, [false, [sentence("a"), undefined], blankLine])).toBe("a\n\n");
+});
+
+const RUN = "sed -i /^QUOTA=/d /etc/default/etcd && \\\n  echo 'QUOTA=8'\t>> /etc/default/etcd";
+const paste = (text: string): string => execFileSync("sh", ["-c", text], { encoding: "utf8" });
+
+it("a command of several lines is printed as it was typed", () => {
+  expect(renderReport(NARROW, commandLine(["restart", "--run=one && \\\n\ttwo", "10.0.0.1"]))).toBe(
+    "  restart --run='one && \\\n\ttwo' 10.0.0.1\n",
+  );
+});
+
+it.each([`--run=${RUN}`, RUN, "a\n\n", "'\necho forged\n'", "--run=a\n\u001b[2J", "a\r\nb", "--=\n$(id)\u202e"])(
+  "sh reads the word %j back from a printed command",
+  (word) => {
+    const text = renderReport(NARROW, commandLine(["printf", "[%s]", word]));
+    expect(text.replace(/[\n\t]/g, "")).toMatch(/^[ -~]+$/);
+    expect(paste(text)).toBe(`[${word}]`);
+  },
+);
+
+it("a command of several lines stays within a comment, and works without the comment sign", () => {
+  const word = `${RUN}\necho forged\n#`;
+  const text = renderReport(PIPE, commandLine(["printf", "%s", word]), "# ");
+  expect(paste(text)).toBe("");
+  expect(paste(text.slice("# ".length))).toBe(word);
+});
+
+it("a line of a program's output keeps its tabs, and nothing else that a terminal acts on", () => {
+  expect(renderReport(PIPE, outputLine("a\tb\r\nc\u001b"))).toBe("  a\tb\\r\\nc\\x1b\n");
 });

@@ -1,6 +1,7 @@
 // Reports for people. A command lists the parts of its report, and the kind of each part decides how it is shown: a
 // terminal wraps sentences, while commands and tables stay whole. A pipe gets each line as it is. All text is escaped.
 import type { Output } from "./io.ts";
+import { shellCommand, typedCommand } from "./shell.ts";
 import { wrap } from "./terminal-help.ts";
 import { terminalText } from "./terminal-text.ts";
 
@@ -17,7 +18,8 @@ export interface SentenceOptions {
 
 type Part =
   | ({ readonly kind: "sentence"; readonly text: string } & SentenceOptions)
-  | { readonly kind: "command"; readonly line: string; readonly lead: string }
+  | { readonly kind: "command"; readonly line: string | readonly string[]; readonly lead: string }
+  | { readonly kind: "output"; readonly line: string }
   | { readonly kind: "table"; readonly lines: readonly string[] };
 
 /** Parts in their order. `false` and `undefined` are left out, so that `condition && part` works. */
@@ -38,8 +40,15 @@ export const sentenceEndingIn = (text: string, command: string | undefined, opti
 
 export const warning = (text: string, options?: SentenceOptions): Report => sentence(`Warning: ${text}`, options);
 
-/** Returns a line to paste into a shell. @param line a result of `shellCommand` */
-export const commandLine = (line: string, lead = "  "): Report => ({ kind: "command", line, lead });
+/**
+ * Returns a command to paste into a shell.
+ * @param line a result of `shellCommand`, which stays one line, or the words of a command that the user has typed, which
+ * keep their newlines and tabs
+ */
+export const commandLine = (line: string | readonly string[], lead = "  "): Report => ({ kind: "command", line, lead });
+
+/** Returns an indented line of another program's output. Only its tabs are not escaped. */
+export const outputLine = (line: string): Report => ({ kind: "output", line });
 
 /** Returns lines whose columns are already aligned. @param rows the lines, or the text of `alignColumns` */
 export const table = (rows: string | readonly string[]): Report => ({
@@ -70,11 +79,18 @@ function sentenceLines(part: Extract<Part, { kind: "sentence" }>, columns: numbe
   return (paint?.(wrapped) ?? wrapped).split("\n").map((line, i) => (i === 0 ? lead : hang) + line);
 }
 
-function linesOf(parts: Report, columns: number | undefined): string[] {
+/** A further line of a command cannot have the prefix, which would become a part of the quoted value. */
+function commandText(line: string | readonly string[], hasPrefix: boolean): string {
+  if (typeof line === "string") return terminalText(line);
+  return hasPrefix ? shellCommand(line) : typedCommand(line);
+}
+
+function linesOf(parts: Report, columns: number | undefined, hasPrefix: boolean): string[] {
   if (!parts) return [];
-  if (!("kind" in parts)) return parts.flatMap((part) => linesOf(part, columns));
+  if (!("kind" in parts)) return parts.flatMap((part) => linesOf(part, columns, hasPrefix));
   if (parts.kind === "sentence") return sentenceLines(parts, columns);
-  if (parts.kind === "command") return [parts.lead + terminalText(parts.line)];
+  if (parts.kind === "command") return [parts.lead + commandText(parts.line, hasPrefix)];
+  if (parts.kind === "output") return [`  ${parts.line.replace(/[^\t]+/g, (text) => terminalText(text))}`];
   return parts.lines.map((line) => terminalText(line));
 }
 
@@ -84,7 +100,7 @@ function linesOf(parts: Report, columns: number | undefined): string[] {
  */
 export function renderReport({ columns }: Pick<Output, "columns">, parts: Report, prefix = ""): string {
   const room = columns === undefined ? undefined : Math.min(columns, REPORT_COLUMNS) - prefix.length;
-  return linesOf(parts, room)
+  return linesOf(parts, room, prefix !== "")
     .map((line) => `${prefix}${line}\n`)
     .join("");
 }

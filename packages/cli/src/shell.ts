@@ -4,6 +4,8 @@ import { terminalText, UNSAFE_CHARACTERS } from "./terminal-text.ts";
 
 /** zsh expands a word that starts with `=`. */
 const PLAIN = /^[\w@%+:,./-][\w@%+=:,./-]*$/;
+/** The start of `--name=value`, which needs no quotes. */
+const FLAG_NAME = /^--[\w-]+=/;
 /** PowerShell splits a word at a comma, and expands one that starts with `@`. */
 const PLAIN_ON_WINDOWS = /^[\w+:./-][\w@+=:./-]*$/;
 /** What PowerShell interprets between double quotes. It keeps the `$` of a share such as `\\host\c$\data`. */
@@ -17,7 +19,14 @@ const hasWindowsShell = (): boolean => process.platform === "win32" && !process.
  * and a word that starts with `-` may need a `--` before it: both are the caller's concern.
  */
 export const shellCommand = (words: readonly string[]): string =>
-  words.map(hasWindowsShell() ? windowsWord : shellWord).join(" ");
+  words.map((word) => (hasWindowsShell() ? windowsWord(word) : shellWord(word))).join(" ");
+
+/**
+ * Like {@link shellCommand}, but a POSIX shell gets newlines and tabs as they are, between plain quotes. The result may
+ * span lines, so it must not be escaped, indented or put into a comment.
+ */
+export const typedCommand = (words: readonly string[]): string =>
+  hasWindowsShell() ? shellCommand(words) : words.map((word) => shellWord(word, true)).join(" ");
 
 /** Sets environment variables for one result of {@link shellCommand} alone. An empty value clears a variable. */
 export function withVariables(variables: Readonly<Record<string, string>>, command: string): string {
@@ -52,9 +61,15 @@ function windowsWord(word: string): string {
   return `"${word.replace(/\\+$/, "$&$&")}"`;
 }
 
-function shellWord(word: string): string {
+function shellWord(word: string, keepsLayout = false): string {
   if (PLAIN.test(word)) return word;
-  if (terminalText(word) === word) return `'${word.replaceAll("'", "'\\''")}'`;
+  const name = FLAG_NAME.exec(word)?.[0] ?? "";
+  const value = word.slice(name.length);
+  const checked = keepsLayout ? value.replace(/[\n\t]/g, "") : value;
+  return name + (terminalText(checked) === checked ? `'${value.replaceAll("'", "'\\''")}'` : escapedWord(value));
+}
+
+function escapedWord(word: string): string {
   // dash lacks $'...', so printf makes the bytes. Only newlines at the end need $'...', because $(...) drops them.
   let end = word.length;
   while (word[end - 1] === "\n") end--;

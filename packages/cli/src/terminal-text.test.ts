@@ -25,7 +25,21 @@ test("terminalJson() escapes without changing the value", () => {
   expect(JSON.parse(json)).toEqual(value);
 });
 
-const WORDS = ["", "a b", "it's", "$(id)`id`", "*", "~", "=ls", "a\nb", "-\x1b[2J%s\\n'!1", "\udcff\u202e", "é"];
+const WORDS = [
+  "",
+  "a b",
+  "it's",
+  "$(id)`id`",
+  "*",
+  "~",
+  "=ls",
+  "--a=b c",
+  "--a=-\n1",
+  "a\nb",
+  "-\x1b[2J%s\\n'!1",
+  "\udcff\u202e",
+  "é",
+];
 
 test.for([
   ["sh", WORDS],
