@@ -32,3 +32,6 @@ export async function startMachines(count: number): Promise<Disposable & { reado
     },
   };
 }
+
+/** Runs the shell command that follows it on each file of libatomic, which Node needs and a minimal host lacks. */
+export const EACH_LIBATOMIC = "find /usr/lib* -maxdepth 2 -type f -name 'libatomic.so.1*' | xargs -rn1";
