@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { indentedScript } from "../harness/advice.ts";
+import { EACH_LIBATOMIC } from "../harness/machines.ts";
 import { realBin, runFile, until } from "../harness/processes.ts";
 import { hasSshHosts, type SshHosts, SUDO_PASSWORD, startSshHosts } from "../harness/ssh-hosts.ts";
 import { staticPod } from "../harness/static-pod.ts";
@@ -159,16 +160,16 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
 
-  it("brings the tools to hosts that lack them and Node, and removes them", async () => {
+  it("brings the tools to hosts that lack them, Node and libatomic, and removes them", async () => {
     await begin();
     await on("b", "mv /usr/local/bin/etcdutl-ts /run");
-    await on("c", "mkdir /run/away; mv /usr/local/bin/* /run/away");
+    await on("c", `mkdir /run/away; mv /usr/local/bin/* /run/away; ${EACH_LIBATOMIC} mount --bind /dev/null`);
     const result = await restore(
       `backup.db.gz /var/lib/etcd 10.0.0.1 10.0.0.2 careful@10.0.0.3`,
       `${SUDO_PASSWORD}\ny\n`,
     );
     await on("b", "mv /run/etcdutl-ts /usr/local/bin");
-    await on("c", "mv /run/away/* /usr/local/bin");
+    await on("c", `mv /run/away/* /usr/local/bin; ${EACH_LIBATOMIC} umount`);
     expect(result.stdout.match(/^Copying the tools/gm)).toHaveLength(2);
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
