@@ -74,6 +74,12 @@ function checkKey({ x509, publicKey }: Certificate): void {
   throw refusal(`insecure, unknown or unusually encoded key: ${type} ${namedCurve || bits}`);
 }
 
+/** A certificate that names no extended key usage may be used for anything. */
+export function allowsUsage(certificate: Certificate, usage: Usage): boolean {
+  const allowed = extendedKeyUsagesOf(certificate);
+  return allowed.length === 0 || allowed.includes(usages[usage]) || allowed.includes(ANY_USAGE);
+}
+
 /** Checks what applies to the leaf and to every CA above it. */
 export function checkAny(certificate: Certificate, usage: Usage, nowMs: number): void {
   if (nowMs < certificate.notBeforeMs) throw new VerifyError("CERT_NOT_YET_VALID", "certificate is not yet valid");
@@ -84,8 +90,7 @@ export function checkAny(certificate: Certificate, usage: Usage, nowMs: number):
     throw refusal((error as Error).message);
   }
   checkKey(certificate);
-  const allowed = extendedKeyUsagesOf(certificate);
-  if (allowed.length === 0 || allowed.includes(usages[usage]) || allowed.includes(ANY_USAGE)) return;
+  if (allowsUsage(certificate, usage)) return;
   throw refusal(`certificate specifies an incompatible key usage: extendedKeyUsage lacks ${usage}`);
 }
 

@@ -4,7 +4,7 @@
  */
 export { alternativeNames, canonicalIp, isCertificateFor, isLoopback, listenHost } from "./address.ts";
 export { Certificate } from "./certificate.ts";
-export { checkAny, type Usage, verifyChain } from "./chain.ts";
+export { allowsUsage, checkAny, type Usage, verifyChain } from "./chain.ts";
 export { ClientTls, type ClientTlsSettings, clientTlsOf, type TlsOptions } from "./client-tls.ts";
 export { privateKeyOf } from "./credentials.ts";
 export { DerReader, Tag } from "./der.ts";

@@ -1,18 +1,8 @@
 // Judges the certificates with which a member would start, as its peers and its clients will.
-import {
-  Certificate,
-  checkAny,
-  isCertificateFor,
-  parseEndpoint,
-  pemBlocks,
-  type TlsPaths,
-  type Usage,
-  verifyChain,
-} from "@etcd-ts/client/net";
+import { Certificate, checkAny, pemBlocks, type TlsPaths, type Usage, verifyChain } from "@etcd-ts/client/net";
+import { missingHostOf } from "../cluster/certificate-names.ts";
 import type { Loaded, PeerTls, TlsFiles } from "./agent/tls.ts";
 import type { Settings } from "./settings.ts";
-
-const OTHER_NAME = "Issue a certificate with that name among its subjectAltNames.";
 
 export const TLS_ROLES = ["server", "peer", "peerClient"] as const;
 export type TlsRole = (typeof TLS_ROLES)[number];
@@ -49,8 +39,8 @@ export function tlsPathsOf(settings: Settings, role: TlsRole): TlsPaths {
 /** Returns undefined if it is unknown with which files the member dials its peers. */
 export function peerTlsOf(settings: Settings): PeerTls | undefined {
   const paths = tlsPathsOf(settings, "peerClient");
-  if (paths.certFile !== "") return { ...paths, skipVerify: false };
-  return settings.doubt === undefined && !settings.isOn("peer-auto-tls") ? { ...paths, skipVerify: false } : undefined;
+  const isKnown = paths.certFile !== "" || (settings.doubt === undefined && !settings.isOn("peer-auto-tls"));
+  return isKnown ? { ...paths, skipVerify: false } : undefined;
 }
 
 /** etcd ignores the files of a port without TLS. */
@@ -106,13 +96,10 @@ function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" |
     return { text: `${file} would be refused: ${(error as Error).message}.`, fix: `Issue one that allows ${usages}.` };
   }
 
-  const names = role === "peer" ? peerUrls.filter((url) => url.startsWith("https:")) : [];
-  const lacking = names
-    .map((url) => parseEndpoint(url, true).host)
-    .find((name) => !isCertificateFor(leaf.x509.toLegacyObject(), name));
-  return lacking === undefined
-    ? undefined
-    : { text: `${file} is not for ${lacking}, which is in its peer URL.`, fix: OTHER_NAME };
+  const missing = role === "peer" ? missingHostOf(leaf.x509, role, peerUrls) : undefined;
+  if (missing === undefined) return undefined;
+  const fix = "Issue a certificate with that name among its subjectAltNames.";
+  return { text: `${file} is not for ${missing}, which is in its peer URL.`, fix };
 }
 
 /** Returns the faults that a member has whatever its peers trust. */

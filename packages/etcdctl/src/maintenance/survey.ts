@@ -149,25 +149,22 @@ interface Located<Answer> {
 /**
  * @param endpoints where a member may answer if its client URLs lead nowhere, or to another member
  * @param ask makes any call that the member at an endpoint answers by itself
+ * @param asked the first call to each endpoint, which the search adds to
  */
 export function searchOf<Answer extends Reply>(
   { header, members }: MemberListResponse,
   endpoints: readonly string[],
   ask: (endpoint: string) => Promise<Answer>,
+  asked = new Map<string, Promise<Answer>>(),
 ): Search<Answer> {
-  const askAgain = async (endpoint: string): Promise<Answer> => {
-    const answer = await ask(endpoint);
+  const requireCluster = (answer: Answer): Answer => {
     // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.
     const clusterId = answer.header?.clusterId ?? 0n;
     if (header === undefined || clusterId === header.clusterId) return answer;
     throw new Error(`a member of another cluster (${hexId(clusterId)}) answers there`);
   };
-  const asked = new Map<string, Promise<Answer>>();
-  const askOnce = (endpoint: string): Promise<Answer> => {
-    const answer = asked.get(endpoint) ?? askAgain(endpoint);
-    asked.set(endpoint, answer);
-    return answer;
-  };
+  const askOnce = (endpoint: string) => asked.getOrInsertComputed(endpoint, ask).then(requireCluster);
+  const askAgain = (endpoint: string) => ask(endpoint).then(requireCluster);
   return { members, endpoints, askOnce, askAgain };
 }
 
@@ -175,7 +172,7 @@ export function searchOf<Answer extends Reply>(
 export async function locate<Answer extends Reply>(
   member: Member,
   { members, endpoints, askOnce, askAgain }: Search<Answer>,
-  { tls, beginWait }: Connected,
+  { tls, beginWait }: Pick<Connected, "tls" | "beginWait">,
 ): Promise<Located<Answer> | Silent> {
   const { id } = member;
   const clientUrls = directUrls(member, members);

@@ -1,14 +1,15 @@
-// The state of a cluster as far as it answers. Unlike a survey, it needs no quorum, and does not wait for a member that is down.
+// The state of a cluster as far as it answers. Unlike a survey, it needs no quorum, and does not examine a member that is down.
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
-import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
+import type { MethodOf } from "@etcd-ts/client";
+import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { MemberMetrics } from "../../cluster/member-metrics.ts";
 import { limitOf, QUOTA_METRIC } from "../../cluster/quota.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { connectionErrorIn, errorText, isRefused } from "../../errors.ts";
 import { peerLinks } from "../../maintenance/links.ts";
-import { type Answering, isProxy, PROXY_PROBLEM } from "../../maintenance/survey.ts";
+import { type Answering, isProxy, locate, PROXY_PROBLEM, searchOf } from "../../maintenance/survey.ts";
 
 const NEXT_LOOK_MS = 200;
 
@@ -74,14 +75,16 @@ const idOf = ({ status }: Told): string => hexId(status.header?.memberId ?? 0n);
 const clusterOf = ({ status }: Told): string => hexId(status.header?.clusterId ?? 0n);
 const isLeader = ({ status }: Told): boolean => status.leader === status.header?.memberId;
 
+const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: true } as const;
+
 /** Logs in only if a member demands it, because a login needs a leader. */
 class Asker implements AsyncDisposable {
-  readonly failures = new Map<string, string>();
-  isRefused = false;
+  /** The first call for the status of each endpoint. */
+  readonly asked = new Map<string, Promise<StatusResponse>>();
   readonly #context: CommandContext;
-  readonly #endpoints: readonly string[];
   readonly #probes = new Map<string, Promise<Connected>>();
-  #login: Promise<Connected> | undefined;
+  readonly #endpoints: readonly string[];
+  login: Promise<Connected> | undefined;
 
   constructor(context: CommandContext, endpoints: readonly string[]) {
     this.#context = context;
@@ -89,55 +92,49 @@ class Asker implements AsyncDisposable {
   }
 
   probe(endpoint: string): Promise<Connected> {
-    const options = {
-      endpoints: [endpoint],
-      cluster: "any",
-      isProbe: true,
-      isAnonymous: true,
-      isOptional: true,
-    } as const;
-    const probe = this.#probes.get(endpoint) ?? this.#context.connect(options);
-    this.#probes.set(endpoint, probe);
-    return probe;
+    return this.#probes.getOrInsertComputed(endpoint, () => this.#context.connect({ ...PROBE, endpoints: [endpoint] }));
   }
 
-  async #call<T>(endpoint: string, call: (connected: Connected) => Promise<T>): Promise<T> {
+  async #call<Request, Response>(endpoint: string, method: MethodOf<Request, Response>, request: Request) {
+    const call = ({ client, timeoutMs }: Connected) => client.call(method, request, { timeoutMs, endpoint });
     try {
       return await call(await this.probe(endpoint));
     } catch (error) {
       if (!isRefused(error)) throw error;
-      this.isRefused = true;
       const endpoints = [...new Set([...this.#endpoints, endpoint])];
-      this.#login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
-      return call(await this.#login);
+      this.login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
+      return call(await this.login);
     }
   }
 
-  async statuses(endpoints: readonly string[]): Promise<Told[]> {
-    const asked = [...new Set(endpoints)].map((endpoint) =>
-      this.#call(endpoint, ({ client, timeoutMs }) =>
-        client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }),
-      ).then(
-        (status): Told[] => [{ endpoint, status }],
-        (error: unknown) => {
-          this.failures.set(endpoint, connectionErrorIn(error)?.message ?? errorText(error));
-          return [];
-        },
+  /** Fails with a plain error, which `locate` reports at once, without examining the endpoint. */
+  readonly status = (endpoint: string): Promise<StatusResponse> =>
+    this.#call(endpoint, Maintenance.methods.status, {}).catch((error: unknown) => {
+      throw new Error(connectionErrorIn(error)?.message ?? errorText(error));
+    });
+
+  async outcomes(endpoints: readonly string[]): Promise<{ told: Told[]; failures: string[] }> {
+    const calls = [...new Set(endpoints)].map((endpoint) =>
+      this.asked.getOrInsertComputed(endpoint, this.status).then(
+        (status) => ({ endpoint, status }),
+        (error: Error) => `${endpoint}: ${error.message}`,
       ),
     );
-    return (await Promise.all(asked)).flat();
+    const all = await Promise.all(calls);
+    return {
+      told: all.filter((each) => typeof each !== "string"),
+      failures: all.filter((each) => typeof each === "string"),
+    };
   }
 
-  async members({ endpoint }: Told): Promise<readonly Member[]> {
-    const { members } = await this.#call(endpoint, ({ client, timeoutMs }) =>
-      client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint }),
-    );
+  async members({ endpoint }: Told): Promise<Member[]> {
+    const { members } = await this.#call(endpoint, Cluster.methods.memberList, { linearizable: false });
     if (members.some(isProxy)) throw new Error(PROXY_PROBLEM);
     return members;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const opening of [...this.#probes.values(), this.#login])
+    for (const opening of [...this.#probes.values(), this.login])
       await (await opening?.catch(() => undefined))?.[Symbol.asyncDispose]();
   }
 }
@@ -167,51 +164,40 @@ async function metricsOf(asker: Asker, at: Answering, members: readonly Member[]
 export async function view({ more = [], apart, withMetrics }: ViewRequest, context: CommandContext): Promise<View> {
   const endpoints = [...(await context.endpoints()).map((each) => each.trim()), ...more];
   await using asker = new Asker(context, endpoints);
-  const told = await asker.statuses(endpoints);
-  const witness = witnessAmong(told, apart);
+  const witness = witnessAmong((await asker.outcomes(endpoints)).told, apart);
   const clusterId = witness ? clusterOf(witness) : "";
   const members = witness ? await asker.members(witness) : [];
 
-  const answerOf = ({ id, clientUrls }: Member): Told | undefined => {
-    const own = told.filter((each) => clusterOf(each) === clusterId && idOf(each) === hexId(id));
-    return own.find(({ endpoint }) => clientUrls.includes(endpoint)) ?? own[0];
-  };
-  const unasked = members.filter((member) => !answerOf(member)).flatMap(({ clientUrls }) => clientUrls);
-  told.push(...(await asker.statuses(unasked.filter((url) => !endpoints.includes(url)))));
-  const answers = members.flatMap((member) => answerOf(member) ?? []);
+  const search = searchOf({ header: witness?.status.header, members }, endpoints, asker.status, asker.asked);
+  const { tls } = witness ? await asker.probe(witness.endpoint) : {};
+  const found = await Promise.all(members.map((member) => locate(member, search, { tls })));
+  const answers = found.flatMap((each) => ("answer" in each ? { endpoint: each.endpoint, status: each.answer } : []));
   const committed = Math.max(...answers.map(({ status }) => status.raftIndex));
 
   // Under load, a member with a slow disk or a long link is always behind the others, and serves all the same.
   const deadlineMs = performance.now() + context.flags.milliseconds("command-timeout");
-  const catchesUp = async ({ endpoint, status }: Told): Promise<boolean> => {
-    if (status.raftAppliedIndex >= committed) return true;
-    if (status.leader === 0n || performance.now() > deadlineMs) return false;
+  const catchesUp = async (endpoint: string, status: StatusResponse | undefined): Promise<boolean> => {
+    if (status && status.raftAppliedIndex >= committed) return true;
+    if (!status?.leader || performance.now() > deadlineMs) return false;
     await delay(NEXT_LOOK_MS);
-    const [next] = await asker.statuses([endpoint]);
-    return next !== undefined && catchesUp(next);
+    return catchesUp(endpoint, await asker.status(endpoint).catch(() => undefined));
   };
 
-  const describe = async (member: Member): Promise<MemberView> => {
-    const answer = answerOf(member);
-    if (!answer) {
-      const [url] = member.clientUrls;
-      const cause = asker.failures.get(url ?? "") ?? "another member answers there";
-      return {
-        ...recordOf(member),
-        silence: url === undefined ? "has never started" : `does not answer at ${url}: ${cause}`,
-      };
-    }
+  const describe = async (each: (typeof found)[number]): Promise<MemberView> => {
+    const { member } = each;
+    if ("problem" in each)
+      return { ...recordOf(member), silence: member.clientUrls.length > 0 ? each.problem : "has never started" };
 
-    const { endpoint, status } = answer;
+    const { endpoint, answer: status } = each;
     const facts = {
       endpoint,
       version: status.version,
       leader: status.leader === 0n ? undefined : hexId(status.leader),
       revision: status.header?.revision ?? 0,
       dbSize: status.dbSize,
-      isCaughtUp: await catchesUp(answer),
+      isCaughtUp: await catchesUp(endpoint, status),
     };
-    const at = { member, endpoint, status, isLeader: isLeader(answer) };
+    const at = { member, endpoint, status, isLeader: status.leader === member.id };
     return { ...recordOf(member), status: { ...facts, ...(withMetrics && (await metricsOf(asker, at, members))) } };
   };
 
@@ -219,9 +205,12 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
     const isInUse = each.status.leader !== 0n && (await asker.members(each).catch(() => [])).length > 1;
     return { endpoint: each.endpoint, id: idOf(each), isInUse };
   };
+  // What answers at the URL of a member that was found elsewhere, such as localhost, says nothing about that member.
+  const silentUrls = found.flatMap((each) => ("problem" in each ? each.member.clientUrls : []));
+  const { told, failures } = await asker.outcomes([...endpoints, ...silentUrls]);
   const leader = answers.filter(isLeader).sort((a, b) => b.status.raftTerm - a.status.raftTerm)[0];
   return {
-    members: await Promise.all(members.map(describe)),
+    members: await Promise.all(found.map(describe)),
     clusterId,
     leader: leader && idOf(leader),
     alarms: alarmsIn(answers.map(({ status }) => status)).map(({ memberId, alarm }) => ({
@@ -229,7 +218,7 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
       alarm,
     })),
     strangers: await Promise.all(told.filter((each) => witness && clusterOf(each) !== clusterId).map(strangerOf)),
-    failures: [...asker.failures].map(([endpoint, cause]) => `${endpoint}: ${cause}`),
-    isReachable: told.length > 0 || asker.isRefused,
+    failures,
+    isReachable: told.length > 0 || asker.login !== undefined,
   };
 }
