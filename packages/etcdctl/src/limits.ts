@@ -12,6 +12,8 @@ export const TXN_LINES_MAX = 200_000;
 export const TXN_BYTES_MAX = 32 * 2 ** 20;
 export const PASSWORD_FILE_BYTES_MAX = 2 ** 20;
 export const CONTEXTS_FILE_BYTES_MAX = 2 ** 20;
+/** A manifest, configuration file or environment file that a `cluster` command reads on a host. */
+export const SETTINGS_FILE_BYTES_MAX = 2 ** 20;
 
 /**
  * Small calls that a command may have under way, such as one for each lease. A follower of etcd opens a connection to

@@ -86,7 +86,7 @@ test.for(["latin1", "utf16le"] as const)("a configuration in %s without a mark i
 
 test.for([
   ["", "not an EncryptionConfiguration"],
-  ["[".repeat(500_000), "too large"],
+  ["[".repeat(500_000), "deeper than the limit of 64 levels"],
   ["kind: Config", "not an EncryptionConfiguration"],
   ["kind: EncryptionConfiguration", "lists no resources"],
   [`secret: ${secret(1)}: [`, "line 1 is not valid YAML"],

@@ -17,6 +17,9 @@ export interface YamlNode {
 
 type Warn = (line: number, message: string) => void;
 
+/** The text may be valid YAML. The message quotes none of it. */
+export class YamlLimitError extends TextError {}
+
 const TOO_MANY_VALUES = `more than the limit of ${CONFIG_VALUES_MAX} values, with aliases expanded`;
 /** A marker, the scalar and its punctuation. Counting these stops a long text before it is composed. */
 const LEXEMES_PER_VALUE = 4;
@@ -73,7 +76,7 @@ function parseSyntax(text: string) {
   function* tokens() {
     for (const lexeme of new Lexer().lex(text)) {
       if (/^[^\s#]/.test(lexeme) && ++lexemes > LEXEMES_PER_VALUE * CONFIG_VALUES_MAX) {
-        throw new TextError(lineAt(parser.offset), TOO_MANY_VALUES);
+        throw new YamlLimitError(lineAt(parser.offset), TOO_MANY_VALUES);
       }
       for (const token of parser.next(lexeme)) {
         yield token;
@@ -84,7 +87,7 @@ function parseSyntax(text: string) {
       }
       // The stack also holds the document and the current scalar.
       if (parser.stack.length > CONFIG_NESTING_MAX + 2) {
-        throw new TextError(lineAt(parser.offset), `nested deeper than the limit of ${CONFIG_NESTING_MAX} levels`);
+        throw new YamlLimitError(lineAt(parser.offset), `nested deeper than the limit of ${CONFIG_NESTING_MAX} levels`);
       }
     }
     yield* parser.end();
@@ -136,7 +139,7 @@ class Converter {
   #count(values: number, line: number): void {
     this.#values += values;
     if (this.#values <= CONFIG_VALUES_MAX) return;
-    throw new TextError(line, TOO_MANY_VALUES);
+    throw new YamlLimitError(line, TOO_MANY_VALUES);
   }
 
   /** Applies the pairs in order. As in go-yaml v2, and against the specification, `<<` overrides the keys above it. */

@@ -1,4 +1,5 @@
-import { parseYaml, type YamlNode } from "./parse.ts";
+import { TextError } from "@etcd-ts/client/text";
+import { parseYaml, YamlLimitError, type YamlNode } from "./parse.ts";
 
 export type TextYaml = null | string | readonly TextYaml[] | { readonly [name: string]: TextYaml };
 
@@ -9,5 +10,15 @@ function textOf({ value, source }: YamlNode): TextYaml {
   return source ?? String(value);
 }
 
-/** Returns the first document, with each number and boolean as it is written, because it may be a name. @throws TextError */
-export const parseYamlAsText = (text: string): TextYaml => textOf(parseYaml(text, () => {}));
+/**
+ * Returns the first document, with each number and boolean as it is written, because it may be a name.
+ * @throws Error that names the line and any limit, but quotes nothing, because the text may have passwords
+ */
+export function parseYamlAsText(text: string): TextYaml {
+  try {
+    return textOf(parseYaml(text, () => {}));
+  } catch (error) {
+    if (!(error instanceof TextError)) throw error;
+    throw new Error(error instanceof YamlLimitError ? error.message : `line ${error.line} is not valid YAML`);
+  }
+}
