@@ -203,7 +203,7 @@ async function loseQuorum(site: Site, acknowledged: Set<string>): Promise<void> 
   for (const { dataDir } of all.slice(survivors.length)) fs.rmSync(dataDir, { recursive: true });
   const lost = await finding(site, newest, "the quorum is lost");
   await site.kill();
-  const values = { "/var/lib/etcd": survivors.map(({ dataDir }) => dataDir).join(" ") };
+  const values = { DATA_DIR: survivors.map(({ dataDir }) => dataDir).join(" ") };
   const output = await salvaged(site, await followAdvice(lost.text, { cwd, values }));
   await site.restore(output, all.slice(0, -1));
   await site.restore(await dryRun(site, "salvaged.db"), [last]);
@@ -273,7 +273,7 @@ it.skipIf(!realBin)(
     }
     const { text } = await finding(site, survivor, "the quorum is lost");
     await site.kill();
-    const values = { "/var/lib/etcd": all.map(({ dataDir }) => dataDir).join(" ") };
+    const values = { DATA_DIR: all.map(({ dataDir }) => dataDir).join(" ") };
     await site.restore(await salvaged(site, await followAdvice(text, { cwd, values })));
     await site.start();
     expect(await ctl(all, "defrag", "--cluster", "--when=free >= 0%")).toMatchObject({

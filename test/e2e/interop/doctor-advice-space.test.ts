@@ -91,7 +91,7 @@ describe.skipIf(!realBin)("doctor's advice on the quota ends with a working clus
     const full = await finding(voter.endpoint, /a learner cannot be defragmented while it runs/);
     expect(full.nextOn).toBe(learner.name);
     await learner.member?.stop();
-    await follow(full, { "/var/lib/etcd": learner.dataDir });
+    await follow(full, { DATA_DIR: learner.dataDir });
     await cluster.launch(learner);
     await until("it recovers", async () => (await recover(voter.endpoint)).code === 0);
     await putMany(await cluster.client, 5, 100_000);

@@ -147,7 +147,7 @@ describe.skipIf(!realBin)("doctor's advice ends with a working cluster", () => {
     const lost = await finding(slot.endpoint, /Removing it needs a quorum/);
     await slot.member?.stop();
     const cwd = cluster.folder.path;
-    const inspected = await follow(lost, { "/var/lib/etcd": slot.dataDir });
+    const inspected = await follow(lost, { DATA_DIR: slot.dataDir });
     await followAdvice(await followAdvice(inspected, { cwd, only: / salvage / }), { cwd, only: /--initial-cluster/ });
     await cluster.restart(slot);
     await write(slot.endpoint);

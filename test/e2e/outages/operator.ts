@@ -103,7 +103,7 @@ export class Operator {
     for (const { command, text, nextOn } of findings.filter((each) => / cluster-\d/.test(each.command))) {
       const stopped = namedIn(nextOn);
       await this.#site.kill(stopped);
-      const line = command.replace("/var/lib/etcd", stopped[0]?.dataDir ?? "");
+      const line = command.replace("DATA_DIR", stopped[0]?.dataDir ?? "");
       sides.push(await this.#save(line, namedIn(text.split("saves the data of ")[1])));
     }
     await this.#choose(sides, namedIn(clusters.flatMap(({ names }) => names).join(" ")));

@@ -26,12 +26,12 @@ export const steps = [
   "data directory",
 ] as const;
 
-/** A member does not tell its data directory. */
-export const DATA_DIR = "/var/lib/etcd";
+/** A placeholder, because a member does not tell its data directory, and the distributions differ. */
+export const DATA_DIR = "DATA_DIR";
 export const INSPECT = `etcdutl inspect ${DATA_DIR}`;
-/** Prints the command for each machine, and changes nothing. A restore into a guessed path would succeed, so it has none. */
+/** Prints the command for each machine, and changes nothing. */
 export const restoreCommands = (snapshot: string): string =>
-  `etcdutl snapshot restore ${snapshot} --data-dir DATA_DIR --replace --print-commands`;
+  `etcdutl snapshot restore ${snapshot} --data-dir ${DATA_DIR} --replace --print-commands`;
 
 export interface Finding {
   readonly step: (typeof steps)[number];

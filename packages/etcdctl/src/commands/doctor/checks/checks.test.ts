@@ -362,7 +362,7 @@ test("checkDamage() asks for disk space, and not for a replacement, if a repair 
 
 test.each([
   ["to rebuild it from the log, run `x`", "mv member/snap/db.lmdb member/snap/db.lmdb.damaged"],
-  ["to keep what its files still have, run `x`", "etcdutl salvage /var/lib/etcd --output salvaged.db"],
+  ["to keep what its files still have, run `x`", "etcdutl salvage DATA_DIR --output salvaged.db"],
   ["it repairs itself; otherwise run `x`", "etcdctl member replace 7"],
 ])("checkDamage() knows no other member, and follows the advice: %s", (advice, next) => {
   const errors = [`etcdserver: the database of this member is damaged; ${advice}`];

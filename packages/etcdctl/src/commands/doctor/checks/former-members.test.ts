@@ -8,7 +8,7 @@ import { checkFormerMembers, findFormerMembers } from "./former-members.ts";
 
 const DOWN = { next: "systemctl status etcd", nextOn: "c" };
 const FORMER = {
-  next: "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6",
+  next: "etcdutl migrate --data-dir DATA_DIR --target-version 3.6",
   severity: "problem",
   text: expect.stringContaining("before you stop the next"),
 };

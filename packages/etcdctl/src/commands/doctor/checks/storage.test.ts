@@ -23,7 +23,7 @@ test("checkAlarms() blames no disk for the alarm", () => {
 
 test("checkSpace() sees from the voters that a learner can shrink, before it has counted its free pages", () => {
   const d = { isLearner: true, status: { dbSize: 99e7, dbSizeInUse: 98e7 }, metrics: [[QUOTA], [QUOTA]] } as const;
-  expect(checkSpace(examined({ d }))).toMatchObject([{ next: "etcdutl defrag --data-dir /var/lib/etcd", nextOn: "d" }]);
+  expect(checkSpace(examined({ d }))).toMatchObject([{ next: "etcdutl defrag --data-dir DATA_DIR", nextOn: "d" }]);
 });
 
 test("checkSpace() compares the quota with the size that the member counts", () => {

@@ -146,7 +146,7 @@ function directoriesOf(commandLine: readonly string[] = []): Record<"dirFlags" |
   // With a configuration file, etcd ignores its other flags.
   const [dataDir, walDir] = given.get("config-file") ? [] : [given.get("data-dir"), given.get("wal-dir")];
   const remarks = [
-    ...(dataDir ? [] : ["its data directory is unknown, so correct the path"]),
+    ...(dataDir ? [] : [`put its data directory in place of ${DATA_DIR}`]),
     ...([dataDir, walDir].some((dir) => dir && !dir.startsWith("/"))
       ? ["run the command in its working directory"]
       : []),
