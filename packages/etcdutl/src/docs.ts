@@ -43,8 +43,8 @@ whatever its name. \`-\` is standard input. They also take an object at \`s3://B
 | --- | --- |
 | bbolt | a snapshot, or etcd's \`db\` |
 | LMDB | the \`db.lmdb\` of etcd-ts |
-| gzip, zip (k3s, RKE), tar, tar.gz | must hold one database; other files are skipped. Of a member's \`db\` and \`db.lmdb\`, the newer one is read |
-| zstd, xz, bzip2, lz4 | refused, with the command that decompresses it |
+| gzip, zstd, zip (k3s, RKE), tar, tar.gz, tar.zst | must hold one database; other files are skipped. Of a member's \`db\` and \`db.lmdb\`, the newer one is read |
+| xz, bzip2, lz4 | refused, with the command that decompresses it |
 | an empty file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
 
 Input that is packed, piped or in S3 is written to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for

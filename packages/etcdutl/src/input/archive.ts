@@ -1,6 +1,6 @@
-// What the readers of tar, zip and gzip share.
+// What the readers of tar, zip, gzip and zstd share.
 import { pipeline, type Transform } from "node:stream";
-import { constants, type ZlibOptions } from "node:zlib";
+import { constants, type ZlibOptions, type ZstdOptions } from "node:zlib";
 
 /** Returns the output of a decompressor. An error of either stream is thrown to the reader. */
 export function through(source: AsyncIterable<Uint8Array>, decompressor: Transform): AsyncIterable<Uint8Array> {
@@ -15,6 +15,15 @@ const AHEAD = { chunkSize: 8 * CHUNK_BYTES, highWaterMark: 8 * CHUNK_BYTES };
 /** @param mayBeCut whether a stream that ends too early gives what it has, instead of an error */
 export const inflateOptions = (mayBeCut = false): ZlibOptions =>
   mayBeCut ? { chunkSize: CHUNK_BYTES, finishFlush: constants.Z_SYNC_FLUSH } : AHEAD;
+
+/** Without `rejectGarbageAfterEnd`, a cut within the first bytes of a later frame would pass for the end. */
+export const zstdOptions = (mayBeCut = false): ZstdOptions => ({
+  ...(mayBeCut
+    ? { chunkSize: CHUNK_BYTES, finishFlush: constants.ZSTD_e_flush }
+    : { ...AHEAD, rejectGarbageAfterEnd: true }),
+  // The largest window of `zstd --long`. It takes no more memory than the content has bytes.
+  params: { [constants.ZSTD_d_windowLogMax]: 31 },
+});
 
 /** A file or folder in an archive. */
 export interface ArchiveEntry {
