@@ -14,9 +14,9 @@ function writeProgram(word) {
   fs.writeFileSync(inFolder("dist/tool.cjs"), `console.log(require("./word.cjs").word);\n// build ${word}\n`);
 }
 
-function run(env = { XDG_CACHE_HOME: inFolder("cache") }) {
+function run(env = { XDG_CACHE_HOME: inFolder("cache") }, flags = []) {
   const code = 'require("./bin/load.js")("tool", "other")';
-  return execFileSync(process.execPath, ["-e", code], { cwd: folder, env, encoding: "utf8" });
+  return execFileSync(process.execPath, [...flags, "-e", code], { cwd: folder, env, encoding: "utf8" });
 }
 
 beforeEach(() => {
@@ -48,6 +48,17 @@ it("a program that has saved its bytecode does not save it again at its exit", (
   const env = { XDG_CACHE_HOME: inFolder("cache") };
   execFileSync(process.execPath, ["-e", 'require("./bin/load.js")("tool", "other")()'], { cwd: folder, env });
   expect(fs.readFileSync(cacheFiles()[0], "latin1")).not.toContain('word.cjs",');
+});
+
+it("a run in which V8 has dropped the bytecode of the start saves none", () => {
+  const collect = "for (let round = 0; round < Number(process.env.ROUNDS); round++) gc();";
+  fs.writeFileSync(inFolder("dist/tool.cjs"), `setImmediate(() => { ${collect} });\n// build long\n`);
+  const env = { XDG_CACHE_HOME: inFolder("cache") };
+  const flags = ["--expose-gc", "--stress-flush-code"];
+  run({ ...env, ROUNDS: "3" }, flags);
+  expect(fs.existsSync(inFolder("cache"))).toBe(false);
+  run({ ...env, ROUNDS: "0" }, flags);
+  expect(cacheFiles()).toHaveLength(1);
 });
 
 it("a cut cache is replaced", () => {
@@ -86,4 +97,17 @@ it.for(["etcdctl", "etcdutl", "etcd", "etcd-ts"])("%s says in one line that its 
   const { status, stdout, stderr } = spawnSync(process.execPath, [inFolder("bin", name)], { encoding: "utf8" });
   expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
   expect(stderr).toMatch(/^Error: etcd-ts in .* has not been built, .* Uninstall it, .* --ignore-scripts=false\.\n$/);
+});
+
+const ENTRIES = ["bin/etcdctl", "bin/etcdutl", "bin/etcd", "bin/etcd-ts"].concat(
+  ["ensure", "demo", "test", "tasks", "start"].map((name) => `scripts/${name}.mjs`),
+);
+
+it.for(ENTRIES)("%s says in one line that Node is too old", (entry) => {
+  fs.writeFileSync(inFolder("old.cjs"), 'Object.defineProperty(process.versions, "node", { value: "26.9.0" });');
+  // Node 20 cannot load TypeScript, and would fail at such an import before the check.
+  const words = ["--no-strip-types", "-r", inFolder("old.cjs"), path.join(import.meta.dirname, "..", entry), "--help"];
+  const { status, stdout, stderr } = spawnSync(process.execPath, words, { encoding: "utf8" });
+  expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
+  expect(stderr).toMatch(/^Error: etcd-ts needs Node 26\.10 or newer, .* standalone programs.*\n$/);
 });
