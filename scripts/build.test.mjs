@@ -1,6 +1,8 @@
 import { spawnSync } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
+import { Worker } from "node:worker_threads";
 import { expect, it } from "vitest";
 import { FAILPOINTS } from "../packages/server/src/lib/failpoint.ts";
 
@@ -30,7 +32,8 @@ function loadedBy(program, ...args) {
     require(process.argv[1]);`;
   const file = path.resolve(import.meta.dirname, "../bin", program);
   const options = { stdio: ["ignore", "ignore", "ignore", "pipe"], encoding: "utf8", maxBuffer: 2 ** 26 };
-  return spawnSync(process.execPath, ["-e", code, file, ...args], options).output[3];
+  // Without --require, a slow run would look for an open debugger, and load modules for that.
+  return spawnSync(process.execPath, ["--require=node:fs", "-e", code, file, ...args], options).output[3];
 }
 
 it("an everyday command of etcdctl loads neither the other commands nor modules that it does not use", () => {
@@ -39,6 +42,23 @@ it("an everyday command of etcdctl loads neither the other commands nor modules 
   expect(
     ["Check endpoint health", "NativeModule worker_threads", "grpc.max_"].filter((text) => loaded.includes(text)),
   ).toEqual([]);
+});
+
+it("a get loads a few files, and only those of Node's modules that it uses", async () => {
+  // A thread answers with an empty range, because this one waits for the program.
+  const answer = `
+    const server = require("node:http2").createServer((_request, response) => {
+      response.writeHead(200, { "content-type": "application/grpc" }).addTrailers({ "grpc-status": "0" });
+      response.end(Buffer.from("00000000020a00", "hex"));
+    });
+    server.listen(0, "127.0.0.1", () => require("node:worker_threads").parentPort.postMessage(server.address().port));`;
+  await using member = new Worker(answer, { eval: true });
+  const [port] = await once(member, "message");
+
+  const loaded = loadedBy("etcdctl", "get", "key", `--endpoints=127.0.0.1:${port}`);
+  expect(loaded.match(/^NativeModule http2$/gm)).toHaveLength(1);
+  expect(loaded.match(/^NativeModule (?:dgram|child_process|worker_threads|perf_hooks|dns|zlib)$/gm)).toBeNull();
+  expect(loaded.match(/^\S+\.cjs$/gm).length).toBeLessThan(10);
 });
 
 it("etcdutl loads lmdb only for a command that needs it", () => {

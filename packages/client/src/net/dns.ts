@@ -3,12 +3,16 @@
  * cache. Node's own `lookup()` has two threads for all names, so two names that get no answer stop all others, and the
  * exit of the process. It is asked only for names that these sources do not yield.
  */
-import dns, { type LookupAddress, type SrvRecord } from "node:dns";
+import type { LookupAddress, SrvRecord } from "node:dns";
+import type { Resolver } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { isIP, type LookupFunction } from "node:net";
 import { hostname } from "node:os";
 import { canonicalIp } from "./address.ts";
 import { DNS_OTHER_FAMILY_MS, DNS_TIMEOUT_MS } from "./limits.ts";
+
+/** Loads the module at its first use, because an address or a name in /etc/hosts needs none. */
+const dns = () => process.getBuiltinModule("node:dns/promises");
 
 /** Where names come from. */
 export interface NameSources {
@@ -65,11 +69,11 @@ export class Names {
   }
 
   /** Asks for each name of the search list until one exists. */
-  async #search<T>(name: string, ask: (resolver: dns.promises.Resolver, name: string) => Promise<T>): Promise<T> {
+  async #search<T>(name: string, ask: (resolver: Resolver, name: string) => Promise<T>): Promise<T> {
     let failure: unknown;
     for (const candidate of this.#searchList(name)) {
       // A new resolver has no cache, and reads the list of servers again.
-      const resolver = new dns.promises.Resolver({ timeout: DNS_TIMEOUT_MS, tries: 2 });
+      const resolver = new (dns().Resolver)({ timeout: DNS_TIMEOUT_MS, tries: 2 });
       if (this.#sources.servers) resolver.setServers(this.#sources.servers);
       try {
         return await ask(resolver, candidate);
@@ -138,7 +142,7 @@ export class Names {
 }
 
 /** Asks for both IP versions. Some name servers never answer for one of them. */
-async function askForAddresses(resolver: dns.promises.Resolver, name: string): Promise<string[]> {
+async function askForAddresses(resolver: Resolver, name: string): Promise<string[]> {
   const questions = [resolver.resolve4(name), resolver.resolve6(name)];
   const answers = Promise.allSettled(questions);
   await Promise.any(questions).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
@@ -152,5 +156,5 @@ async function askForAddresses(resolver: dns.promises.Resolver, name: string): P
 export const machineNames: Names = new Names({
   hosts: () => textOf("/etc/hosts"),
   resolvConf: () => textOf("/etc/resolv.conf"),
-  system: (host) => dns.promises.lookup(host, { all: true }),
+  system: (host) => dns().lookup(host, { all: true }),
 });

@@ -1,6 +1,5 @@
 /** Reads TLS files from disk, and again when they have changed, so that they can be renewed without a restart. */
 import { type Stats, statSync } from "node:fs";
-import util from "node:util";
 import { FileTooLargeError, readSmallFile } from "../text/index.ts";
 import { parseAuthorities, parseKeyPair } from "./credentials.ts";
 import { PEM_FILE_BYTES_MAX } from "./limits.ts";
@@ -20,6 +19,8 @@ export function readTlsFile(path: string, bytesMax = PEM_FILE_BYTES_MAX): TlsFil
     if (error instanceof FileTooLargeError) throw new TlsFileError(`read ${path}: ${message}`);
     if (code === "EISDIR") throw new TlsFileError(`read ${path}: is a directory`);
     // Deno lacks this function.
+    // Deno lacks this function, and a bundle's import of the whole module would load all of its lazy parts.
+    const util = process.getBuiltinModule("node:util");
     throw new TlsFileError(`open ${path}: ${util.getSystemErrorMap?.().get(errno)?.[1] ?? message}`);
   }
 }

@@ -17,15 +17,18 @@ interface AttemptOptions {
   readonly onEnd: () => void;
 }
 
+/** Stands for `performance.now()`, whose first call loads nine modules of Node. */
+export const monotonicMs = (): number => Number(process.hrtime.bigint()) / 1e6;
+
 export class Attempt {
   readonly #abort = new AbortController();
   /** The longest of the steps so far: TCP, a proxy's tunnel, and TLS. Each takes about one round trip. */
   #stepMs: number;
-  #progressAtMs = performance.now();
+  #progressAtMs = monotonicMs();
   /** 0 once TCP has connected. */
   #handshakeMs: number;
   #opening: ClientHttp2Session | undefined;
-  readonly startMs = performance.now();
+  readonly startMs = monotonicMs();
   /** Resolves once `session` or `hasFailed` is set. */
   readonly ended: Promise<void>;
   session: ClientHttp2Session | undefined;
@@ -43,7 +46,7 @@ export class Attempt {
   }
 
   #noteStep(): void {
-    const nowMs = performance.now();
+    const nowMs = monotonicMs();
     this.#stepMs = Math.max(this.#stepMs, nowMs - this.#progressAtMs);
     this.#progressAtMs = nowMs;
     this.#handshakeMs = 0;

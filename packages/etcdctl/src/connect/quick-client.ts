@@ -10,7 +10,7 @@ import { ClientTls, parseEndpoint } from "@etcd-ts/client/net";
 import { Auth, Code } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { DEADLINE_TEXT } from "../errors.ts";
-import { Attempt, HEAD_START_MS } from "./attempt.ts";
+import { Attempt, HEAD_START_MS, monotonicMs } from "./attempt.ts";
 import { isWellFormed } from "./endpoint-form.ts";
 
 /** The longest wait for the first packet of an only endpoint. */
@@ -94,11 +94,11 @@ export class QuickClient implements CallClient {
     request: Request,
     options: CallOptions = {},
   ): Promise<Response> {
-    const start = performance.now();
+    const start = monotonicMs();
     const remaining = (): CallOptions =>
       options.timeoutMs === undefined
         ? options
-        : { ...options, timeoutMs: options.timeoutMs - (performance.now() - start) };
+        : { ...options, timeoutMs: options.timeoutMs - (monotonicMs() - start) };
     if (!this.#full && options.signal === undefined && (options.timeoutMs ?? 1) > 0) {
       const body = method.request.encode(request);
       if (body.length <= QUICK_REQUEST_BYTES_MAX) {
@@ -211,7 +211,7 @@ export class QuickClient implements CallClient {
       };
       const timeout = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
       const isTotal = timeoutMs !== undefined && !timesOutOnSilence;
-      const deadlineMs = isTotal ? performance.now() + timeoutMs : Number.POSITIVE_INFINITY;
+      const deadlineMs = isTotal ? monotonicMs() + timeoutMs : Number.POSITIVE_INFINITY;
       const expire = (): void => giveUp(timeout);
       const timer =
         timeoutMs && (isTotal ? setTimeout(expire, timeoutMs) : onSilence(timeoutMs, () => bytesRead, expire));
@@ -241,7 +241,7 @@ export class QuickClient implements CallClient {
       stream.on("close", () => {
         clearTimeout(timer);
         // etcd resets the stream at the deadline, and may do so before the timer fires.
-        if (!end && performance.now() >= deadlineMs - DEADLINE_SLACK_MS) return resolve(timeout);
+        if (!end && monotonicMs() >= deadlineMs - DEADLINE_SLACK_MS) return resolve(timeout);
         const { code, details } = end ?? { code: Code.Unavailable, details: "the connection was closed" };
         if (code !== Code.Ok) return resolve(code === Code.DeadlineExceeded ? timeout : { code, details });
         const all = Buffer.concat(chunks.splice(0));
@@ -284,7 +284,7 @@ export class QuickClient implements CallClient {
       const first = open.find(({ attempt }) => attempt.session);
       if (first?.attempt.session) {
         for (const { target } of begun.slice(0, begun.indexOf(first))) this.#putLast(target);
-        const waiting = open.filter((each) => each !== first && each.attempt.stallsAtMs > performance.now());
+        const waiting = open.filter((each) => each !== first && each.attempt.stallsAtMs > monotonicMs());
         untried.push(...waiting.map(({ target }) => target));
         return { target: first.target, session: first.attempt.session };
       }
@@ -292,7 +292,7 @@ export class QuickClient implements CallClient {
       const latest = begun.at(-1)?.attempt;
       const nextAtMs = latest && !latest.hasFailed ? latest.startMs + HEAD_START_MS : 0;
       const stallsAtMs = Math.max(0, ...open.map(({ attempt }) => attempt.stallsAtMs));
-      const waitMs = (untried.length > 0 ? nextAtMs : stallsAtMs) - performance.now();
+      const waitMs = (untried.length > 0 ? nextAtMs : stallsAtMs) - monotonicMs();
       if (waitMs > 0) {
         await firstWithin(
           waitMs,
