@@ -5,6 +5,7 @@ import type { Client, TlsOptions } from "@etcd-ts/client";
 import type { ClusterChoice } from "@etcd-ts/client/internal";
 import type { ActiveContext } from "./contexts/apply.ts";
 import type { GlobalFlag } from "./global-flags.ts";
+import type { Network } from "./hosts/network.ts";
 import type { Printer } from "./print/printer.ts";
 
 /** The part of a client that unary commands use. */
@@ -61,6 +62,8 @@ export interface CommandContext {
   readonly command: Command<CommandContext>;
   readonly flags: Flags;
   readonly io: Io;
+  /** Takes the place of SSH, in tests. */
+  readonly network?: Network | undefined;
   /** Opens a client for unary calls, configured by the global flags and the environment. @throws ExitError */
   connect(options?: ConnectOptions): Promise<Connected>;
   /** Opens a client that also supports streams; its code takes longer to load. */

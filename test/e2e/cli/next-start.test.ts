@@ -51,7 +51,7 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
     );
     const host = { address: "a", run, succeeds: async (words: string[]) => (await run(words)).code === 0 };
     const settings = new Settings({ program: "", entries, ofEtcdctl: {}, doubt });
-    const runner = { kind: "systemd", unit: {} };
+    const runner = { source: { unit: {} }, unit: {} };
     const machine = {
       address: "a",
       dataDir: folder.path,
@@ -60,6 +60,7 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
       runner,
       settings,
       data: {},
+      apiServers: [],
     };
     return { ...machine, ...more } as unknown as Machine;
   }
@@ -104,7 +105,7 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
   });
 
   it.runIf(process.getuid?.() === 0)("finds a key that etcd's user cannot read", async () => {
-    const runner = { kind: "systemd", unit: { account: { user: "nobody", groups: [] } } };
+    const runner = { source: { unit: {} }, unit: { account: { user: "nobody", groups: [] } } };
     expect(await textsOf([machineOf(good, {}, { runner })])).toMatch(/etcd's user cannot read a:\S+good.key/);
   });
 
@@ -143,14 +144,14 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
     const renewed = await (await Authority.create(folder.path, "new")).issue("renewed", "x");
     const found = await Promise.all([good, renewed].map((files) => failedHandshakes(machineOf(files), [peer])));
     server.close().closeAllConnections();
-    expect(found).toEqual([[], [{ text: expect.stringMatching(/renewed.crt to b .* new CA/), isCertain: true }]]);
+    expect(found).toEqual([[], [{ text: expect.stringMatching(/renewed.crt to b .* new CA/), weight: "certain" }]]);
   });
 
   it("lets another minor release start only on a prepared directory", async () => {
     const dryRun = vi.fn();
     const machine = machineOf(good, {}, { tools: { etcdutl: [] }, host: { run: dryRun, succeeds: async () => false } });
     const check = async (from: string, version: string) =>
-      (await obstaclesToRelease(machine, { version, own: "" }, from))[0]?.text;
+      (await obstaclesToRelease({ ...machine, release: { version, own: "" } }, from))[0]?.text;
     expect([await check("3.5.16", "3.5.30"), await check("3.4.16", "3.5.30")]).toEqual([undefined, undefined]);
     expect(await check("3.4.16", "3.6.5")).toContain("one minor version at a time");
     for (const [code, obstacles, text] of [
@@ -166,7 +167,8 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
   it("keeps a stock etcd from the database of etcd-ts", async () => {
     fs.mkdirSync(`${folder.path}/member/snap`, { recursive: true });
     fs.writeFileSync(`${folder.path}/member/snap/db.lmdb`, "");
-    const check = (own: string) => obstaclesToRelease(machineOf(good), { version: "3.5.30", own }, "3.5.36");
+    const check = (own: string) =>
+      obstaclesToRelease(machineOf(good, {}, { release: { version: "3.5.30", own } }), "3.5.36");
     expect([(await check("")).length, (await check("0.15.0")).length]).toEqual([1, 0]);
   });
 });

@@ -57,3 +57,6 @@ export async function confirmRead(client: CallClient, options: CallOptions): Pro
     return undefined;
   }
 }
+
+/** Returns 5 for the version 3.5.30. */
+export const minorOf = (version: string): number => Number(version.split(".")[1]);

@@ -2,10 +2,11 @@
 import { commandLine, type Report, sentence, shellCommand, warning } from "@etcd-ts/cli";
 import { fieldAt, type KubernetesJson, listAt, textAt } from "@etcd-ts/kubernetes";
 import { answerOf, type Result } from "./execute.ts";
-import { KUBERNETES } from "./kubeadm.ts";
 import type { ApiServer, Machine } from "./machine.ts";
-import { errorsOf, HostError, poll } from "./steps.ts";
+import type { Session } from "./session.ts";
+import { errorsOf, HostError } from "./steps.ts";
 
+export const KUBERNETES = "/etc/kubernetes";
 const ROLE = "node-role.kubernetes.io/control-plane";
 const CLIENT_URLS = "kubeadm.kubernetes.io/etcd.advertise-client-urls";
 const OTHER_NODE_WAIT_MS = 5_000;
@@ -31,8 +32,7 @@ export function apiServersOn({ apiServers }: Machine, machines: readonly Machine
   const isOwn = ({ hostname, port }: URL): boolean =>
     hostnames.includes(hostname) && own.some((url) => url.port === port);
   return apiServers.filter(
-    ({ isStacked, settings }) =>
-      isStacked || settings.doubt !== undefined || parsed(settings.list("etcd-servers")).some(isOwn),
+    ({ isStacked, settings }) => isStacked || !settings.isKnown || parsed(settings.list("etcd-servers")).some(isOwn),
   );
 }
 
@@ -72,7 +72,7 @@ export const isApiServerReady = async (machine: Machine): Promise<boolean | unde
   hasApiServer(machine) ? (await askReadiness(machine)).code === 0 : undefined;
 
 /** Returns etcd's client URLs from kubeadm's notes. The load balancer may lead to this node, whose etcd has lost them. */
-export async function etcdUrlsInKubernetes(machine: Machine): Promise<string[]> {
+export async function etcdUrlsInKubernetes(session: Session, machine: Machine): Promise<string[]> {
   if (!hasApiServer(machine) || lacksKubectl(machine)) return [];
   const words = ["kubectl", `--kubeconfig=${KUBERNETES}/admin.conf`, "--request-timeout=5s", "get", "pods"];
   const ask = async (): Promise<string[]> => {
@@ -86,19 +86,15 @@ export async function etcdUrlsInKubernetes(machine: Machine): Promise<string[]> 
       textAt(pod, "metadata", "annotations", CLIENT_URLS).split(",").filter(Boolean),
     );
   };
-  return poll(ask, ({ length }) => length > 1, { timeoutMs: OTHER_NODE_WAIT_MS });
+  return session.wait(ask, ({ length }) => length < 2 && "Kubernetes to name the other members", {
+    timeoutMs: OTHER_NODE_WAIT_MS,
+  });
 }
 
 /** @throws HostError if the API server is not ready in time */
-export async function awaitApiServer(
-  machine: Machine,
-  wait: { timeoutMs: number; signal: AbortSignal },
-): Promise<void> {
-  const last = await poll(
-    () => askReadiness(machine),
-    ({ code }) => code === 0,
-    wait,
-  );
+export async function awaitApiServer(session: Session, machine: Machine, timeoutMs: number): Promise<void> {
+  const awaited = ({ code }: Result) => code !== 0 && `the API server on ${machine.address}`;
+  const last = await session.wait(() => askReadiness(machine), awaited, { timeoutMs });
   if (last.code === 0) return;
 
   const failed = last.stderr.match(/\[-\][^\\\n"]*/g)?.map((check) => commandLine(check));
@@ -114,7 +110,7 @@ const isTainted = (node: KubernetesJson): boolean =>
   listAt(node, "spec", "taints").some((taint) => textAt(taint, "key") === ROLE);
 
 /** Gives kubeadm's label and taint to a node that its kubelet has registered anew. Returns what to tell the user. */
-export async function markControlPlane(machine: Machine, signal: AbortSignal): Promise<Report> {
+export async function markControlPlane(session: Session, machine: Machine): Promise<Report> {
   // kubeadm names each member after its node.
   const name = machine.settings.flag("name");
   const admin = (...args: string[]): Promise<Result> => kubectl(machine, "admin", ...args);
@@ -125,8 +121,8 @@ export async function markControlPlane(machine: Machine, signal: AbortSignal): P
   ];
 
   const getNode = () => admin("get", "node", "--ignore-not-found", "--output=json", "--", name);
-  const isFinal = ({ code, stdout }: Result): boolean => code !== 0 || stdout.trim() !== "";
-  const found = await poll(getNode, isFinal, { timeoutMs: REGISTRATION_WAIT_MS, signal });
+  const awaited = ({ code, stdout }: Result) => code === 0 && stdout.trim() === "" && `the node ${name} to register`;
+  const found = await session.wait(getNode, awaited, { timeoutMs: REGISTRATION_WAIT_MS });
   const node = answerOf<KubernetesJson>(found);
   if (node === undefined) return byHand(found);
   if (hasRole(node)) return undefined;

@@ -1,11 +1,10 @@
 // A control plane with expired certificates goes on working on its open connections, but does not come back after a stop.
 import { X509Certificate } from "node:crypto";
 import { commandLine, shellCommand } from "@etcd-ts/cli";
-import { stackedApiServer } from "./api-server.ts";
-import { KUBERNETES } from "./kubeadm.ts";
-import type { Obstacle } from "./next-start.ts";
-import { isKubeadm, type Machine } from "./machine.ts";
-import { type Host, shell } from "./ssh.ts";
+import { KUBERNETES, stackedApiServer } from "./api-server.ts";
+import type { Obstacle } from "./obstacles.ts";
+import type { Machine } from "./machine.ts";
+import { type Host, shell } from "./network.ts";
 
 /** Prints the first certificate of a PEM file or a kubeconfig. No private key leaves the host. */
 const PRINT_CERTIFICATE = `file=$(sed -n 's/^ *client-certificate: *//p' "$1")
@@ -58,7 +57,6 @@ async function expiryOf(host: Host, { file, cure }: Needed): Promise<Date | unde
 }
 
 export async function expiredOn(machine: Machine): Promise<Obstacle[]> {
-  if (!isKubeadm(machine)) return [];
   const { host } = machine;
   const nowMs = 1000 * Number((await host.must(["date", "+%s"], "cannot read the clock")).stdout);
   const found: Obstacle[] = [];
@@ -67,14 +65,14 @@ export async function expiredOn(machine: Machine): Promise<Obstacle[]> {
     if (end === undefined || end.getTime() >= nowMs) continue;
 
     const fact = `${host.address}:${needed.file} expired at ${end.toISOString().replace(".000", "")}.`;
-    found.push(
-      needed.cure === undefined
-        ? {
-            text: `${fact} It is a CA: see "Manual Rotation of CA Certificates" in Kubernetes' manual.`,
-            isCertain: true,
-          }
-        : { text: `${fact} Run as root there:`, details: commandLine(needed.cure), isCertain: true },
-    );
+    const fix = needed.cure
+      ? "Run as root there:"
+      : 'It is a CA: see "Manual Rotation of CA Certificates" in Kubernetes\' manual.';
+    found.push({
+      text: `${fact} ${fix}`,
+      details: needed.cure !== undefined && commandLine(needed.cure),
+      weight: "certain",
+    });
   }
   return found;
 }

@@ -4,7 +4,7 @@ import { sentence } from "@etcd-ts/cli";
 import { askHost } from "./agent/ask.ts";
 import type { MemberProcess, Processes } from "./agent/processes.ts";
 import { API_SERVER_MANIFEST, ETCD_MANIFEST, kubeadmRunner, listEtcd } from "./kubeadm.ts";
-import { type ApiServer, isKubeadm, type Machine, type Operand, readMember } from "./machine.ts";
+import { type ApiServer, type Machine, type Operand, readMember, requireUnit } from "./machine.ts";
 import { isDedicated, refuseOtherManagers, requireListed, requireOwner, serviceOf } from "./owner.ts";
 import type { Runner } from "./runner.ts";
 import { readSettings, Settings } from "./settings.ts";
@@ -31,14 +31,9 @@ interface Seen extends Equipped, Processes {
 }
 
 /** Returns the directory on which etcd would start; empty if that is unknown. */
-export function dataDirIn(runner: Runner, settings: Settings): string {
-  if (settings.doubt !== undefined) return "";
-  const byDefault = path.posix.resolve(
-    runner.unit.workingDirectory || "/",
-    `${settings.flag("name") || "default"}.etcd`,
-  );
-  return settings.file("data-dir") || (runner.kind === "systemd" ? byDefault : "");
-}
+export const dataDirIn = (runner: Runner, settings: Settings): string =>
+  (settings.isKnown && (settings.file("data-dir") || runner.defaultDataDir?.(settings.flag("name") || "default"))) ||
+  "";
 
 /** Returns the units whose names suggest etcd, each with the data directory that its settings name. */
 async function etcdUnits(seen: Seen): Promise<{ unit: Unit; dataDir: string }[]> {
@@ -113,18 +108,19 @@ async function findRunner(seen: Seen, dataDir: string, own: MemberProcess | unde
 /** A manifest or a unit tells how the API server will start, and also shows one that is down. */
 async function findApiServers(seen: Seen, runner: Runner, manifest: Settings | undefined): Promise<ApiServer[]> {
   const { host } = seen;
-  if (isKubeadm({ runner })) {
+  // The same kubelet runs it, and so it stops with etcd.
+  if ("manifest" in runner.source) {
     const hasKubectl = manifest !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
     return manifest ? [{ settings: manifest, isStacked: true, kubectlHost: hasKubectl ? host : undefined }] : [];
   }
 
   const units = (await listServices(host, "*kube-apiserver*")).map((unit) => ({ unit }));
   const sources = seen.apiServers.length > 0 ? seen.apiServers.map((pid) => ({ pid })) : units;
-  const found = manifest && !manifest.doubt ? [manifest] : [manifest, ...(await readSettings(seen, ...sources))];
+  const found = manifest?.isKnown ? [manifest] : [manifest, ...(await readSettings(seen, ...sources))];
   return found.flatMap((settings) => (settings ? { settings, isStacked: false } : []));
 }
 
-function warningsAbout(address: string, { unit }: Runner, settings: Settings): string[] {
+export function warningsAbout({ address, runner: { unit }, settings }: Machine): string[] {
   const warnings: string[] = [];
   if (settings.doubt === NO_MANIFEST.doubt)
     warnings.push(`${address} has no ${ETCD_MANIFEST}. Put it back, or etcd will not start.`);
@@ -159,15 +155,18 @@ export async function examine(operand: Operand, at: Equipped, unitName: string |
     findApiServers(seen, runner, apiManifest),
   ]);
   const settings = next.or(running);
-  const walDir = own?.walDir ?? (settings.doubt === undefined ? settings.file("wal-dir") : undefined);
-  const data = await readMember({ ...at, dataDir, walDir });
-  const warnings = warningsAbout(address, runner, settings);
-  return { ...operand, ...at, dataDir, runner, settings, process: own, running, walDir, apiServers, data, warnings };
+  const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : undefined);
+  const [data, release] = await Promise.all([
+    readMember({ ...at, dataDir, walDir }),
+    runner.releaseOf(at.host, settings),
+  ]);
+  return { ...operand, ...at, dataDir, runner, settings, release, process: own, running, walDir, apiServers, data };
 }
 
-/** Looks again at a machine whose unit and directory are known. */
+/** Looks again at a machine whose unit and directory are known. @throws HostError if the unit cannot start any more */
 export async function reexamine(machine: Machine): Promise<Machine> {
   const now = await examine(machine, machine, machine.runner.unit.name);
+  requireUnit(now);
   const walDir = now.walDir ?? machine.walDir;
   return {
     ...now,

@@ -1,14 +1,18 @@
 // The control plane of a kubeadm node: its static pods, and how to stop them.
-import { sentence } from "@etcd-ts/cli";
+import path from "node:path";
+import { commandLine, sentence } from "@etcd-ts/cli";
+import { DISTRIBUTIONS } from "../contexts/kubernetes-nodes.ts";
+import { KUBERNETES } from "./api-server.ts";
+import { expiredOn } from "./certificates.ts";
 import { linesOf } from "./execute.ts";
 import { logReport, type Runner } from "./runner.ts";
-import { type Host, shell } from "./ssh.ts";
+import { type Host, shell } from "./network.ts";
 import { errorsOf, HostError, onAll } from "./steps.ts";
 import { stopUnits, type Unit } from "./systemd.ts";
 
-export const KUBERNETES = "/etc/kubernetes";
 export const ETCD_MANIFEST = `${KUBERNETES}/manifests/etcd.yaml`;
 export const API_SERVER_MANIFEST = `${KUBERNETES}/manifests/kube-apiserver.yaml`;
+const CERTIFICATE_NAMES = { server: "etcd-server", peer: "etcd-peer", peerClient: "etcd-peer" };
 const ETCD_CLIENTS = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /** A user's pod may have a container of the same name. */
@@ -42,10 +46,37 @@ const etcdLogs = async (host: Host): Promise<string[]> =>
   linesOf((await host.run(shell('ls -t "$1"/kube-system_etcd-*/etcd/*.log', "/var/log/pods"))).stdout);
 
 export const kubeadmRunner = (kubelet: Unit): Runner => ({
-  kind: "kubeadm",
   unit: kubelet,
   title: `${kubelet.name} and the control plane`,
   source: { manifest: ETCD_MANIFEST },
+  startsAlone: true,
+  notes: {
+    restore: "This is a kubeadm node, so its kubelet and its control plane will be stopped.",
+    reboot: "The node is not drained.",
+    otherDirectory:
+      "If an earlier restore has changed that hostPath, stop the control plane and set it back, as kubeadm upgrade would.",
+  },
+  obstaclesOn: expiredOn,
+  renewalOf: (role) => `kubeadm certs renew ${CERTIFICATE_NAMES[role]}`,
+
+  clientFiles(settings) {
+    const { folder, files } = DISTRIBUTIONS["kubeadm"]!;
+    const named = settings.file("trusted-ca-file") || settings.file("cert-file");
+    const at = named === "" ? folder : path.posix.dirname(named);
+    return { caFile: `${at}/${files.cacert}`, certFile: `${at}/${files.cert}`, keyFile: `${at}/${files.key}` };
+  },
+
+  stepsToAdd: (address) => [
+    sentence(`To add it afterwards, run these as root on ${address}. NODE is its name in \`kubectl get nodes\`:`),
+    commandLine("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node NODE"),
+    commandLine(
+      'kubeadm token create --print-join-command --certificate-key "$(kubeadm init phase upload-certs --upload-certs | tail -n 1)"',
+    ),
+    sentence(
+      "Run the printed `kubeadm join` on the new node. First give it the API server's other files, such as its encryption configuration, " +
+        "and put any flags that were added to the manifests by hand into the ConfigMap kubeadm-config.",
+    ),
+  ],
 
   // The containers outlive the kubelet. An API server closes its port at once, and then only waits for its watches.
   async stop(host, { keepsData }) {
@@ -74,8 +105,8 @@ export const kubeadmRunner = (kubelet: Unit): Runner => ({
     };
   },
 
-  async releaseOf(_, image) {
-    const version = /\/etcd:v?(3\.\d+\.\d+)/.exec(image)?.[1];
+  async releaseOf(_, { found }) {
+    const version = /\/etcd:v?(3\.\d+\.\d+)/.exec(found.program)?.[1];
     return version === undefined ? undefined : { version, own: undefined };
   },
 });

@@ -1,7 +1,7 @@
 // One run at a time on a host. Two would stop two members at once, and delete each other's files.
 import { PassThrough } from "node:stream";
 import { sentence } from "@etcd-ts/cli";
-import { type Host, shell } from "./ssh.ts";
+import { type Host, shell } from "./network.ts";
 import { errorsOf, HostError } from "./steps.ts";
 
 export const LOCK = "/run/etcd-ts-cluster.lock";
@@ -38,18 +38,15 @@ export async function takeLock(host: Host, runId: string): Promise<Lock> {
   const input = new PassThrough();
   const heartbeat = setInterval(() => input.write("\n"), HEARTBEAT_MS);
   let hasEnded = false;
-  let onHeld = (): void => {};
-  const held = new Promise<void>((resolve) => {
-    onHeld = resolve;
-  });
+  const held = Promise.withResolvers<void>();
   const holder = host.uninterrupted
-    .run(shell(HOLD, LOCK, runId), input, (stdout) => stdout.includes(HELD) && onHeld())
+    .run(shell(HOLD, LOCK, runId), input, (stdout) => stdout.includes(HELD) && held.resolve())
     .finally(() => {
       hasEnded = true;
       clearInterval(heartbeat);
     });
 
-  const failure = await Promise.race([held, holder]);
+  const failure = await Promise.race([held.promise, holder]);
   if (failure?.code === BUSY) {
     throw new HostError(
       `another cluster command is running on ${host.address}`,

@@ -1,45 +1,16 @@
 // Will a member start again? "It runs" does not tell: etcd keeps its connections, and reads its settings only once.
-import { commandLine, type Report, sentence, shellCommand, warning } from "@etcd-ts/cli";
+import { commandLine, type Report, shellCommand } from "@etcd-ts/cli";
+import { minorOf } from "../cluster/members.ts";
 import { askHost } from "./agent/ask.ts";
 import type { MemberView } from "./agent/view.ts";
-import { expiredOn } from "./certificates.ts";
+import { hasApiServer } from "./api-server.ts";
 import { dataDirIn } from "./examine.ts";
 import { linesOf } from "./execute.ts";
-import { askEtcdutl, directoryFlags, isKubeadm, type Machine } from "./machine.ts";
-import type { Release } from "./runner.ts";
+import { askEtcdutl, directoryFlags, type Machine } from "./machine.ts";
+import type { Obstacle } from "./obstacles.ts";
 import { readSettings } from "./settings.ts";
-import { errorsOf, HostError, onAll } from "./steps.ts";
+import { errorsOf, onAll } from "./steps.ts";
 import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
-
-const KUBEADM_NAMES = { server: "etcd-server", peer: "etcd-peer", peerClient: "etcd-peer" };
-
-export interface Obstacle {
-  /** Names the host, the file and the fix. */
-  readonly text: string;
-  readonly details?: Report;
-  /** False if it rests on settings that are in doubt. */
-  readonly isCertain: boolean;
-  /** It could cost the other members too, so even a doubt keeps the member from starting beside them. */
-  readonly isFatal?: boolean;
-}
-
-const reportOf = ({ text, details }: Obstacle): Report => [sentence(text, { lead: "- " }), details];
-
-/** @throws HostError with the obstacles, if there are any */
-export function refuse(
-  obstacles: readonly Obstacle[],
-  verdict = "etcd would not return at its next start",
-  advice?: Report,
-): void {
-  if (obstacles.length > 0) throw new HostError(verdict, obstacles.map(reportOf), advice);
-}
-
-export const isDecisive = ({ isCertain, isFatal = false }: Obstacle): boolean => isCertain || isFatal;
-
-export const asWarnings = (obstacles: readonly Obstacle[]): Report =>
-  obstacles.map(({ text, details }) => [warning(text), details]);
-
-const isKnown = ({ settings }: Machine): boolean => settings.doubt === undefined;
 
 /** The member would remove all others from the cluster. */
 async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
@@ -49,12 +20,12 @@ async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
     if (!settings?.isOn("force-new-cluster")) return [];
     const where = `${settings.originOf("force-new-cluster")} on ${machine.address}`;
     const isOfLastStart =
-      settings.originOf("force-new-cluster") === machine.running?.originOf("force-new-cluster") && !isKnown(machine);
+      settings.originOf("force-new-cluster") === machine.running?.originOf("force-new-cluster") &&
+      !machine.settings.isKnown;
     const fix = isOfLastStart ? "Remove that setting, and restart this member by hand once." : "Remove that setting.";
     return {
       text: `force-new-cluster is set in ${where}, so its member would remove all others. ${fix}`,
-      isCertain: !isOfLastStart,
-      isFatal: true,
+      weight: isOfLastStart ? "danger" : "certain",
     };
   });
 }
@@ -69,18 +40,35 @@ export async function startsElsewhere(machine: Machine): Promise<Obstacle[]> {
   if (await host.succeeds(["test", named, "-ef", dataDir])) return [];
 
   const origin = settings.originOf("data-dir") || `the unit ${runner.unit.name}`;
-  const fix = isKubeadm(machine)
-    ? "If an earlier restore has changed that hostPath, stop the control plane and set it back, as kubeadm upgrade would"
-    : `If you mean that etcd, list its host as ${address}:${named}. Otherwise correct those settings, or name another --unit`;
+  const fix =
+    runner.notes?.otherDirectory ??
+    `If you mean that etcd, list its host as ${address}:${named}. Otherwise correct those settings, or name another --unit.`;
   return [
-    { text: `By ${origin}, etcd on ${address} starts on ${named}, and not on ${dataDir}. ${fix}.`, isCertain: true },
+    { text: `By ${origin}, etcd on ${address} starts on ${named}, and not on ${dataDir}. ${fix}`, weight: "certain" },
   ];
+}
+
+/** systemd shows a unit as it was last loaded. Only a restart loads it again before it plans. */
+export function editedUnit({ address, runner: { unit } }: Machine): Obstacle[] {
+  const text = `The unit ${unit.name} on ${address} has been edited, and systemd still has its old settings. Run as root there:`;
+  return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger" }] : [];
+}
+
+function faultsOfSettings({ address, settings, release }: Machine): Obstacle[] {
+  const { isUnreadable, doubt, shadowed = [] } = settings.found;
+  if (isUnreadable) return [{ text: `On ${address}, this command ${doubt}. Correct that file.`, weight: "doubt" }];
+  // etcd 3.3 only warns.
+  if (release && minorOf(release.version) < 4) return [];
+  return shadowed.map((variable) => ({
+    text: `etcd on ${address} would exit, because it has both the variable ${variable} and its flag. Remove one of them.`,
+    weight: settings.weight,
+  }));
 }
 
 async function tlsFactsOf(machine: Machine, peerUrls: readonly string[]): Promise<TlsFacts> {
   const { address, settings, runner } = machine;
   const roles = rolesOf(settings);
-  const account = isKubeadm(machine) || !isKnown(machine) ? undefined : runner.unit.account;
+  const account = settings.isKnown && "unit" in runner.source ? runner.unit.account : undefined;
   const sets = roles.map((role) => tlsPathsOf(settings, role));
   const files =
     roles.length > 0 ? await askHost(machine, "tlsFiles", { sets, account }) : { nowMs: 0, loaded: [], unreadable: [] };
@@ -90,20 +78,17 @@ async function tlsFactsOf(machine: Machine, peerUrls: readonly string[]): Promis
     settings,
     peerUrls,
     // An API server always verifies.
-    isUnverified: machine.isUnverified === true && !isKubeadm(machine),
+    isUnverified: machine.isUnverified === true && !hasApiServer(machine),
     loaded: Object.fromEntries(roles.map((role, i) => [role, files.loaded[i]])),
   };
 }
 
-function obstacleOf(machine: Machine, { role, text, fix, isOfAccess, isExpired }: TlsFault): Obstacle {
-  const isCertain =
-    isKnown(machine) && !(isOfAccess && (machine.runner.unit.preparesFiles || text.includes("/run/credentials/")));
-  if (!isKubeadm(machine) || !isExpired) return { text: `${text} ${fix}`, isCertain };
-  return {
-    text: `${text} Run as root there:`,
-    details: commandLine(`kubeadm certs renew ${KUBEADM_NAMES[role]}`),
-    isCertain,
-  };
+function obstacleOf({ settings, runner }: Machine, { role, text, fix, isOfAccess, isExpired }: TlsFault): Obstacle {
+  const mayAppear = isOfAccess && (runner.unit.preparesFiles || text.includes("/run/credentials/"));
+  const weight = mayAppear ? "doubt" : settings.weight;
+  const renewal = isExpired ? runner.renewalOf?.(role) : undefined;
+  if (renewal === undefined) return { text: `${text} ${fix}`, weight };
+  return { text: `${text} Run as root there:`, details: commandLine(renewal), weight };
 }
 
 export interface Starter {
@@ -122,16 +107,13 @@ export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Ob
     const own = facts[i] as TlsFacts;
     const faults = ownFaults(own);
     const [refusal] = facts.flatMap((peer) => (peer !== own && faults.length === 0 && faultTowards(own, peer)) || []);
-    const { isUnreadable, doubt } = machine.settings.found;
     const others = await Promise.all([
       peerUrls.length > 0 ? forcesNewCluster(machine) : [],
       startsElsewhere(machine),
-      expiredOn(machine),
+      machine.runner.obstaclesOn?.(machine) ?? [],
     ]);
     return [
-      ...(isUnreadable
-        ? [{ text: `On ${machine.address}, this command ${doubt}. Correct that file.`, isCertain: false }]
-        : []),
+      ...faultsOfSettings(machine),
       ...[...faults, ...(refusal ? [refusal] : [])].map((fault) => obstacleOf(machine, fault)),
       ...others.flat(),
     ];
@@ -156,22 +138,16 @@ export async function failedHandshakes(machine: Machine, peers: readonly MemberV
     const files = as?.certFile ? ` with ${as.certFile}` : "";
     return {
       text: `${address} cannot connect${files} to ${name} at ${peerUrls[0]}: ${causes[0]}. ${fix}.`,
-      isCertain: isKnown(machine),
+      weight: settings.weight,
     };
   });
 }
 
-export const minorOf = (version: string): number => Number(version.split(".")[1]);
-
 /** @param version that of the cluster's oldest member, or the one with which this member has run */
-export async function obstaclesToRelease(
-  machine: Machine,
-  next: Release | undefined,
-  version: string | undefined,
-): Promise<Obstacle[]> {
-  const { address, host, dataDir } = machine;
+export async function obstaclesToRelease(machine: Machine, version: string | undefined): Promise<Obstacle[]> {
+  const { address, host, dataDir, release: next } = machine;
   if (!next) return [];
-  const stop = (text: string, details?: Report): Obstacle[] => [{ text, details, isCertain: true }];
+  const stop = (text: string, details?: Report): Obstacle[] => [{ text, details, weight: "certain" }];
   const migration = (...flags: string[]): Report =>
     commandLine(shellCommand(["etcdutl-ts", "migrate", ...directoryFlags(machine), ...flags]));
   const advice = "Run this there while it is stopped, as with --run:";
@@ -195,7 +171,7 @@ export async function obstaclesToRelease(
   });
   if (result.code !== 0) return stop(`${change}, and its data directory has an obstacle to that:`, errorsOf(result));
   const isUnprepared = Boolean(answer.obstacles?.length) || (step < 0 && answer.isChanged);
-  return isUnprepared
-    ? stop(`${change}, and its data directory is not prepared for that. ${advice}`, migration(target))
-    : [];
+  const rollback = `If all members have run ${version}, start this one with that release again, and run \`etcdctl downgrade enable 3.${minorOf(next.version)}\` first. `;
+  const text = `${change}, and its data directory is not prepared for that. ${step < 0 ? rollback : ""}${advice}`;
+  return isUnprepared ? stop(text, migration(target)) : [];
 }

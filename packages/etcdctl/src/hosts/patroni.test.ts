@@ -1,6 +1,6 @@
 import { expect, it } from "vitest";
 import { type Patroni, progressOf } from "./patroni.ts";
-import type { Host } from "./ssh.ts";
+import type { Host } from "./network.ts";
 
 type State = readonly [timeline: number, checkpoint: string, role: "primary" | "replica", replayed: string];
 

@@ -2,7 +2,7 @@
 import { fieldAt, type KubernetesJson, textAt } from "@etcd-ts/kubernetes";
 import { answerOf, type Result } from "./execute.ts";
 import { askHost } from "./agent/ask.ts";
-import type { Host } from "./ssh.ts";
+import type { Host } from "./network.ts";
 import { listServices, type Unit } from "./systemd.ts";
 import type { Equipped } from "./tools.ts";
 

@@ -1,6 +1,6 @@
 import { humanBytes, sentence } from "@etcd-ts/cli";
 import { linesOf } from "./execute.ts";
-import { type Host, shell } from "./ssh.ts";
+import { type Host, shell } from "./network.ts";
 import { HostError } from "./steps.ts";
 
 /** A running etcd on the same disk needs this for its WAL. */

@@ -1,9 +1,14 @@
 // What runs a member: a unit of systemd, or the kubelet of a kubeadm node.
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
+import type { TlsPaths } from "@etcd-ts/client/net";
 import type { SettingsSource } from "./agent/settings.ts";
 import { linesOf } from "./execute.ts";
-import type { Host } from "./ssh.ts";
+import type { Machine } from "./machine.ts";
+import type { Host } from "./network.ts";
+import type { Obstacle } from "./obstacles.ts";
+import type { Settings } from "./settings.ts";
 import type { Unit } from "./systemd.ts";
+import type { TlsRole } from "./tls-check.ts";
 
 const LOG_LINES = 15;
 const LOG_COLUMNS = 400;
@@ -15,7 +20,6 @@ export interface StartWatch {
 }
 
 export interface Runner {
-  readonly kind: "systemd" | "kubeadm";
   /** Starting it starts etcd. It may be missing: see `requireUnit`. */
   readonly unit: Unit;
   /** Names what `stop` stops. */
@@ -26,11 +30,26 @@ export interface Runner {
   stop(host: Host, options: { readonly keepsData: boolean }): Promise<void>;
   /** Call it before a start. */
   watchStart(host: Host): Promise<StartWatch>;
-  /** Returns the version that the next start runs, such as `3.5.30`, and whether that is etcd-ts, if it is known. */
-  releaseOf(host: Host, program: string): Promise<Release | undefined>;
+  /** Returns the release that the next start runs, if that is known. */
+  releaseOf(host: Host, settings: Settings): Promise<Release | undefined>;
+  /** Returns the directory on which etcd starts if its settings name none. */
+  defaultDataDir?(name: string): string;
+  /** Returns certificates that only root on the host can read, and which clients elsewhere have no copy of. */
+  clientFiles?(settings: Settings): TlsPaths;
+  /** Returns what else would keep the things that `stop` stops from returning. */
+  obstaclesOn?(machine: Machine): Promise<Obstacle[]>;
+  /** Returns the command that renews one of etcd's certificates. */
+  renewalOf?(role: TlsRole): string;
+  /** Returns how to add a reinstalled host, where that takes more than `cluster join`. @param address of one that works */
+  stepsToAdd?(address: string): Report;
+  /** Its etcd asks each peer for its hash before it answers any, so members that start together wait 7 s. */
+  readonly startsAlone?: boolean;
+  /** Sentences for a restore, for a reboot, and for settings that name another data directory. */
+  readonly notes?: Readonly<Record<"restore" | "reboot" | "otherDirectory", string>>;
 }
 
 export interface Release {
+  /** Such as `3.5.30`. */
   readonly version: string;
   /** The release of etcd-ts; empty for etcd, and undefined if that is unknown. */
   readonly own: string | undefined;

@@ -2,6 +2,7 @@
 import path from "node:path";
 import { askHost } from "./agent/ask.ts";
 import type { SettingsSource } from "./agent/settings.ts";
+import type { Obstacle } from "./obstacles.ts";
 import type { Equipped } from "./tools.ts";
 
 /** Go's spellings, and those of YAML 1.1. */
@@ -18,6 +19,10 @@ export interface Setting {
 export interface SettingsAnswer {
   /** A path, or the name of an image. */
   readonly program: string;
+  /** The program is etcd's own executable, or our launcher, and so may be asked for its version or its help. */
+  readonly isEtcd?: boolean | undefined;
+  /** The variables whose flag is set too, with their origins. */
+  readonly shadowed?: readonly string[] | undefined;
   readonly entries: Readonly<Record<string, Setting>>;
   /** The ETCDCTL_ variables that some installers keep with those of etcd. */
   readonly ofEtcdctl: Readonly<Record<string, Setting>>;
@@ -52,6 +57,15 @@ export class Settings {
     return this.found.doubt;
   }
 
+  get isKnown(): boolean {
+    return this.doubt === undefined;
+  }
+
+  /** That of an obstacle which rests on these settings. */
+  get weight(): Obstacle["weight"] {
+    return this.isKnown ? "certain" : "doubt";
+  }
+
   /** Returns an empty text if it is not set. */
   flag(name: string): string {
     return this.found.entries[name]?.value ?? "";
@@ -80,7 +94,7 @@ export class Settings {
 
   /** Where these settings are in doubt, those of the last start are the best evidence. */
   or(last: Settings | undefined): Settings {
-    if (this.doubt === undefined || !last) return this;
+    if (this.isKnown || !last) return this;
     return new Settings({ ...this.found, entries: { ...last.found.entries, ...this.found.entries } });
   }
 

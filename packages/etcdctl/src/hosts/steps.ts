@@ -1,9 +1,6 @@
-// What the procedures for several hosts are made of: steps on all hosts at once, waits, and failures with advice.
-import { setTimeout as delay } from "node:timers/promises";
+// What the procedures for several hosts are made of: steps on all hosts at once, and failures with advice.
 import { commandLine, ERROR, ExitError, type Report } from "@etcd-ts/cli";
 import { linesOf, type Result } from "./execute.ts";
-
-const POLL_MS = 500;
 
 /** An error of one line, with the lines that follow it. */
 export class HostError extends ExitError {
@@ -33,18 +30,4 @@ export async function onAll<Each, T>(all: readonly Each[], step: (each: Each) =>
     if (result.status === "rejected") throw result.reason;
     return result.value;
   });
-}
-
-/** Repeats an attempt until its result is final, or the time is up. Returns the last result. */
-export async function poll<T>(
-  attempt: () => Promise<T>,
-  isFinal: (result: T) => boolean,
-  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-): Promise<T> {
-  const endMs = performance.now() + timeoutMs;
-  for (;;) {
-    const result = await attempt();
-    if (isFinal(result) || performance.now() >= endMs) return result;
-    await delay(POLL_MS, undefined, { signal });
-  }
 }

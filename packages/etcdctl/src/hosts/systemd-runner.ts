@@ -4,11 +4,11 @@ import { logReport, type Runner } from "./runner.ts";
 import { showUnit, stopUnits, type Unit } from "./systemd.ts";
 
 export const systemdRunner = (unit: Unit): Runner => ({
-  kind: "systemd",
   unit,
   title: unit.name,
   source: { unit },
 
+  defaultDataDir: (name) => path.posix.resolve(unit.workingDirectory || "/", `${name}.etcd`),
   stop: (host) => stopUnits(host, [unit.name]),
 
   async watchStart(host) {
@@ -34,9 +34,10 @@ export const systemdRunner = (unit: Unit): Runner => ({
     };
   },
 
-  async releaseOf(host, program) {
-    if (!path.posix.basename(program).startsWith("etcd")) return undefined;
-    const { stdout } = await host.run(["timeout", "20", program, "--version"]);
+  // Any other program, such as a script that ignores its arguments, might start etcd as root.
+  async releaseOf(host, { found }) {
+    if (!found.isEtcd) return undefined;
+    const { stdout } = await host.run(["timeout", "20", found.program, "--version"]);
     const version = /^etcd Version: (\S+)/.exec(stdout)?.[1];
     return version === undefined ? undefined : { version, own: /^Git SHA: etcd-ts-(\S+)/m.exec(stdout)?.[1] ?? "" };
   },

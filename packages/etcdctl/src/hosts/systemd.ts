@@ -1,7 +1,7 @@
 // Asks systemd about units, and stops and starts them.
 import type { Account } from "./agent/tls.ts";
 import { linesOf } from "./execute.ts";
-import type { Host } from "./ssh.ts";
+import type { Host } from "./network.ts";
 
 /** systemd stops these together with a unit, and does not start them with it. */
 const STOPPED_WITH = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
@@ -10,11 +10,25 @@ const STARTING = ["WantedBy", "UpheldBy", "TriggeredBy"];
 
 const OWN_ROOT = ["RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths"];
 const PREPARING = ["ExecStartPre", "RuntimeDirectory"];
+const STATE = ["Id", "LoadState", "ActiveState", "SubState", "UnitFileState", "Job", "NRestarts", "NeedDaemonReload"];
+const ACCOUNT = ["User", "Group", "SupplementaryGroups", "DynamicUser", "AmbientCapabilities"];
+const PROCESS = [
+  "Type",
+  "RemainAfterExit",
+  "MainPID",
+  "WorkingDirectory",
+  "ExecStart",
+  "Environment",
+  "EnvironmentFiles",
+];
+const PROPERTIES = [STATE, ACCOUNT, PROCESS, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
 
 export interface Unit {
   /** Without `.service`. */
   readonly name: string;
   readonly isLoaded: boolean;
+  /** Set if systemd has rejected its files, as with `bad-setting`. */
+  readonly fault: string | undefined;
   /** A failing service between two attempts counts too. */
   readonly isRunning: boolean;
   readonly isActive: boolean;
@@ -49,33 +63,7 @@ export interface Unit {
 const shortName = (unit: string): string => unit.replace(/\.service$/, "");
 
 export async function showUnit(host: Host, name: string): Promise<Unit> {
-  const wanted = [
-    "Id",
-    "LoadState",
-    "ActiveState",
-    "UnitFileState",
-    "Type",
-    "RemainAfterExit",
-    "SubState",
-    "Job",
-    "NRestarts",
-    "NeedDaemonReload",
-    "MainPID",
-    "User",
-    "Group",
-    "SupplementaryGroups",
-    "DynamicUser",
-    "AmbientCapabilities",
-    "WorkingDirectory",
-    ...OWN_ROOT,
-    ...PREPARING,
-    "ExecStart",
-    "Environment",
-    "EnvironmentFiles",
-    ...STOPPED_WITH,
-    ...STARTING,
-  ];
-  const words = ["systemctl", "show", `--property=${wanted.join()}`, "--", name];
+  const words = ["systemctl", "show", `--property=${PROPERTIES.join()}`, "--", name];
   const lines = linesOf((await host.must(words, `cannot ask systemd about ${name}`)).stdout);
   const value = (property: string): string =>
     lines.find((line) => line.startsWith(`${property}=`))?.slice(property.length + 1) ?? "";
@@ -94,6 +82,7 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
   return {
     name: shortName(value("Id") || name),
     isLoaded: value("LoadState") === "loaded",
+    fault: /^(?:loaded|not-found|masked|)$/.test(value("LoadState")) ? undefined : value("LoadState"),
     isRunning,
     isActive: state === "active",
     isEnabled: !["disabled", "linked"].includes(value("UnitFileState")),

@@ -39,7 +39,7 @@ export function tlsPathsOf(settings: Settings, role: TlsRole): TlsPaths {
 /** Returns undefined if it is unknown with which files the member dials its peers. */
 export function peerTlsOf(settings: Settings): PeerTls | undefined {
   const paths = tlsPathsOf(settings, "peerClient");
-  const isKnown = paths.certFile !== "" || (settings.doubt === undefined && !settings.isOn("peer-auto-tls"));
+  const isKnown = paths.certFile !== "" || (settings.isKnown && !settings.isOn("peer-auto-tls"));
   return isKnown ? { ...paths, skipVerify: false } : undefined;
 }
 

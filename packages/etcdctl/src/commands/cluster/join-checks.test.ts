@@ -71,8 +71,11 @@ it.each([
   [{ "quota-backend-bytes": "8589934592", "enable-v2": "true" }, "3.5.16", "enable-v2"],
   [{ "quota-backend-bytes": "8589934592" }, "3.6.5", undefined],
 ])("a host with %j and etcd %s has the obstacle %j beside a quota of 8 GiB", (flags, version, text) => {
-  const obstacles = obstaclesToJoin(viewOf("a", { a: { quota: 2 ** 33 } }), host({}, flags), { version, own: "" });
-  expect(obstacles).toEqual(text ? [{ text: expect.stringContaining(text), isCertain: true }] : []);
+  const obstacles = obstaclesToJoin(viewOf("a", { a: { quota: 2 ** 33 } }), {
+    ...host({}, flags),
+    release: { version, own: "" },
+  });
+  expect(obstacles).toEqual(text ? [{ text: expect.stringContaining(text), weight: "certain" }] : []);
 });
 
 it("settings that list only their own member found a cluster, unless the state is existing", () => {

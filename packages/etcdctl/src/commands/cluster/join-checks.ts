@@ -1,16 +1,14 @@
 // Decides what `cluster join` has to do for a host, and whether it may.
-import { commandLine, humanBytes, type Report, sentence } from "@etcd-ts/cli";
+import { commandLine, DEFAULT_QUOTA_BYTES, EMPTY_REVISION, humanBytes, type Report, sentence } from "@etcd-ts/cli";
+import { peersIn } from "../../cluster/etcd-flags.ts";
+import { minorOf } from "../../cluster/members.ts";
 import type { MemberView, View } from "../../hosts/agent/view.ts";
 import type { Machine } from "../../hosts/machine.ts";
-import { minorOf, type Obstacle } from "../../hosts/next-start.ts";
-import type { Release } from "../../hosts/runner.ts";
+import type { Obstacle } from "../../hosts/obstacles.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { idOf, silenceReport } from "./rolling-checks.ts";
 import { isConnected, serves, titleOf, votersOf } from "./spare.ts";
 
-const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
-/** That of a cluster that has never had a key. */
-const EMPTY_REVISION = 1;
 const KEEP_DATA = sentence(
   "It may have the only copy of some writes. If the others have lost their data, follow docs/operating/recovery.md of etcd-ts. " +
     "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
@@ -42,7 +40,7 @@ export function sourcesOf(view: View, old: MemberView | undefined): MemberView[]
 
 /** @throws HostError if the host's settings do not tell */
 export function identityOf({ address, settings, data, name: given }: Machine): Identity {
-  const isKnown = settings.doubt === undefined;
+  const { isKnown } = settings;
   const name = settings.flag("name") || (isKnown ? "default" : (given ?? data.member?.name));
   const own = settings.list("initial-advertise-peer-urls");
   const peerUrls = own.length > 0 ? own : (data.member?.peerURLs ?? []);
@@ -142,7 +140,7 @@ export function planJoin(view: View, given: Machine, isNamed: boolean): JoinPlan
 }
 
 /** Returns what keeps the host's etcd from running in this cluster, apart from its certificates. */
-export function obstaclesToJoin(view: View, { address, settings }: Machine, release: Release | undefined): Obstacle[] {
+export function obstaclesToJoin(view: View, { address, settings, release }: Machine): Obstacle[] {
   const others = view.members.flatMap(({ status }) => status ?? []);
   const texts: string[] = [];
 
@@ -167,7 +165,7 @@ export function obstaclesToJoin(view: View, { address, settings }: Machine, rele
         "Remove that setting, or take the single steps in docs/operating/replace-member.md of etcd-ts.",
     );
   }
-  return texts.map((text) => ({ text, isCertain: settings.doubt === undefined }));
+  return texts.map((text) => ({ text, weight: settings.weight }));
 }
 
 /** Clients may have written to a host that has run as a cluster of its own. */
@@ -176,12 +174,7 @@ export const hasOwnWrites = ({ data }: Machine): boolean =>
 
 /** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
 export function foundsCluster({ settings }: Machine): boolean {
-  const names = new Set(settings.list("initial-cluster").map((entry) => entry.split("=")[0]));
+  const names = new Set(peersIn(settings.flag("initial-cluster")).map(({ name }) => name));
   const isDiscovered = ["discovery", "discovery-srv", "discovery-token"].some((name) => settings.flag(name) !== "");
-  return (
-    settings.doubt === undefined &&
-    !isDiscovered &&
-    names.size <= 1 &&
-    settings.flag("initial-cluster-state") !== "existing"
-  );
+  return settings.isKnown && !isDiscovered && names.size <= 1 && settings.flag("initial-cluster-state") !== "existing";
 }

@@ -1,12 +1,14 @@
 // Old voters that a restore leaves out could go on as a second cluster, which also accepts writes.
 import { type AnyMachinePlan, sentence } from "@etcd-ts/cli";
+import { peersIn } from "../../cluster/etcd-flags.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { askHost } from "../../hosts/agent/ask.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
+import { plannedFlag } from "./member-restore.ts";
 
 /** @throws HostError if such a voter answers any of the hosts */
 export async function requireLeftOutStopped(machines: readonly Machine[], plan: AnyMachinePlan): Promise<void> {
-  const plannedUrls = plan.flags.flatMap((flag) => flag.split(/[=,]/));
+  const plannedUrls = peersIn(plannedFlag(plan, "initial-cluster")).map(({ url }) => url);
   const leftOut = machines
     .flatMap(({ data }) => data.members)
     .filter(({ name, isLearner }) => !isLearner && !machines.some(({ data }) => data.member?.name === name))

@@ -2,9 +2,9 @@
 import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
 import { NO_MANIFEST } from "../../hosts/examine.ts";
 import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
-import { isKubeadm, type Machine } from "../../hosts/machine.ts";
+import type { Machine } from "../../hosts/machine.ts";
 import type { Unreached } from "../../hosts/session.ts";
-import { UnreachableHostError } from "../../hosts/ssh.ts";
+import { UnreachableHostError } from "../../hosts/network.ts";
 import { HostError } from "../../hosts/steps.ts";
 
 /** Returns the command line of this run for other hosts, and with more flags for etcdutl. */
@@ -25,24 +25,11 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
   const restore = commandLine(
     shellCommand(commandFor(others, ["--initial-cluster", others.flatMap(entriesOf).join()])),
   );
-  const node = others.find(isKubeadm);
-  if (!node)
-    return [
-      restore,
-      sentence("Afterwards, take it out of your endpoints, and add its successor with `etcdctl cluster join`."),
-    ];
-  return [
-    restore,
-    sentence(`To add it afterwards, run these as root on ${node.address}. NODE is its name in \`kubectl get nodes\`:`),
-    commandLine("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node NODE"),
-    commandLine(
-      'kubeadm token create --print-join-command --certificate-key "$(kubeadm init phase upload-certs --upload-certs | tail -n 1)"',
-    ),
-    sentence(
-      "Run the printed `kubeadm join` on the new node. First give it the API server's other files, such as its encryption configuration, " +
-        "and put any flags that were added to the manifests by hand into the ConfigMap kubeadm-config.",
-    ),
-  ];
+  const node = others.find(({ runner }) => runner.stepsToAdd);
+  const join = sentence(
+    "Afterwards, take it out of your endpoints, and add its successor with `etcdctl cluster join`.",
+  );
+  return [restore, node?.runner.stepsToAdd?.(node.address) ?? join];
 }
 
 /** @throws HostError if a host does not answer, or is no longer a node of the control plane */
@@ -51,12 +38,12 @@ export function requireAllHosts(
   unreached: readonly Unreached[],
   { commandFor, hasKeptPlan }: { readonly commandFor: CommandFor; readonly hasKeptPlan: boolean },
 ): void {
-  const hasManifest = (machine: Machine): boolean => isKubeadm(machine) && machine.settings !== NO_MANIFEST;
-  const isReinstalled = (machine: Machine): boolean =>
+  const hasManifest = ({ runner, settings }: Machine): boolean =>
+    runner.stepsToAdd !== undefined && settings !== NO_MANIFEST;
+  const isReinstalled = ({ settings, data, runner }: Machine): boolean =>
     machines.some(hasManifest) &&
-    !hasManifest(machine) &&
-    !machine.data.member &&
-    (isKubeadm(machine) || !machine.runner.unit.isRunning);
+    !data.member &&
+    (runner.stepsToAdd ? settings === NO_MANIFEST : !runner.unit.isRunning);
   const others = machines.filter((machine) => !isReinstalled(machine));
 
   if (unreached.length > 0) {

@@ -1,11 +1,11 @@
 // How each cluster command begins: it logs in, locks and examines the hosts, and finds a way to the cluster.
-import { commandLine, sentence, shellCommand } from "@etcd-ts/cli";
+import { commandLine, sentence } from "@etcd-ts/cli";
 import { OtherDirectoryError } from "../../hosts/owner.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { Checker } from "../../hosts/checker.ts";
 import { type Machine, type Operand, requireUnit } from "../../hosts/machine.ts";
 import type { Session, Unreached } from "../../hosts/session.ts";
-import type { Host } from "../../hosts/ssh.ts";
+import type { Host } from "../../hosts/network.ts";
 
 export interface SiteOptions {
   readonly operands: readonly Operand[];
@@ -36,13 +36,13 @@ export async function openSite(session: Session, options: SiteOptions, steps: Op
     .examine(reached, (address) => options.unit ?? noted?.get(address))
     .catch((error: unknown) => {
       if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
-      const command = commandLine(shellCommand(options.commandWith(error.dataDir)));
+      const command = commandLine(options.commandWith(error.dataDir));
       throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
     });
   steps.requireHosts?.(machines, unreached);
   for (const machine of machines) requireUnit(machine);
 
-  const checker = await Checker.open(session.context, machines, session.signal);
+  const checker = await Checker.open(session, machines);
   if (machines.some(({ data }) => data.isRunning)) await checker.settle();
   return { machines, checker };
 }

@@ -1,7 +1,7 @@
 // One host makes the plan of a restore, but the new revision must exceed that of every host.
 import type { DataSummary, PlanAnswer } from "@etcd-ts/cli";
+import { plannedFlag } from "./member-restore.ts";
 
-const BUMP_FLAG = "--bump-revision";
 /** As much as etcdutl adds to the old data of the host that makes the plan. */
 const LEAD_REVISIONS = 1_000_000_000;
 
@@ -16,7 +16,7 @@ export function raisedBump(
 ): string | undefined {
   if (typedFlags.some((flag) => /^--(?:bump-revision|initial-cluster-token)\b/.test(flag))) return undefined;
 
-  const bump = Number(anyMachine.flags[anyMachine.flags.indexOf(BUMP_FLAG) + 1]);
+  const bump = Number(plannedFlag(anyMachine, "bump-revision") || Number.NaN);
   const needed = Math.max(...hosts.map(({ data }) => data.revision ?? 0)) - (snapshotData.revision ?? 0);
-  return bump <= needed ? `${BUMP_FLAG}=${needed + LEAD_REVISIONS}` : undefined;
+  return bump <= needed ? `--bump-revision=${needed + LEAD_REVISIONS}` : undefined;
 }

@@ -11,11 +11,11 @@ import type { Checker } from "../../hosts/checker.ts";
 import { answerOf, linesOf } from "../../hosts/execute.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import type { Session } from "../../hosts/session.ts";
-import { errorsOf, HostError, onAll, poll } from "../../hosts/steps.ts";
-import { inactiveOf } from "../../hosts/systemd.ts";
+import { errorsOf, HostError, onAll } from "../../hosts/steps.ts";
 import type { restoreVerdict } from "../doctor/checks/restored-data.ts";
 import type { Finding } from "../doctor/finding.ts";
 import type { Clients } from "./clients.ts";
+import { awaitUnits } from "./returning.ts";
 
 const MEMBERS_WAIT_MS = 120_000;
 /** A member stores its client URLs when it has joined a quorum. */
@@ -54,8 +54,6 @@ export async function awaitMembers(
   checker: Checker,
   { restored, members }: Pick<AnyMachinePlan, "restored" | "members">,
 ): Promise<readonly Finding[]> {
-  session.say(sentence(`Waiting up to ${MEMBERS_WAIT_MS / 1000} s for the members`));
-  const wait = { timeoutMs: MEMBERS_WAIT_MS, signal: session.signal };
   // The restored members may have other URLs, or be the first that answer at all.
   const findWay = async (): Promise<boolean> => {
     const isPublished = await checker.readEndpoints();
@@ -63,13 +61,15 @@ export async function awaitMembers(
     return isPublished;
   };
   if (!checker.isSettled || !checker.isOnGivenEndpoints)
-    await poll(findWay, Boolean, { ...wait, timeoutMs: PUBLISH_WAIT_MS });
+    await session.wait(findWay, (isFound) => !isFound && "the members to form a quorum", {
+      timeoutMs: PUBLISH_WAIT_MS,
+    });
 
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
   const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
-  const isFinal = (each: DoctorAnswer | undefined): boolean =>
-    each?.restoreVerdict !== "not known yet" || areRestored(each, members);
-  const answer = await poll(ask, isFinal, wait);
+  const awaited = (each: DoctorAnswer | undefined) =>
+    each?.restoreVerdict === "not known yet" && !areRestored(each, members) && "the members to serve";
+  const answer = await session.wait(ask, awaited, { timeoutMs: MEMBERS_WAIT_MS });
   if (answer && areRestored(answer, members)) return answer.findings.filter(({ step }) => step !== "restore");
 
   const page = await checker.run(...doctor, "--write-out=simple");
@@ -97,11 +97,10 @@ export function findingsReport(findings: readonly Finding[], checker: Checker): 
 /** @throws HostError unless all API servers become ready */
 export async function awaitKubernetes(session: Session, machines: readonly Machine[]): Promise<void> {
   const nodes = machines.filter((machine) => hasApiServer(machine) && !lacksKubectl(machine));
-  if (nodes.length > 0) session.say(sentence(`Waiting up to ${API_WAIT_MS / 1000} s for the API servers`));
   await onAll(nodes, async (node) => {
-    await awaitApiServer(node, { timeoutMs: API_WAIT_MS, signal: session.signal });
+    await awaitApiServer(session, node, API_WAIT_MS);
     session.say(sentence(`The API server on ${node.address} is ready.`));
-    session.say(await markControlPlane(node, session.signal));
+    session.say(await markControlPlane(session, node));
   });
 }
 
@@ -129,14 +128,9 @@ export function verdictReport(machines: readonly Machine[]): Report {
 }
 
 /** Returns a warning for each host on which a unit has not come back. */
-export function checkUnits({ signal }: Session, hosts: readonly Clients[]): Promise<Report> {
-  return onAll(hosts, async ({ machine: { host }, restarted }) => {
-    const wait = { timeoutMs: UNITS_WAIT_MS, signal };
-    const inactive = await poll(
-      () => inactiveOf(host, restarted),
-      ({ length }) => length === 0,
-      wait,
-    );
-    return inactive.length > 0 && warning(`started on ${host.address}, but not active yet: ${inactive.join(", ")}`);
+export function checkUnits(session: Session, hosts: readonly Clients[]): Promise<Report> {
+  return onAll(hosts, async ({ machine, restarted }) => {
+    const inactive = await awaitUnits(session, machine, restarted, UNITS_WAIT_MS);
+    return inactive.length > 0 && warning(`started on ${machine.address}, but not active yet: ${inactive.join(", ")}`);
   });
 }

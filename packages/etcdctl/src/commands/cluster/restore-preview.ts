@@ -12,7 +12,8 @@ import {
 } from "@etcd-ts/cli";
 import { lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
-import { isKubeadm, type Machine } from "../../hosts/machine.ts";
+import { warningsAbout } from "../../hosts/examine.ts";
+import type { Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
 import { requireLeftOutStopped } from "./left-out.ts";
@@ -122,10 +123,8 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     sentence(`${machine.address}: member ${name} in ${machine.dataDir} ${MEMBER_STATES[state]}`),
     // Most hosts only repeat the warnings of the plan.
     own.some((line) => !warnings.includes(line)) && own.map((line) => commandLine(line)),
-    machine.warnings.map((text) => warning(text, { lead: "  " })),
-    isKubeadm(machine) &&
-      isOld({ state }) &&
-      sentence("This is a kubeadm node, so its kubelet and its control plane will be stopped.", { lead: "  " }),
+    warningsAbout(machine).map((text) => warning(text, { lead: "  " })),
+    isOld({ state }) && machine.runner.notes && sentence(machine.runner.notes.restore, { lead: "  " }),
     lacksKubectl(machine) &&
       warning("root cannot run kubectl there, so this run will not know whether its API server is ready.", {
         lead: "  ",

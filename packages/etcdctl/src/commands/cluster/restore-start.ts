@@ -1,21 +1,16 @@
 // Will the restored members start, and find each other? Only what is certain may hold up a restore.
 import { type AnyMachinePlan, type Report, sentence } from "@etcd-ts/cli";
+import { peersIn } from "../../cluster/etcd-flags.ts";
 import { askHost } from "../../hosts/agent/ask.ts";
 import type { Machine } from "../../hosts/machine.ts";
-import {
-  asWarnings,
-  type Obstacle,
-  obstaclesInFiles,
-  refuse,
-  type Starter,
-  startsElsewhere,
-} from "../../hosts/next-start.ts";
+import { editedUnit, obstaclesInFiles, type Starter, startsElsewhere } from "../../hosts/next-start.ts";
+import { judge, type Obstacle } from "../../hosts/obstacles.ts";
 import { onAll } from "../../hosts/steps.ts";
-import type { Target } from "./member-restore.ts";
+import { plannedFlag, type Target } from "./member-restore.ts";
 
 /** Comes before the dry runs, which would look at the wrong directory. @throws HostError */
 export async function requireDirectories(machines: readonly Machine[]): Promise<void> {
-  refuse((await onAll(machines, startsElsewhere)).flat(), "etcd would not start on the restored data");
+  judge((await onAll(machines, startsElsewhere)).flat(), "restore");
 }
 
 /** Only a member that runs at its planned URL can be tried. Its TLS may still differ from that of its next start. */
@@ -27,23 +22,18 @@ async function missingLinks(starters: readonly Starter[]): Promise<Obstacle[]> {
     const urls = listening.filter((url) => !peerUrls.includes(url));
     const errors = urls.length > 0 ? await askHost(machine, "dial", { urls }) : [];
     const isCutOff = urls.length === starters.length - 1 && !errors.includes(null);
-    return urls.flatMap((url, i) =>
-      errors[i]
-        ? {
-            text: `${machine.address} cannot connect to ${url}: ${errors[i]}. Check the firewall, and that URL.`,
-            isCertain: isCutOff,
-          }
-        : [],
-    );
+    return urls.flatMap((url, i): Obstacle[] => {
+      const text = `${machine.address} cannot connect to ${url}: ${errors[i]}. Check the firewall, and that URL.`;
+      return errors[i] ? [{ text, weight: isCutOff ? "certain" : "doubt" }] : [];
+    });
   });
   return all.flat();
 }
 
 /** Returns warnings. @throws HostError */
-export async function requireStart(targets: readonly Target[], { flags }: AnyMachinePlan): Promise<Report> {
-  const entries = flags.flatMap((flag) => flag.replace(/^--initial-cluster=/, "").split(","));
-  const urlsOf = (name: string): string[] =>
-    entries.filter((entry) => entry.startsWith(`${name}=`)).map((entry) => entry.slice(name.length + 1));
+export async function requireStart(targets: readonly Target[], plan: AnyMachinePlan): Promise<Report> {
+  const peers = peersIn(plannedFlag(plan, "initial-cluster"));
+  const urlsOf = (name: string): string[] => peers.filter((peer) => peer.name === name).map(({ url }) => url);
   const starters = targets.map(({ machine, name }) => ({ machine, peerUrls: targets.length > 1 ? urlsOf(name) : [] }));
   const obstacles = (await Promise.all([obstaclesInFiles(starters), missingLinks(starters)])).flat();
 
@@ -51,10 +41,5 @@ export async function requireStart(targets: readonly Target[], { flags }: AnyMac
   const advice = isDown
     ? "Fix that, and repeat this command. If it is the reason why the cluster is down, `etcdctl cluster restart` is enough then, and loses no write."
     : "Fix that, and repeat this command.";
-  refuse(
-    obstacles.filter(({ isCertain }) => isCertain),
-    "the restored members would not come up",
-    sentence(advice),
-  );
-  return asWarnings(obstacles);
+  return judge([...obstacles, ...targets.flatMap(({ machine }) => editedUnit(machine))], "restore", sentence(advice));
 }

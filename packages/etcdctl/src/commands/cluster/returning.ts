@@ -6,7 +6,7 @@ import type { Checker } from "../../hosts/checker.ts";
 import { isStopped, type Machine } from "../../hosts/machine.ts";
 import type { StartWatch } from "../../hosts/runner.ts";
 import type { Session } from "../../hosts/session.ts";
-import { HostError, orHostError, poll } from "../../hosts/steps.ts";
+import { HostError, orHostError } from "../../hosts/steps.ts";
 import { dependentsOf, inactiveOf, namesOf, startUnits, type Unit } from "../../hosts/systemd.ts";
 import { isPatroni } from "../../hosts/patroni.ts";
 import { serves } from "./spare.ts";
@@ -48,7 +48,8 @@ export async function stopMember(session: Session, machine: Machine): Promise<vo
 }
 
 /** Keeps trying, because the member is down. */
-export async function startAgain({ host, runner, dataDir }: Machine, units: readonly string[]): Promise<StartWatch> {
+export async function startAgain(session: Session, machine: Machine, units: readonly string[]): Promise<StartWatch> {
+  const { address, host, runner, dataDir } = machine;
   const attempt = async (): Promise<StartWatch> => {
     // A job may have outlived a lost connection.
     await host.run(["flock", dataDir, "true"]);
@@ -56,8 +57,11 @@ export async function startAgain({ host, runner, dataDir }: Machine, units: read
     await startUnits(host, units);
     return watch;
   };
-  const isStarted = (result: StartWatch | HostError): boolean => !(result instanceof HostError);
-  const result = await poll(() => orHostError(attempt()), isStarted, { timeoutMs: RECONNECT_WAIT_MS });
+  const result = await session.wait(
+    () => orHostError(attempt()),
+    (last) => last instanceof HostError && `a start on ${address} to succeed`,
+    { timeoutMs: RECONNECT_WAIT_MS, isUninterrupted: true },
+  );
   if (result instanceof HostError) throw result;
   return result;
 }
@@ -72,7 +76,7 @@ export interface Started extends Turn {
  * @throws HostError with the end of the member's log, if it exits or the time is up
  */
 export async function awaitWhileRunning(
-  { signal }: Session,
+  session: Session,
   { machine, watch }: Started,
   look: () => Promise<string | undefined>,
 ): Promise<void> {
@@ -80,8 +84,11 @@ export async function awaitWhileRunning(
     const reason = await look();
     return { reason, hasExited: reason !== undefined && (await watch.hasExited()) };
   };
-  const wait = { timeoutMs: RETURN_WAIT_MS, signal };
-  const { reason, hasExited } = await poll(attempt, (each) => each.reason === undefined || each.hasExited, wait);
+  const { reason, hasExited } = await session.wait(
+    attempt,
+    (last) => last.reason !== undefined && !last.hasExited && `etcd on ${machine.address}, which ${last.reason}`,
+    { timeoutMs: RETURN_WAIT_MS },
+  );
   if (reason === undefined) return;
 
   const text = hasExited ? "has exited" : `${reason} after ${RETURN_WAIT_MS / 60_000} minutes`;
@@ -109,16 +116,19 @@ export async function awaitServing(
   return member as MemberView;
 }
 
+/** Returns the units that are still not active when the time is up. */
+export const awaitUnits = (session: Session, { host }: Machine, names: readonly string[], timeoutMs: number) =>
+  session.wait(
+    () => inactiveOf(host, names),
+    (inactive) => inactive.length > 0 && `${inactive.join(", ")} on ${host.address}`,
+    { timeoutMs },
+  );
+
 /** Waits for the API server, and for the units that were active before the stop. */
-export async function awaitClients({ signal }: Session, { machine, dependents }: Turn): Promise<void> {
-  const wait = { timeoutMs: RETURN_WAIT_MS, signal };
-  if (hasApiServer(machine)) await awaitApiServer(machine, wait);
+export async function awaitClients(session: Session, { machine, dependents }: Turn): Promise<void> {
+  if (hasApiServer(machine)) await awaitApiServer(session, machine, RETURN_WAIT_MS);
 
   const awaited = namesOf(dependents.filter(({ isActive }) => isActive));
-  const inactive = await poll(
-    () => inactiveOf(machine.host, awaited),
-    ({ length }) => length === 0,
-    wait,
-  );
+  const inactive = await awaitUnits(session, machine, awaited, RETURN_WAIT_MS);
   if (inactive.length > 0) throw new HostError(`started on ${machine.address}, but not active: ${inactive.join(", ")}`);
 }

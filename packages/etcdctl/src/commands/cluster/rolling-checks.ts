@@ -5,13 +5,8 @@ import { isApiServerReady, lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
 import { dataDirIn, reexamine } from "../../hosts/examine.ts";
 import type { Machine } from "../../hosts/machine.ts";
-import {
-  failedHandshakes,
-  type Obstacle,
-  obstaclesInFiles,
-  obstaclesToRelease,
-  startsElsewhere,
-} from "../../hosts/next-start.ts";
+import { failedHandshakes, obstaclesInFiles, obstaclesToRelease, startsElsewhere } from "../../hosts/next-start.ts";
+import { judge, type Obstacle } from "../../hosts/obstacles.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "./spare.ts";
 
@@ -84,26 +79,42 @@ export async function findMemberAgain(before: Machine): Promise<Machine> {
   return now;
 }
 
-export interface Return {
-  readonly obstacles: readonly Obstacle[];
-  /** The peers that it cannot connect to, while it reaches others. */
-  readonly missingLinks: readonly Obstacle[];
-}
-
 /** @param version the one with which the member has run, if it is known */
-export async function checkReturn(view: View, machine: Machine, version: string | undefined): Promise<Return> {
-  const { host, runner, settings, data } = machine;
+export async function obstaclesToReturn(
+  view: View,
+  machine: Machine,
+  version: string | undefined,
+): Promise<Obstacle[]> {
+  const { data } = machine;
   const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
   const peerUrls = data.members.length > 1 || peers.length > 0 ? (data.member?.peerURLs ?? []) : [];
-  const release = await runner.releaseOf(host, settings.found.program);
   const [inFiles, toRelease] = await Promise.all([
     obstaclesInFiles([{ machine, peerUrls }]),
-    obstaclesToRelease(machine, release, version ?? peers.map(({ status }) => status?.version).sort()[0]),
+    obstaclesToRelease(machine, version ?? peers.map(({ status }) => status?.version).sort()[0]),
   ]);
   // A fault in its own files explains the handshakes too.
   const failed = inFiles.length > 0 ? [] : await failedHandshakes(machine, peers);
   const isCutOff = failed.length === peers.length;
-  return { obstacles: [...inFiles, ...toRelease, ...(isCutOff ? failed : [])], missingLinks: isCutOff ? [] : failed };
+  return [
+    ...inFiles,
+    ...toRelease,
+    ...failed.map((each): Obstacle => (isCutOff ? each : { ...each, weight: "doubt" })),
+  ];
+}
+
+/** For a job that leaves the hosts as they are. Returns warnings. @throws HostError unless each can stop and return */
+export async function requireReturn(view: View, machines: readonly Machine[]): Promise<Report> {
+  const found = await onAll(machines, (each) => obstaclesToReturn(view, each, memberOf(view, each)?.status?.version));
+  const ofThose = (isRunning: boolean) => found.filter((_, i) => machines[i]?.data.isRunning === isRunning).flat();
+  const warnings = [judge(ofThose(true), "running"), judge(ofThose(false), "stopped")];
+
+  // The return of a member that is down may yet remove a reason.
+  const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(serves);
+  for (const machine of isWhole ? machines : []) {
+    const reasons = await reasonsToWait(view, machine, machines);
+    if (reasons.length > 0) throw new HostError("the cluster could lose its quorum", cannotSpare(machine, reasons));
+  }
+  return warnings;
 }
 
 /** Returns the machines in the order of their turns: those that are down first, and the leader last. */
@@ -117,7 +128,7 @@ export function inOrder<Each extends { readonly machine: Machine }>(view: View, 
 }
 
 /** Returns why a member must not stop now. @param machines all that are listed */
-export async function reasonsToWait(view: View, machine: Machine, machines: readonly Machine[]): Promise<string[]> {
+async function reasonsToWait(view: View, machine: Machine, machines: readonly Machine[]): Promise<string[]> {
   const member = memberOf(view, machine);
   if (!member || (!machine.data.isRunning && !member.status)) return [];
   const reasons = reasonsToKeep(view, member);
@@ -160,7 +171,7 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
   return new HostError(unhealthy, refusals);
 }
 
-export const cannotSpare = ({ address }: Machine, reasons: readonly string[]): Report => [
+const cannotSpare = ({ address }: Machine, reasons: readonly string[]): Report => [
   sentence(`It cannot spare ${address}:`),
   reasons.map((reason) => sentence(`${reason}.`, { lead: "- " })),
 ];

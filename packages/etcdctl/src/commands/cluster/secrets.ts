@@ -53,7 +53,7 @@ export async function checkSecrets(machines: readonly Machine[], acceptsLoss: bo
   const all = machines.flatMap((machine) =>
     apiServersOn(machine, machines).map(({ settings }) => ({ machine, settings })),
   );
-  const known = all.filter(({ settings }) => settings.doubt === undefined);
+  const known = all.filter(({ settings }) => settings.isKnown);
   const results = await onAll(known, ({ machine, settings }) => check(machine, settings));
   const failures = results.filter((each) => each instanceof HostError);
   const findings = results.flatMap((each) => (each instanceof HostError ? [] : each));

@@ -1,7 +1,7 @@
 // Calls a verb of verbs.ts in another process.
 import { commandLine } from "@etcd-ts/cli";
 import { answerOf, type Result } from "../execute.ts";
-import type { Host } from "../ssh.ts";
+import type { Host } from "../network.ts";
 import { errorsOf, HostError } from "../steps.ts";
 import type { Tools } from "../tools.ts";
 import type { Verbs } from "./verbs.ts";

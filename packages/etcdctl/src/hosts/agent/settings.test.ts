@@ -94,6 +94,34 @@ it.each([
   expect([found.doubt !== undefined, found.isOn("force-new-cluster")]).toEqual([true, isForced]);
 });
 
+it.each([
+  ["etcd", "\x7fELF etcd Version: %s", true],
+  ["etcd-ts", fs.readFileSync(new URL("../../../../../bin/etcd-ts", import.meta.url), "utf8"), true],
+  ["etcd", fs.readFileSync(new URL("../../../../../bin/etcd", import.meta.url), "utf8"), true],
+  ["etcd-manager", "\x7fELF", false],
+  ["k3s", "\x7fELF etcd Version: %s", false],
+  ["etcd-start.sh", "#!/bin/sh\necho etcd Version: 1", false],
+  ["etcd", "#!/usr/bin/python3\n", false],
+  ["etcd", "exec /opt/etcd\n", false],
+])("only etcd's executable and our launchers are known to be etcd: %s (%#)", (name, text, isEtcd) => {
+  expect(ofUnit(write(name, text)).found.isEtcd === true).toBe(isEtcd);
+  expect(ofUnit(write(name, text), { hasOwnRoot: true }).found.isEtcd).toBeFalsy();
+});
+
+it("a variable whose flag is set too is noticed, even if it is empty, unless a configuration file replaces both", () => {
+  const environment = "ETCD_NAME=a ETCD_DATA_DIR= ETCD_DEBUG=1";
+  const { shadowed } = ofUnit("/bin/etcd --name a --data-dir=/d", { environment }).found;
+  expect(shadowed).toEqual(["ETCD_NAME in the unit etcd", "ETCD_DATA_DIR in the unit etcd"]);
+  const config = write("etcd.yml", "name: a");
+  expect(ofUnit(`/bin/etcd --name a --config-file ${config}`, { environment }).found.shadowed).toBeUndefined();
+});
+
+it("a file beyond a limit is in doubt, and the reason names the limit", () => {
+  const environmentFiles = [write("default", `A=${"x".repeat(2 ** 20)}`)];
+  expect(ofUnit("/bin/etcd", { environmentFiles }).doubt).toMatch(/^cannot read \S+default: .*(?:limit|larger|MiB)/);
+  expect(read({ manifest: write("etcd.yaml", "[".repeat(500)) }).doubt).toContain("nested deeper than the limit");
+});
+
 it("a manifest is read as the kubelet reads it, and a second file with the same pod is noticed", () => {
   const text = `metadata: {name: etcd}
 disk: &disk {hostPath: {path: /mnt/fast}}

@@ -1,22 +1,23 @@
 // Reads the settings with which a program runs, or will start: those of a process, a unit or a static pod.
 import fs from "node:fs";
 import path from "node:path";
-import { decodeText, readSmallFile, TextError } from "@etcd-ts/client/text";
+import { decodeText, readSmallFile } from "@etcd-ts/client/text";
 import { isSameFile } from "@etcd-ts/formats/disk-space";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { parseYamlAsText } from "@etcd-ts/formats/yaml";
 import { fieldAt, isObject, type KubernetesJson, listAt, textAt } from "@etcd-ts/kubernetes";
+import { flagsOf } from "../../cluster/etcd-flags.ts";
 import type { Setting, SettingsAnswer } from "../settings.ts";
 import type { Unit } from "../systemd.ts";
 import { readProc, readProcLink } from "./processes.ts";
 import { commandOf, parseEnvironmentFile, splitWords } from "./systemd-syntax.ts";
 
 const FILE_BYTES_MAX = 2 ** 20;
-const FLAG = /^--?([a-z][\w-]*)(?:=(.*))?$/s;
 const SECTIONS: Readonly<Record<string, string>> = {
   "client-transport-security": "",
   "peer-transport-security": "peer-",
 };
+const OUR_LAUNCHER = /^#!\S+ ?node\n\/\/ Runs etcd in this process/;
 const RUNTIME_FILE = /^(?:\/var)?\/run\//;
 const FORCE_IN_SCRIPT = /^[^#\n]*force[-_]new[-_]cluster(?!=["']?(?:false|0))/im;
 
@@ -32,15 +33,15 @@ interface Start {
   onHost(file: string): string;
 }
 
-/** The parser's message may quote the file, which may have passwords. */
-function readYaml(file: string): KubernetesJson {
+function readAs<T>(file: string, parse: (bytes: Uint8Array) => T): T {
   try {
-    return parseYamlAsText(decodeText(readSmallFile(file, FILE_BYTES_MAX)));
+    return parse(readSmallFile(file, FILE_BYTES_MAX));
   } catch (error) {
-    const reason = error instanceof TextError ? `line ${error.line} is not valid YAML` : errnoText(error);
-    throw new Error(`cannot read ${file}: ${reason}`, { cause: error });
+    throw new Error(`cannot read ${file}: ${errnoText(error)}`, { cause: error });
   }
 }
+
+const readYaml = (file: string): KubernetesJson => readAs(file, (bytes) => parseYamlAsText(decodeText(bytes)));
 
 /** Returns null if the file cannot be read. */
 export function yaml({ file }: { readonly file: string }): KubernetesJson {
@@ -49,17 +50,6 @@ export function yaml({ file }: { readonly file: string }): KubernetesJson {
   } catch {
     return null;
   }
-}
-
-/** etcd takes no other arguments than flags, so any further word belongs to the value before it. */
-function flagsIn({ args, origin }: Start): [string, Text][] {
-  const flags: [name: string, words: string[]][] = [];
-  for (const word of args) {
-    const [, name, value] = FLAG.exec(word) ?? [];
-    if (name === undefined) flags.at(-1)?.[1].push(word);
-    else flags.push([name, value === undefined ? [] : [value]]);
-  }
-  return flags.map(([name, words]) => [name, { value: words.length > 0 ? words.join(" ").trim() : "true", origin }]);
 }
 
 const variablesIn = ({ variables }: Start, prefix: string): [string, Text][] =>
@@ -80,10 +70,16 @@ function keysIn(map: KubernetesJson, origin: string, prefix = ""): [string, Text
 function interpret(start: Start): SettingsAnswer {
   const placed = (all: [string, Text][]): Record<string, Setting> =>
     Object.fromEntries(all.map(([name, text]) => [name, { ...text, path: start.onHost(text.value) }]));
-  const given = placed([...variablesIn(start, "ETCD_"), ...flagsIn(start)]);
+  const flags = flagsOf(start.args).map(([name, value]): [string, Text] => [name, { value, origin: start.origin }]);
+  const given = placed([...variablesIn(start, "ETCD_"), ...flags]);
   const config = given["config-file"];
   const known = { program: start.program, ofEtcdctl: placed(variablesIn(start, "ETCDCTL_")) };
-  if (!config) return { ...known, entries: given };
+  if (!config) {
+    // Even an empty variable counts.
+    const names = flags.map(([name]) => `ETCD_${name.toUpperCase().replaceAll("-", "_")}`);
+    const shadowed = [...start.variables].filter(([name]) => names.includes(name));
+    return { ...known, entries: given, shadowed: shadowed.map(([name, { origin }]) => `${name} in ${origin}`) };
+  }
 
   try {
     const entries = { ...placed(keysIn(readYaml(config.path), config.path)), "config-file": config };
@@ -116,22 +112,18 @@ function startOf(pid: number): number {
 const assignmentsIn = (words: readonly string[], origin: string): [string, Text][] =>
   words.map((word) => [word.split("=")[0] ?? "", { value: word.replace(/^[^=]*=?/, ""), origin }]);
 
-function filesMatching(pattern: string): string[] {
-  const folder = path.dirname(pattern);
-  if (!/[*?]/.test(pattern) || !fs.existsSync(folder)) return [pattern];
-  const escaped = path.basename(pattern).replace(/[^\w*?]/g, "\\$&");
-  const matcher = new RegExp(`^(?!\\.)${escaped.replaceAll("*", ".*").replaceAll("?", ".")}$`);
-  const names = fs.readdirSync(folder).filter((name) => matcher.test(name));
-  return names.sort().map((name) => path.join(folder, name));
-}
+const filesMatching = (pattern: string): string[] => (/[*?]/.test(pattern) ? fs.globSync(pattern).sort() : [pattern]);
 
-/** Returns the text of a shell script; undefined for any other program. */
-function scriptIn(program: string): string | undefined {
+/** Returns the text of a shell script, and whether the program is known to be etcd. A name alone proves nothing. */
+function identify(program: string): { readonly script?: string; readonly isEtcd?: boolean } {
   try {
-    const text = Buffer.from(readSmallFile(program, FILE_BYTES_MAX)).toString();
-    return /^#!.*sh\b/.test(text) ? text : undefined;
+    const bytes = fs.readFileSync(program);
+    const head = bytes.toString("utf8", 0, FILE_BYTES_MAX);
+    if (/^#!.*sh\b/.test(head)) return { script: head };
+    const isEtcd = head.startsWith("\x7fELF") ? bytes.includes("etcd Version: ") : OUR_LAUNCHER.test(head);
+    return { isEtcd: isEtcd && path.basename(program).startsWith("etcd") };
   } catch {
-    return undefined;
+    return {};
   }
 }
 
@@ -148,7 +140,7 @@ function ofUnit(unit: Unit): SettingsAnswer {
   const origin = `the unit ${unit.name}`;
   const variables = new Map(assignmentsIn(splitWords(unit.environment), origin));
   for (const file of unit.environmentFiles.flatMap(filesMatching).filter((each) => fs.existsSync(each))) {
-    for (const [name, value] of parseEnvironmentFile(fs.readFileSync(file, "utf8")))
+    for (const [name, value] of readAs(file, (bytes) => parseEnvironmentFile(Buffer.from(bytes).toString())))
       variables.set(name, { value, origin: file });
   }
   const [program = "", ...args] = commandOf(unit.execStart, (name) => variables.get(name)?.value ?? "");
@@ -157,12 +149,12 @@ function ofUnit(unit: Unit): SettingsAnswer {
   const onHost = (file: string): string => path.resolve(unit.workingDirectory || "/", file);
   const start = { program, args, origin: [...origins].join(" or "), variables, onHost };
 
-  const script = scriptIn(program);
+  const { script, isEtcd } = identify(program);
   const isDirect = script === undefined && /^(?:etcd|kube-apiserver)/.test(path.basename(program));
   const unknown = unknownUntilStart(unit, variables);
-  if (isDirect && !unit.hasOwnRoot && unknown === undefined) return interpret(start);
+  if (isDirect && !unit.hasOwnRoot && unknown === undefined) return { ...interpret(start), isEtcd };
 
-  const found = interpret({ ...start, args: [] });
+  const found = { ...interpret({ ...start, args: [] }), isEtcd: isEtcd && !unit.hasOwnRoot };
   const isForced = FORCE_IN_SCRIPT.test(`${args.join(" ")}\n${script}`);
   const force = { value: "true", path: "", origin: script === undefined ? origin : program };
   const ownDoubt = unit.hasOwnRoot ? "has a file system of its own" : `gets ${unknown} only when it starts`;

@@ -12,7 +12,7 @@ import {
   type Outage,
 } from "../measurements.ts";
 import { serviceCommands } from "../service-commands.ts";
-import { flagsOf } from "../target-version/flags.ts";
+import { flagsOf } from "../../../cluster/etcd-flags.ts";
 import { ACTIVE_PEERS, connectedPeer } from "./peer-links.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
 import { isContested, keysText, sideText } from "./sides.ts";

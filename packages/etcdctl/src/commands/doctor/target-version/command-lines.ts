@@ -3,7 +3,7 @@ import { fetchPage, metricsUrl, NoHttpError } from "../../../cluster/metrics.ts"
 import { type Connection, readDebugVars } from "../debug-vars.ts";
 import { uncheckedPages } from "../grpc-only.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
-import { flagsOf } from "./flags.ts";
+import { flagsOf } from "../../../cluster/etcd-flags.ts";
 
 /** Asks a member of 3.5 or earlier whether the v2 API is on. Unlike `/health` and `/v2/keys`, this path logs no entry. */
 async function askForV2(

@@ -1,4 +1,5 @@
 // The flags of the server that some versions of etcd lack. A test compares this table with the real programs.
+import { flagsOf } from "../../../cluster/etcd-flags.ts";
 
 export const TARGET_VERSIONS = ["3.5", "3.6", "3.7"];
 
@@ -79,17 +80,6 @@ export const VERSIONED_FLAGS: readonly VersionedFlag[] = [
   ...lacked(["3.5"], ["v2-deprecation=write-only-skip-check"]),
   ...lacked(["3.6"], ["feature-gates=FastLeaseKeepAlive", "feature-gates=PriorityRequest"]),
 ];
-
-/** Returns the flags of a command line with their values. As in Go, a flag has one dash or two. */
-export function flagsOf(commandLine: readonly string[]): (readonly [name: string, value: string])[] {
-  return commandLine.flatMap((word, i) => {
-    const [, name, value] = /^--?([a-z][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-    const next = commandLine[i + 1];
-    return name === undefined
-      ? []
-      : [[name, value ?? (next === undefined || next.startsWith("-") ? "true" : next)] as const];
-  });
-}
 
 /** Returns an instruction for each flag that the target lacks. Repeats no value but that of a feature gate. */
 export function flagChanges(commandLine: readonly string[], target: string): string[] {

@@ -1,11 +1,10 @@
 // Compares the size of a restored or converted database with the quota, and with its disk.
-import { humanBytes, percent, report, sentence, warning } from "@etcd-ts/cli";
+import { DEFAULT_QUOTA_BYTES, humanBytes, percent, report, sentence, warning } from "@etcd-ts/cli";
 import { logShortage, serviceOwner } from "@etcd-ts/server/storage";
 import type { CommandContext, ToolIo } from "../../../context.ts";
 import type { Chosen } from "../../../repository/moment.ts";
 import type { Restore } from "./source.ts";
 
-const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
 /** A restore usually leaves out the history, which grows back, so half of the quota is near already. */
 const NEAR_SHARE = 0.5;
 

@@ -1,0 +1,60 @@
+// All that the cluster commands do outside their own process: they run programs, here and on hosts, and let time pass.
+// ssh.ts implements it, and testing/hosts has a cluster in memory.
+import type { ExecuteOptions, Input, Result } from "./execute.ts";
+import { errorsOf, HostError } from "./steps.ts";
+
+export type Launcher = (words: readonly string[], options?: ExecuteOptions) => Promise<Result>;
+
+export interface Network extends AsyncDisposable {
+  /** Runs programs on this machine. */
+  readonly here: Launcher;
+  /**
+   * Returns what runs programs there as root, and throws a HostError if the connection is lost. Call it for one host at
+   * a time, because it may ask questions.
+   * @throws LoginError
+   */
+  logIn(address: string): Promise<Launcher>;
+  logOut(address: string): Promise<void>;
+  sleep(ms: number, signal?: AbortSignal): Promise<void>;
+}
+
+export class LoginError extends HostError {}
+
+/** No SSH server has answered, so the host may be lost. */
+export class UnreachableHostError extends LoginError {}
+
+/** Returns the words that run a shell program. Names and paths go in as `$1` and so on, and so stay text. */
+export const shell = (program: string, ...args: readonly string[]): string[] => ["sh", "-c", program, "sh", ...args];
+
+export class Host {
+  readonly address: string;
+  readonly #launch: Launcher;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(address: string, launch: Launcher, signal?: AbortSignal) {
+    this.address = address;
+    this.#launch = launch;
+    this.#signal = signal;
+  }
+
+  /** The same host, for steps that Ctrl-C must not cut off or prevent. */
+  get uninterrupted(): Host {
+    return new Host(this.address, this.#launch);
+  }
+
+  /** @throws HostError if the connection is lost, which must not pass for the answer "no" to a question */
+  run(words: readonly string[], input: Input = [], onOutput?: (stdout: string) => void): Promise<Result> {
+    return this.#launch(words, { input, onOutput, signal: this.#signal });
+  }
+
+  async succeeds(words: readonly string[]): Promise<boolean> {
+    return (await this.run(words)).code === 0;
+  }
+
+  /** @throws HostError with `failure` and the program's own error */
+  async must(words: readonly string[], failure: string, input?: Input): Promise<Result> {
+    const result = await this.run(words, input);
+    if (result.code === 0) return result;
+    throw new HostError(`${failure} on ${this.address}`, errorsOf(result));
+  }
+}

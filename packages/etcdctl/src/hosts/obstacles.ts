@@ -1,0 +1,35 @@
+// What may keep a member from starting, and the one rule for whether that stops a command.
+import { type Report, sentence, warning } from "@etcd-ts/cli";
+import { HostError } from "./steps.ts";
+
+export interface Obstacle {
+  /** Names the host, the file and the fix. */
+  readonly text: string;
+  readonly details?: Report;
+  /**
+   * A `doubt` may turn out harmless, as when it rests on settings that cannot be read. So may a `danger`, but it could
+   * cost the other members too.
+   */
+  readonly weight: "certain" | "danger" | "doubt";
+}
+
+const NO_RETURN = "etcd would not return at its next start";
+
+/** A member that serves has most to lose. A restore has least, because its cluster is given up. */
+const SITUATIONS = {
+  running: { refuses: ["certain", "danger", "doubt"], verdict: NO_RETURN },
+  stopped: { refuses: ["certain", "danger"], verdict: NO_RETURN },
+  join: { refuses: ["certain", "danger"], verdict: "etcd could not run in this cluster" },
+  promotion: { refuses: ["certain"], verdict: "the learner does not answer at its peer URL" },
+  restore: { refuses: ["certain"], verdict: "the restored members would not come up" },
+};
+
+/** Returns the obstacles as warnings. @throws HostError with those that stop a command in this situation */
+export function judge(obstacles: readonly Obstacle[], situation: keyof typeof SITUATIONS, advice?: Report): Report {
+  const { refuses, verdict } = SITUATIONS[situation];
+  const decisive = obstacles.filter(({ weight }) => refuses.includes(weight));
+  if (decisive.length === 0) return obstacles.map(({ text, details }) => [warning(text), details]);
+
+  const list = decisive.map(({ text, details }) => [sentence(text, { lead: "- " }), details]);
+  throw new HostError(verdict, list, advice);
+}
