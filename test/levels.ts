@@ -4,7 +4,7 @@ export const QUICK_E2E: readonly string[] = [
   "test/e2e/interop/main-job.test.ts",
   "test/e2e/backup/{bucket-commands,wrong-source}.test.ts",
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
-  "test/e2e/cli/{cluster-defrag,cluster-join,cluster-restart,cluster-restore,durable-save,next-start,printed-flags}.test.ts",
+  "test/e2e/cli/{cluster-join,durable-save,next-start,printed-flags}.test.ts",
   "test/e2e/harness/environment.test.ts",
   "test/e2e/salvage/intact.test.ts",
 ];

@@ -4,9 +4,7 @@ import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { type Ended, Member, ourBin, type RunOptions, runFile } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
-import type { Slot } from "../harness/test-cluster.ts";
 
-const SLOW = { tags: ["slow"] };
 const NAMES = ["m1", "m2", "m3"];
 
 describe.runIf(process.platform === "linux")("cluster defrag", () => {
@@ -34,19 +32,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /force-new-cluster is set in the unit etcd on m2/);
   });
 
-  it("stops no further member after a voter has died during the pause", async () => {
-    const leader = await hosts.cluster.leader();
-    const [first, second] = hosts.cluster.slots.filter((slot) => slot !== leader) as [Slot, Slot];
-    hosts.onStart = async () => {
-      await first.member!.ready();
-      await hosts.cluster.kill(second);
-    };
-    const { code, stderr } = await defrag(hosts.operands([first, leader]));
-    expect([code, withoutHosts()], stderr).toEqual([1, ["stop etcd", "start etcd"]]);
-    expect(stderr).toContain(`- voter ${second.name} does not answer`);
-  });
-
-  it("reads the members' IDs although ETCDCTL_HEX is set", SLOW, async () => {
+  it("reads the members' IDs although ETCDCTL_HEX is set", async () => {
     const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"], { env: { ETCDCTL_HEX: "true" } });
     expect(code, stderr).toBe(0);
   });
@@ -79,7 +65,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /API server on m3 is not ready\n {2}\[-\]informer-sync failed/);
   });
 
-  it("asks with another node's kubectl, and refuses if no node has one", SLOW, async () => {
+  it("asks with another node's kubectl, and refuses if no node has one", async () => {
     await hosts.useKubeadm({ "advertise-address": "127.0.0.1" });
     for (const name of ["m1", "m2"]) hosts.write(`${name}/no-kubectl`, "");
     const { code, stderr } = await defrag([...hosts.operands(), "--dry-run"]);
@@ -88,7 +74,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expectRefusal(await defrag(), /cannot run kubectl on m1/);
   });
 
-  it("starts the member and its dependents after a failure, and goes no further", SLOW, async () => {
+  it("starts the member and its dependents after a failure, and goes no further", async () => {
     writeAll("failing", "defrag");
     writeAll("etcd.show", "RequiredBy=flannel.service\n");
     writeAll("flannel.unit", "active\n");
@@ -97,16 +83,12 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     for (const name of NAMES) expect(fs.readFileSync(hosts.path(`${name}/flannel.unit`), "utf8")).toBe("active\n");
   });
 
-  it("starts the member after Ctrl-C, and goes no further", SLOW, async () => {
+  it("starts the member after Ctrl-C, and goes no further", async () => {
     const { code, stderr } = await defrag([...hosts.operands(), "-w=json"], { interruptAt: /Stopping etcd on m\d\n$/ });
     expect([code, withoutHosts()], stderr).toEqual([130, ["stop etcd", "start etcd"]]);
   });
 
-  it("stops nothing if the operator says no", SLOW, async () => {
-    expectRefusal(await defrag(undefined, { stdin: "n\n" }), /Go on\?/);
-  });
-
-  it("takes the leader last, and the next node only when the last API server is ready", SLOW, async () => {
+  it("takes the leader last, and the next node only when the last API server is ready", async () => {
     await hosts.useKubeadm();
     const leader = await hosts.cluster.leader();
     const { code, stdout, stderr } = await defrag([...hosts.operands(), "--yes", "-w=json"], { stdin: "" });
@@ -118,7 +100,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     for (const name of order) expect(events[events.indexOf(`${name} start etcd`) + 1]).toBe(`${name} ready`);
   });
 
-  it("offers space recover under NOSPACE", SLOW, async () => {
+  it("offers space recover under NOSPACE", async () => {
     const client = await hosts.cluster.client;
     await client.maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, hosts.cluster.slots[0]!.id!);
     const result = await defrag();
@@ -128,12 +110,7 @@ describe.runIf(process.platform === "linux")("cluster defrag", () => {
     expect([recovered.code, (await hosts.etcdctl(["alarm", "list"])).stdout], recovered.stderr).toEqual([0, ""]);
   });
 
-  it("stops no voter while another is down", async () => {
-    await hosts.cluster.slots[2]!.member!.stop();
-    expectRefusal(await defrag(), /is not healthy/);
-  });
-
-  it("accepts a learner, but not a fourth voter that has never started", SLOW, async () => {
+  it("accepts a learner, but not a fourth voter that has never started", async () => {
     const voters = hosts.operands();
     const env = { ETCDCTL_ENDPOINTS: hosts.cluster.slots[0]!.endpoint };
     await hosts.cluster.addMember(ourBin, { isLearner: true });

@@ -6,7 +6,6 @@ import { type Ended, ourBin, type RunOptions } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import type { Slot } from "../harness/test-cluster.ts";
 
-const SLOW = { tags: ["slow"] };
 const changeSetting = (from: string, to: string): string => `sed -i "s,${from},${to}," $STAND_IN_STATE/etcd.start`;
 
 describe.runIf(process.platform === "linux")("cluster restart", () => {
@@ -26,26 +25,22 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
   });
   afterAll(() => hosts?.[Symbol.asyncDispose]());
 
-  it(
-    "leaves a member stopped after a failed command, touches no other, and prints a command that goes on",
-    SLOW,
-    async () => {
-      const [first, second] = followers.map(({ name }) => name);
-      const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
-      const failed = await restart(["--run", command, first!, second!]);
-      expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
-      expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
-      expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
+  it("leaves a member stopped after a failed command, touches no other, and prints a command that goes on", async () => {
+    const [first, second] = followers.map(({ name }) => name);
+    const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
+    const failed = await restart(["--run", command, first!, second!]);
+    expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
+    expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
+    expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
 
-      hosts.write("fixed", "");
-      const { code, stdout, stderr } = await hosts.sh(advised(failed));
-      expect([code, hosts.events().slice(1)], stderr).toEqual([
-        0,
-        [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
-      ]);
-      expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
-    },
-  );
+    hosts.write("fixed", "");
+    const { code, stdout, stderr } = await hosts.sh(advised(failed));
+    expect([code, hosts.events().slice(1)], stderr).toEqual([
+      0,
+      [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
+    ]);
+    expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
+  });
 
   it("does not start a member whose command has set force-new-cluster", async () => {
     const { name } = followers[0]!;
@@ -66,29 +61,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect(fs.readdirSync(hosts.path(`${name}/systemd/etcd.service.d`))).toEqual([]);
   });
 
-  it("does not start a member whose command has taken its data away", async () => {
-    const { name, dataDir } = followers[0]!;
-    const { code, stderr } = await restart(["--run", `mv ${dataDir} ${dataDir}.away`, name]);
-    const events = hosts.events();
-    fs.renameSync(`${dataDir}.away`, dataDir);
-    expect([code, events]).toEqual([1, [`${name} stop etcd`]]);
-    expect(stderr).toContain(`the member ${name} is not there`);
-  });
-
-  it("does not start a member whose command has named an older copy of its data", async () => {
-    const slot = followers[0]!;
-    const { name, dataDir } = slot;
-    const older = `${dataDir}.older`;
-    await slot.member!.stop();
-    fs.cpSync(dataDir, older, { recursive: true });
-    await hosts.cluster.restart(slot);
-    await hosts.etcdctl(["put", "newer", "1"]);
-    await hosts.cluster.settledHash();
-    const refused = await restart(["--run", changeSetting(dataDir, older), name]);
-    expect([refused.stderr, hosts.events()]).toEqual([expect.stringContaining("an older copy"), [`${name} stop etcd`]]);
-  });
-
-  it("follows data that the command has moved together with its setting", SLOW, async () => {
+  it("follows data that the command has moved together with its setting", async () => {
     const slot = followers[0]!;
     const { name, dataDir } = slot;
     const moved = `${dataDir}.moved`;
@@ -99,7 +72,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect([code, stdout && JSON.parse(stdout).hosts[0].dataDir], stderr).toEqual([0, moved]);
   });
 
-  it("after Ctrl-C in the command, starts the member, or says why not", SLOW, async () => {
+  it("after Ctrl-C in the command, starts the member, or says why not", async () => {
     const { name } = followers[0]!;
     const interrupt = (command: string) =>
       restart(["--run", `${command}; echo begun`, name, "-w=json"], { interruptAt: /\n {2}begun\n$/ });
@@ -114,7 +87,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect(stderr).toContain("force-new-cluster is set");
   });
 
-  it("stops at a member that exits, and shows its log", SLOW, async () => {
+  it("stops at a member that exits, and shows its log", async () => {
     const slot = followers[0]!;
     const { flags } = slot;
     slot.flags = [...flags, "--quota-backend-bytes=8GB"];
@@ -125,27 +98,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect([code, hosts.events()]).toEqual([1, [`${slot.name} stop etcd`, `${slot.name} start etcd`]]);
   });
 
-  it("refuses while an unlisted voter is down, and takes a listed one first", SLOW, async () => {
-    const [up, down] = followers as [Slot, Slot];
-    await down.member!.stop();
-    expect((await restart([up.name])).stderr).toMatch(
-      new RegExp(`cannot spare ${up.name}:\n- voter ${down.name} does not answer`),
-    );
-    const { stdout } = await restart([up.name, down.name, "--dry-run", "-w=json"]);
-    expect([JSON.parse(stdout).hosts.map(({ host }: { host: string }) => host), hosts.events()]).toEqual([
-      [down.name, up.name],
-      [],
-    ]);
-  });
-
-  it("refuses to reboot its own machine, and prints the commands for both places", SLOW, async () => {
-    hosts.write("m2/boot-id", fs.readFileSync("/proc/sys/kernel/random/boot_id", "utf8"));
-    const { code, stderr } = await restart(["--reboot", "m1", "m2"]);
-    expect(stderr).toMatch(/runs on m2.*--reboot m1\n.*another machine:\n.*--reboot m2\n/s);
-    expect([code, hosts.events()]).toEqual([1, []]);
-  });
-
-  it("starts a member only after its host has a new boot ID", SLOW, async () => {
+  it("starts a member only after its host has a new boot ID", async () => {
     const [first, second] = followers.map(({ name }) => name);
     const { code, stderr } = await restart(["--reboot", first!, second!]);
     const eventsOf = (name?: string) =>
@@ -153,13 +106,13 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect([code, hosts.events()], stderr).toEqual([0, [...eventsOf(first), ...eventsOf(second)]]);
   });
 
-  it("starts all members that are down before it waits, if there is no quorum", SLOW, async () => {
+  it("starts all members that are down before it waits, if there is no quorum", async () => {
     for (const { member } of followers) await member!.stop();
     const { code, stderr } = await restart(followers.map(({ name }) => name));
     expect([code, hosts.events()], stderr).toEqual([0, followers.map(({ name }) => `${name} start etcd`)]);
   });
 
-  it("shows the settings that wait on the disk, and those that have changed", SLOW, async () => {
+  it("shows the settings that wait on the disk, and those that have changed", async () => {
     const slot = followers[0]!;
     slot.flags = [...slot.flags, "--snapshot-count=77"];
     const unit = hosts.path(`${slot.name}/etcd.start`);
@@ -169,26 +122,22 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     expect(JSON.parse(stdout).hosts[0].changes).toEqual([{ setting: "snapshot-count", after: "77" }]);
   });
 
-  it(
-    "goes on during NOSPACE and with a learner, and takes the leader last, after it has handed over",
-    SLOW,
-    async () => {
-      const leader = await hosts.cluster.leader();
-      const learner = await hosts.cluster.addMember(ourBin, { isLearner: true });
-      await hosts.cluster.launch(learner);
-      await hosts.addHost(learner);
-      await (await hosts.cluster.client).maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, leader.id!);
-      const { code, stdout, stderr } = await restart([leader.name, learner.name]);
-      expect([code, hosts.events().map((event) => event.slice(0, 2))], stderr).toEqual([
-        0,
-        ["m4", "m4", leader.name, leader.name],
-      ]);
-      expect(stdout).toContain("Transferring the leadership");
-    },
-  );
+  it("goes on during NOSPACE and with a learner, and takes the leader last, after it has handed over", async () => {
+    const leader = await hosts.cluster.leader();
+    const learner = await hosts.cluster.addMember(ourBin, { isLearner: true });
+    await hosts.cluster.launch(learner);
+    await hosts.addHost(learner);
+    await (await hosts.cluster.client).maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, leader.id!);
+    const { code, stdout, stderr } = await restart([leader.name, learner.name]);
+    expect([code, hosts.events().map((event) => event.slice(0, 2))], stderr).toEqual([
+      0,
+      ["m4", "m4", leader.name, leader.name],
+    ]);
+    expect(stdout).toContain("Transferring the leadership");
+  });
 });
 
-it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", SLOW, async () => {
+it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", async () => {
   await using hosts = await StandInHosts.start(1);
   const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "m1"]);
   expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Go on?");

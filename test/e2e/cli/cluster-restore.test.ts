@@ -9,7 +9,6 @@ import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import { staticPod } from "../harness/static-pod.ts";
 import { hasScript, Terminal } from "../harness/terminal.ts";
 
-const SLOW = { tags: ["slow"] };
 const SECRET = "/registry/secrets/default/token";
 const secretOf = (name: string): Buffer => Buffer.from(name.padEnd(32));
 
@@ -78,10 +77,6 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(result.stdout).toBe("");
   });
 
-  it("stops nothing, and leaves no copy, if the operator says no", async () => {
-    expectRefusal(await restore([], { stdin: "n\n" }), /Go on\?.*not yes/s);
-  });
-
   it("stops nothing, and leaves no copy, after Ctrl-C at the question", async () => {
     const line = `exec 3<>${hosts().path("silent")}; exec etcdctl-ts cluster restore s.db ${hosts().operands().join(" ")} <&3`;
     const options = { env: hosts().env, cwd: hosts().cluster.folder.path, interruptAt: /Go on\?.* \[y.N\] $/ };
@@ -128,10 +123,6 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(stderr).toContain(" snapshot save restore-2.db --from hosts\n");
   });
 
-  it("refuses a unit that the host lacks", async () => {
-    expectRefusal(await restore(["--unit", "etcd-member"]), /m1 has no unit etcd-member/);
-  });
-
   it("does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {
     const { dataDir, member } = hosts().cluster.slots[0]!;
     await member!.stop();
@@ -160,7 +151,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     ]);
   });
 
-  it("keeps no plan after a failed check, and prints the command that repeats only the check", SLOW, async () => {
+  it("keeps no plan after a failed check, and prints the command that repeats only the check", async () => {
     hosts().write("m1/no-etcdctl", "doctor");
     const { code, stderr } = await restore(["--cacert", "missing.crt"]);
     expect(stderr).toMatch(/would restore the cluster again.*\n {2}etcdctl-ts .* doctor --restored [0-9a-f]+:\d+\n$/s);
@@ -187,7 +178,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(fs.readFileSync(hosts().path(`m1/${name}.unit`), "utf8")).toBe("active\n");
   });
 
-  it("brings the tools along with their module for the database of an etcd-ts member", SLOW, async () => {
+  it("brings the tools along with their module for the database of an etcd-ts member", async () => {
     hosts().write("m1/failing", "check stopped");
     const { code, stdout, stderr } = await restore();
     expect(stdout).toMatch(/^Copying the tools.*\n *\d+ +\d+ {2}the old data on m1\n/s);
@@ -228,7 +219,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
-  it("checks the Secrets for an API server beside the unit etcd, if it uses this cluster", SLOW, async () => {
+  it("checks the Secrets for an API server beside the unit etcd, if it uses this cluster", async () => {
     const useServers = (servers: string): void =>
       hosts().write("m1/kube/manifests/kube-apiserver.yaml", staticPod({ "etcd-servers": servers }));
     useServers(`http://${hosts().cluster.slots[0]!.endpoint}`);
@@ -237,30 +228,26 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(await restore(["--dry-run"])).toMatchObject({ code: 0 });
   });
 
-  it("also stops the timer of a job that would start etcd", SLOW, async () => {
+  it("also stops the timer of a job that would start etcd", async () => {
     hosts().write("m1/etcd.show", "RequiredBy=backup.service\n");
     hosts().write("m1/backup.show", "TriggeredBy=backup.timer\n");
     hosts().write("m1/backup.timer.unit", "active\n");
     expect((await restore(["--dry-run"])).stdout).toContain("Stopped with etcd, and started again: backup.timer\n");
   });
 
-  it("checks from the host if this machine cannot, and says before the question if neither can", SLOW, async () => {
+  it("checks from the host if this machine cannot, and says before the question if neither can", async () => {
     const words = ["--dry-run", "--cacert=missing.crt"];
     expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nThis run/);
     hosts().write("m1/no-etcdctl", "view");
     expect((await restore(words)).stdout).toContain("but none answers there");
   });
 
-  it(
-    "takes the data directory from the settings, and says three times that nothing has checked the Secrets",
-    SLOW,
-    async () => {
-      const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
-      expect([code, await color()], stderr).toEqual([0, "saved"]);
-      expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
-      expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
-    },
-  );
+  it("takes the data directory from the settings, and says three times that nothing has checked the Secrets", async () => {
+    const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
+    expect([code, await color()], stderr).toEqual([0, "saved"]);
+    expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
+    expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
+  });
 
   describe("under kubeadm", () => {
     const useKeys = (...names: readonly string[]) => {
@@ -273,7 +260,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expectRefusal(await restore(["--yes"]), /1 Secret with the key aescbc:v1:january, but m1:\S+ lacks that key/);
     });
 
-    it("advises nothing about the Secrets if it cannot read the API server's manifest", SLOW, async () => {
+    it("advises nothing about the Secrets if it cannot read the API server's manifest", async () => {
       await useKeys("february");
       hosts().write("m1/kube/manifests/kube-apiserver.yaml", "spec: [");
       const { code, stdout } = await restore(["--dry-run"]);
@@ -283,7 +270,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       ]);
     });
 
-    it("restores it with a flag, and prints the commands that delete those Secrets", SLOW, async () => {
+    it("restores it with a flag, and prints the commands that delete those Secrets", async () => {
       await useKeys("february");
       const { code, stderr } = await restore(["--allow-unreadable-secrets"]);
       expect([code, await color()]).toEqual([1, "saved"]);
@@ -293,7 +280,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(await runFile("sh", ["-c", line], { env })).toMatchObject({ code: 0, stdout: "1\n" });
     });
 
-    it("refuses an expired certificate, and prints the command that renews it", SLOW, async () => {
+    it("refuses an expired certificate, and prints the command that renews it", async () => {
       const authority = await useKeys("january");
       const { certFile } = await authority.issue("old", "old", { notBefore: new Date(0), notAfter: new Date(1e12) });
       hosts().write("m1/kube/pki/etcd/healthcheck-client.crt", fs.readFileSync(certFile, "utf8"));
@@ -314,7 +301,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect(await color()).toBe("later");
     });
 
-    it("restores without kubectl, and says that the API server's readiness is unknown", SLOW, async () => {
+    it("restores without kubectl, and says that the API server's readiness is unknown", async () => {
       await useKeys("january");
       hosts().write("m1/no-kubectl", "");
       const { code, stdout, stderr } = await restore();
@@ -322,7 +309,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       expect([code, await color()]).toEqual([0, "saved"]);
     });
 
-    it("waits for the API server, and gives a new node its role and taint", SLOW, async () => {
+    it("waits for the API server, and gives a new node its role and taint", async () => {
       await useKeys("february", "january");
       hosts().write("m1/unready", "\n\n");
       hosts().write("m1/unmarked", "");
@@ -340,7 +327,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
 describe.runIf(process.platform === "linux")("cluster restore without a lost host", () => {
   const { hosts, restore, color } = useHosts(2);
 
-  it("succeeds with the printed command, although the endpoints still list that host", SLOW, async () => {
+  it("succeeds with the printed command, although the endpoints still list that host", async () => {
     fs.rmSync(hosts().path("m2"), { recursive: true });
     await hosts().cluster.slots[1]!.member!.stop();
     const words = /^ {2}etcdctl (.*)$/m.exec((await restore()).stderr)![1]!.split(" ");
@@ -359,11 +346,6 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expectRefusal(await restore(), /missing on m1, m2.*m2 runs Linux s390x.*Install etcd-ts-tools/s);
   });
 
-  it("refuses hosts that are not all the members", async () => {
-    const result = await hosts().etcdctl(["cluster", "restore", "s.db", ...first()]);
-    expectRefusal(result, /the plan has the members m1 m2, but the hosts have m1\n/);
-  });
-
   it.each([
     ["lost", "m2", /cannot log in to m2/],
     ["reinstalled", "m2/kube", /no \S+etcd.yaml and no member on m2/],
@@ -379,29 +361,25 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(result.stderr).toContain("kubeadm token create --print-join-command");
   });
 
-  it(
-    "keeps the plan, and advises no start, if one member is restored and another still has its database open",
-    SLOW,
-    async () => {
-      hosts().write("m2/lost", "--yes");
-      expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
-      fs.rmSync(hosts().path("m2/lost"));
-      await hosts().cluster.launch(hosts().cluster.slots[1]!);
-      for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
+  it("keeps the plan, and advises no start, if one member is restored and another still has its database open", async () => {
+    hosts().write("m2/lost", "--yes");
+    expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
+    fs.rmSync(hosts().path("m2/lost"));
+    await hosts().cluster.launch(hosts().cluster.slots[1]!);
+    for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
 
-      const { code, stderr } = await restore(["--unit", "other"]);
-      expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
-      expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
-        1,
-        false,
-        true,
-      ]);
+    const { code, stderr } = await restore(["--unit", "other"]);
+    expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
+    expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
+      1,
+      false,
+      true,
+    ]);
 
-      const finished = await restore();
-      expect(finished.stdout).toMatch(/m1: .* is restored already/);
-      expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
-    },
-  );
+    const finished = await restore();
+    expect(finished.stdout).toMatch(/m1: .* is restored already/);
+    expect([finished.code, await color(), leftovers()]).toEqual([0, "saved", []]);
+  });
 
   it("offers no restore of the others if a host only refuses the login", async () => {
     hosts().write("m2/denied", "");
@@ -410,25 +388,21 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(result.stderr).not.toContain("--initial-cluster");
   });
 
-  it(
-    "repeats the typed flags in the command for the others, which refuses while the lost voter answers",
-    SLOW,
-    async () => {
-      fs.rmSync(hosts().path("m2"), { recursive: true });
-      const { endpoint } = hosts().cluster.slots[0]!;
-      const env = { ETCDCTL_ENDPOINTS: "" };
-      const { stderr } = await restore([`--endpoints=${endpoint}`, "--user=root:secret", "--dry-run"], { env });
-      const words = /^ {2}etcdctl (.*)$/m.exec(stderr)![1]!.split(" ");
-      expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
+  it("repeats the typed flags in the command for the others, which refuses while the lost voter answers", async () => {
+    fs.rmSync(hosts().path("m2"), { recursive: true });
+    const { endpoint } = hosts().cluster.slots[0]!;
+    const env = { ETCDCTL_ENDPOINTS: "" };
+    const { stderr } = await restore([`--endpoints=${endpoint}`, "--user=root:secret", "--dry-run"], { env });
+    const words = /^ {2}etcdctl (.*)$/m.exec(stderr)![1]!.split(" ");
+    expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
 
-      const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
-      expectRefusal(await printed(), /old voters that still answer: m2 at http/);
-      await hosts().cluster.slots[1]!.member!.stop();
-      expect(await printed()).toMatchObject({ code: 0 });
-    },
-  );
+    const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
+    expectRefusal(await printed(), /old voters that still answer: m2 at http/);
+    await hosts().cluster.slots[1]!.member!.stop();
+    expect(await printed()).toMatchObject({ code: 0 });
+  });
 
-  it("refuses an empty directory only if the unit names another one", SLOW, async () => {
+  it("refuses an empty directory only if the unit names another one", async () => {
     const { dataDir, member } = hosts().cluster.slots[1]!;
     await member!.stop();
     const [empty, file] = [hosts().path("m2/empty"), hosts().path("m2/default")];
@@ -467,7 +441,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     hosts().write(`${name}/pg/pg_controldata`, `#!/bin/sh\necho "${lines.join("\n")}"\n`);
   }
 
-  it("stops Patroni without a flag, replicas first, and names the last primary", SLOW, async () => {
+  it("stops Patroni without a flag, replicas first, and names the last primary", async () => {
     runPatroni("m1", { timeline: 9 });
     runPatroni("m2", { timeline: 10 });
     hosts().write("m1/pg/standby.signal", "");

@@ -1,0 +1,145 @@
+// The hosts of `etcdctl cluster` in memory. The real commands run on them, while no process starts and no time passes.
+import { text } from "node:stream/consumers";
+import { Readable } from "node:stream";
+import type { ExecuteOptions, Result } from "../../hosts/execute.ts";
+import { type Launcher, LoginError, type Network, UnreachableHostError } from "../../hosts/network.ts";
+import { HostError } from "../../hosts/steps.ts";
+import { etcdctl, type Outcome } from "../harness.ts";
+import { DATA_DIR, FakeHost, type History, recordOf } from "./host.ts";
+import { runProgram } from "./programs.ts";
+import { runEtcdctl } from "./tools.ts";
+
+export class FakeCluster implements Network {
+  readonly hosts = new Map<string, FakeHost>();
+  readonly history: History;
+  /** What has changed, such as `stop etcd on a`. */
+  readonly events: string[] = [];
+  /** Each runs once, after that event, or at the `question`. A command of --run is the event `COMMAND on HOST`. */
+  readonly after: Record<string, () => unknown> = {};
+  /** Keys of Patroni's members, with whether they have a lease. */
+  readonly memberKeys = new Map<string, boolean>();
+  /** Answers of this machine fail, so that the commands must ask from a host. */
+  isOutOfReach = false;
+  nowMs = 0;
+  #interruption = new AbortController();
+
+  /** @param names one letter for each member, which is also its host and its ID. The last one leads. */
+  constructor(names = "abc") {
+    this.history = { id: "1", members: [...names].map((name) => recordOf(name)), leader: names.at(-1), alarms: [] };
+    for (const name of names) {
+      this.host(name).disks.set(DATA_DIR, { history: this.history, memberId: name, revision: 100, hasServed: true });
+      this.launch(this.host(name));
+    }
+  }
+
+  host(address: string): FakeHost {
+    return this.hosts.getOrInsertComputed(address, () => new FakeHost(address));
+  }
+
+  /** Runs `etcdctl cluster`. The operator names all first members as endpoints, and answers yes. */
+  async run(line: string | readonly string[], { answer = "y", env = {} } = {}): Promise<Outcome> {
+    this.#interruption = new AbortController();
+    const ETCDCTL_ENDPOINTS = [...this.hosts.keys()].map((name) => `http://${name}:2379`).join();
+    return etcdctl(["cluster", ...(typeof line === "string" ? line.split(" ") : line)], {
+      network: this,
+      env: { ETCDCTL_ENDPOINTS, ...env },
+      stdin: `${answer}\n`,
+      now: () => this.nowMs,
+      onInput: () => this.#runHook("question"),
+      signal: this.#interruption.signal,
+    });
+  }
+
+  readonly interrupt = (): void => this.#interruption.abort("SIGINT");
+
+  happen(event: string): void {
+    this.events.push(event);
+    this.#runHook(event);
+  }
+
+  #runHook(moment: string): void {
+    const hook = this.after[moment];
+    delete this.after[moment];
+    hook?.();
+  }
+
+  /** Starts etcd. Without data, or with force-new-cluster, it does the harm that the real one does. */
+  launch(host: FakeHost): void {
+    const { flags, version, address } = host;
+    if (host.exitsWith !== undefined) return;
+    const dataDir = flags["data-dir"] ?? "";
+    const history: History = { id: `empty-${address}`, members: [recordOf(address)], alarms: [] };
+    const data = host.disks.getOrInsert(dataDir, { history, memberId: address, revision: 1, hasServed: false });
+    if (data.revision === undefined) return;
+
+    const others = data.history.members.filter(({ id }) => id !== data.memberId);
+    const own = data.history.members.find(({ id }) => id === data.memberId);
+    if (!own) return;
+    Object.assign(own, { name: flags["name"], clientUrls: [flags["advertise-client-urls"]] });
+    if (flags["force-new-cluster"] && others.length > 0) data.history.members = [own];
+    data.hasServed = true;
+    host.process = { flags: { ...flags }, version, dataDir };
+  }
+
+  /** Ends etcd, as a crash does. */
+  kill(...addresses: readonly string[]): void {
+    for (const address of addresses) this.host(address).process = undefined;
+  }
+
+  /** Returns the hosts on which members of this cluster run. */
+  running(history: History): FakeHost[] {
+    return [...this.hosts.values()].filter(
+      ({ process, data }) =>
+        process && data?.history === history && history.members.some(({ id }) => id === data.memberId),
+    );
+  }
+
+  areLinked(a: FakeHost, b: FakeHost): boolean {
+    return !a.cutFrom.has(b.address) && !b.cutFrom.has(a.address);
+  }
+
+  /** Returns the host of a voter that reaches a majority. It stays the same for as long as it does. */
+  leaderOf(history: History): FakeHost | undefined {
+    const voterIds = history.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+    const voters = this.running(history).filter(({ data }) => voterIds.includes(data?.memberId ?? ""));
+    const able = voters.filter(
+      (one) => 2 * voters.filter((other) => this.areLinked(one, other)).length > voterIds.length,
+    );
+    const leader = able.find(({ data }) => data?.memberId === history.leader) ?? able[0];
+    history.leader = leader?.data?.memberId;
+    return leader;
+  }
+
+  readonly here: Launcher = async (words, { env = {}, output, signal } = {}) => {
+    signal?.throwIfAborted();
+    output?.end();
+    if (this.isOutOfReach) return { code: 1, stdout: "", stderr: "Error: open ca.crt: permission denied" };
+    return runEtcdctl(this, undefined, [`--endpoints=${env["ETCDCTL_ENDPOINTS"]}`, ...words.slice(1)]);
+  };
+
+  async logIn(address: string): Promise<Launcher> {
+    const host = this.hosts.get(address);
+    if (!host || host.login === "unreachable") throw new UnreachableHostError(`cannot log in to ${address}`);
+    if (host.login === "denied") throw new LoginError(`cannot log in to ${address}`);
+    return (words, options = {}) => this.#runOn(host, words, options);
+  }
+
+  async #runOn(host: FakeHost, words: readonly string[], options: ExecuteOptions): Promise<Result> {
+    options.signal?.throwIfAborted();
+    const line = words.join(" ");
+    host.programs.push(line);
+    if (host.lost?.test(line)) throw new HostError(`the connection to ${host.address} is lost`);
+    if (host.failing?.test(line)) return { code: 1, stdout: "", stderr: "it fails" };
+    const read = () => text(Readable.from(options.input ?? []));
+    return runProgram({ cluster: this, host, read, write: options.onOutput }, words);
+  }
+
+  async logOut(): Promise<void> {}
+
+  async sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted();
+    this.nowMs += ms;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {}
+}
