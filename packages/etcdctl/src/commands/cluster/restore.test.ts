@@ -70,6 +70,12 @@ it.each<[string, () => unknown, RegExp, string?]>([
     /still answer: c at/,
     "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
   ],
+  [
+    "a voter that is left out answers only one host",
+    () => host("a").cutFrom.add("c"),
+    /still answer: c at/,
+    "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
+  ],
   ["a host lacks the unit", () => cluster.kill("a"), /a has no unit other/, "a --unit=other"],
   ["no host has a unit of --stop", () => {}, /no host has the unit other/, "a b c --stop=other"],
   [

@@ -250,6 +250,11 @@ describe("cluster defrag", () => {
     await expectEnd("defrag a b", /fewer than 3 voters.* defrag --cluster\n/s);
   });
 
+  it("does not count a learner as the third voter", async () => {
+    Object.assign(cluster.history.members[0]!, { isLearner: true });
+    await expectEnd("defrag a b c", /fewer than 3 voters/);
+  });
+
   it("starts the member after a failure, and goes no further", async () => {
     host("a").failing = / defrag /;
     await expectEnd("defrag a b", /the defragmentation has failed on a/, turn("a"));

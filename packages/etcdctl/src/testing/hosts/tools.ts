@@ -83,7 +83,8 @@ function plan(cluster: FakeCluster, old: Data | undefined, args: readonly string
   const voters = old?.history.members.filter(({ isLearner }) => !isLearner) ?? [];
   const peers = flagIn(args, "initial-cluster") || voters.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
   const bump = flagIn(args, "bump-revision") || "1000";
-  const restored = `r${cluster.events.length}`;
+  // A plan that is made after a restore must differ from the plan of that restore.
+  const restored = `r${[...cluster.hosts.values()].flatMap(({ disks }) => [...disks]).length}`;
   const flags = ["--initial-cluster", peers, "--initial-cluster-token", restored, "--bump-revision", bump];
   const members = peersIn(peers).map(({ name }) => name);
   return answer<PlanAnswer>({
