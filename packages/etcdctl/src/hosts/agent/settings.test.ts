@@ -108,6 +108,17 @@ it.each([
   expect(ofUnit(write(name, text), { hasOwnRoot: true }).found.isEtcd).toBeFalsy();
 });
 
+it("the launcher of the server's archive is etcd, and its flags are known, although it is a shell script", () => {
+  const launcher = fs.readFileSync(new URL("../../../../../scripts/archives/launcher.sh", import.meta.url), "utf8");
+  const read = ofUnit(`${write("etcd", launcher.replaceAll("@NAME@", "etcd"))} --name=a`);
+  expect([read.found.isEtcd, read.doubt, read.flag("name")]).toEqual([true, undefined, "a"]);
+  expect(ofUnit(write("etcdutl", launcher.replaceAll("@NAME@", "etcdutl"))).found.isEtcd).toBeFalsy();
+});
+
+it.runIf(process.platform === "linux")("a program without a path is found where systemd looks for it", () => {
+  expect(ofUnit("env etcd").found.program).toMatch(/^(?:\/usr)?\/bin\/env$/);
+});
+
 it("a variable whose flag is set too is noticed, even if it is empty, unless a configuration file replaces both", () => {
   const environment = "ETCD_NAME=a ETCD_DATA_DIR= ETCD_DEBUG=1";
   const { shadowed } = ofUnit("/bin/etcd --name a --data-dir=/d", { environment }).found;

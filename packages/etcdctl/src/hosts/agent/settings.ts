@@ -17,7 +17,10 @@ const SECTIONS: Readonly<Record<string, string>> = {
   "client-transport-security": "",
   "peer-transport-security": "peer-",
 };
-const OUR_LAUNCHER = /^#!\S+ ?node\n\/\/ Runs etcd in this process/;
+/** That of the npm package, and that of the server's archive. Both pass their arguments on. */
+const OUR_LAUNCHER = /^#!.*\n(?:\/\/ Runs etcd in this process|# Runs etcd on the Node in lib\/)/;
+/** Where systemd looks for a program without a path. */
+const PROGRAM_FOLDERS = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 const RUNTIME_FILE = /^(?:\/var)?\/run\//;
 const FORCE_IN_SCRIPT = /^[^#\n]*force[-_]new[-_]cluster(?!=["']?(?:false|0))/im;
 
@@ -117,10 +120,10 @@ const filesMatching = (pattern: string): string[] => (/[*?]/.test(pattern) ? fs.
 /** Returns the text of a shell script, and whether the program is known to be etcd. A name alone proves nothing. */
 function identify(program: string): { readonly script?: string; readonly isEtcd?: boolean } {
   try {
-    const bytes = fs.readFileSync(program);
+    const bytes = fs.readFileSync(path.resolve("/", program));
     const head = bytes.toString("utf8", 0, FILE_BYTES_MAX);
-    if (/^#!.*sh\b/.test(head)) return { script: head };
     const isEtcd = head.startsWith("\x7fELF") ? bytes.includes("etcd Version: ") : OUR_LAUNCHER.test(head);
+    if (!isEtcd && /^#!.*sh\b/.test(head)) return { script: head };
     return { isEtcd: isEtcd && path.basename(program).startsWith("etcd") };
   } catch {
     return {};
@@ -143,7 +146,8 @@ function ofUnit(unit: Unit): SettingsAnswer {
     for (const [name, value] of readAs(file, (bytes) => parseEnvironmentFile(Buffer.from(bytes).toString())))
       variables.set(name, { value, origin: file });
   }
-  const [program = "", ...args] = commandOf(unit.execStart, (name) => variables.get(name)?.value ?? "");
+  const [named = "", ...args] = commandOf(unit.execStart, (name) => variables.get(name)?.value ?? "");
+  const program = named && (PROGRAM_FOLDERS.map((folder) => path.resolve(folder, named)).find(fs.existsSync) ?? named);
   const expanded = [...unit.execStart.matchAll(/\$\{?(\w+)/g)].flatMap(([, name = ""]) => variables.get(name) ?? []);
   const origins = new Set([origin, ...expanded.map((each) => each.origin)]);
   const onHost = (file: string): string => path.resolve(unit.workingDirectory || "/", file);
