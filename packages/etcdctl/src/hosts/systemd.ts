@@ -12,16 +12,9 @@ const OWN_ROOT = ["RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths"
 const PREPARING = ["ExecStartPre", "RuntimeDirectory"];
 const STATE = ["Id", "LoadState", "ActiveState", "SubState", "UnitFileState", "Job", "NRestarts", "NeedDaemonReload"];
 const ACCOUNT = ["User", "Group", "SupplementaryGroups", "DynamicUser", "AmbientCapabilities"];
-const PROCESS = [
-  "Type",
-  "RemainAfterExit",
-  "MainPID",
-  "WorkingDirectory",
-  "ExecStart",
-  "Environment",
-  "EnvironmentFiles",
-];
-const PROPERTIES = [STATE, ACCOUNT, PROCESS, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
+const PROCESS = ["Type", "RemainAfterExit", "MainPID", "WorkingDirectory", "ExecStart"];
+const VARIABLES = ["Environment", "EnvironmentFiles", "UnsetEnvironment"];
+const PROPERTIES = [STATE, ACCOUNT, PROCESS, VARIABLES, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
 
 export interface Unit {
   /** Without `.service`. */
@@ -56,6 +49,8 @@ export interface Unit {
   readonly environment: string;
   /** Later ones override earlier ones, and all override `environment`. */
   readonly environmentFiles: readonly string[];
+  /** Names or whole assignments, which are removed last. */
+  readonly unsetEnvironment: string;
   readonly stoppedWith: readonly string[];
   readonly startedBy: readonly string[];
 }
@@ -99,6 +94,7 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     execStart: value("ExecStart"),
     environment: value("Environment"),
     environmentFiles: lines.flatMap((line) => /^EnvironmentFiles=(.+) \(ignore_errors=/.exec(line)?.[1] ?? []),
+    unsetEnvironment: value("UnsetEnvironment"),
     stoppedWith: units(STOPPED_WITH).map(shortName),
     // A target, such as multi-user.target, never restarts.
     startedBy: units(STARTING)
@@ -109,18 +105,11 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
 
 /** Returns the services whose names match a pattern, also the stopped ones that systemd has loaded. */
 export async function listServices(host: Host, pattern: string): Promise<Unit[]> {
-  const words = [
-    "systemctl",
-    "list-units",
-    "--all",
-    "--plain",
-    "--no-legend",
-    "--full",
-    "--type=service",
-    "--",
-    pattern,
-  ];
-  const { stdout } = await host.must(words, "cannot list systemd's units");
+  const flags = ["--all", "--plain", "--no-legend", "--full", "--type=service"];
+  const { stdout } = await host.must(
+    ["systemctl", "list-units", ...flags, "--", pattern],
+    "cannot list systemd's units",
+  );
   const units: Unit[] = [];
   for (const line of linesOf(stdout)) units.push(await showUnit(host, /\S+\.service/.exec(line)?.[0] ?? line));
   return units.filter(({ isLoaded }) => isLoaded);

@@ -21,7 +21,8 @@ function write(name: string, text: string): string {
 const read = (source: SettingsSource) => new Settings(settings([source])[0]!);
 const ofUnit = (line: string, more: Partial<Unit> = {}) => {
   const execStart = `{ path=${line.split(" ")[0]} ; argv[]=${line} ; ignore_errors=no ; status=0/0 }`;
-  return read({ unit: { name: "etcd", execStart, environment: "", environmentFiles: [], ...more } as Unit });
+  const variables = { environment: "", environmentFiles: [], unsetEnvironment: "" };
+  return read({ unit: { name: "etcd", execStart, ...variables, ...more } as Unit });
 };
 
 it("an environment file is read as systemd reads it", () => {
@@ -125,6 +126,13 @@ it("a variable whose flag is set too is noticed, even if it is empty, unless a c
   expect(shadowed).toEqual(["ETCD_NAME in the unit etcd", "ETCD_DATA_DIR in the unit etcd"]);
   const config = write("etcd.yml", "name: a");
   expect(ofUnit(`/bin/etcd --name a --config-file ${config}`, { environment }).found.shadowed).toBeUndefined();
+});
+
+it("a variable that the unit unsets does not conflict with its flag", () => {
+  const environmentFiles = [write("default", "ETCD_NAME=a\nETCD_DATA_DIR=/old\nETCD_WAL_DIR=/w")];
+  const unsetEnvironment = "ETCD_NAME ETCD_DATA_DIR=/old ETCD_WAL_DIR=/other";
+  const read = ofUnit("/bin/etcd --name a --data-dir=/d", { environmentFiles, unsetEnvironment });
+  expect([read.found.shadowed, read.flag("wal-dir")]).toEqual([[], "/w"]);
 });
 
 it("a file beyond a limit is in doubt, and the reason names the limit", () => {

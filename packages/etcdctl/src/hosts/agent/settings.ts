@@ -146,6 +146,9 @@ function ofUnit(unit: Unit): SettingsAnswer {
     for (const [name, value] of readAs(file, (bytes) => parseEnvironmentFile(Buffer.from(bytes).toString())))
       variables.set(name, { value, origin: file });
   }
+  const unset = splitWords(unit.unsetEnvironment);
+  for (const [name, { value }] of variables)
+    if (unset.includes(name) || unset.includes(`${name}=${value}`)) variables.delete(name);
   const [named = "", ...args] = commandOf(unit.execStart, (name) => variables.get(name)?.value ?? "");
   const program = named && (PROGRAM_FOLDERS.map((folder) => path.resolve(folder, named)).find(fs.existsSync) ?? named);
   const expanded = [...unit.execStart.matchAll(/\$\{?(\w+)/g)].flatMap(([, name = ""]) => variables.get(name) ?? []);
