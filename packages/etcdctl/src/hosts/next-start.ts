@@ -48,9 +48,9 @@ export async function startsElsewhere(machine: Machine): Promise<Obstacle[]> {
   ];
 }
 
-/** systemd shows a unit as it was last loaded. Only a restart loads it again before it plans. */
+/** systemd shows a unit as it was last loaded. It also asks for a reload after a change of another unit. */
 export function editedUnit({ address, runner: { unit } }: Machine): Obstacle[] {
-  const text = `The unit ${unit.name} on ${address} has been edited, and systemd still has its old settings. Run as root there:`;
+  const text = `systemd on ${address} needs a reload, and may have old settings of the unit ${unit.name}. Run as root there:`;
   return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger" }] : [];
 }
 

@@ -124,7 +124,7 @@ it("cluster restore only warns of what is in doubt", async () => {
   const { exit, out } = await restore();
   expect([exit, out]).toEqual([
     0,
-    expect.stringMatching(/Warning: a cannot connect.*Warning: The unit etcd on c has been edited/s),
+    expect.stringMatching(/Warning: a cannot connect.*Warning: systemd on c needs a reload/s),
   ]);
 });
 

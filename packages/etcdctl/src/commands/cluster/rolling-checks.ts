@@ -5,7 +5,13 @@ import { isApiServerReady, lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
 import { dataDirIn, reexamine } from "../../hosts/examine.ts";
 import type { Machine } from "../../hosts/machine.ts";
-import { failedHandshakes, obstaclesInFiles, obstaclesToRelease, startsElsewhere } from "../../hosts/next-start.ts";
+import {
+  editedUnit,
+  failedHandshakes,
+  obstaclesInFiles,
+  obstaclesToRelease,
+  startsElsewhere,
+} from "../../hosts/next-start.ts";
 import { judge, type Obstacle } from "../../hosts/obstacles.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "./spare.ts";
@@ -106,7 +112,9 @@ export async function obstaclesToReturn(
 export async function requireReturn(view: View, machines: readonly Machine[]): Promise<Report> {
   const found = await onAll(machines, (each) => obstaclesToReturn(view, each, memberOf(view, each)?.status?.version));
   const ofThose = (isRunning: boolean) => found.filter((_, i) => machines[i]?.data.isRunning === isRunning).flat();
-  const warnings = [judge(ofThose(true), "running"), judge(ofThose(false), "stopped")];
+  // An edit that systemd has not loaded may be the fix already.
+  const advice = machines.flatMap(editedUnit).map(({ text, details }) => [sentence(text), details]);
+  const warnings = [judge(ofThose(true), "running", advice), judge(ofThose(false), "stopped", advice)];
 
   // The return of a member that is down may yet remove a reason.
   const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(serves);

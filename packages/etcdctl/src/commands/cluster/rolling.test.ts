@@ -89,6 +89,14 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     await expectEnd(line, /systemd on a has rejected the unit etcd/);
   });
 
+  it("names the reload if it refuses a unit that has been corrected since systemd has loaded it", async () => {
+    host("a").moreSettings = { shadowed: ["ETCD_NAME in /e"] };
+    host("a").unitEdit = () => Object.assign(host("a"), { moreSettings: {} });
+    await expectEnd(line, /and its flag.*on a needs a reload.*\n {2}systemctl daemon-reload\n/s);
+    host("a").unit("etcd")["LoadState"] = "bad-setting";
+    await expectEnd(line, /has rejected the unit.*systemctl daemon-reload/s);
+  });
+
   it("lets etcd 3.3 have a setting twice, because it only warns", async () => {
     for (const each of cluster.hosts.values()) {
       Object.assign(each, { version: "3.3.27", moreSettings: { shadowed: ["ETCD_NAME in /e"] } });
