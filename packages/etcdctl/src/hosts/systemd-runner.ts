@@ -21,15 +21,9 @@ export const systemdRunner = (unit: Unit): Runner => ({
         return now.hasExited || now.restarts > restarts;
       },
       async log() {
-        const words = [
-          "journalctl",
-          `--unit=${unit.name}`,
-          `--since=@${since}`,
-          "--lines=500",
-          "--output=cat",
-          "--no-pager",
-        ];
-        return logReport(`the journal of ${unit.name} on ${host.address}`, (await host.run(words)).stdout);
+        const flags = [`--unit=${unit.name}`, `--since=@${since}`, "--lines=500", "--output=cat", "--no-pager"];
+        const { stdout } = await host.run(["journalctl", ...flags]);
+        return logReport(`the journal of ${unit.name} on ${host.address}`, stdout);
       },
     };
   },
