@@ -183,6 +183,7 @@ async function restoreAllButC() {
   host("c").lost = /--yes/;
   expect((await restore()).err).toContain("The restore is not finished");
   expect(cluster.events.splice(0)).toEqual([...onAll("stop etcd on"), ...onAll("write", "ab")]);
+  expect(leftovers()).toEqual([COPY, PLAN, COPY, PLAN, COPY, PLAN]);
   host("c").lost = undefined;
 }
 

@@ -149,6 +149,12 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
       /has not caught up after 5 minutes/,
     ],
     [
+      "its member answers, but finds no leader",
+      "stop etcd on a",
+      () => host("a").cutFrom.add("b").add("c"),
+      /on a has no leader after 5 minutes/,
+    ],
+    [
       "its member exits",
       "stop etcd on a",
       () => Object.assign(host("a"), { exitsWith: "bad quota" }),
@@ -324,6 +330,11 @@ describe("cluster restart", () => {
   it.each<[string, () => unknown, RegExp]>([
     ["sets force-new-cluster", () => edit("a", FORCE), /force-new-cluster is set/],
     ["takes its data away", () => host("a").disks.clear(), /the member a is not there/],
+    [
+      "puts another member's data there",
+      () => host("a").disks.set(DATA_DIR, { ...host("b").data! }),
+      /the member a is not there/,
+    ],
     [
       "names an empty directory",
       () => edit("a", { "data-dir": "/new" }),
