@@ -136,7 +136,9 @@ if (!options.long) {
 if (options.all) pack();
 const level = ["all", "long"].find((name) => options[name]) ?? "quick";
 process.env.ETCD_TS_LEVEL = level;
-process.env.ETCD_TS_MODULE_CACHE = temporaryFolder("modules");
+// A Node that is too old for TypeScript must first get to the check of its version.
+const { moduleCacheFolder } = await import("./module-cache.ts");
+process.env.ETCD_TS_MODULE_CACHE = moduleCacheFolder(root);
 if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests(
   ...(options.long ? [] : ["unit", "storage-unit", "fault-unit"]),

@@ -1,12 +1,10 @@
 /** What `npm test` runs without `--all`: the unit tests and these end-to-end tests, apart from those tagged `slow`. */
 export const QUICK_E2E: readonly string[] = [
   "test/promises/*.test.ts",
-  "test/e2e/interop/main-job.test.ts",
   "test/e2e/backup/{bucket-commands,wrong-source}.test.ts",
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
   "test/e2e/cli/{cluster-join,durable-save,next-start,printed-flags}.test.ts",
   "test/e2e/harness/environment.test.ts",
-  "test/e2e/salvage/intact.test.ts",
 ];
 
 /** These walk the heap, which is slow in a large shared process. */

@@ -90,7 +90,9 @@ it("after a wipe, a restore and a revert from a repository need a restore point,
   expect(await valuesOf(wiped)).toBe(ALL_VALUES);
 });
 
-it("after a mass deletion, a repository gives its latest point, and names the base that has the keys", async () => {
+it("after a mass deletion, a repository gives its latest point, and names the base that has the keys", {
+  tags: ["slow"],
+}, async () => {
   using folder = temporaryFolder("wrong-source");
   const at = (name: string): string => path.join(folder.path, name);
   await using member = await Member.start({ dataDir: at("data"), bin: realBin ?? ourBin });

@@ -115,8 +115,9 @@ describe("lockDataDir()", () => {
 
   it("gives the lock to one of many processes racing after a kill, in network namespaces if possible", async () => {
     const prefix = commandInNamespace("net");
-    const contenders = await Promise.all(Array.from({ length: 6 }, () => contender(prefix)));
-    for (let round = 0; round < 6; round++) {
+    const count = process.env["ETCD_TS_LEVEL"] === "quick" ? 3 : 6;
+    const contenders = await Promise.all(Array.from({ length: count }, () => contender(prefix)));
+    for (let round = 0; round < count; round++) {
       const answers = await Promise.all(contenders.map((each) => each.lock()));
       expect(answers.toSorted()).toEqual(["locked", ...contenders.slice(1).map(() => "refused")]);
       const holder = answers.indexOf("locked");
