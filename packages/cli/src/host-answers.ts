@@ -117,3 +117,41 @@ export interface DefragAnswer {
   readonly beforeBytes: number;
   readonly afterBytes: number;
 }
+
+/** With this argument, a data directory and a WAL directory, etcdutl prints a line for the comparison, or nothing. */
+export const TRACE_ARGUMENT = "__trace";
+/** With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. */
+export const COMPARE_ARGUMENT = "__compare";
+
+/** The directories that have one history. Each is named by the position of its line. */
+export interface ComparedCluster {
+  readonly id?: string | undefined;
+  /** The one with the newest data, even if that is damaged, or a learner's. */
+  readonly source: number;
+  /** An intact database that the WAL of a damaged source continues. */
+  readonly base?: { readonly copy: number; readonly database: string } | undefined;
+  /** False only if it has never had one. */
+  readonly hasKeys: boolean;
+  readonly hasQuorum: boolean;
+  readonly members: MemberAnswer["members"];
+  /** The problems are those of `inspect`. */
+  readonly copies: readonly {
+    readonly at: number;
+    readonly problem?: string | undefined;
+    readonly sizeBytes: number;
+  }[];
+}
+
+export interface ComparisonAnswer {
+  readonly clusters: readonly ComparedCluster[];
+}
+
+/** `salvage` */
+export interface SalvageAnswer {
+  readonly verdict: "complete" | "doubtful";
+  readonly isOnlyUncommitted: boolean;
+  readonly loss: string;
+  readonly doubts: readonly string[];
+  readonly revision: number;
+  readonly v2Keys: number;
+}

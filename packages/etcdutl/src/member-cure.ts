@@ -33,3 +33,7 @@ export const addCommand = (known: Membership): string =>
     "--learner",
     `--peer-urls=${known.member?.peerUrls.join() ?? "PEER_URL"}`,
   );
+
+/** Comes before the single steps, wherever a member or the quorum may be lost. */
+export const WITH_SSH =
+  "With SSH, `etcdctl cluster doctor HOST...` chooses between `cluster join` for a lost member and `cluster recover` for a lost quorum. The single steps follow.";

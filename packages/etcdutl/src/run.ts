@@ -11,7 +11,9 @@ import {
   isCompletionRequest,
   isEtcdCommandLine,
   isTty,
+  COMPARE_ARGUMENT,
   JOIN_ARGUMENT,
+  TRACE_ARGUMENT,
   LINEAGE_ARGUMENT,
   lastCopyAdvice,
   mistakeText,
@@ -58,6 +60,8 @@ export async function runCli(io: ToolIo): Promise<number> {
     const ownIo = { ...io, isOwnCommandLine: true };
     return await (await import("./join.ts")).writeJoinedMember({ io: ownIo, logger: consoleLogger(ownIo) }, io.argv[1]);
   }
+  if (io.argv[0] === TRACE_ARGUMENT || io.argv[0] === COMPARE_ARGUMENT)
+    return await (await import("./compare.ts")).answerComparison(io);
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {
     const found = completing(program, io.argv.slice(1, -1), io.argv.at(-1) ?? "");

@@ -10,7 +10,13 @@ import {
   sentence,
   walDirFlag,
 } from "@etcd-ts/cli";
-import { DataDirLockedError, findOldMember, findRunningMembers, requireStopped } from "@etcd-ts/server/storage";
+import {
+  DataDirLockedError,
+  findOldMember,
+  findRunningMembers,
+  type Member,
+  requireStopped,
+} from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { revisionOf } from "../database.ts";
 import { hex, isJson, printJson } from "../print.ts";
@@ -42,6 +48,14 @@ export const checkStopped = () =>
       if (!isJson(context)) report(context.io.out, sentence(`No etcd runs on ${dataDir}.`));
     });
 
+export const memberJson = ({ id, name, isLearner, peerUrls, clientUrls }: Member): MemberAnswer["members"][number] => ({
+  id: hex(id),
+  name,
+  isLearner,
+  peerURLs: peerUrls,
+  clientURLs: clientUrls,
+});
+
 async function readMember(dataDir: string, walDir: string): Promise<MemberAnswer> {
   // Only its process tells where a member has a separate WAL.
   const running = (await findRunningMembers({ dataDir, walDir: "" })).find(({ usesDataDir }) => usesDataDir);
@@ -51,13 +65,7 @@ async function readMember(dataDir: string, walDir: string): Promise<MemberAnswer
     isRunning: !(await isStopped(dataDir)),
     member: own && { id: hex(own.id), name: own.name, peerURLs: own.peerUrls },
     revision: found?.database === undefined ? undefined : revisionOf(found.database),
-    members: (found?.members ?? []).map(({ id, name, isLearner, peerUrls, clientUrls }) => ({
-      id: hex(id),
-      name,
-      isLearner,
-      peerURLs: peerUrls,
-      clientURLs: clientUrls,
-    })),
+    members: (found?.members ?? []).map(memberJson),
   };
 }
 

@@ -2,7 +2,8 @@
  * Sorts data directories by the history that they hold. IDs alone do not tell: they derive from the peer URLs and the
  * token, so members that start on empty disks found a second cluster with the IDs of the first.
  */
-import { EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
+import { crc32 } from "node:zlib";
+import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import type { LogRemains } from "../remains/log.ts";
 import type { Member } from "../schema/index.ts";
@@ -11,11 +12,17 @@ import type { Verified } from "./verify/index.ts";
 /** Entries that are compared at each end of what two logs have in common. */
 const COMPARED_ENTRIES = 64;
 
+/** What a comparison needs of a log. */
+export interface ComparedLog extends Disposable, Pick<LogRemains, "indexes" | "commit" | "lastIndex"> {
+  /** Returns a checksum of an entry; undefined if the log lacks it, or a snapshot has replaced its result. */
+  signatureOf(index: number): number | undefined;
+}
+
 export interface Trace {
   readonly verified: Verified;
   readonly members: readonly Member[];
   /** Undefined if it cannot be read, or if there is nothing to compare it with. */
-  readonly log: LogRemains | undefined;
+  readonly log: ComparedLog | undefined;
   /** The highest committed index that undamaged data shows. */
   readonly provenIndex: number;
   /** The revision at the consistent index; undefined if the database is damaged. */
@@ -38,12 +45,23 @@ const lists = ({ members }: Trace, id: bigint | undefined): boolean => members.s
 const isInEffect = (log: LogRemains, index: number): boolean =>
   log.isUnbroken(index - 1, log.problems.length > 0 ? index : Math.max(index, log.commit));
 
-/** Returns undefined unless both logs have the entry. Each member writes those of term 1 from its own flags. */
-function hasSameEntry({ log: a }: Trace, { log: b }: Trace, index: number): boolean | undefined {
-  if (!a || !b || !isInEffect(a, index) || !isInEffect(b, index)) return undefined;
-  if (a.termOf(index) !== b.termOf(index)) return false;
-  const dataOf = (log: LogRemains): Uint8Array => log.entryAt(log.countUpTo(index) - 1).data ?? EMPTY_BYTES;
-  return a.termOf(index) === 1 || equalBytes(dataOf(a), dataOf(b));
+export const comparedLog = (log: LogRemains): ComparedLog => ({
+  indexes: log.indexes,
+  commit: log.commit,
+  lastIndex: log.lastIndex,
+  signatureOf(index) {
+    const term = isInEffect(log, index) ? log.termOf(index) : undefined;
+    // Each member writes the entries of term 1 from its own flags.
+    if (term === undefined || term === 1) return term;
+    return crc32(log.entryAt(log.countUpTo(index) - 1).data ?? EMPTY_BYTES, crc32(String(term)));
+  },
+  [Symbol.dispose]: () => log[Symbol.dispose](),
+});
+
+/** Returns undefined unless both logs have the entry. */
+function hasSameEntry(a: Trace, b: Trace, index: number): boolean | undefined {
+  const signatures = [a, b].map(({ log }) => log?.signatureOf(index));
+  return signatures.includes(undefined) ? undefined : signatures[0] === signatures[1];
 }
 
 function haveOtherEntries(a: Trace, b: Trace): boolean {
