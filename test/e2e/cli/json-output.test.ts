@@ -105,6 +105,8 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl role delete": [{ args: "r" }],
   "etcdctl auth status": [{}],
   "etcdctl defrag": [{ args: "--cluster --when=free>0 --dry-run" }],
+  "etcdctl cluster doctor": OVER_SSH,
+  "etcdctl cluster recover": OVER_SSH,
   "etcdctl cluster restore": OVER_SSH,
   "etcdctl cluster defrag": OVER_SSH,
   "etcdctl cluster restart": OVER_SSH,

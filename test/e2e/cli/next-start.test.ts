@@ -70,7 +70,7 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
   const restore = (machines: Machine[], urls = [URL, URL]) => {
     const members = machines.map((_, i) => `m${i}=${urls[i]}`);
     const targets = machines.map((machine, i) => ({ machine, name: `m${i}` }));
-    return requireStart(targets as never, { flags: ["--initial-cluster", members.join()] } as never);
+    return requireStart(targets as never, members.join());
   };
 
   it("passes sound files", async () => {

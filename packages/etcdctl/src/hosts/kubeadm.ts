@@ -8,7 +8,7 @@ import { linesOf } from "./execute.ts";
 import { logReport, type Runner } from "./runner.ts";
 import { type Host, shell } from "./network.ts";
 import { errorsOf, HostError, onAll } from "./steps.ts";
-import { stopUnits, type Unit } from "./systemd.ts";
+import { journalOf, stopUnits, type Unit } from "./systemd.ts";
 
 export const ETCD_MANIFEST = `${KUBERNETES}/manifests/etcd.yaml`;
 export const API_SERVER_MANIFEST = `${KUBERNETES}/manifests/kube-apiserver.yaml`;
@@ -44,6 +44,11 @@ async function stopContainers(host: Host, names: readonly string[], graceSeconds
 /** The kubelet begins a file for each start of a container. Returns the newest first. */
 const etcdLogs = async (host: Host): Promise<string[]> =>
   linesOf((await host.run(shell('ls -t "$1"/kube-system_etcd-*/etcd/*.log', "/var/log/pods"))).stdout);
+
+async function endOf(host: Host, files: readonly string[]): Promise<string> {
+  const { stdout } = await host.run(["tail", "-q", "-n", "500", "--", ...files]);
+  return stdout.replace(/^\S+ std(?:err|out) [FP] /gm, "");
+}
 
 export const kubeadmRunner = (kubelet: Unit): Runner => ({
   unit: kubelet,
@@ -86,6 +91,8 @@ export const kubeadmRunner = (kubelet: Unit): Runner => ({
     await stopContainers(host, ["etcd"], 30);
   },
 
+  lastLog: async (host) => endOf(host, (await etcdLogs(host)).slice(0, 1)),
+
   async watchStart(host) {
     const earlier = await etcdLogs(host);
     const starts = new Set<string>();
@@ -97,10 +104,9 @@ export const kubeadmRunner = (kubelet: Unit): Runner => ({
       },
       async log() {
         const files = (await look()).slice(0, 2).reverse();
-        const journal = ["journalctl", `--unit=${kubelet.name}`, "--lines=100", "--output=cat", "--no-pager"];
-        const { stdout } = await host.run(files.length > 0 ? ["tail", "-q", "-n", "500", "--", ...files] : journal);
-        const title = `${files.length > 0 ? "etcd's log" : "the kubelet's journal"} on ${host.address}`;
-        return logReport(title, stdout.replace(/^\S+ std(?:err|out) [FP] /gm, ""));
+        if (files.length === 0)
+          return logReport(`the kubelet's journal on ${host.address}`, await journalOf(host, kubelet));
+        return logReport(`etcd's log on ${host.address}`, await endOf(host, files));
       },
     };
   },

@@ -1,5 +1,6 @@
 // All that the cluster commands do outside their own process: they run programs, here and on hosts, and let time pass.
 // ssh.ts implements it, and testing/hosts has a cluster in memory.
+import type { Writable } from "node:stream";
 import type { ExecuteOptions, Input, Result } from "./execute.ts";
 import { errorsOf, HostError } from "./steps.ts";
 
@@ -45,6 +46,11 @@ export class Host {
   /** @throws HostError if the connection is lost, which must not pass for the answer "no" to a question */
   run(words: readonly string[], input: Input = [], onOutput?: (stdout: string) => void): Promise<Result> {
     return this.#launch(words, { input, onOutput, signal: this.#signal });
+  }
+
+  /** Ends `output`. The caller checks that all has arrived. */
+  readFile(file: string, output: Writable): Promise<Result> {
+    return this.#launch(["cat", "--", file], { output, signal: this.#signal });
   }
 
   async succeeds(words: readonly string[]): Promise<boolean> {

@@ -121,8 +121,10 @@ export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Ob
   return all.flat();
 }
 
+export type Peer = Pick<MemberView, "name" | "peerUrls">;
+
 /** Connects from the host to running members, with the files of its next start. They trust the CAs of their own start. */
-export async function failedHandshakes(machine: Machine, peers: readonly MemberView[]): Promise<Obstacle[]> {
+export async function failedHandshakes(machine: Machine, peers: readonly Peer[]): Promise<Obstacle[]> {
   const { address, settings } = machine;
   const as = peerTlsOf(settings);
   const urls = peers.flatMap(({ peerUrls }) => peerUrls);

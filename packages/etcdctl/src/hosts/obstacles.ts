@@ -24,12 +24,16 @@ const SITUATIONS = {
   restore: { refuses: ["certain"], verdict: "the restored members would not come up" },
 };
 
+type Situation = keyof typeof SITUATIONS;
+
+export const stops = ({ weight }: Obstacle, situation: Situation): boolean =>
+  SITUATIONS[situation].refuses.includes(weight);
+
 /** Returns the obstacles as warnings. @throws HostError with those that stop a command in this situation */
-export function judge(obstacles: readonly Obstacle[], situation: keyof typeof SITUATIONS, advice?: Report): Report {
-  const { refuses, verdict } = SITUATIONS[situation];
-  const decisive = obstacles.filter(({ weight }) => refuses.includes(weight));
+export function judge(obstacles: readonly Obstacle[], situation: Situation, advice?: Report): Report {
+  const decisive = obstacles.filter((each) => stops(each, situation));
   if (decisive.length === 0) return obstacles.map(({ text, details }) => [warning(text), details]);
 
   const list = decisive.map(({ text, details }) => [sentence(text, { lead: "- " }), details]);
-  throw new HostError(verdict, list, advice);
+  throw new HostError(SITUATIONS[situation].verdict, list, advice);
 }

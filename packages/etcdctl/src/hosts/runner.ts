@@ -2,7 +2,7 @@
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { TlsPaths } from "@etcd-ts/client/net";
 import type { SettingsSource } from "./agent/settings.ts";
-import { linesOf } from "./execute.ts";
+import { answerOf, linesOf } from "./execute.ts";
 import type { Machine } from "./machine.ts";
 import type { Host } from "./network.ts";
 import type { Obstacle } from "./obstacles.ts";
@@ -12,6 +12,9 @@ import type { TlsRole } from "./tls-check.ts";
 
 const LOG_LINES = 15;
 const LOG_COLUMNS = 400;
+/** As etcd, Go, its parser of flags and systemd write it. */
+const FATAL =
+  /"level":"(?:fatal|panic)"|failed to verify flags| C \| |^(?:panic|fatal error|unexpected fault)|^invalid value|^flag provided but not|Failed at step/;
 
 export interface StartWatch {
   /** Returns whether etcd has exited since the watch began, even if it was started again. */
@@ -30,6 +33,8 @@ export interface Runner {
   stop(host: Host, options: { readonly keepsData: boolean }): Promise<void>;
   /** Call it before a start. */
   watchStart(host: Host): Promise<StartWatch>;
+  /** Returns the end of what etcd has logged since its last start. */
+  lastLog(host: Host): Promise<string>;
   /** Returns the release that the next start runs, if that is known. */
   releaseOf(host: Host, settings: Settings): Promise<Release | undefined>;
   /** Returns the directory on which etcd starts if its settings name none. */
@@ -61,4 +66,11 @@ export function logReport(title: string, log: string): Report {
   const telling = lines.filter((line) => !/"level":"(?:info|debug)"|^\s|^[\w./]+\(.*\)$/.test(line));
   const shown = (telling.length > 0 ? telling : lines).slice(-LOG_LINES);
   return [sentence(`The end of ${title}:`), shown.map((line) => commandLine(line.slice(0, LOG_COLUMNS)))];
+}
+
+/** Returns the error that has ended etcd, in one line; undefined if the log shows none. */
+export function lastErrorIn(log: string): string | undefined {
+  const line = linesOf(log).find((each) => FATAL.test(each));
+  const { msg = line, error } = answerOf<{ msg?: string; error?: string }>({ stdout: line ?? "" }) ?? {};
+  return msg && `${msg}${error ? `: ${error}` : ""}`.slice(0, LOG_COLUMNS);
 }

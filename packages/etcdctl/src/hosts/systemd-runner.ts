@@ -1,7 +1,7 @@
 // An etcd that a unit of systemd runs.
 import path from "node:path";
 import { logReport, type Runner } from "./runner.ts";
-import { showUnit, stopUnits, type Unit } from "./systemd.ts";
+import { journalOf, showUnit, stopUnits, type Unit } from "./systemd.ts";
 
 export const systemdRunner = (unit: Unit): Runner => ({
   unit,
@@ -10,6 +10,8 @@ export const systemdRunner = (unit: Unit): Runner => ({
 
   defaultDataDir: (name) => path.posix.resolve(unit.workingDirectory || "/", `${name}.etcd`),
   stop: (host) => stopUnits(host, [unit.name]),
+
+  lastLog: async (host) => (await journalOf(host, unit)).split(/^Start(?:ing|ed) .*/m).at(-1) ?? "",
 
   async watchStart(host) {
     const since = (await host.run(["date", "+%s"])).stdout.trim();
@@ -21,9 +23,8 @@ export const systemdRunner = (unit: Unit): Runner => ({
         return now.hasExited || now.restarts > restarts;
       },
       async log() {
-        const flags = [`--unit=${unit.name}`, `--since=@${since}`, "--lines=500", "--output=cat", "--no-pager"];
-        const { stdout } = await host.run(["journalctl", ...flags]);
-        return logReport(`the journal of ${unit.name} on ${host.address}`, stdout);
+        const journal = await journalOf(host, unit, `--since=@${since}`);
+        return logReport(`the journal of ${unit.name} on ${host.address}`, journal);
       },
     };
   },

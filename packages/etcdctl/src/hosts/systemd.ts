@@ -133,6 +133,11 @@ export async function dependentsOf(host: Host, units: readonly Unit[], kind: "st
   return found.slice(units.length).filter(({ isRunning }) => isRunning);
 }
 
+export async function journalOf(host: Host, { name }: Unit, ...flags: string[]): Promise<string> {
+  return (await host.run(["journalctl", `--unit=${name}`, ...flags, "--lines=500", "--output=cat", "--no-pager"]))
+    .stdout;
+}
+
 export const namesOf = (units: readonly Unit[]): string[] => units.map(({ name }) => name);
 
 export async function stopUnits(host: Host, names: readonly string[]): Promise<void> {

@@ -10,7 +10,7 @@ import { idOf, silenceReport } from "./rolling-checks.ts";
 import { isConnected, serves, titleOf, votersOf } from "./spare.ts";
 
 const KEEP_DATA = sentence(
-  "It may have the only copy of some writes. If the others have lost their data, follow docs/operating/recovery.md of etcd-ts. " +
+  "It may have the only copy of some writes. If the others have lost their data, give all hosts to `etcdctl cluster recover`. " +
     "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
 );
 
@@ -71,7 +71,7 @@ function requireOneCluster(view: View, machine: Machine, isNamed: boolean): void
   }
   if (view.leader === undefined) {
     const advice = sentence(
-      "Start its members with `etcdctl cluster restart`, or follow docs/operating/recovery.md of etcd-ts.",
+      "Give all its hosts to `etcdctl cluster doctor`, which says whether to start them, or to recover the cluster.",
     );
     throw new HostError("the cluster has no leader, so it cannot take a member", silenceReport(view), advice);
   }

@@ -32,19 +32,20 @@ function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Repor
   return [restore, node?.runner.stepsToAdd?.(node.address) ?? join];
 }
 
-/** @throws HostError if a host does not answer, or is no longer a node of the control plane */
+const hasManifest = ({ runner, settings }: Machine): boolean =>
+  runner.stepsToAdd !== undefined && settings !== NO_MANIFEST;
+
+/** Returns whether a host beside nodes of kubeadm has neither a member nor anything to start one. */
+export const isReinstalled = ({ settings, data, runner }: Machine, machines: readonly Machine[]): boolean =>
+  machines.some(hasManifest) && !data.member && (runner.stepsToAdd ? settings === NO_MANIFEST : !runner.unit.isRunning);
+
+/** Returns all machines. @throws HostError if a host does not answer, or is no longer a node of the control plane */
 export function requireAllHosts(
   machines: readonly Machine[],
   unreached: readonly Unreached[],
   { commandFor, hasKeptPlan }: { readonly commandFor: CommandFor; readonly hasKeptPlan: boolean },
-): void {
-  const hasManifest = ({ runner, settings }: Machine): boolean =>
-    runner.stepsToAdd !== undefined && settings !== NO_MANIFEST;
-  const isReinstalled = ({ settings, data, runner }: Machine): boolean =>
-    machines.some(hasManifest) &&
-    !data.member &&
-    (runner.stepsToAdd ? settings === NO_MANIFEST : !runner.unit.isRunning);
-  const others = machines.filter((machine) => !isReinstalled(machine));
+): readonly Machine[] {
+  const others = machines.filter((machine) => !isReinstalled(machine, machines));
 
   if (unreached.length > 0) {
     throw new HostError(
@@ -60,8 +61,8 @@ export function requireAllHosts(
     );
   }
 
-  const reinstalled = machines.filter(isReinstalled).map(({ address }) => address);
-  if (reinstalled.length === 0) return;
+  const reinstalled = machines.filter((machine) => !others.includes(machine)).map(({ address }) => address);
+  if (reinstalled.length === 0) return machines;
   throw new HostError(
     `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
     hasKeptPlan && sentence(MAY_SERVE),

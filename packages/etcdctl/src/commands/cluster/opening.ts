@@ -6,6 +6,8 @@ import { Checker } from "../../hosts/checker.ts";
 import { type Machine, type Operand, requireUnit } from "../../hosts/machine.ts";
 import type { Session, Unreached } from "../../hosts/session.ts";
 import type { Host } from "../../hosts/network.ts";
+import type { CommandOf } from "./outage-report.ts";
+import type { StoppedUnits } from "./work-directory.ts";
 
 export interface SiteOptions {
   readonly operands: readonly Operand[];
@@ -13,6 +15,7 @@ export interface SiteOptions {
   readonly unit: string | undefined;
   /** Returns the command line of this run with another DATA_DIR. */
   commandWith(dataDir: string): string[];
+  readonly commandOf: CommandOf;
 }
 
 export interface Site {
@@ -21,10 +24,12 @@ export interface Site {
 }
 
 export interface OpeningSteps {
-  /** Runs before anything is copied to the hosts. Returns etcd's unit by address, as far as an earlier run has noted it. */
-  afterLogin?(hosts: readonly Host[]): Promise<ReadonlyMap<string, string>>;
-  /** Throws with advice for hosts that are lost. Without it, each failed login ends the command. */
-  requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): void;
+  /** Runs before anything is copied to the hosts. Returns the units that an earlier run has noted. */
+  afterLogin?(hosts: readonly Host[]): Promise<readonly StoppedUnits[]>;
+  /** Throws with advice for hosts that are lost. Returns those to work on. Without it, each failed login ends the command. */
+  requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
+  /** The cluster is not expected to answer, so no time is spent on finding a way to it. */
+  readonly isDown?: boolean;
 }
 
 export async function openSite(session: Session, options: SiteOptions, steps: OpeningSteps = {}): Promise<Site> {
@@ -32,17 +37,17 @@ export async function openSite(session: Session, options: SiteOptions, steps: Op
   if (unreached[0] && !steps.requireHosts) throw unreached[0].error;
   const noted = await steps.afterLogin?.(reached.map(({ host }) => host));
 
-  const machines = await session
-    .examine(reached, (address) => options.unit ?? noted?.get(address))
+  const examined = await session
+    .examine(reached, (address) => options.unit ?? noted?.find(({ host }) => host === address)?.unit)
     .catch((error: unknown) => {
       if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
       const command = commandLine(options.commandWith(error.dataDir));
       throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
     });
-  steps.requireHosts?.(machines, unreached);
+  const machines = steps.requireHosts?.(examined, unreached) ?? examined;
   for (const machine of machines) requireUnit(machine);
 
   const checker = await Checker.open(session, machines);
-  if (machines.some(({ data }) => data.isRunning)) await checker.settle();
+  if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await checker.settle();
   return { machines, checker };
 }

@@ -17,7 +17,7 @@ import type { Machine } from "../../hosts/machine.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./clients.ts";
 import { requireLeftOutStopped } from "./left-out.ts";
-import { isOld, makePlan, OTHER_MEMBERS, type Target, targetOf } from "./member-restore.ts";
+import { isOld, makePlan, OTHER_MEMBERS, plannedFlag, type Target, targetOf } from "./member-restore.ts";
 import { raisedBump } from "./restore-bump.ts";
 import { requireStart } from "./restore-start.ts";
 import { checkSecrets, type Secrets } from "./secrets.ts";
@@ -79,11 +79,18 @@ async function choosePlan(
   return { key, since, plan, targets, warnings, isResumed: false, finished: same };
 }
 
-/** @param kept the plans that the hosts have, the newest first @throws HostError if the restore must not begin */
+/**
+ * @param earlier the plans that the hosts have, the newest first, and the units that are stopped already
+ * @throws HostError if the restore must not begin
+ */
 export async function preview(
   machines: readonly Machine[],
   options: PreviewOptions,
-  { kept, checker }: { readonly kept: readonly KeptPlan[]; readonly checker: Checker },
+  {
+    kept,
+    stopped,
+    checker,
+  }: { readonly kept: readonly KeptPlan[]; readonly stopped: KeptPlan["units"]; readonly checker: Checker },
 ): Promise<Preview> {
   const planning = choosePlan(machines, options, kept);
   const finding = findClients(machines, options.stopUnits, checker);
@@ -102,9 +109,9 @@ export async function preview(
     );
 
   await requireLeftOutStopped(machines, planned.plan.anyMachine);
-  const doubts = await requireStart(planned.targets, planned.plan.anyMachine);
+  const doubts = await requireStart(planned.targets, plannedFlag(planned.plan.anyMachine, "initial-cluster"));
 
-  const earlierOf = (i: number) => kept[0]?.units.find(({ member }) => member === planned.targets[i]?.name);
+  const earlierOf = (i: number) => stopped.find(({ member }) => member === planned.targets[i]?.name);
   const hosts = clients.hosts.map((each, i) => withEarlier(each, earlierOf(i)));
   const replacesPlan = kept.some(({ key }) => key !== planned.key);
   return { ...planned, clients: { ...clients, hosts }, secrets: await checking, doubts, replacesPlan };

@@ -1,12 +1,12 @@
 // Will the restored members start, and find each other? Only what is certain may hold up a restore.
-import { type AnyMachinePlan, type Report, sentence } from "@etcd-ts/cli";
+import { type Report, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../cluster/etcd-flags.ts";
 import { askHost } from "../../hosts/agent/ask.ts";
 import type { Machine } from "../../hosts/machine.ts";
 import { editedUnit, obstaclesInFiles, type Starter, startsElsewhere } from "../../hosts/next-start.ts";
 import { judge, type Obstacle } from "../../hosts/obstacles.ts";
 import { onAll } from "../../hosts/steps.ts";
-import { plannedFlag, type Target } from "./member-restore.ts";
+import type { Target } from "./member-restore.ts";
 
 /** Comes before the dry runs, which would look at the wrong directory. @throws HostError */
 export async function requireDirectories(machines: readonly Machine[]): Promise<void> {
@@ -31,8 +31,11 @@ async function missingLinks(starters: readonly Starter[]): Promise<Obstacle[]> {
 }
 
 /** Returns warnings. @throws HostError */
-export async function requireStart(targets: readonly Target[], plan: AnyMachinePlan): Promise<Report> {
-  const peers = peersIn(plannedFlag(plan, "initial-cluster"));
+export async function requireStart(
+  targets: readonly Pick<Target, "machine" | "name">[],
+  initialCluster: string,
+): Promise<Report> {
+  const peers = peersIn(initialCluster);
   const urlsOf = (name: string): string[] => peers.filter((peer) => peer.name === name).map(({ url }) => url);
   const starters = targets.map(({ machine, name }) => ({ machine, peerUrls: targets.length > 1 ? urlsOf(name) : [] }));
   const obstacles = (await Promise.all([obstaclesInFiles(starters), missingLinks(starters)])).flat();

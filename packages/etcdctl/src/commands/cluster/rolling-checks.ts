@@ -1,5 +1,5 @@
 // The one question before a member stops: can it be spared, and will it start again?
-import { commandLine, type Report, sentence } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../hosts/agent/view.ts";
 import { isApiServerReady, lacksKubectl } from "../../hosts/api-server.ts";
 import type { Checker } from "../../hosts/checker.ts";
@@ -10,6 +10,7 @@ import {
   failedHandshakes,
   obstaclesInFiles,
   obstaclesToRelease,
+  type Peer,
   startsElsewhere,
 } from "../../hosts/next-start.ts";
 import { judge, type Obstacle } from "../../hosts/obstacles.ts";
@@ -40,7 +41,9 @@ export function requireMembers(view: View, machines: readonly Machine[], checker
     if (!data.member) {
       throw new HostError(
         `there is no member in ${dataDir} of ${address}`,
-        sentence("Name etcd's own data directory. If the member has lost its data, use `etcdctl cluster join`."),
+        sentence(
+          "Name etcd's own data directory. If the member has lost its data, use `etcdctl cluster join`, and if most members have, `etcdctl cluster recover`.",
+        ),
       );
     }
     const title = `member ${data.member.name} on ${address}`;
@@ -85,18 +88,17 @@ export async function findMemberAgain(before: Machine): Promise<Machine> {
   return now;
 }
 
-/** @param version the one with which the member has run, if it is known */
+/** @param peers the other voters that run @param version the one with which the member has run, if it is known */
 export async function obstaclesToReturn(
-  view: View,
   machine: Machine,
+  peers: readonly Peer[],
   version: string | undefined,
 ): Promise<Obstacle[]> {
   const { data } = machine;
-  const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
   const peerUrls = data.members.length > 1 || peers.length > 0 ? (data.member?.peerURLs ?? []) : [];
   const [inFiles, toRelease] = await Promise.all([
     obstaclesInFiles([{ machine, peerUrls }]),
-    obstaclesToRelease(machine, version ?? peers.map(({ status }) => status?.version).sort()[0]),
+    obstaclesToRelease(machine, version),
   ]);
   // A fault in its own files explains the handshakes too.
   const failed = inFiles.length > 0 ? [] : await failedHandshakes(machine, peers);
@@ -108,9 +110,16 @@ export async function obstaclesToReturn(
   ];
 }
 
+/** Like {@link obstaclesToReturn}, beside the voters that serve. @param view from before its stop */
+export function obstaclesBeside(view: View, machine: Machine): Promise<Obstacle[]> {
+  const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
+  const [oldest] = peers.map(({ status }) => status?.version).sort();
+  return obstaclesToReturn(machine, peers, memberOf(view, machine)?.status?.version ?? oldest);
+}
+
 /** For a job that leaves the hosts as they are. Returns warnings. @throws HostError unless each can stop and return */
 export async function requireReturn(view: View, machines: readonly Machine[]): Promise<Report> {
-  const found = await onAll(machines, (each) => obstaclesToReturn(view, each, memberOf(view, each)?.status?.version));
+  const found = await onAll(machines, (each) => obstaclesBeside(view, each));
   const ofThose = (isRunning: boolean) => found.filter((_, i) => machines[i]?.data.isRunning === isRunning).flat();
   // An edit that systemd has not loaded may be the fix already.
   const advice = machines.flatMap(editedUnit).map(({ text, details }) => [sentence(text), details]);
@@ -148,6 +157,26 @@ async function reasonsToWait(view: View, machine: Machine, machines: readonly Ma
   return isMissed ? unready.map((address) => `the API server on ${address} is not ready`) : [];
 }
 
+/** A member that has started without a quorum answers no client, so only its files may show the cause. */
+async function silenceCauses(view: View, machines: readonly Machine[]): Promise<Report> {
+  const obstacles = await obstaclesInFiles(
+    machines.map((machine) => ({ machine, peerUrls: machine.data.member?.peerURLs ?? [] })),
+  );
+  const units = machines.filter(({ runner, data }) => "unit" in runner.source && data.isRunning);
+  return [
+    obstacles.length > 0
+      ? obstacles.map(({ text, details }) => [sentence(text, { lead: "- " }), details])
+      : silenceReport(view),
+    sentence(
+      "The members run, and may serve clients that this command cannot see. `etcdctl cluster doctor` tells more.",
+    ),
+    units.length > 0 && sentence("If they serve nobody, stop them as root, and repeat this command:"),
+    units.map(({ address, runner }) =>
+      commandLine(["systemctl", "stop", runner.unit.name], `  on ${terminalText(address)}: `),
+    ),
+  ];
+}
+
 /** Returns the members that go next: one, or without a quorum all that are down. Otherwise returns the refusal. */
 export async function nextGroup<Each extends { readonly machine: Machine }>(
   view: View,
@@ -167,7 +196,9 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
       };
     });
     const group = groupWithoutQuorum(view, listed, known.filter(({ isLearner }) => !isLearner).length);
-    return group.length > 0 ? group.map(({ each }) => each) : new HostError(unhealthy, silenceReport(view));
+    return group.length > 0
+      ? group.map(({ each }) => each)
+      : new HostError(unhealthy, await silenceCauses(view, machines));
   }
 
   const refusals: Report[] = [];
@@ -176,7 +207,7 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
     if (reasons.length === 0) return [each];
     refusals.push(refusals.length === 0 && cannotSpare(each.machine, reasons));
   }
-  return new HostError(unhealthy, refusals);
+  return new HostError(unhealthy, refusals, sentence("`etcdctl cluster doctor` finds the cause on the hosts."));
 }
 
 const cannotSpare = ({ address }: Machine, reasons: readonly string[]): Report => [

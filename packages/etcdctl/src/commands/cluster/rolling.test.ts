@@ -289,7 +289,9 @@ describe("cluster restart", () => {
 
   it("spares silent members, which may be a quorum that is out of reach", async () => {
     for (const each of cluster.hosts.values()) Object.assign(each.process!.flags, { "advertise-client-urls": "" });
-    await expectEnd("restart a b c", /is not healthy/);
+    await expectEnd("restart a b c", /is not healthy.*cluster doctor/s);
+    edit("a", MISSING_CERTIFICATE);
+    await expectEnd("restart --run=fix a b c", /cannot load its TLS files.*\n {2}on a: systemctl stop etcd\n/s);
   });
 
   it("starts a member that is down despite a doubt, but not with force-new-cluster", async () => {

@@ -7,7 +7,7 @@ import type { Preview } from "./restore-preview.ts";
 import { PLAN } from "./work-directory.ts";
 
 /** An interrupted run advises repeating it, and cannot know that all members have started. */
-function refuseRepetition({ finished }: Preview, checker: Checker): void {
+export function refuseRepetition({ finished }: Preview, checker: Checker): void {
   if (!finished) return;
   throw new HostError(
     `the restore of ${finished.since} is complete, and a new one would discard all writes since then`,
@@ -18,7 +18,7 @@ function refuseRepetition({ finished }: Preview, checker: Checker): void {
 }
 
 /** Without a quorum, no lease ends, and the keys say nothing. The read then fails, so that the restore can go on. */
-async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker: Checker): Promise<void> {
+export async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker: Checker): Promise<void> {
   const scopes = [...new Set(elsewhere.map(({ namespace, scope }) => `${namespace}${scope}/`))];
   const live = await onAll(scopes, async (prefix) =>
     membersIn(await checker.run("get", prefix, "--prefix", "--write-out=json")),
@@ -33,10 +33,4 @@ async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker
       "Stop it there, replicas first, or PostgreSQL can lose committed rows. Repeat this command when `patronictl list` no longer has those members.",
     ),
   );
-}
-
-/** @throws HostError */
-export async function requireSafeUnattended(previewed: Preview, checker: Checker): Promise<void> {
-  refuseRepetition(previewed, checker);
-  await refuseRunningPatroni(previewed, checker);
 }

@@ -7,12 +7,12 @@ import { errnoText } from "@etcd-ts/formats/go/errno";
 import { parseYamlAsText } from "@etcd-ts/formats/yaml";
 import { fieldAt, isObject, type KubernetesJson, listAt, textAt } from "@etcd-ts/kubernetes";
 import { flagsOf } from "../../cluster/etcd-flags.ts";
+import { SETTINGS_FILE_BYTES_MAX } from "../../limits.ts";
 import type { Setting, SettingsAnswer } from "../settings.ts";
 import type { Unit } from "../systemd.ts";
 import { readProc, readProcLink } from "./processes.ts";
 import { commandOf, parseEnvironmentFile, splitWords } from "./systemd-syntax.ts";
 
-const FILE_BYTES_MAX = 2 ** 20;
 const SECTIONS: Readonly<Record<string, string>> = {
   "client-transport-security": "",
   "peer-transport-security": "peer-",
@@ -38,7 +38,7 @@ interface Start {
 
 function readAs<T>(file: string, parse: (bytes: Uint8Array) => T): T {
   try {
-    return parse(readSmallFile(file, FILE_BYTES_MAX));
+    return parse(readSmallFile(file, SETTINGS_FILE_BYTES_MAX));
   } catch (error) {
     throw new Error(`cannot read ${file}: ${errnoText(error)}`, { cause: error });
   }
@@ -121,7 +121,7 @@ const filesMatching = (pattern: string): string[] => (/[*?]/.test(pattern) ? fs.
 function identify(program: string): { readonly script?: string; readonly isEtcd?: boolean } {
   try {
     const bytes = fs.readFileSync(path.resolve("/", program));
-    const head = bytes.toString("utf8", 0, FILE_BYTES_MAX);
+    const head = bytes.toString("utf8", 0, SETTINGS_FILE_BYTES_MAX);
     const isEtcd = head.startsWith("\x7fELF") ? bytes.includes("etcd Version: ") : OUR_LAUNCHER.test(head);
     if (!isEtcd && /^#!.*sh\b/.test(head)) return { script: head };
     return { isEtcd: isEtcd && path.basename(program).startsWith("etcd") };

@@ -126,7 +126,12 @@ export const VERBS: Handlers = {
     urls.map((url) => {
       const { hostname, port } = new URL(url);
       const other = cluster.hosts.get(hostname);
-      return other?.process && port === "2380" && cluster.areLinked(host, other) ? null : "connection refused";
+      return other?.process &&
+        port === "2380" &&
+        other.login !== "unreachable" &&
+        (!host || cluster.areLinked(host, other))
+        ? null
+        : "connection refused";
     }),
 
   moveLeader(place, request) {

@@ -1,13 +1,16 @@
 // The hosts of `etcdctl cluster` in memory. The real commands run on them, while no process starts and no time passes.
 import { text } from "node:stream/consumers";
+import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
+import { COMPARE_ARGUMENT } from "@etcd-ts/cli";
 import type { ExecuteOptions, Result } from "../../hosts/execute.ts";
 import { type Launcher, LoginError, type Network, UnreachableHostError } from "../../hosts/network.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { etcdctl, type Outcome } from "../harness.ts";
 import { DATA_DIR, FakeHost, type History, recordOf } from "./host.ts";
 import { runProgram } from "./programs.ts";
-import { runEtcdctl } from "./tools.ts";
+import { compare } from "./comparison.ts";
+import { runEtcdctl, success } from "./tools.ts";
 
 export class FakeCluster implements Network {
   readonly hosts = new Map<string, FakeHost>();
@@ -70,7 +73,7 @@ export class FakeCluster implements Network {
     const dataDir = flags["data-dir"] ?? "";
     const history: History = { id: `empty-${address}`, members: [recordOf(address)], alarms: [] };
     const data = host.disks.getOrInsert(dataDir, { history, memberId: address, revision: 1, hasServed: false });
-    if (data.revision === undefined) return;
+    if (data.revision === undefined || data.defect === "damaged") return;
 
     const others = data.history.members.filter(({ id }) => id !== data.memberId);
     const own = data.history.members.find(({ id }) => id === data.memberId);
@@ -110,9 +113,10 @@ export class FakeCluster implements Network {
     return leader;
   }
 
-  readonly here: Launcher = async (words, { env = {}, output, signal } = {}) => {
+  readonly here: Launcher = async (words, { env = {}, input = [], output, signal } = {}) => {
     signal?.throwIfAborted();
     output?.end();
+    if (words[1] === COMPARE_ARGUMENT) return success(JSON.stringify(compare(this, await text(Readable.from(input)))));
     if (this.isOutOfReach) return { code: 1, stdout: "", stderr: "Error: open ca.crt: permission denied" };
     return runEtcdctl(this, undefined, [`--endpoints=${env["ETCDCTL_ENDPOINTS"]}`, ...words.slice(1)]);
   };
@@ -131,7 +135,9 @@ export class FakeCluster implements Network {
     if (host.lost?.test(line)) throw new HostError(`the connection to ${host.address} is lost`);
     if (host.failing?.test(line)) return { code: 1, stdout: "", stderr: "it fails" };
     const read = () => text(Readable.from(options.input ?? []));
-    return runProgram({ cluster: this, host, read, write: options.onOutput }, words);
+    const result = await runProgram({ cluster: this, host, read, write: options.onOutput }, words);
+    if (options.output) await pipeline([result.stdout], options.output);
+    return result;
   }
 
   async logOut(): Promise<void> {}

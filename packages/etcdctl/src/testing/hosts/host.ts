@@ -23,6 +23,10 @@ export interface Data {
   /** Undefined if its database is damaged. */
   revision: number | undefined;
   hasServed: boolean;
+  /** What `salvage` finds. Damage keeps etcd from starting. */
+  defect?: "damaged" | "killed" | "v2";
+  /** The snapshot from which it was restored. */
+  readonly origin?: string | undefined;
 }
 
 export type Flags = Record<string, string>;

@@ -127,6 +127,8 @@ const SCRIPTS: Readonly<Record<string, Program>> = {
   '>"$1.new"': (call, [file = "", , content = ""]) => store(call, file, content),
   'rm -f "$1"': (call, [file = ""]) => remove(call, [file]),
   "BEGIN CERTIFICATE": ({ host }, [file = ""]) => success(host.files.get(file)),
+  'rm -rf "$1"': () => success(),
+  'flock "$1" rm': (call, [, ...files]) => remove(call, files),
   "ls -t": () => success(),
   "chown --": () => success(),
 };
@@ -147,7 +149,8 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   env: (call, args) => runProgram(call, args.slice(args.findIndex((word) => !/^(?:-u|[A-Z_]+(?:=.*)?)$/.test(word)))),
   flock: (call, args) => runProgram(call, args.slice(1)),
   timeout: (call, args) => runProgram(call, args.slice(1)),
-  cat({ host }, [file = ""]) {
+  cat({ host }, args) {
+    const file = args.at(-1) ?? "";
     const content = file.endsWith("/boot_id") ? host.bootId : host.files.get(file);
     return content === undefined ? failure() : success(content);
   },
@@ -165,6 +168,7 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   date: () => success(String(Math.floor(Date.now() / 1000))),
   journalctl: ({ host }) => success(host.exitsWith),
   pg_controldata: ({ host }) => success(host.files.get("/pg/control")),
+  tail: () => success(),
   true: () => success(),
 };
 

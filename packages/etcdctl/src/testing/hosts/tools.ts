@@ -9,12 +9,15 @@ import {
   type PlanAnswer,
   type ReplacedAnswer,
   type StoppedAnswer,
+  TRACE_ARGUMENT,
 } from "@etcd-ts/cli";
 import { flagsOf, peersIn } from "../../cluster/etcd-flags.ts";
+import { COPY } from "../../commands/cluster/work-directory.ts";
 import { AGENT } from "../../hosts/agent/ask.ts";
 import type { Result } from "../../hosts/execute.ts";
 import { historyAt, type Place, VERBS } from "./agent.ts";
 import type { FakeCluster } from "./cluster.ts";
+import { salvage } from "./comparison.ts";
 import { type Data, type FakeHost, type History, recordOf } from "./host.ts";
 
 export const SNAPSHOT_REVISION = 50;
@@ -112,7 +115,13 @@ function restore(cluster: FakeCluster, host: FakeHost, dataDir: string, args: re
   );
   const history = historyOf(cluster, restored) ?? { id: restored, restored, members, alarms: [] };
   const revision = SNAPSHOT_REVISION + Number(flagIn(args, "bump-revision"));
-  return replace(cluster, host, dataDir, { history, memberId: `${name}-${restored}`, revision, hasServed: false });
+  return replace(cluster, host, dataDir, {
+    history,
+    memberId: `${name}-${restored}`,
+    revision,
+    origin: host.files.get(COPY),
+    hasServed: false,
+  });
 }
 
 export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly string[]): Result {
@@ -123,6 +132,8 @@ export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly 
   if (second === "member") return answer(memberIn(host, dataDir));
   if (second === "encryption") return answer({ groups: host.encryption });
   if (second === "restore") return restore(cluster, host, dataDir, args);
+  if (command === TRACE_ARGUMENT) return success(host.disks.has(second) ? host.address : "");
+  if (command === "salvage") return answer(salvage(host, flagIn(args, "output"), flagIn(args, "database")));
   if (command === "get") return memberKeys(cluster);
   if (command === "migrate") return answer({ isChanged: true });
   if (command === "defrag") {
