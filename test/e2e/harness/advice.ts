@@ -63,7 +63,11 @@ export function indentedCommands(page: string): string[] {
 
 /** Returns the commands of the advice. */
 export function commandsIn(advice: Advice): readonly string[] {
-  if (typeof advice === "string") return [...joinContinued(advice).matchAll(PRINTED)].map((m) => m.slice(1).join(""));
+  if (typeof advice === "string") {
+    const all = [...joinContinued(advice).matchAll(PRINTED)].map((m) => m.slice(1).join(""));
+    // These need hosts, so the tests of the cluster commands run them.
+    return all.filter((command) => !/ cluster \w+ (?:SNAPSHOT )?HOST\b/.test(command));
+  }
   return "page" in advice ? indentedCommands(advice.page) : advice;
 }
 

@@ -90,7 +90,7 @@ export async function examine(
     if (own && expected && own !== expected) {
       const problem = `it belongs to another cluster, ${hexId(own)}; the others are cluster ${hexId(expected)}`;
       const advice = member
-        ? "if another etcd has taken its address, stop that one and start the member. If the member has lost its data, and has founded a cluster of its own, replace it"
+        ? "if another etcd has taken its address, stop that one and start the member. If the member has lost its data, and has founded a cluster of its own, run `etcdctl cluster join HOST`, or without SSH replace it"
         : "check --endpoints";
       return { ...identity, peerUrls, outage: { step: "cluster", problem, advice }, ...nothing };
     }

@@ -1,7 +1,7 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
-import { type Finding, formatMs, INSPECT, restoreCommands } from "../finding.ts";
+import { type Finding, formatMs, IF_LOST, INSPECT, JOIN, restoreCommands } from "../finding.ts";
 import {
   answers,
   type Examination,
@@ -16,8 +16,6 @@ import { flagsOf } from "../../../cluster/etcd-flags.ts";
 import { ACTIVE_PEERS, connectedPeer } from "./peer-links.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
 import { isContested, keysText, sideText } from "./sides.ts";
-
-const IF_LOST = `If they or their disks are lost for good, stop all members, and run \`${INSPECT}\``;
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum(examination: Examination): readonly Finding[] {
@@ -137,9 +135,9 @@ export function checkConnections(examination: Examination): readonly Finding[] {
           ? `${quorum}, but list no member at this address. Its data may be another cluster's: stop it, and run \`${INSPECT}\``
           : `${quorum}. If you expect more keys, keep its data. Its log says why it does not join them`;
     else if (outage.silence === "not serving" && !members.some(answers))
-      advice += `. If they run, check whether the peer certificates have expired. ${IF_LOST}`;
+      advice += `. If they run, \`etcdctl cluster doctor HOST...\` checks whether the peer certificates have expired. ${IF_LOST}`;
     else if (isUnreachable && id !== undefined && members.some(isLeader))
-      advice += `${advice.endsWith("?") ? "" : "."} If its data is lost, see \`etcdctl member replace --help\``;
+      advice += `${advice.endsWith("?") ? "" : "."} If its data is lost, run ${JOIN}, or without SSH see \`etcdctl member replace --help\``;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
     const next = probeOf(outage, endpoint) ?? { next: serviceCommands(examination).status, nextOn: name };
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...next }];

@@ -1,7 +1,7 @@
 // Finds the mistakes of a restore: a machine that was forgotten, and commands that come from different outputs.
 import { hexId } from "@etcd-ts/cli";
 import { computeClusterId } from "@etcd-ts/formats/cluster-id";
-import { type Finding, INSPECT, restoreCommands } from "../finding.ts";
+import { type Finding, IF_LOST, INSPECT, JOIN, restoreCommands } from "../finding.ts";
 import { type Examination, isLeader, type MemberMeasurements } from "../measurements.ts";
 import { serviceCommands } from "../service-commands.ts";
 
@@ -34,7 +34,7 @@ export function checkRestore(examination: Examination): readonly Finding[] {
     const text = differ
       ? `${names} run, but belong to different clusters, and none has a quorum: ${outputs}`
       : `${names} run, but have no quorum. Their log says whether they reach their peers: check the firewall and the peer certificates. ` +
-        `Start any other members. If those are lost for good, stop these, and run \`${INSPECT}\`. ` +
+        `Start any other members. ${IF_LOST}. ` +
         `If the log says "cluster ID mismatch" after a restore: ${outputs}`;
     const next = differ
       ? { next: restoreCommands("SNAPSHOT"), nextOn: "one machine" }
@@ -57,7 +57,7 @@ export function checkRestore(examination: Examination): readonly Finding[] {
     const text =
       `the machine at ${peerUrls.join(",")} has never joined this cluster: start etcd there. After a restore, that machine may have been ` +
       "forgotten, or have run the command of another output. Then stop etcd there, and run its command from the output that restored the others. " +
-      "If that output is lost, replace the member, and start it on an empty data directory";
+      `If that output is lost, run ${JOIN}, or without SSH replace the member, and start it on an empty data directory`;
     const next = `etcdctl member replace ${hexId(id)}${name === hexId(id) ? " --name NAME" : ""} --dry-run`;
     return { ...finding, text, next };
   });

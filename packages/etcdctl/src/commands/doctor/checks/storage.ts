@@ -3,7 +3,7 @@ import { hexId, humanBytes, percent, shellCommand } from "@etcd-ts/cli";
 import { COMPACT_COMMAND, keptRevisions, longHistoryText } from "../../../cluster/history.ts";
 import { isOwnServer } from "../../../cluster/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
-import { DATA_DIR, type Finding } from "../finding.ts";
+import { DATA_DIR, type Finding, JOIN } from "../finding.ts";
 import {
   type Examination,
   increase,
@@ -76,7 +76,7 @@ function damageRemedy(
   const listsVoter = members.some((other) => other.id !== undefined && other.id !== ownId && !other.isLearner);
   if (ownId !== undefined && (listsVoter || state === "needs_leader")) {
     return {
-      text: `${text}. It repairs itself as soon as a member with an intact database leads. Otherwise, replace it`,
+      text: `${text}. It repairs itself as soon as a member with an intact database leads. Otherwise run ${JOIN}, or without SSH replace it`,
       next: `etcdctl member replace ${hexId(ownId)}`,
     };
   }
