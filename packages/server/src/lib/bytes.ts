@@ -24,7 +24,7 @@ export function copyBytes(bytes: Uint8Array): Buffer {
 
 /** Returns bytes that may be kept, of memory that is never written again. Copies them if a view would pin an eighth more. */
 export function keepBytes(bytes: Buffer): Buffer {
-  return bytes.buffer.byteLength - bytes.length < bytes.length / 8 ? bytes : Buffer.from(bytes);
+  return bytes.buffer.byteLength - bytes.length < bytes.length / 8 ? bytes : copyBytes(bytes);
 }
 
 /** Above this length `set` is faster than a loop. */

@@ -1,11 +1,17 @@
 import { describe, expect, it } from "vitest";
-import { compareBytes, keyBytes, keyString, prefixEnd, utf8Bytes } from "./bytes.ts";
+import { compareBytes, keepBytes, keyBytes, keyString, prefixEnd, utf8Bytes } from "./bytes.ts";
 import { VirtualClock } from "./testing/virtual-clock.ts";
 import { crc32c } from "./crc32c.ts";
 import { SeededRandom } from "./testing/seeded-random.ts";
 import { orAborted } from "./wait.ts";
 
 describe("bytes", () => {
+  it("keepBytes() of a small part of a chunk keeps no other memory", () => {
+    const part = Buffer.alloc(65_536, "chunk").subarray(5, 16_389);
+    const kept = keepBytes(part);
+    expect([kept.equals(part), kept.buffer.byteLength]).toEqual([true, part.length]);
+  });
+
   it("keyString() preserves the byte order", () => {
     const keys = [[0], [0, 0], [0x7f], [0x80], [0xff], [0xff, 0xff], [1]].map((k) => Uint8Array.from(k));
     for (const a of keys) {

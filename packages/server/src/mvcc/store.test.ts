@@ -731,6 +731,24 @@ describe("watching", () => {
     expect([stream.take()?.watchId, stream.take()]).toEqual([ids[2], undefined]);
   });
 
+  it.for([10, 5000])("a waiting event with a value of %i bytes keeps at most 8 KiB in memory", async (valueBytes) => {
+    await using harness = await Harness.open();
+    const stream = harness.store.watch.newStream();
+    stream.create({ key: bytes("k"), rangeEnd: undefined });
+    const value = "v".repeat(valueBytes);
+    put(harness, "k", value);
+    const puts = ["j", "k", "l"].map((key) => PutRequest.create({ key: bytes(key), value: bytes(value) }));
+    txn(
+      harness,
+      puts.map((each) => ({ request: { kind: "requestPut", value: each } })),
+    );
+
+    for (const event of [stream.take()?.events[0], stream.take()?.events[0]]) {
+      expect(event?.kv.value).toHaveLength(valueBytes);
+      expect(event?.memory.buffer.byteLength).toBeLessThanOrEqual(8192);
+    }
+  });
+
   it("notifies the handler once when a response is available", async () => {
     await using harness = await Harness.open();
     const stream = harness.store.watch.newStream();

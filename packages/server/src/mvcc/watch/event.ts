@@ -102,7 +102,7 @@ export class WatchEvent implements Event {
 
   /** Returns a copy in separate memory, for watchers that get few of the adjacent events. */
   detached(): WatchEvent {
-    const memory = Buffer.allocUnsafe(this.to - this.from);
+    const memory = allocateMemory(this.to - this.from);
     memory.set(this.memory.subarray(this.from, this.to), 0);
     return new WatchEvent(this.isDelete, this.modRevision, memory, 0, memory.length);
   }
@@ -141,14 +141,26 @@ const BLOCK_BYTES = 8 * 1024;
 let block = Buffer.alloc(0);
 let blockUsed = 0;
 
-function allocateEvent(isDelete: boolean, revision: number, bytes: number): WatchEvent {
-  if (bytes >= BLOCK_BYTES / 2) return new WatchEvent(isDelete, revision, Buffer.allocUnsafeSlow(bytes), 0, bytes);
+/** Returns the offset of the reserved bytes in `block`, which it may replace. */
+function reserveInBlock(bytes: number): number {
   if (blockUsed + bytes > block.length) {
     block = Buffer.allocUnsafeSlow(BLOCK_BYTES);
     blockUsed = 0;
   }
   blockUsed += bytes;
-  return new WatchEvent(isDelete, revision, block, blockUsed - bytes, blockUsed);
+  return blockUsed - bytes;
+}
+
+function allocateMemory(bytes: number): Buffer {
+  if (bytes >= BLOCK_BYTES / 2) return Buffer.allocUnsafeSlow(bytes);
+  const from = reserveInBlock(bytes);
+  return block.subarray(from, from + bytes);
+}
+
+function allocateEvent(isDelete: boolean, revision: number, bytes: number): WatchEvent {
+  if (bytes >= BLOCK_BYTES / 2) return new WatchEvent(isDelete, revision, allocateMemory(bytes), 0, bytes);
+  const from = reserveInBlock(bytes);
+  return new WatchEvent(isDelete, revision, block, from, from + bytes);
 }
 
 /** Encodes an event from a row of the `key` table and, if needed, the previous row. */
@@ -239,7 +251,7 @@ export class EventLog {
   /** Returns memory for an event. A new buffer is sized for `others` more events of similar size. */
   #reserve(bytes: number, others: number): Buffer {
     if (this.#memory && this.#memory.length - this.#used >= bytes) return this.#memory;
-    this.#memory = Buffer.allocUnsafe(Math.max(bytes, Math.min(bytes * (1 + others), EVENT_MEMORY_BYTES)));
+    this.#memory = allocateMemory(Math.max(bytes, Math.min(bytes * (1 + others), EVENT_MEMORY_BYTES)));
     this.#used = 0;
     return this.#memory;
   }

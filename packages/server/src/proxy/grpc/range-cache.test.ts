@@ -14,11 +14,17 @@ describe("RangeCache", () => {
     const cache = new RangeCache(new VirtualClock());
     const one = response("one");
     cache.add(read("a"), "token", one, 5);
-    expect(cache.get(read("a", { serializable: true }), "token")).toBe(one);
+    expect(cache.get(read("a", { serializable: true }), "token")).toEqual(one);
     expect(cache.get(read("a", { limit: 1 }), "token")).toBeUndefined();
     expect(cache.get(read("a"), "other")).toBeUndefined();
     expect(cache.get(read("a"), "token", 6)).toBeUndefined();
     expect([cache.hits, cache.misses, cache.size]).toEqual([1, 3, 1]);
+  });
+
+  it("a cached response keeps no more memory than its own bytes", () => {
+    const cache = new RangeCache(new VirtualClock());
+    cache.add(read("a"), "", response("one"), 5);
+    expect(cache.get(read("a"))?.pieces.map(({ buffer }) => buffer.byteLength)).toEqual([3]);
   });
 
   it("does not cache long requests, and is cleared by a write of very many keys", () => {

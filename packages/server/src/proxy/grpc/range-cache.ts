@@ -4,10 +4,10 @@
  * proxy are not noticed: a response may be stale, but is served for at most {@link CACHE_LIFETIME_MS}.
  */
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
-import { type KeyString, keyString } from "../../lib/bytes.ts";
+import { asBuffer, type KeyString, keepBytes, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
-import type { EncodedMessage } from "../../rpc/index.ts";
+import { EncodedMessage } from "../../rpc/index.ts";
 import { CACHE_LIFETIME_MS } from "./limits.ts";
 
 /** Number of responses kept, as in etcd. */
@@ -96,7 +96,8 @@ export class RangeCache {
     if (id.length > REQUEST_BYTES_MAX) return;
     this.#delete(id);
     const expiresMs = this.#clock.monotonicMs() + CACHE_LIFETIME_MS;
-    this.#entries.set(id, { response, revision, expiresMs, range: isPinned ? undefined : spanOf(request) });
+    const kept = new EncodedMessage(response.pieces.map((piece) => keepBytes(asBuffer(piece))));
+    this.#entries.set(id, { response: kept, revision, expiresMs, range: isPinned ? undefined : spanOf(request) });
     this.#bytes += response.byteLength;
     for (const oldest of this.#entries.keys()) {
       if (this.#entries.size <= ENTRIES_MAX && this.#bytes <= BYTES_MAX) break;
