@@ -18,7 +18,6 @@ export function readTlsFile(path: string, bytesMax = PEM_FILE_BYTES_MAX): TlsFil
     const { code, errno = 0, message } = error as NodeJS.ErrnoException;
     if (error instanceof FileTooLargeError) throw new TlsFileError(`read ${path}: ${message}`);
     if (code === "EISDIR") throw new TlsFileError(`read ${path}: is a directory`);
-    // Deno lacks this function.
     // Deno lacks this function, and a bundle's import of the whole module would load all of its lazy parts.
     const util = process.getBuiltinModule("node:util");
     throw new TlsFileError(`open ${path}: ${util.getSystemErrorMap?.().get(errno)?.[1] ?? message}`);

@@ -104,8 +104,8 @@ export class Trust {
     this.#known = [...intermediates, ...others].slice(0, KNOWN_INTERMEDIATES_MAX);
   }
 
-  /** Returns the CAs above a certificate that {@link verify} has returned, up to the anchor, without a self-signed one. */
-  intermediatesOf(socket: TLSSocket, _certificate?: PeerCertificate): Certificate[] {
+  /** Returns the CAs above the certificate that {@link verify} has accepted, up to the anchor, without a self-signed one. */
+  intermediatesOf(socket: TLSSocket): Certificate[] {
     const above = this.#chains.get(socket)?.slice(1) ?? [];
     return above.filter((issuer) => issuer !== above.at(-1) || !issuer.subject.equals(issuer.issuer));
   }

@@ -238,7 +238,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const checkCertificate = (certificate: PeerCertificate, secure: TLSSocket, trust: Trust): void => {
     checkNames(certificate, settings);
     if (!hasCrl) return;
-    const chain = [new Certificate(certificate.raw), ...trust.intermediatesOf(secure, certificate)];
+    const chain = [new Certificate(certificate.raw), ...trust.intermediatesOf(secure)];
     const serial = revocationsOf(readCrl()).revokedIn(chain);
     if (serial === undefined) return;
     throw new CertificateError(`transport: certificate serial ${serial} revoked`, alerts.certificateRevoked);
