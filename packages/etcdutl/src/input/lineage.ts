@@ -1,6 +1,14 @@
 // Reads the lineage of a stored snapshot. In a plain file, that takes a few pages.
-import { hexId, type Lineage, type LineageReader, SUCCESS } from "@etcd-ts/cli";
-import { currentRevision, indexOfDatabase, kindOfFile, membersOfSnapshot, openStore } from "@etcd-ts/server/storage";
+import path from "node:path";
+import { hexId, isBucketAddress, type Lineage, type LineageReader, SUCCESS } from "@etcd-ts/cli";
+import {
+  currentRevision,
+  indexOfDatabase,
+  kindOfFile,
+  memberTableOfFile,
+  membersOfSnapshot,
+  openStore,
+} from "@etcd-ts/server/storage";
 import type { Tool } from "../context.ts";
 import { withFile } from "../snapshot-input.ts";
 
@@ -8,6 +16,7 @@ export function lineageOfDatabase(file: string): Lineage {
   using store = openStore(file, kindOfFile(file));
   return {
     memberIds: membersOfSnapshot(file).map(({ id }) => hexId(id)),
+    removedIds: [...(memberTableOfFile(file)?.removed ?? [])].map(hexId),
     revision: currentRevision(store),
     index: indexOfDatabase(file) ?? 0,
   };
@@ -15,8 +24,12 @@ export function lineageOfDatabase(file: string): Lineage {
 
 export const storedLineage =
   (tool: Tool, s3Endpoint: string | undefined): LineageReader =>
-  (location) =>
-    withFile(tool, location, { s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true }, lineageOfDatabase);
+  (location) => {
+    // A packed file is unpacked on its own disk, because TMPDIR may be too small.
+    const beside = isBucketAddress(location) ? {} : { dataDir: path.dirname(location) };
+    const options = { ...beside, s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true } as const;
+    return withFile(tool, location, options, lineageOfDatabase);
+  };
 
 /** Answers the etcdctl that has started this process. No answer means that the snapshot cannot be read. */
 export async function sendLineage(tool: Tool, [location = "", s3Endpoint]: readonly string[]): Promise<number> {
