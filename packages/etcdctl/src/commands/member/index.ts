@@ -32,7 +32,7 @@ const memberUpdate = () =>
       const id = memberId(args);
       const urls = context.flags.string("peer-urls");
       if (urls === "") throw badArgs("member peer urls not provided");
-      await using connected = await context.connect();
+      await using connected = await context.connect({ cluster: "one" });
       const { client, printer, timeoutMs } = connected;
       const request = { id, peerUrls: checkedUrls(urls) };
       const before = await client
@@ -70,7 +70,7 @@ const memberPromote = () =>
     .run((context, args) => changeMember(context, "memberPromote", memberId(args)));
 
 async function changeMember(context: CommandContext, kind: "memberRemove" | "memberPromote", id: bigint) {
-  await using connected = await context.connect();
+  await using connected = await context.connect({ cluster: "one" });
   const { client, printer, timeoutMs } = connected;
   printer.print(kind, { ...(await client.call(Cluster.methods[kind], { id }, { timeoutMs })), id });
 }

@@ -205,7 +205,7 @@ test("member replace advises a promotion only if a learner takes the place of a 
   expect(learner.err).not.toContain("member promote");
 });
 
-test("a repeated member replace prints the settings of the unstarted member again", async () => {
+test("a repeated member replace prints the settings of the unstarted member only with its peer URL", async () => {
   const answers = clusterOf(3, { silent: [3] });
   const first = await replace(answers, "m3");
   const unstarted = { id: 99n, name: "", peerUrls: ["http://m3:2380"], clientUrls: [], isLearner: false };
@@ -214,9 +214,11 @@ test("a repeated member replace prints the settings of the unstarted member agai
     return { ...list, members: [...list.members, unstarted] };
   };
   const later = { ...answers, MemberList };
-  const again = await replace(later, "m3");
+  const guess = await replace(later, "m3");
+  expect(guess).toMatchObject({ exit: 128, out: "" });
+  const again = await replace(later, .../member replace (.*)/.exec(guess.err)![1]!.split(" "));
   expect([again.exit, again.out, changes(again)]).toEqual([0, first.out.replace(/^.* removed .*\n/, ""), []]);
-  expect((await replace(later, "c89feb932daef420")).err).toContain("to print its settings, add --name");
+  expect((await replace(later, "c89feb932daef420")).err).toContain("--name=NAME --peer-urls=http://m3:2380");
   expect(await replace(later, "m3", "--peer-urls=http://m4:2380")).toMatchObject({ exit: 128, out: "" });
 });
 
