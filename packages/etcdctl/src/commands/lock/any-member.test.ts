@@ -1,16 +1,15 @@
 import type { Session } from "@etcd-ts/client";
 import { ClusterChoice } from "@etcd-ts/client/internal";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { CommandContext, Connected, CtlClient } from "../../context.ts";
+import type { Connected, CtlClient } from "../../context.ts";
 import { renewThroughAnyMember } from "./any-member.ts";
 
 const URLS = ["http://a:2379", "http://b:2379", "http://c:2379"];
 
 test.each([
-  ["turns to the other members only once a renewal has failed", { lastError: new Error("connection lost") }, []],
-  ["turns to the other members only once a renewal is overdue", { expiresAtMs: 0 }, []],
-  ["keeps to the endpoints that its context does not verify", { expiresAtMs: 0 }, ["insecure-skip-tls-verify"]],
-])("lock %s", async (_, trouble, applied) => {
+  ["turns to the other members only once a renewal has failed", { lastError: new Error("connection lost") }],
+  ["turns to the other members only once a renewal is overdue", { expiresAtMs: 0 }],
+])("lock %s", async (_, trouble) => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const members = URLS.map((url) => ({ clientUrls: [url] }));
@@ -21,11 +20,10 @@ test.each([
   const session = { ttlSeconds: 10, leaseState: { expiresAtMs: performance.now() + 10_000 } };
 
   const connected = { client, clusterChoice } as unknown as Connected<CtlClient>;
-  const context = { flags: { bool: () => true }, savedContext: () => ({ applied }) } as unknown as CommandContext;
-  using _renewals = await renewThroughAnyMember(context, connected, session as Session);
+  using _renewals = await renewThroughAnyMember(connected, session as Session);
   vi.advanceTimersByTime(1_000);
   expect(client.setEndpoints).not.toHaveBeenCalled();
   Object.assign(session.leaseState, trouble);
   vi.advanceTimersByTime(1_000);
-  expect(client.setEndpoints.mock.calls).toEqual(applied.length > 0 ? [] : [[URLS]]);
+  expect(client.setEndpoints.mock.calls).toEqual([[URLS]]);
 });

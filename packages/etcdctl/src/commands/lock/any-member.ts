@@ -2,8 +2,7 @@
 import type { Client, Session } from "@etcd-ts/client";
 import { RENEWALS_PER_TTL } from "@etcd-ts/client/internal";
 import { OtherMembers } from "../../cluster/other-members.ts";
-import type { CommandContext, Connected, CtlClient } from "../../context.ts";
-import { SKIP_VERIFY } from "../../contexts/apply.ts";
+import type { Connected, CtlClient } from "../../context.ts";
 
 const POLL_MS = 100;
 /** A renewal is overdue if it is late by this share of the TTL. */
@@ -11,13 +10,10 @@ const LATE_SHARE = 0.1;
 
 /** Learns the other members, and turns to them once a renewal has failed or is overdue. */
 export async function renewThroughAnyMember(
-  { flags, savedContext }: Pick<CommandContext, "flags" | "savedContext">,
   { client, clusterChoice, tls, timeoutMs }: Connected<CtlClient>,
   { leaseState, ttlSeconds }: Session,
 ): Promise<Disposable | undefined> {
-  // A context trusts only its own endpoints without a check, and one client cannot treat the others differently.
-  const trustsOnlyListed = flags.bool(SKIP_VERIFY) && savedContext()?.applied.includes(SKIP_VERIFY);
-  if (!clusterChoice || trustsOnlyListed) return undefined;
+  if (!clusterChoice) return undefined;
   // `connectFully` always opens the library's client.
   const others = new OtherMembers(client as Client, clusterChoice, tls !== undefined);
   // A user who may not list the members still gets the lock.

@@ -30,13 +30,9 @@ test("lock with a command runs it while holding the lock and exits with its code
   });
   expect({ exit, err }).toEqual({ exit: 42, err: "Error: exit status 42\n" });
   expect(children[0]).toMatchObject({ words: ["sh"], env: { ETCD_LOCK_KEY: "l/1f", ETCD_LOCK_REV: "3" } });
-  expect(calls.map(({ method }) => method).filter((method) => method !== "Watch")).toEqual([
-    "LeaseGrant",
-    "Txn",
-    "Range",
-    "Range",
-    "Txn",
-  ]);
+  // The key is read again for as long as the command runs.
+  const methods = calls.map(({ method }) => method).filter((method) => method !== "Watch");
+  expect(methods.join(" ")).toMatch(/^LeaseGrant Txn (Range ){2,}Txn$/);
   expect(calls.at(-1)?.request).toMatchObject(RELEASE);
   expect(calls[0]?.request).toMatchObject({ ttl: 20 });
 });
