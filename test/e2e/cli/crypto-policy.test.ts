@@ -22,12 +22,14 @@ async function stage(cwd: string, chain: Chain) {
 }
 
 it.each([
-  ["only in the CA file", ourBin],
-  ["in both files", ourBin],
-  ["only in the CA file", realBin ?? ourBin],
-])("a trusted intermediate with a SHA-1 signature may be %s (%#)", async (place, bin) => {
+  ["a SHA-1 signature", "only in the CA file", ourBin],
+  ["a SHA-1 signature", "in both files", ourBin],
+  ["a SHA-1 signature", "only in the CA file", realBin ?? ourBin],
+  ["a short key", "only in the CA file", ourBin],
+  ["a short key", "only in the CA file", realBin ?? ourBin],
+])("a trusted intermediate with %s may be %s (%#)", async (weakness, place, bin) => {
   using folder = temporaryFolder("policy");
-  const { cert, key } = shaped({ middle: { hash: "sha1" } });
+  const { cert, key } = shaped({ middle: weakness === "a short key" ? { keys: rsa(1024) } : { hash: "sha1" } });
   const [leaf = "", ca = ""] = cert.split(/(?=-----BEGIN)/);
   const { server, client } = await stage(folder.path, { ca, key, cert: place === "in both files" ? cert : leaf });
   await using _member = await Member.start({ ...server, bin });
