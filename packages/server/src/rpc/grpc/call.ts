@@ -7,6 +7,7 @@
  */
 import { Code } from "@etcd-ts/client/wire";
 import { backlog, INPUT_SLICE_MS } from "../../lib/scheduling/backlog.ts";
+import { copyBytes } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { PIECE_COST_BYTES } from "../../lib/scheduling/memory-budget.ts";
 import { CallbackResult, type ResultListener } from "../../lib/wait.ts";
@@ -157,8 +158,8 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     const unsplit = this.#unsplit;
     const last = unsplit.at(-1);
     if (last && last.length < UNSPLIT_PIECE_BYTES) {
-      if (this.#stream.hold(rest.length)) unsplit[unsplit.length - 1] = Buffer.concat([last, rest]);
-    } else if (this.#stream.hold(rest.length + PIECE_COST_BYTES)) unsplit.push(Buffer.from(rest));
+      if (this.#stream.hold(rest.length)) unsplit[unsplit.length - 1] = copyBytes(Buffer.concat([last, rest]));
+    } else if (this.#stream.hold(rest.length + PIECE_COST_BYTES)) unsplit.push(copyBytes(rest));
   }
 
   onEnd(): void {
@@ -241,16 +242,16 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       this.#runUnary(flag, bytes);
       return;
     }
-    const kept = owedBytes > 0 ? Buffer.from(bytes) : bytes;
     const reader = this.#reader;
     if (!reader) {
       // Replenish the window only when the handler reads, which applies backpressure to a faster client.
-      if (this.#stream.hold(bytes.length + PREFIX_BYTES)) this.#unread?.push({ flag, bytes: kept, owedBytes });
+      if (this.#stream.hold(bytes.length + PREFIX_BYTES))
+        this.#unread?.push({ flag, bytes: copyBytes(bytes), owedBytes });
       return;
     }
     this.#reader = undefined;
     try {
-      reader.resolve(this.#read(flag, kept, owedBytes));
+      reader.resolve(this.#read(flag, owedBytes > 0 ? Buffer.from(bytes) : bytes, owedBytes));
     } catch (error) {
       reader.reject(error);
     }
