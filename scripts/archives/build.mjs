@@ -156,7 +156,7 @@ export async function assemble(platform, folder, { hasServer = true } = {}) {
   if (platform.startsWith("linux")) await writeSingleFiles(contents);
   else writeLaunchers(contents);
   if (!endingOf(platform)) fs.copyFileSync(path.join(here, "install"), path.join(folder, "install"));
-  fs.cpSync(path.join(root, "deploy"), path.join(folder, "deploy"), { recursive: true });
+  for (const name of ["deploy", "docs"]) fs.cpSync(path.join(root, name), path.join(folder, name), { recursive: true });
   const readme = fs.readFileSync(path.join(here, "README.txt"), "utf8");
   fs.writeFileSync(
     path.join(folder, "README.txt"),

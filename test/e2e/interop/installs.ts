@@ -24,6 +24,7 @@ export function installFromNpm(folder: string): string {
   const prefix = path.join(folder, "prefix");
   exec("npm", ["install", "--global", "--prefer-offline", "--prefix", prefix, tarballsIn(folder).tools], folder);
   expect(fs.readdirSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/deploy`)).toContain("etcd-backup.service");
+  expect(fs.readdirSync(`${prefix}/lib/node_modules/etcd-ts-tools/dist/docs/operating`)).toContain("recovery.md");
   return path.join(prefix, "bin");
 }
 
