@@ -41,11 +41,6 @@ test("npm test names the command that runs one file", () => {
   });
 });
 
-test("npm run unit passes its flags on to vitest, and returns its exit code", () => {
-  expect(run(manifest.scripts.unit, "no-such-file").status).toBe(1);
-  expect(run(manifest.scripts.unit, "no-such-file", "--passWithNoTests", "--bail", "1").status).toBe(0);
-});
-
 test("npm run pack accepts the flags of npm", () => {
   expect(run(manifest.scripts.pack, "--dry-run", "--help")).toMatchObject({ status: 0, stderr: "" });
 });

@@ -22,7 +22,7 @@ export const LONG_E2E: readonly string[] = [
   "test/e2e/cli/{from,json-output,slow-link,slow-reader,ui,ui-edit,ui-parts,ui-time}.test.ts",
   "test/e2e/client/long-waits.test.ts",
   "test/e2e/cluster/{audit,auto-defrag,corruption,damage,lagging,robustness,short-disk}.test.ts",
-  "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls,run-cluster}.test.ts",
+  "test/e2e/cluster/{bootstrap,discovery,membership,peer-tls}.test.ts",
   "test/e2e/containers/*.test.ts",
   "test/e2e/interop/{apply-rules,certificates,churn,mixed,mixed-versions,releases,surface-real,upgrade}.test.ts",
   "test/e2e/interop/{doctor-advice-looks,main-job-other-tools,restore-sources}.test.ts",
