@@ -12,11 +12,12 @@ import type { Outcome, Reached, Session } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
-import { nextStep } from "./next-step.ts";
+import { type Facts, nextStep } from "./next-step.ts";
 import type { SiteOptions } from "./opening.ts";
 import { absentText, examineOutage, isServing, type Outage, type Seen } from "./outage.ts";
 import { hostsTable, type Row, rowOf, stepsReport } from "./outage-report.ts";
 import { obstaclesToReturn } from "./rolling-checks.ts";
+import { isPlanOf, readAllKept, readRecovery } from "./work-directory.ts";
 
 /** etcd allocates one segment of its WAL at each start. */
 const WAL_SEGMENT_BYTES = 64_000_000;
@@ -125,6 +126,21 @@ const clusterCauses = ({ sides }: Outage): Cause[] =>
     ...alarms.map((alarm) => ({ text: `The alarm ${alarm} is raised.` })),
   ]);
 
+/** A plan may also be left of a restore that has replaced all members. Only a recovery is safe to repeat then. */
+async function findUnfinished({ hosts, sides }: Outage): Promise<Facts["unfinished"]> {
+  const reached = hosts.map(({ machine }) => machine.host);
+  const [kept] = await readAllKept(reached);
+  if (!kept) return undefined;
+  const [restoredId] = kept.plan.anyMachine.restored.split(":");
+  const restored = sides.find(({ id }) => id === restoredId)?.hosts ?? [];
+  const isReplaced = restored.length >= kept.plan.anyMachine.members.length;
+  if (isReplaced && restored.every(isServing)) return undefined;
+
+  const notes = await onAll(reached, readRecovery);
+  if (notes.some((note) => isPlanOf(kept, note?.salvage))) return "recover";
+  return isReplaced ? undefined : "restore";
+}
+
 export async function diagnoseCluster(session: Session, { operands, unit, commandOf }: SiteOptions): Promise<Outcome> {
   const { reached, unreached } = await session.logIn(operands);
   const examined = await onAll(reached, async (each) => {
@@ -152,6 +168,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
   });
   const having = (effect: Cause["effect"]): string[] =>
     findings.filter(({ causes }) => causes.some((cause) => cause.effect === effect)).map(({ row }) => row.host);
+  const unfinished = await orHostError(findUnfinished(outage));
   const next = nextStep({
     ...outage,
     operands,
@@ -159,12 +176,17 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
     full: having("full"),
     blocked: having("blocked"),
     rolledBack: having("rolled back"),
+    unfinished: unfinished instanceof HostError ? undefined : unfinished,
     commandOf,
     etcdctl: (...args) => [...programWords(session.context), ...args],
   });
 
   const rows = findings.map(({ row }) => row);
-  const causes = [...findings.flatMap((each) => each.causes), ...clusterCauses(outage)];
+  const causes = [
+    ...findings.flatMap((each) => each.causes),
+    ...clusterCauses(outage),
+    ...(unfinished instanceof HostError ? [causeOf(unfinished)] : []),
+  ];
   const warnings = machines.flatMap((machine) =>
     warningsAbout(machine).map((text) => `on ${machine.address}, ${text}`),
   );

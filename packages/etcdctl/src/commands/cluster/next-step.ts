@@ -5,6 +5,7 @@ import { hostOf } from "../../hosts/patroni.ts";
 import { absentText, addressesOf, isServing, type Outage, type Seen, type Side, votersLeftOut } from "./outage.ts";
 import { CHOOSE, type CommandOf, choicesOf } from "./outage-report.ts";
 import { idOf } from "./rolling-checks.ts";
+import { PLAN } from "./work-directory.ts";
 
 export interface Step {
   readonly kind:
@@ -33,6 +34,8 @@ export interface Facts extends Outage {
   readonly unreached: readonly Operand[];
   /** The hosts whose etcd has exited because its log lacks entries that it had acknowledged. */
   readonly rolledBack: readonly string[];
+  /** The command that was interrupted, or still runs, after it has kept its plan. */
+  readonly unfinished: "recover" | "restore" | undefined;
   readonly commandOf: CommandOf;
   /** Returns a command for a cluster that serves. */
   etcdctl(...args: string[]): string[];
@@ -121,8 +124,24 @@ function withoutLeader(side: Side, facts: Facts): Step {
   return step("recover", text, recover);
 }
 
+function finishingStep(name: "recover" | "restore", { commandOf, operands }: Facts): Step {
+  const text = `A \`cluster ${name}\` is not finished, so do not start etcd by hand.`;
+  if (name === "recover") return step(name, `${text} Unless it still runs, repeat it:`, commandOf(name, operands));
+  return step(
+    name,
+    `${text} If it is long past, delete ${PLAN} on each host, and look again. Otherwise, unless it still runs, repeat it with the same snapshot and flags:`,
+    commandOf(name, operands, "SNAPSHOT"),
+  );
+}
+
+/** Hosts that were not examined may have founded another cluster with the old IDs, on empty disks. */
+function servesLess({ absent, hosts, source }: Side): boolean {
+  const revisions = absent.filter(isServing).map(({ status }) => status?.revision ?? 0);
+  return revisions.length > 0 && !hosts.some(isServing) && Math.max(...revisions) < (source.machine.data.revision ?? 0);
+}
+
 export function nextStep(facts: Facts): Step {
-  const { hosts, sides, full, blocked, operands, unreached, commandOf } = facts;
+  const { hosts, sides, full, blocked, operands, unreached, unfinished, commandOf } = facts;
   const [side] = sides;
   const idle =
     side && sides.length === 1 ? hosts.filter((seen) => !isServing(seen) && canStart(seen, side, facts)) : [];
@@ -132,11 +151,19 @@ export function nextStep(facts: Facts): Step {
   const running = side ? votersLeftOut(side).filter(({ answers }) => answers).length : 0;
   const startHelps = idle.length > 0 && (side?.hasLeader || side?.hasQuorum || 2 * (startable + running) > voterCount);
   const restart = commandOf("restart", machinesOf(idle));
-  const then = startHelps ? restart : commandOf("doctor", operands);
+  const isDoubtful = side !== undefined && servesLess(side);
+  const then = startHelps && !unfinished && !isDoubtful ? restart : commandOf("doctor", operands);
 
   if (full.length > 0)
     return step("make room", `Make room on ${full.join(", ")}, but delete nothing below \`member\`. Then run:`, then);
   if (blocked.length > 0) return step("fix", `Fix what is listed for ${blocked.join(", ")}. Then run:`, then);
+  if (unfinished) return finishingStep(unfinished, facts);
+  if (isDoubtful)
+    return step(
+      "reach",
+      `${absentText(side.absent.filter(isServing))} serve a lower revision than ${side.source.machine.address} has, so they may have lost their data. Make the login work there, and look at all hosts:`,
+      commandOf("doctor", withAbsent(side, facts)),
+    );
   if (sides.length > 1)
     return {
       kind: "choose",

@@ -1,8 +1,11 @@
 // Decides which data `cluster recover` may use. It stops wherever a fact shows a way that loses less.
 import { commandLine, type Report, type SalvageAnswer, sentence } from "@etcd-ts/cli";
 import { HostError } from "../../hosts/steps.ts";
+import { isOld, plannedFlag } from "./member-restore.ts";
 import { absentText, addressesOf, isServing, type Outage, type Side, votersLeftOut } from "./outage.ts";
 import { CHOOSE, type CommandOf, choicesOf, stepsReport } from "./outage-report.ts";
+import type { Preview } from "./restore-preview.ts";
+import type { Salvage } from "./work-directory.ts";
 
 /** Something that a person may accept, and --yes may not. */
 export interface Objection {
@@ -101,6 +104,20 @@ export function objectionToQuorum({ hasQuorum, hosts }: Side, commandOf: Command
     ],
     condition: "Recover only if those members cannot start, as after a change of all addresses.",
   };
+}
+
+/** Returns whether the hosts have accepted writes since an interruption, which its snapshot would now discard. */
+export function hasGoneOn({ plan, targets }: Preview, salvage: Salvage): boolean {
+  const old = targets.filter(isOld);
+  // A start applies the end of the WAL, so an old member may reach the snapshot's revision without a new write.
+  const hasOldWrites = old.some(
+    ({ machine, name }) => (machine.data.revision ?? 0) > Math.max(salvage.revision, salvage.revisions[name] ?? 0),
+  );
+
+  // The restored cluster has served, and has then lost so many disks that those members could outvote its writes.
+  const restoredRevision = (plan.snapshotData.revision ?? 0) + Number(plannedFlag(plan.anyMachine, "bump-revision"));
+  const hasNewWrites = targets.some((each) => !isOld(each) && (each.machine.data.revision ?? 0) > restoredRevision);
+  return hasOldWrites || (hasNewWrites && 2 * old.length >= targets.length);
 }
 
 /** That a killed member's last entries may not have been committed loses nothing, because the snapshot keeps them. */

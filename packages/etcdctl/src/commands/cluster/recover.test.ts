@@ -63,6 +63,14 @@ async function recover(line: string, options = {}) {
   return outcome;
 }
 
+/** Leaves a and b restored, and c empty. */
+async function interruptRecovery(): Promise<void> {
+  wipe("bc");
+  host("c").lost = /--yes/;
+  await cluster.run("recover a b c");
+  host("c").lost = undefined;
+}
+
 describe("cluster doctor", () => {
   const doctor = async (hosts = "a b c") => {
     const { exit, out, err } = await cluster.run(`doctor ${hosts} -w=json`);
@@ -174,6 +182,28 @@ describe("cluster doctor", () => {
     cluster = new FakeCluster("abcde");
     lose("cde");
     expect((await doctor("a")).step).toBe("doctor a b c d e");
+  });
+
+  it("starts no member beside hosts that it has not examined, and that serve less than that member has", async () => {
+    cluster.kill("a");
+    refound("bc", 1);
+    expect((await doctor("a")).step).toBe("doctor a b c");
+  });
+
+  it("advises finishing a recovery that was interrupted, and no start", async () => {
+    await interruptRecovery();
+    const [line] = commandsIn((await cluster.run("doctor a b c")).out);
+    expect(line).toBe("recover a b c");
+    await recover(line!);
+    expectRecovered("abc", "revision 100 of a");
+  });
+
+  it("advises finishing a restore that was interrupted, and no start", async () => {
+    fs.writeFileSync("backup.db", "backup");
+    host("c").lost = /--yes/;
+    await cluster.run("restore backup.db a b c");
+    host("c").lost = undefined;
+    expect(commandsIn((await cluster.run("doctor a b c")).out)).toEqual(["restore SNAPSHOT a b c"]);
   });
 
   it("reports the unit, the log and the disk of a host on which the tools cannot run", async () => {
@@ -413,7 +443,7 @@ describe("cluster recover", () => {
       await cluster.run("recover a b c --yes");
       cut.lost = undefined;
       const { exit, err } = await cluster.run("recover a b c --yes");
-      if (exit !== 0) expect(err, programs[at]).toContain("has restored and started all members");
+      expect([exit, leftovers()], `${programs[at]}\n${err}`).toEqual([0, []]);
       const origins = each("abc", (name) => host(name).process && host(name).data?.origin);
       expect([origins, cut.disks.size, cut.isActive("flannel")], `${programs[at]}\n${err}`).toEqual([
         Array(3).fill("revision 100 of a"),
@@ -423,11 +453,45 @@ describe("cluster recover", () => {
     }
   });
 
-  it("goes on from another machine, with a host's copy of the snapshot, and only with the same hosts", async () => {
-    wipe("bc");
-    host("c").lost = /--yes/;
+  it("does not go on with the old snapshot if the restored cluster has served, and has lost its quorum again", async () => {
+    await interruptRecovery();
+    each("ab", (name) => cluster.launch(host(name)));
+    setData("a", { revision: 5000 });
+    wipe("b");
+    await recover("recover a b c --yes");
+    expectRecovered("abc", "revision 5000 of a");
+  });
+
+  it("does not go on with the old snapshot if the old cluster has served since", async () => {
+    cluster.kill("a", "b", "c");
+    each("abc", (name) => (host(name).lost = /--yes/));
     await cluster.run("recover a b c");
-    host("c").lost = undefined;
+    each("abc", (name) => [
+      (host(name).lost = undefined),
+      cluster.launch(host(name)),
+      setData(name, { revision: 200 }),
+    ]);
+    expect((await recover("recover a b c --yes")).out).toMatch(/Nothing was changed.\n$/);
+    expect([writes(), leftovers()]).toEqual([[], []]);
+  });
+
+  it("prints the result of a recovery that was interrupted after the start", async () => {
+    lose("bc");
+    cluster.after["start etcd on a"] = () => (host("a").lost = /^/);
+    await cluster.run("recover a");
+    host("a").lost = undefined;
+    expect((await recover("recover a --yes")).out).toMatch(/has restored them.*revision 100.*Left out: b, c/s);
+    expectRecovered("a", "revision 100 of a");
+  });
+
+  it("leaves no plan if one host cannot keep it", async () => {
+    wipe("bc");
+    host("c").failing = /mv .*plan\.json/;
+    expect([(await cluster.run("recover a b c")).exit, leftovers()]).toEqual([1, []]);
+  });
+
+  it("goes on from another machine, with a host's copy of the snapshot, and only with the same hosts", async () => {
+    await interruptRecovery();
     for (const file of fs.readdirSync(".")) fs.rmSync(file);
     expect((await cluster.run("recover a b")).err).toContain("List the same hosts as before");
     await recover("recover a b c");

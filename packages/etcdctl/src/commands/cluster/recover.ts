@@ -21,15 +21,23 @@ import {
   votersLeftOut,
 } from "./outage.ts";
 import { hostsTable, rowOf } from "./outage-report.ts";
-import { chooseSide, type Objection, objectionToLoss, objectionToQuorum, requireLost } from "./recover-checks.ts";
+import {
+  chooseSide,
+  hasGoneOn,
+  type Objection,
+  objectionToLoss,
+  objectionToQuorum,
+  requireLost,
+} from "./recover-checks.ts";
 import { download, requireWritable, salvageNewest } from "./recover-snapshot.ts";
 import { ClusterRestore, conditionsOf } from "./restore.ts";
-import type { PreviewOptions } from "./restore-preview.ts";
+import type { Preview, PreviewOptions } from "./restore-preview.ts";
 import { requireDirectories, requireStart } from "./restore-start.ts";
 import { stopMember } from "./returning.ts";
 import {
   forget,
   hasCopy,
+  isPlanOf,
   type KeptPlan,
   keep,
   PLAN,
@@ -39,6 +47,7 @@ import {
   RECOVERY,
   type Recovery,
   removeCopy,
+  type Salvage,
   type Snapshot,
 } from "./work-directory.ts";
 
@@ -49,7 +58,14 @@ export interface RecoverOptions extends SiteOptions, Pick<PreviewOptions, "stopU
   readonly from: string;
 }
 
-type Salvage = NonNullable<Recovery["salvage"]>;
+interface Prepared {
+  readonly salvage: Salvage;
+  readonly restore: ClusterRestore;
+  readonly previewed: Preview;
+  /** The hosts to restore, and those that join afterwards. */
+  readonly machines: readonly Machine[];
+  readonly later: readonly Machine[];
+}
 
 /** Learners join afterwards, unless no other host is left. The source comes first, because it makes the plan. */
 function votersAmong(machines: readonly Machine[], side: Side): Machine[] {
@@ -93,10 +109,7 @@ export class ClusterRecovery {
     session.say(hostsTable(outage.hosts.map((seen) => rowOf(seen, outage.sides))), blankLine);
     const [only, second] = outage.sides;
     if (only?.hasLeader && !second && outage.hosts.every((each) => only.hosts.includes(each) && isServing(each)))
-      return {
-        text: sentence("The cluster has a leader, and these members serve. Nothing was changed."),
-        json: { isChanged: false },
-      };
+      return this.#confirmServing(only);
 
     const side = this.#choose(outage);
     const objection = objectionToQuorum(side, this.#options.commandOf);
@@ -113,7 +126,7 @@ export class ClusterRecovery {
 
     try {
       await this.#stop();
-      return await this.#recover(await this.#salvage(objection !== undefined));
+      return await this.#recover(await this.#prepare(await this.#salvage(objection !== undefined)));
     } catch (error) {
       if (!this.#restore?.hasBegun) await this.#startAgain();
       throw error;
@@ -223,7 +236,7 @@ export class ClusterRecovery {
         unit: runner.unit.name,
         held,
         restarted,
-        ran: earlier?.ran ?? running,
+        ran: [...new Set([...(earlier?.ran ?? []), ...running])],
       };
     });
     await this.#keepNote({ units });
@@ -255,7 +268,9 @@ export class ClusterRecovery {
     const { source, leftOut } = this.#facts(side, voters);
     const loss = salvaged.isOnlyUncommitted || salvaged.verdict === "complete" ? undefined : salvaged.loss;
     const names = voters.map((machine) => identityOf(machine).name);
-    const salvage = { snapshot, flags, names, source, revision: salvaged.revision, leftOut, loss };
+    const revisions = Object.fromEntries(voters.map((machine) => [identityOf(machine).name, machine.data.revision]));
+    const { revision } = salvaged;
+    const salvage = { snapshot, flags, names, source, revision, clusterId: side.id, revisions, leftOut, loss };
     await this.#keepNote({ units: this.#note?.units ?? [], salvage });
     return salvage;
   }
@@ -263,9 +278,14 @@ export class ClusterRecovery {
   /** Once a restore has kept its plan, some hosts may have lost their old data, so nothing may be compared again. */
   async #resume(): Promise<Outcome | undefined> {
     const salvage = this.#note?.salvage;
-    const isOwn = salvage && this.#kept.some(({ key }) => key.includes(salvage.snapshot.sha256));
+    const isOwn = salvage && this.#kept.some((plan) => isPlanOf(plan, salvage));
     if (this.#kept.length > 0) this.#session.lastWords = [UNCHANGED, sentence("The cluster may be half restored.")];
-    if (isOwn) return this.#recover({ ...salvage, snapshot: await this.#findSnapshot(salvage.snapshot) }, true);
+    if (isOwn) {
+      const found = { ...salvage, snapshot: await this.#findSnapshot(salvage.snapshot) };
+      const prepared = await this.#prepare(found);
+      const { previewed } = prepared;
+      return previewed.finished || hasGoneOn(previewed, found) ? this.#dropPlan() : this.#recover(prepared, true);
+    }
     if (this.#kept.length === 0) return undefined;
     throw new HostError(
       "a restore has left its plan",
@@ -285,22 +305,28 @@ export class ClusterRecovery {
     );
   }
 
-  async #recover(salvage: Salvage, isResumed = false): Promise<Outcome> {
-    const session = this.#session;
+  async #prepare(salvage: Salvage): Promise<Prepared> {
     const { snapshot, flags, names } = salvage;
     const { stopUnits, allowsUnreadableSecrets, unit } = this.#options;
     const named = this.#site.machines.map((machine) => ({ ...machine, name: identityOf(machine).name }));
     const machines = names.flatMap((name) => named.find((machine) => machine.name === name) ?? []);
     const later = named.filter((machine) => !machines.includes(machine));
     if (machines.length < names.length) {
-      const advice = `List the same hosts as before. If one is lost, delete ${PLAN} on the others, and give ${snapshot.file} to \`etcdctl cluster restore\`.`;
+      const advice =
+        `List the same hosts as before. If one is lost, delete ${PLAN} on the others, and run \`etcdctl cluster doctor\`. ` +
+        `Only if none of them has revision ${salvage.revision} or higher, give ${snapshot.file} to \`etcdctl cluster restore\`.`;
       throw new HostError(`the unfinished recovery has the members ${names.join(", ")}`, sentence(advice));
     }
 
     const site = { machines, checker: this.#site.checker.for(machines) };
-    this.#restore = new ClusterRestore(session, { snapshot, flags, stopUnits, allowsUnreadableSecrets, unit }, site);
-    const previewed = await this.#restore.prepare(this.#kept, this.#note?.units);
-    if (previewed.finished) return this.#forgetFinished();
+    const options = { snapshot, flags, stopUnits, allowsUnreadableSecrets, unit };
+    const restore = new ClusterRestore(this.#session, options, site);
+    this.#restore = restore;
+    return { salvage, restore, previewed: await restore.prepare(this.#kept, this.#note?.units), machines, later };
+  }
+
+  async #recover({ salvage, restore, previewed, machines, later }: Prepared, isResumed = false): Promise<Outcome> {
+    const session = this.#session;
     if (session.isDryRun)
       return {
         text: [sentence("This command would go on with the unfinished recovery."), UNCHANGED],
@@ -309,12 +335,12 @@ export class ClusterRecovery {
 
     const conditions = conditionsOf(previewed);
     if (isResumed || conditions !== "") {
-      session.say(this.#restore.describe(previewed));
+      session.say(restore.describe(previewed));
       await session.confirm(`${conditions}Go on?`);
     } else session.say(previewed.secrets.warnings);
-    session.atEnd(async () => (this.#restore?.isReplaced ? this.#forgetNote() : undefined));
-    const { text, json } = await this.#restore.execute(previewed);
-    const { source, revision, leftOut } = salvage;
+    session.atEnd(async () => (restore.isReplaced ? this.#forgetNote() : undefined));
+    const { text, json } = await restore.execute(previewed);
+    const { snapshot, source, revision, leftOut } = salvage;
     return {
       text: [text, this.#resultReport(salvage, machines, later)],
       json: {
@@ -329,18 +355,31 @@ export class ClusterRecovery {
     };
   }
 
-  /** etcd has run on each restored member, so the same snapshot would now discard writes. */
-  async #forgetFinished(): Promise<Outcome> {
-    if (!this.#session.isDryRun) {
-      await onAll(this.#site.machines, ({ host }) => forget(host));
-      await this.#forgetNote();
-    }
-    const machines = this.#site.machines;
-    throw new HostError(
-      "the earlier recovery has restored and started all members, so this run has not repeated it",
-      sentence("To see whether they serve, run:"),
-      commandLine(this.#options.commandOf("doctor", machines)),
-    );
+  /** The snapshot of an interrupted run would now discard writes, so the hosts are judged as they are. */
+  async #dropPlan(): Promise<undefined> {
+    if (!this.#session.isDryRun) await onAll(this.#site.machines, ({ host }) => forget(host));
+    this.#kept = [];
+    this.#restore = undefined;
+    this.#session.lastWords = UNCHANGED;
+  }
+
+  /** A run that was interrupted after the start has neither printed its result, nor removed its files. */
+  async #confirmServing({ id }: Side): Promise<Outcome> {
+    const { salvage, units = [] } = this.#note ?? {};
+    const { machines } = this.#site;
+    if (!this.#session.isDryRun) await this.#forgetNote();
+
+    const held = units.flatMap(({ host = "", held }) => (held.length > 0 ? { host, units: held } : []));
+    const earlier = salvage !== undefined &&
+      salvage.clusterId !== id && [
+        sentence("The interrupted recovery has restored them."),
+        this.#resultReport(salvage, machines, []),
+        held.length > 0 && [sentence("It has left these stopped. Start the last leader first:"), startLines(held)],
+      ];
+    return {
+      text: [sentence("The cluster has a leader, and these members serve. Nothing was changed."), earlier],
+      json: { isChanged: false },
+    };
   }
 
   async #forgetNote(): Promise<void> {
@@ -352,6 +391,8 @@ export class ClusterRecovery {
 
   /** A damaged member stays stopped, because a start can remove its last writes. So does one that was not verified. */
   async #startAgain(): Promise<void> {
+    // Some hosts may have got the plan before another has failed.
+    await onAll(this.#site.machines, ({ host }) => orHostError(forget(host.uninterrupted)));
     const stopped = this.#site.machines.flatMap(({ address, host }) => {
       const units = this.#note?.units.find((each) => each.host === address)?.ran ?? [];
       const seen = this.#compared?.hosts.find(({ machine }) => machine.address === address);
