@@ -28,7 +28,7 @@ interface Cause {
   readonly text: string;
   readonly details?: Report;
   /** What it means for the next step. */
-  readonly effect?: "full" | "blocked" | "rolled back" | undefined;
+  readonly effect?: "full" | "blocked" | "exited" | "rolled back" | undefined;
 }
 
 interface Finding {
@@ -55,7 +55,7 @@ async function diskAndLog(
   if (error !== undefined)
     causes.push({
       text: `etcd on ${address} last exited with: ${error}`,
-      effect: LOST_ENTRIES.test(log) ? "rolled back" : undefined,
+      effect: LOST_ENTRIES.test(log) ? "rolled back" : "exited",
     });
   return { freeBytes, causes };
 }
@@ -175,6 +175,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
     unreached: unreached.map(({ operand }) => operand),
     full: having("full"),
     blocked: having("blocked"),
+    exited: having("exited"),
     rolledBack: having("rolled back"),
     unfinished: unfinished instanceof HostError ? undefined : unfinished,
     commandOf,

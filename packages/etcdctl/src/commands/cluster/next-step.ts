@@ -32,6 +32,8 @@ export interface Facts extends Outage {
   readonly blocked: readonly string[];
   /** The hosts that were not reached. */
   readonly unreached: readonly Operand[];
+  /** The hosts whose etcd has exited with an error. */
+  readonly exited: readonly string[];
   /** The hosts whose etcd has exited because its log lacks entries that it had acknowledged. */
   readonly rolledBack: readonly string[];
   /** The command that was interrupted, or still runs, after it has kept its plan. */
@@ -149,8 +151,11 @@ export function nextStep(facts: Facts): Step {
   const startable =
     side?.hosts.filter((seen) => canStart(seen, side, facts) && seen.copy?.problem !== "learner").length ?? 0;
   const running = side ? votersLeftOut(side).filter(({ answers }) => answers).length : 0;
-  const startHelps = idle.length > 0 && (side?.hasLeader || side?.hasQuorum || 2 * (startable + running) > voterCount);
-  const restart = commandOf("restart", machinesOf(idle));
+  const startHelps = idle.length > 0 && (side?.hasLeader || 2 * (startable + running) > voterCount);
+  // Those that run may only be waiting for the others, and the cluster could not spare them afterwards.
+  const stopped = idle.filter(({ machine }) => !machine.data.isRunning);
+  const toStart = stopped.length > 0 ? stopped : idle;
+  const restart = commandOf("restart", machinesOf(toStart));
   const isDoubtful = side !== undefined && servesLess(side);
   const then = startHelps && !unfinished && !isDoubtful ? restart : commandOf("doctor", operands);
 
@@ -185,6 +190,11 @@ export function nextStep(facts: Facts): Step {
       commandOf("restore", operands, "SNAPSHOT"),
     );
 
-  if (startHelps) return step("restart", `Start etcd again on ${addressesOf(idle)}. That loses nothing:`, restart);
+  if (startHelps) {
+    const hasExited = toStart.some(({ machine }) => facts.exited.includes(machine.address));
+    const cure = side.hasLeader ? "give that host to `etcdctl cluster join`" : "use `etcdctl cluster recover`";
+    const ifNot = hasExited ? ` If it exits again, and you cannot fix that error, ${cure}.` : "";
+    return step("restart", `Start etcd again on ${addressesOf(toStart)}.${ifNot} A start loses nothing:`, restart);
+  }
   return side.hasLeader ? withLeader(side, facts) : withoutLeader(side, facts);
 }

@@ -116,6 +116,16 @@ describe("cluster doctor", () => {
     ],
     ["one runs as an empty cluster", () => [wipe("b"), cluster.launch(host("b"))], "join b"],
     ["one is empty, and the others are stopped", () => [wipe("b"), cluster.kill("a", "c")], "restart a c"],
+    ["two are stopped, and the third waits for them", () => cluster.kill("a", "b"), "restart a b"],
+    [
+      "one is lost, and another has an older copy",
+      () => [
+        lose("c"),
+        cluster.kill("b"),
+        Object.assign(host("b"), { exitsWith: "panic: tocommit(9) is out of range" }),
+      ],
+      "recover a b",
+    ],
     ["two are empty", () => wipe("bc"), "recover a b c"],
     ["two lead an empty cluster with the old IDs", () => refound("bc", 1), "recover a b c"],
     ["clients have written to those two", () => refound("bc", 7), "recover --from=a a b c; recover --from=b a b c"],
@@ -182,6 +192,12 @@ describe("cluster doctor", () => {
     cluster = new FakeCluster("abcde");
     lose("cde");
     expect((await doctor("a")).step).toBe("doctor a b c d e");
+  });
+
+  it("names the way on for a member that keeps exiting", async () => {
+    cluster.kill("b");
+    host("b").exitsWith = "panic: unknown";
+    expect((await doctor()).next.text).toMatch(/If it exits again.*cluster join/);
   });
 
   it("starts no member beside hosts that it has not examined, and that serve less than that member has", async () => {
@@ -388,6 +404,16 @@ describe("cluster recover", () => {
     },
   );
 
+  it("starts again a member that was started between two runs that end after the stop", async () => {
+    cluster = new FakeCluster("abcde");
+    lose("cde");
+    cluster.kill("b");
+    setData("a", { revision: 120, defect: "damaged" });
+    await cluster.run("recover a b --yes");
+    cluster.launch(host("b"));
+    expect((await cluster.run("recover a b --yes")).err).toContain("started again on b");
+  });
+
   it("replaces nothing, and starts the survivor again, if a check of the restore fails", async () => {
     wipe("bc");
     host("a").unit("etcd")["RequiredBy"] = "flannel";
@@ -467,7 +493,7 @@ describe("cluster recover", () => {
     each("abc", (name) => (host(name).lost = /--yes/));
     await cluster.run("recover a b c");
     each("abc", (name) => [
-      (host(name).lost = undefined),
+      Object.assign(host(name), { lost: undefined }),
       cluster.launch(host(name)),
       setData(name, { revision: 200 }),
     ]);
