@@ -3,8 +3,8 @@ import { isSecret, jsonText, readKubernetes } from "@etcd-ts/kubernetes";
 import { latin1 } from "./names.ts";
 
 // These three are matched against the result of `wordsOf`.
-const PASSWORD = /pass(?:w(?:or)?d|phrase)|\b(?:pass|pwd)\b|\b(?:require|db)(?:pass|pwd)\b/;
-const SECRET = /(?:secret|token|credential|(?:api|private|access) ?key|secret ?key)s?\b/;
+const PASSWORD = /pass(?:w(?:or)?d|phrase)|\b(?:pass|pwd)\b|[a-z] pw\b|\b(?:require|db|root)(?:pass|pwd)\b/;
+const SECRET = /(?:secret|token|credential|(?:api|private|access) ?key|secret ?key(?: base)?)s?\b/;
 /** A field such as `secretName` or `token_ttl` only says something about a secret. */
 const SECRET_AT_END = new RegExp(`${SECRET.source} ?$`);
 
@@ -16,7 +16,11 @@ const URL_PASSWORD = /:\\?\/\\?\/[^\s/:"[]{0,256}:(?!\d+\\?[/,])[^\s"@]{1,1024}@
 const FIELD = /(?<![\w.-])([\w.-]{1,128})\\{0,7}["']?\s{0,64}[:=](?=(.{0,128}))/gs;
 /** A variable in a list, as in the `env` of a container. */
 const VARIABLE = /\bname[\\"']{0,8}:[\s\\"']{1,64}([\w.-]{1,128})[\s\\"',]{1,128}value[\\"']{0,8}:(?=(.{0,128}))/gs;
-const NO_VALUE = /^\s*(?:$|[,}&]|(?:\\*["']){2}\s*(?:[,}\n]|$)|\{\s*\}|\[\s*\]|(?:null|true|false)\s*(?:[,}\n]|$))/;
+/** An element of XML that holds text. */
+const ELEMENT = /<([\w.-]{1,128})>\s*([^\s<][^<]*)<\/\1>/g;
+/** `&name=` is the next field of a query string, but `&name` alone is an anchor of YAML, which a value follows. */
+const NO_VALUE =
+  /^\s*(?:$|[,}]|&[\w.-]+=|(?:\\*["']){2}\s*(?:[,}\n]|$)|\{\s*\}|\[\s*\]|(?:null|true|false)\s*(?:[,}\n]|$))/;
 const NESTED_VALUE = /^\s*[{[]|^[ \t]*\r?\n/;
 
 /** Returns `db pass` for `DB_PASS`, `dbPass` and `db/pass2`. */
@@ -38,8 +42,7 @@ function hasSensitiveField(text: string, pattern: RegExp): boolean {
 const holdsSecret = (text: string): boolean =>
   SENSITIVE_TEXT.test(text) ||
   URL_PASSWORD.test(text) ||
-  hasSensitiveField(text, FIELD) ||
-  hasSensitiveField(text, VARIABLE);
+  [FIELD, VARIABLE, ELEMENT].some((pattern) => hasSensitiveField(text, pattern));
 
 export const isKubernetesSecret = (value: Uint8Array): boolean =>
   Buffer.from(value.buffer, value.byteOffset, value.length).includes("Secret") && isSecret(readKubernetes(value));
