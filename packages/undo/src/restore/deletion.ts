@@ -100,13 +100,15 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
       ...chosen.map((each) => ({ ...each, missing: 1 })),
     ]);
     const neighbours = near.flatMap((group) => (group.some(isChosen) ? group.filter((each) => !isChosen(each)) : []));
+    const lost = await withObjects(connection, { chosen, names: [...names.values()], keys }, options);
+    const wanted = new Set(lost.keys.map(({ key }) => fromBytes(key)));
     const adjacent = [];
     for (const entry of neighbours) {
-      const summary = await missingSummary(entry, options.found && connection);
+      const summary = await missingSummary(entry, wanted, options.found && connection);
       if (summary) adjacent.push({ id: entry.id, summary, command: options.commandOf([entry]) });
     }
     return {
-      ...(await withObjects(connection, { chosen, names: [...names.values()], keys }, options)),
+      ...lost,
       cutAtRevision: (await chosen.find(({ isCut }) => isCut)?.part.revisions())?.first,
       adjacent,
     };
@@ -115,11 +117,16 @@ export function deletedKeys(connection: Connection, options: DeletionOptions): P
 
 /**
  * Describes what is not back of an entry; undefined if all is.
+ * @param wanted the keys of this run, which its own verdict covers
  * @param connection is asked for the keys that have come back since the entry was found
  */
-async function missingSummary(entry: Deletion, connection: Connection | undefined): Promise<string | undefined> {
+async function missingSummary(
+  entry: Deletion,
+  wanted: ReadonlySet<string>,
+  connection: Connection | undefined,
+): Promise<string | undefined> {
   const counted = entry.keys.filter(({ isEssential }) => isEssential);
-  const open = counted.filter(({ state }) => state !== "restored");
+  const open = counted.filter(({ key, state }) => state !== "restored" && !wanted.has(fromBytes(key)));
   const names = open.map(({ key }) => key);
   const count = (key: Uint8Array) => ({ request: { kind: "requestRange" as const, value: { key, countOnly: true } } });
   // If the keys cannot be read, the states of the search stand.
