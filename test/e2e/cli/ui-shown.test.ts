@@ -30,15 +30,45 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await view.click("Make these changes");
     await shows(view.region("Your changes"), "Brought back 2 keys");
     expect(await site.keys()).toEqual(["/c/b/", "/c/b/1"]);
+    await shows(view.region("Bring back"), "Restoring 2 keys,");
+    expect(await view.region("Bring back").textContent()).not.toContain("--only selects");
 
     await site.etcd.put({ "/c/b/1": "of another client" });
     await view.click("Undo");
     await shows(view.region("Your changes"), /Undone: Brought back.*Left 1 key/s);
     expect(await site.keys()).toEqual(["/c/b/1"]);
+
+    // The undo is a deletion of its own, next to the one that comes back again.
+    await site.etcd.put({ "/c/b/2": "new" });
+    await shows(view.region("Deletions"), "key /c/b/");
+    await view.page.getByRole("checkbox", { name: "Select /c/b/2" }).check();
+    await view.click("Bring back…");
+    await shows(view.page.getByRole("paragraph"), /^Afterwards, 1 key is not back$/);
+    await view.click("Make these changes");
+    await shows(view.page.getByRole("alert"), /^1 key is not back$/);
+    expect(await view.region("Bring back").textContent()).not.toContain("Still missing");
+
+    // Both folders become one entry, but the preview has shown only the first.
+    await site.etcd.put({ "/t1/a": "v", "/t2/a": "v" });
+    await site.etcd.ctl("del", "--prefix", "/t1/");
+    await view.page.getByLabel("Find a deleted key").fill("");
+    await view.region("Deletions").getByRole("link", { name: "key /t1/a" }).click();
+    await view.click("Bring back…");
+    await shows(view.region("Bring back"), "This would put 1 key");
+    await site.etcd.ctl("del", "--prefix", "/t2/");
+    await shows(view.region("Deletions"), /2 keys under \/\s*2 missing/);
+    await view.click("Make these changes");
+    await shows(view.region("Bring back"), "1 key put");
+    expect(await view.region("Bring back").textContent()).not.toContain("not back");
+    expect(await site.keys()).toEqual(["/c/b/", "/c/b/1", "/c/b/2", "/t1/a"]);
   });
 
   test("a masked value stays off the screen in its folder, its draft and the preview of a save", async () => {
-    await using site = await start({ "secrets/pay": "first-secret", other: "plain" });
+    await using site = await start({
+      "secrets/pay": "first-secret",
+      other: "plain",
+      yaml: "PASSWORD: &pw first-secret",
+    });
     await using view = await site.open("keys?folder=secrets/");
     const { page, selection, click } = view;
     const expectHidden = async () => expect(await page.getByText(/first-secret|PRIVATE KEY/).count()).toBe(0);
@@ -51,6 +81,10 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(view.editor, "first-secret");
     await click("Hide");
     await shows(selection, "Your unsaved text is masked");
+    await expectHidden();
+
+    await view.row("yaml").click();
+    await shows(selection, "masked until you reveal it");
     await expectHidden();
 
     await view.row("other").click();
@@ -68,8 +102,8 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(view.editor, "first-secret");
   });
 
-  test("the notice follows a cluster that was down, ignores a rename, and counts a key whose lease has ended", async () => {
-    await using site = await start({ "/old": "renamed", "/f/plain": "1" });
+  test("the notice follows a cluster that was down, ignores a rename and a key that was put again, and counts a key whose lease has ended", async () => {
+    await using site = await start({ "/old": "renamed", "/f/plain": "1", "/app/k": "1" });
     const { etcd } = site;
     const lease = (await etcd.ctl("lease", "grant", "3600")).split(" ")[1] as string;
     await etcd.ctl("put", "/f/leased", "2", `--lease=${lease}`);
@@ -85,6 +119,8 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(view.region("Preview"), "\\t is a tab");
     await click("Rename this key");
     await shows(view.region("Your changes"), "Renamed");
+    await etcd.ctl("del", "/app/k");
+    await etcd.put({ "/app/k": "2" });
     await etcd.ctl("del", "--prefix", "/f/");
     await etcd.ctl("lease", "revoke", lease);
     await shows(page.locator(".loss"), /^Deleted and not back: 2 keys under \/f\/ \(2 missing\)\. /);

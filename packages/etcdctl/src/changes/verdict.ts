@@ -112,14 +112,16 @@ export function verdictText(verdict: Verdict, isDryRun: boolean): string {
   return `${[heading, ...verdictRows(verdict).flatMap(linesOf), ...verdictNotes(verdict, isDryRun)].join("\n")}\n`;
 }
 
+/** Returns what is still wrong; undefined if the request is fulfilled. */
+export function shortfallOf(verdict: Verdict): string | undefined {
+  const { length } = openOf(verdict);
+  return length === 0 ? verdict.problem : `${keyCountText(length)} ${length === 1 ? "is" : "are"} not back`;
+}
+
 /** Returns what is still wrong, and the next step; undefined if the request is fulfilled. */
 export function failureOf(verdict: Verdict): string | undefined {
-  const open = openOf(verdict);
-  if (open.length === 0) return verdict.problem;
-  return [
-    `${keyCountText(open.length)} ${open.length === 1 ? "is" : "are"} not back`,
-    ...nextSteps(open, verdict.keys),
-  ].join(". ");
+  const shortfall = shortfallOf(verdict);
+  return shortfall && [shortfall, ...nextSteps(openOf(verdict), verdict.keys)].join(". ");
 }
 
 export function verdictJson(verdict: Verdict): Readonly<Record<string, readonly string[] | boolean>> {

@@ -197,7 +197,8 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
     const count = (wanted: State): number =>
       keys.filter(({ isEssential }, at) => isEssential && states[at] === wanted).length;
     const counts = { missing: count("missing"), terminating: count("terminating"), replaced: count("replaced") };
-    const isAccident = counts.missing + counts.terminating + counts.replaced > 0;
+    // A key that was put again is back, whatever its value. A new Kubernetes object is not the one that was deleted.
+    const isAccident = counts.missing + counts.terminating + (entry.etcdPrefix ? counts.replaced : 0) > 0;
     // A key whose lease has ended raises no alarm, but nothing takes its place either.
     counts.missing += keys.filter(
       (each, at) => !each.isEssential && states[at] === "missing" && isCounted(entry, each, "missing"),

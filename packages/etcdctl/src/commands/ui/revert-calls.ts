@@ -13,7 +13,7 @@ import {
   type Run,
   type WantedState,
 } from "@etcd-ts/undo";
-import { failureOf, listWord, verdictText } from "../../changes/verdict.ts";
+import { listWord, shortfallOf, verdictText } from "../../changes/verdict.ts";
 import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
@@ -45,6 +45,7 @@ interface DeletionRevert {
   readonly only?: readonly string[] | undefined;
   /** The keys that the user has deselected. */
   readonly except?: readonly string[] | undefined;
+  readonly previewRevision?: number;
 }
 
 /** `detaches` writes keys without the leases that have ended. */
@@ -76,15 +77,21 @@ function below(given: readonly string[], names: readonly string[]): string[] {
   return names.filter((name) => folders.some((folder) => name.startsWith(folder)));
 }
 
-/** Returns the keys that the user has chosen, and the values of --only and --exclude that select exactly those. */
-function choiceOf(request: DeletionRevert, entry: Deletion) {
+/**
+ * Returns the keys that the user has chosen, and the values of --only and --exclude that select exactly those.
+ * @param lastSeen the entry may have gained keys after this revision, which the user has not chosen
+ */
+function choiceOf(request: DeletionRevert, entry: Deletion, lastSeen = Number.POSITIVE_INFINITY) {
   const nameOf = (text: string): string => fromBytes(keyOf(text));
   const ticked = request.only && new Set(request.only.map(nameOf));
   const unticked = new Set(request.except?.map(nameOf));
+  for (const { key, revision } of entry.keys) if (revision > lastSeen) unticked.add(fromBytes(key));
   const isChosen = (name: string): boolean => (ticked?.has(name) ?? true) && !unticked.has(name);
 
   const names = entry.keys.map(({ key }) => fromBytes(key));
-  const chosen = { ...entry, keys: entry.keys.filter(({ key }) => isChosen(fromBytes(key))) };
+  const keys = entry.keys.filter(({ key }) => isChosen(fromBytes(key)));
+  const summary = keys.length < names.length ? keyCountText(keys.length) : entry.summary;
+  const chosen = { ...entry, keys, summary };
   if (!ticked && !below([...unticked], names).some(isChosen)) return { chosen, only: undefined, except: [...unticked] };
 
   const only = ticked ? [...ticked].filter(isChosen) : names.filter(isChosen);
@@ -164,7 +171,9 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
 
   async function deletionJob(request: DeletionRevert, signal: AbortSignal): Promise<Job> {
     const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
-    const { chosen, only, except } = choiceOf(request, entry);
+    // The revisions of a snapshot or backup may not be those of the cluster.
+    const { chosen, only, except } = choiceOf(request, entry, selection ? undefined : request.previewRevision);
+    const entries = found.entries.filter(({ part }) => part === entry.part);
     const isNameable = ![...(only ?? []), ...except].some((name) => name.includes("\0"));
     return {
       isNameable,
@@ -181,14 +190,12 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
           ...optionsOf(entry.part, listener),
           ...{
             ids: [entry.id],
-            only,
-            except,
             historyCommand: historyCommand(context, search.prefix),
             isRoutine: entry.isRoutine,
             span: prefixSpan(root),
             replaced: heldKeys(chosen),
           },
-          found: { ...found, entries: found.entries.filter(({ part }) => part === entry.part) },
+          found: { ...found, entries: entries.map((each) => (each === entry ? chosen : each)) },
         }),
     };
   }
@@ -232,7 +239,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
       const options = { connection: await writing.connectForRun(signal), detaches: request.detaches, isDryRun: true };
       return await withPlan(job, options, async (run, wanted) => {
         const [verdict, { revision, hasEndedLeases }] = [await run.verdict(), run];
-        const warning = verdict && failureOf(verdict);
+        const warning = verdict && shortfallOf(verdict);
         return {
           revision,
           hasEndedLeases,
@@ -252,7 +259,8 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
         writing.log(`${job.command(...leaseWords(request), "--yes", `--unchanged-since=${unchangedSince}`)}\n`);
       const result = await withPlan(job, { connection, detaches, unchangedSince, asks: true }, async (run) => {
         const outcome = await writing.carryOut(connection, run);
-        const { put, deleted, undo, verdict, problem } = outcome;
+        const { put, deleted, undo, verdict } = outcome;
+        const problem = verdict ? shortfallOf(verdict) : outcome.problem;
         if (undo) undoLog.add(undoableRevert(writing, run.plan, outcome));
         const done = `${keyCountText(put)} put, ${keyCountText(deleted)} deleted`;
         writing.log(`${done}\n${undo?.text ?? ""}${verdict ? verdictText(verdict, false) : ""}`);
