@@ -6,6 +6,7 @@ const NAMES = [
   "rev",
   "find",
   "values",
+  "regex",
   "format",
   "from",
   "to",

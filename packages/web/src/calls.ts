@@ -177,5 +177,5 @@ export function useAction() {
       (error: Error) => setState({ problem: error.message }),
     );
   };
-  return { isBusy: state.isBusy ?? false, problem: state.problem, run };
+  return { isBusy: state.isBusy ?? false, problem: state.problem, run, clear: () => setState({}) };
 }

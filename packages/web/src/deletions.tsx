@@ -4,6 +4,7 @@ import { type Address, go, href, revisionOf, selecting } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";
 import { type Answer, type Request, useCall } from "./calls.ts";
 import { Button, clockText, count, keysText, nameText, SCROLLS, Session, Status, timeText } from "./parts.tsx";
+import { WholeHistory } from "./whole-history.tsx";
 
 type Entry = Answer<"deletions">["entries"][number];
 
@@ -88,6 +89,7 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
   const loaded = useDeletions(search);
   const { entries = [], more = 0, firstRevision = 0, lastRevision = 0, routineKeys = 0 } = loaded.answer ?? {};
   const { earlierParts = 0, omitsParts = false } = loaded.answer ?? {};
+  const hasEarlier = firstRevision > oldest + 1;
   const find = (event: Event & { currentTarget: HTMLFormElement }): void => {
     event.preventDefault();
     go({ lost: String(new FormData(event.currentTarget).get("lost")) || undefined });
@@ -144,7 +146,7 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
           Searched revisions {count(firstRevision)} to {count(lastRevision)}
           {earlierParts > 0 &&
             `, and ${count(earlierParts)} earlier ${earlierParts === 1 ? "part" : "parts"} of the backup`}
-          {firstRevision > oldest + 1 ? ", which is not all of the history. " : ". "}
+          {hasEarlier ? ", which is not all of the history. " : ". "}
           {!search.find && (routineKeys > 0 || search.includesRoutine) && (
             <Button kind="link" onClick={() => go({ routine: search.includesRoutine ? undefined : "1" })}>
               {search.includesRoutine ? "Hide routine deletions" : `Show routine deletions (${keysText(routineKeys)})`}
@@ -152,6 +154,7 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
           )}
         </p>
       )}
+      {hasEarlier && !search.isWhole && <WholeHistory title="Earlier…" start={() => go({ whole: "1" })} />}
     </section>
   );
 }

@@ -58,7 +58,8 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
       {stored && (
         <p class="faint">
           {humanBytes(stored.bytes)} · version {count(stored.version)} · created at revision{" "}
-          {count(stored.createRevision)} · changed at {count(stored.modRevision)} {timeText(stored.timeMs)}
+          {count(stored.createRevision)} · changed at {count(stored.modRevision)}
+          {stored.timeMs && `, ${timeText(stored.timeMs)}`}
         </p>
       )}
       {stored?.lease && <LeaseLine lease={stored.lease} isLive={at === 0} />}

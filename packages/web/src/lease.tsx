@@ -39,14 +39,15 @@ export function LeaseLine({ lease, isLive }: { lease: string; isLive: boolean })
 
 function LeaseKeys({ lease }: { lease: string }) {
   const loaded = useCall("lease", { lease }, { under: "", unless: () => true, isScan: true });
-  const { keys = [], count = 0, grantedTtl = 0 } = loaded.answer ?? {};
+  const { keys = [], count = 0, outside = 0, grantedTtl = 0 } = loaded.answer ?? {};
   return (
     <section class="card" aria-label="Lease">
       <Status of={loaded} />
       {loaded.answer && (
         <p>
           Granted for {secondsText(grantedTtl)}, with {keysText(count)}
-          {count > keys.length && `; these are the first ${keys.length}`}:
+          {outside > 0 && `, ${outside} of them outside this page's prefix`}
+          {count - outside > keys.length && `; these are the first ${keys.length}`}:
         </p>
       )}
       {keys.map((key) => (

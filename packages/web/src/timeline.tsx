@@ -1,5 +1,5 @@
 // The changes over time, and the choice of a revision.
-import { useContext } from "preact/hooks";
+import { useContext, useEffect } from "preact/hooks";
 import { type Address, go, href, revisionOf, selecting } from "./address.ts";
 import { Bars } from "./bars.tsx";
 import { type Answer, call, useAction, useCall } from "./calls.ts";
@@ -43,7 +43,8 @@ export function Timeline({ address }: { address: Address }) {
 function Controls({ view, address, moment }: { view: View; address: Address; moment: number }) {
   const { isLive } = useContext(Session);
   const { from, to, oldest, timedAfter } = view;
-  const { problem, run } = useAction();
+  const { problem, run, clear } = useAction();
+  useEffect(clear, [address.rev]);
   const choose = (rev: string): void => go({ rev: rev || undefined, deletion: undefined });
   const submit = (event: Event & { currentTarget: HTMLFormElement }): void => {
     event.preventDefault();

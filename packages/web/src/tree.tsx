@@ -13,16 +13,30 @@ interface Shown {
 
 export function Browser({ address, moment }: Shown) {
   const { root } = useContext(Session);
-  const { find = "", values } = address;
+  const { find = "", values, regex } = address;
   const search = (event: Event & { currentTarget: HTMLFormElement }): void => {
     event.preventDefault();
     const form = new FormData(event.currentTarget);
-    go({ find: String(form.get("find")) || undefined, values: form.has("values") ? "1" : undefined });
+    const ticked = (name: string) => (form.has(name) ? "1" : undefined);
+    go({ find: String(form.get("find")) || undefined, values: ticked("values"), regex: ticked("regex") });
   };
-  const request = { prefix: root, revision: moment, text: find, inValues: values !== undefined, ignoresCase: true };
+  const option = (name: "values" | "regex", title: string) => (
+    <label title={title}>
+      <input
+        type="checkbox"
+        name={name}
+        defaultChecked={address[name] !== undefined}
+        onChange={({ currentTarget }) => currentTarget.form?.requestSubmit()}
+      />
+      {name}
+    </label>
+  );
+  const inValues = values !== undefined;
+  const isRegex = regex !== undefined;
+  const request = { prefix: root, revision: moment, text: find, inValues, isRegex, ignoresCase: true };
   return (
     <section class="browser" aria-label="Keys">
-      <form onSubmit={search} key={`${find} ${values}`}>
+      <form onSubmit={search} key={`${find} ${values} ${regex}`}>
         <input
           type="search"
           name="find"
@@ -31,15 +45,8 @@ export function Browser({ address, moment }: Shown) {
           defaultValue={find}
           onInput={({ currentTarget }) => currentTarget.value === "" && go({ find: undefined })}
         />
-        <label title="Searches keys and values with a regular expression">
-          <input
-            type="checkbox"
-            name="values"
-            defaultChecked={values !== undefined}
-            onChange={({ currentTarget }) => currentTarget.form?.requestSubmit()}
-          />
-          values
-        </label>
+        {option("values", "Searches keys and values for this text")}
+        {inValues && option("regex", "Takes the text as a regular expression")}
       </form>
       {find ? (
         <div class="list">

@@ -33,6 +33,12 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await click("By time");
     await page.getByRole("img", { name: "Keys deleted, by time" }).waitFor();
 
+    await page.getByLabel("Revision or time").fill("teatime");
+    await page.keyboard.press("Enter");
+    await shows(page.getByRole("alert"), "is not a time");
+    await region("Deletions").getByRole("link", { name: "key /users/revoked" }).click();
+    await page.getByRole("alert").waitFor({ state: "detached" });
+
     await region("Deletions").getByRole("link", { name: "6 keys under /apisix/routes/" }).click();
     expect(await region("Deletions").getByRole("link").count()).toBe(2);
     await click("Bring back…");
@@ -76,6 +82,19 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await view.expectAccessible();
     expect(await client.getAll("/routes/").keys()).toEqual(routes.filter((key) => key !== "/routes/b").sort());
     await shows(region("Deletions"), /203 keys under \/routes\/\s*1 missing/);
+
+    // More revisions than the list searches unasked, all of which the chart has seen.
+    for (let round = 0; round < 23; round++)
+      await Promise.all(Array.from({ length: 500 }, () => client.put("/busy", "1")));
+    await page.goto(`${ui.url}#/time?lost=old`);
+    await shows(region("Deletions"), /No key with that name.*not all of the history/);
+    await region("Deletions").getByRole("button", { name: "Earlier…" }).click();
+    await click("Read the whole history");
+    await region("Deletions").getByRole("link", { name: "key /old" }).click();
+    await click("Bring back…");
+    await click("Make these changes");
+    await shows(region("Bring back"), "1 key put");
+    expect(await etcd.ctl("get", "/old")).toBe("/old\n1\n");
   });
 
   test("--from shows a snapshot and a backup without a cluster, and brings back what the cluster has compacted", async () => {

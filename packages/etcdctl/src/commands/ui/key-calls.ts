@@ -35,6 +35,8 @@ export interface Part extends Compared {
 interface Search extends Part {
   readonly text: string;
   readonly inValues: boolean;
+  /** With `inValues`: the text is a regular expression. */
+  readonly isRegex?: boolean;
   readonly ignoresCase?: boolean;
 }
 
@@ -107,11 +109,12 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
     },
 
     async search(part: Search, signal: AbortSignal) {
-      const { text, inValues, revision, ignoresCase = false } = part;
+      const { text, inValues, isRegex, revision, ignoresCase = false } = part;
+      const grep = isRegex ? text : text.replace(/[$()*+.?[-^{-}]/g, "\\$&");
       // An error must quote the expression as it was typed.
-      if (inValues) await openFilter({ grep: text });
+      if (inValues) await openFilter({ grep });
       const filter = await openFilter(
-        inValues ? { grep: ignoresCase ? `(?i)${text}` : text } : { match: globOf(text, ignoresCase) },
+        inValues ? { grep: ignoresCase ? `(?i)${grep}` : grep } : { match: globOf(text, ignoresCase) },
       );
       const options = { ...spanOf(part), revision, filter, keysOnly: true, readValue: comparison.opened };
       const untilMs = Date.now() + SCAN_MS;

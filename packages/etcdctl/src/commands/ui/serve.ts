@@ -88,7 +88,7 @@ function callsOf(context: CommandContext, options: ServeOptions, { shown, writin
   return {
     ...sourceCalls(context, shown, options),
     ...keyCalls(shown, separator, comparison),
-    ...valueCalls(shown, separator, comparison, connect),
+    ...valueCalls(shown, options, comparison, connect),
     ...historyCalls(shown, comparison),
     ...timeCalls(shown, root, reach, finder),
     ...deletionCalls(shown, finder, connect),

@@ -9,7 +9,7 @@ import { type Compared, type Comparison, ignoringUnreadable } from "./comparison
 import { difference } from "./difference.ts";
 import { type Part, REQUESTS_AT_ONCE } from "./key-calls.ts";
 import { isSensitive } from "./masking.ts";
-import { keyOf } from "./names.ts";
+import { hasPrefix, keyOf } from "./names.ts";
 import type { Shown } from "./source.ts";
 import { formatted, formattedMasked, summary } from "./values.ts";
 
@@ -30,7 +30,7 @@ export const leaseId = (text: string): bigint =>
 
 export function valueCalls(
   source: Shown,
-  separator: Uint8Array,
+  { root, separator }: { readonly root: Uint8Array; readonly separator: Uint8Array },
   comparison: Comparison,
   connect: () => Promise<Connected<CtlClient>>,
 ) {
@@ -128,8 +128,9 @@ export function valueCalls(
 
     async lease({ lease }: { lease: string }, signal: AbortSignal) {
       const { grantedTtl, keys } = await timeToLive(lease, true, signal);
-      const named = keys.toSorted(Buffer.compare).slice(0, LEASE_KEYS_MAX);
-      return { grantedTtl, count: keys.length, keys: named.map((key) => keyText(key)) };
+      const inside = keys.filter((key) => hasPrefix(key, root)).sort(Buffer.compare);
+      const named = inside.slice(0, LEASE_KEYS_MAX).map((key) => keyText(key));
+      return { grantedTtl, count: keys.length, outside: keys.length - inside.length, keys: named };
     },
   };
 }
