@@ -416,7 +416,7 @@ test("the commands that count as changes are these", () => {
       .sort()
       .join(", "),
   ).toBe(
-    "alarm disarm, auth disable, auth enable, check datascale, check perf, cluster defrag, cluster join, " +
+    "alarm disarm, auth disable, auth enable, check datascale, check perf, cluster defrag, cluster join, cluster recover, " +
       "cluster restart, cluster restore, compaction, defrag, del, downgrade cancel, " +
       "downgrade enable, edit, elect, import, lease grant, lease keep-alive, lease revoke, lock, member add, member promote, " +
       "member remove, member replace, member update, move-leader, put, revert, role add, role delete, " +

@@ -245,7 +245,7 @@ test("checkConnections() distinguishes a lost member from one that only this mac
   ];
   expect(found(examined({ a: { metrics: [[], peers] }, b: { outage }, c: { outage } }))).toEqual([
     "notice: connection (b): unreachable from this machine, but a is connected to it: tcp: no route",
-    "problem: connection (c): no answer: tcp: no route; check the address. If its data is lost, see `etcdctl member replace --help`",
+    "problem: connection (c): no answer: tcp: no route; check the address. If its data is lost, run `etcdctl cluster join HOST`, or without SSH see `etcdctl member replace --help`",
   ]);
 });
 
