@@ -121,19 +121,32 @@ export function hasGoneOn({ plan, targets }: Preview, salvage: Salvage): boolean
 }
 
 /** That a killed member's last entries may not have been committed loses nothing, because the snapshot keeps them. */
-export function objectionToLoss(salvaged: SalvageAnswer, address: string, file: string): Objection | undefined {
+export function objectionToLoss(
+  salvaged: SalvageAnswer,
+  { source, hosts }: Side,
+  file: string,
+  commandOf: CommandOf,
+): Objection | undefined {
+  const { address } = source.machine;
   const { verdict, isOnlyUncommitted, v2Keys, loss, doubts } = salvaged;
   if (v2Keys === 0 && (verdict === "complete" || isOnlyUncommitted)) return undefined;
   const betterWay =
     v2Keys > 0
       ? "Only etcd's --force-new-cluster keeps keys of the v2 API: see docs/operating/recovery.md of etcd-ts."
       : `Compare ${file} with your latest backup, as with \`etcdutl diff\`, and restore the better one with \`etcdctl cluster restore\`.`;
+  const others = v2Keys > 0 ? [] : hosts.filter((each) => each !== source).map(({ machine }) => machine);
   return {
     fact: `a snapshot of the newest data, on ${address}, may lack keys`,
     betterWay: [
       sentence(loss),
       doubts.slice(0, 5).map((doubt) => sentence(doubt, { lead: "- " })),
       sentence(betterWay),
+      others.length > 0 && [
+        sentence(
+          `The other hosts may have those keys, but lack the last writes of ${address}. To use their data, run:`,
+        ),
+        commandLine(commandOf("recover", others)),
+      ],
     ],
     condition: "Keys may be missing or outdated afterwards.",
   };

@@ -404,6 +404,15 @@ describe("cluster recover", () => {
     },
   );
 
+  it("offers the data of the other hosts if the newest may lack keys", async () => {
+    cluster.kill("a", "b", "c");
+    each("abc", (name) => setData(name, { defect: "damaged" }));
+    setData("a", { revision: 120 });
+    const [line] = commandsIn((await cluster.run("recover a b c --yes")).err);
+    await recover(line!, { answer: "y\ny" });
+    expectRecovered("bc", "revision 100 of b");
+  });
+
   it("starts again a member that was started between two runs that end after the stop", async () => {
     cluster = new FakeCluster("abcde");
     lose("cde");

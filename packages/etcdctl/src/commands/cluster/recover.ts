@@ -249,7 +249,7 @@ export class ClusterRecovery {
     session.say(sentence("Comparing the data directories"));
     this.#compared = await this.#examineAgain();
     const side = this.#choose(this.#compared);
-    const { address, host } = side.source.machine;
+    const { host } = side.source.machine;
     const confirm = async (objection: Objection | undefined): Promise<void> => {
       if (!objection) return;
       this.#object(objection);
@@ -260,7 +260,7 @@ export class ClusterRecovery {
     const salvaged = await salvageNewest(session, side);
     const snapshot = await download(host);
     session.say(sentence(`Saved revision ${salvaged.revision} in ${snapshot.file}`));
-    await confirm(objectionToLoss(salvaged, address, snapshot.file));
+    await confirm(objectionToLoss(salvaged, side, snapshot.file, this.#options.commandOf));
 
     const voters = votersAmong(this.#site.machines, side);
     // The lost majority may have gone on, so old leader keys must go even if this is the newest data that is left.

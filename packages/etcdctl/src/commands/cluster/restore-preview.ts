@@ -80,7 +80,8 @@ async function choosePlan(
 }
 
 /**
- * @param earlier the plans that the hosts have, the newest first, and the units that are stopped already
+ * @param kept the plans that the hosts have, the newest first
+ * @param stopped the units that are stopped already
  * @throws HostError if the restore must not begin
  */
 export async function preview(
