@@ -21,8 +21,8 @@ const NEEDED: Record<string, string[]> = {
   ],
   // The file has the ID of the member that the same line has replaced.
   "containers.md": [
-    'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
-    'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id"; }',
+    'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id $DATA/new_member_envs $DATA/../member_removal.log"; }',
+    'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id $DATA/new_member_envs $DATA/../member_removal.log"; }',
   ],
   // The step before it saves the history.
   "space.md": [`etcdctl-ts compaction "$(etcdctl-ts endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
