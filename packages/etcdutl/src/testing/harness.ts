@@ -70,6 +70,8 @@ export function writeSnapshot(file: string, count: number, compactRevision?: num
 export type Row = readonly [key: Uint8Array, value: Uint8Array];
 
 interface StoredMember {
+  /** Default: its position, from 1. */
+  readonly id?: number;
   readonly name: string;
   readonly peerURLs: readonly string[];
   readonly isLearner?: boolean;
@@ -80,6 +82,7 @@ export function writeChanges(
   file: string,
   changes: readonly (readonly [key: string, value?: string])[],
   members: readonly StoredMember[] = [],
+  removedIds: readonly number[] = [],
 ): void {
   const rows = changes.map(([name, text], i): Row => {
     const main = i + 2;
@@ -88,7 +91,7 @@ export function writeChanges(
     const fields = { createRevision: main, modRevision: main, version: 1, lease: 0n };
     return [revisionKey(main, 0), encodeKeyValue({ ...fields, key, value: Buffer.from(text) })];
   });
-  writeRows(file, rows, undefined, members);
+  writeRows(file, rows, undefined, members, removedIds);
 }
 
 export function writeRows(
@@ -96,6 +99,7 @@ export function writeRows(
   rows: readonly Row[],
   compactRevision?: number,
   members: readonly StoredMember[] = [],
+  removedIds: readonly number[] = [],
 ): void {
   const descriptor = fs.openSync(file, "w+");
   const writer = new BoltWriter({
@@ -109,7 +113,12 @@ export function writeRows(
   if (members.length > 0) {
     const table = writer.bucket("members");
     for (const [i, member] of members.entries())
-      table.put(Buffer.from(String(i + 1)), Buffer.from(JSON.stringify({ id: i + 1, ...member })));
+      table.put(Buffer.from(String(member.id ?? i + 1)), Buffer.from(JSON.stringify({ id: i + 1, ...member })));
+    table.finish();
+  }
+  if (removedIds.length > 0) {
+    const table = writer.bucket("members_removed");
+    for (const id of removedIds) table.put(Buffer.from(id.toString(16)), Buffer.from("removed"));
     table.finish();
   }
   const meta = writer.bucket("meta");

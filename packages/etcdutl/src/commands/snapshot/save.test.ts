@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { gzipSync } from "node:zlib";
-import { expect, it } from "vitest";
-import { run, temporaryFolder, writeSnapshot } from "../../testing/harness.ts";
+import { expect, it, onTestFinished, vi } from "vitest";
+import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
 
 it.each([
   ["no source", "@/new.db"],
@@ -33,6 +33,28 @@ it("snapshot save keeps an earlier file that has a later revision", async () => 
 
   const statuses = fs.readdirSync(folder).map((name) => run(["snapshot", "status", `${folder}/${name}`, "-w=json"]));
   expect((await Promise.all(statuses)).map(({ out }) => JSON.parse(out).revision)).toEqual([2, 6]);
+});
+
+it.each([
+  [[1], 1],
+  [[], 2],
+])("snapshot save from a new member whose cluster has removed %j leaves %d files", async (removedIds, count) => {
+  const [folder, source] = [temporaryFolder(), `${temporaryFolder()}/source.db`];
+  const member = { name: "m", peerURLs: ["http://m:2380"] };
+  writeChanges(`${folder}/s.db`, [["key", "value"]], [{ ...member, id: 1 }]);
+  writeChanges(source, [["key", "value"]], [{ ...member, id: 2 }], removedIds);
+  expect((await run(["snapshot", "save", `${folder}/s.db`, "--from", source])).code).toBe(0);
+  expect(fs.readdirSync(folder)).toHaveLength(count);
+});
+
+it("snapshot save reads an earlier gzip file even if TMPDIR is unusable", async () => {
+  const folder = temporaryFolder();
+  const later = snapshotWith(5).packed;
+  fs.writeFileSync(`${folder}/s.gz`, snapshotWith(4).packed);
+  for (const name of ["TMPDIR", "TEMP"]) vi.stubEnv(name, `${folder}/missing`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const result = await run(["snapshot", "save", `${folder}/s.gz`, "--from", "-"], {}, [later]);
+  expect([result, fs.readdirSync(folder)]).toEqual([{ code: 0, out: "", err: "" }, ["s.gz"]]);
 });
 
 it("snapshot save stores compressed standard input as it is, if it is whole, by the same rule", async () => {
