@@ -1,4 +1,5 @@
-import { Cluster } from "@etcd-ts/client/wire";
+import { Cluster, Code } from "@etcd-ts/client/wire";
+import { etcdErrorFromStatus } from "@etcd-ts/client/wire/internal";
 import { expect, it } from "vitest";
 import type { CommandContext } from "../../context.ts";
 import { view } from "./view.ts";
@@ -25,6 +26,16 @@ it.each([
 ])("view() %s", async (_, applied, timeoutMs, isCaughtUp) => {
   const { members } = await view({}, contextOf(applied, timeoutMs));
   expect(members.map(({ status }) => status?.isCaughtUp)).toEqual([true, isCaughtUp]);
+});
+
+it("view() logs in if the client certificate names no user", async () => {
+  const context = contextOf([10], 1);
+  const call = () => Promise.reject(etcdErrorFromStatus(Code.FailedPrecondition, "etcdserver: user name not found"));
+  const connect: CommandContext["connect"] = async (options) => {
+    const connected = await context.connect(options);
+    return options?.isAnonymous ? { ...connected, client: { ...connected.client, call } } : connected;
+  };
+  expect(await view({}, { ...context, connect })).toMatchObject({ leader: "1", failures: [] });
 });
 
 /** Each URL leads to these members in turn, and any other is down. An ID above 10 belongs to another cluster. */

@@ -7,7 +7,7 @@ import { alarmsIn } from "../../cluster/alarms.ts";
 import { MemberMetrics } from "../../cluster/member-metrics.ts";
 import { limitOf, QUOTA_METRIC } from "../../cluster/quota.ts";
 import type { CommandContext, Connected } from "../../context.ts";
-import { connectionErrorIn, errorText, isRefused } from "../../errors.ts";
+import { connectionErrorIn, errorText, isRefused, kindOf } from "../../errors.ts";
 import { peerLinks } from "../../maintenance/links.ts";
 import { type Answering, isProxy, locate, PROXY_PROBLEM, searchOf } from "../../maintenance/survey.ts";
 
@@ -100,7 +100,8 @@ class Asker implements AsyncDisposable {
     try {
       return await call(await this.probe(endpoint));
     } catch (error) {
-      if (!isRefused(error)) throw error;
+      // Without a login, etcd takes the common name of a client certificate for the user.
+      if (!isRefused(error) && kindOf(error) !== "UserNotFound") throw error;
       const endpoints = [...new Set([...this.#endpoints, endpoint])];
       this.login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
       return call(await this.login);
