@@ -14,6 +14,7 @@ export { type Endpoint, endpointKey, hostAndPort, parseEndpoint, type TcpAddress
 export { httpGet } from "./http-get.ts";
 export { CLIENT_WINDOW_BYTES, CRL_FILE_BYTES_MAX, PEM_FILE_BYTES_MAX } from "./limits.ts";
 export { derBlocks, describeContent, fileError, pemBlocks, type TlsFile, TlsFileError, toPem } from "./pem.ts";
+export { CAUSE_HEADER } from "./proxy.ts";
 export { secureContextOf } from "./secure-context.ts";
 export { cacheLast, followFile, followTlsFiles, readTlsFile, type TlsMaterial, type TlsPaths } from "./tls-files.ts";
 export { Trust } from "./trust.ts";

@@ -5,6 +5,9 @@ import { canonicalIp, isLoopback } from "./address.ts";
 import { hostAndPort, type TcpAddress } from "./endpoint.ts";
 import { TUNNEL_TIMEOUT_MS } from "./limits.ts";
 
+/** With this header, the tools' own proxy on loopback says why it has refused. Its user has not set HTTPS_PROXY. */
+export const CAUSE_HEADER = "etcd-ts-cause";
+
 export interface HttpProxy extends TcpAddress {
   /** Value of the `Proxy-Authorization` header. */
   readonly authorization: string | undefined;
@@ -62,15 +65,16 @@ export function openTunnel(socket: Socket, proxy: HttpProxy, target: TcpAddress)
     const headers = { Host: path, ...(proxy.authorization ? { "Proxy-Authorization": proxy.authorization } : {}) };
     const asked = request({ method: "CONNECT", path, headers, createConnection: () => socket });
     asked.removeHeader("Connection");
-    const fail = (reason: string): void => {
+    const fail = (reason: string, ownCause?: string): void => {
       clearTimeout(timer);
       socket.destroy();
-      reject(new Error(`proxyconnect ${hostAndPort(proxy)} (HTTPS_PROXY) to ${path}: ${reason}`));
+      reject(new Error(ownCause ?? `proxyconnect ${hostAndPort(proxy)} (HTTPS_PROXY) to ${path}: ${reason}`));
     };
     const timer = setTimeout(() => fail("i/o timeout"), TUNNEL_TIMEOUT_MS).unref();
     asked.on("error", ({ message }) => fail(message));
-    asked.once("connect", ({ statusCode }, _socket, head) => {
-      if (statusCode !== 200) return fail(`the proxy answered with status ${statusCode}`);
+    asked.once("connect", ({ statusCode, headers: answered }, _socket, head) => {
+      const ownCause = isLoopback(proxy.host) ? answered[CAUSE_HEADER]?.toString() : undefined;
+      if (statusCode !== 200) return fail(`the proxy answered with status ${statusCode}`, ownCause);
       clearTimeout(timer);
       if (head.length > 0) socket.unshift(head);
       resolve();

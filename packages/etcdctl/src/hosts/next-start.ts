@@ -13,20 +13,26 @@ import { errorsOf, onAll } from "./steps.ts";
 import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
 
 /** The member would remove all others from the cluster. */
+export function forcingIn(
+  { address, settings }: Pick<Machine, "address" | "settings">,
+  isOfLastStart = false,
+): Obstacle[] {
+  if (!settings.isOn("force-new-cluster")) return [];
+  const where = `${settings.originOf("force-new-cluster")} on ${address}`;
+  const fix = isOfLastStart ? "Remove that setting, and restart this member by hand once." : "Remove that setting.";
+  const text = `force-new-cluster is set in ${where}, so its member would remove all others. ${fix}`;
+  return [{ text, weight: isOfLastStart ? "danger" : "certain" }];
+}
+
 async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
   const manifests = (machine.settings.found.rivals ?? []).map((manifest) => ({ manifest }));
   const all = [machine.settings, ...(await readSettings(machine, ...manifests))];
   return all.flatMap((settings) => {
-    if (!settings?.isOn("force-new-cluster")) return [];
-    const where = `${settings.originOf("force-new-cluster")} on ${machine.address}`;
+    if (!settings) return [];
     const isOfLastStart =
       settings.originOf("force-new-cluster") === machine.running?.originOf("force-new-cluster") &&
       !machine.settings.isKnown;
-    const fix = isOfLastStart ? "Remove that setting, and restart this member by hand once." : "Remove that setting.";
-    return {
-      text: `force-new-cluster is set in ${where}, so its member would remove all others. ${fix}`,
-      weight: isOfLastStart ? "danger" : "certain",
-    };
+    return forcingIn({ address: machine.address, settings }, isOfLastStart);
   });
 }
 
@@ -54,7 +60,11 @@ export function editedUnit({ address, runner: { unit } }: Machine): Obstacle[] {
   return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger" }] : [];
 }
 
-function faultsOfSettings({ address, settings, release }: Machine): Obstacle[] {
+export function faultsOfSettings({
+  address,
+  settings,
+  release,
+}: Pick<Machine, "address" | "settings" | "release">): Obstacle[] {
   const { isUnreadable, doubt, shadowed = [] } = settings.found;
   if (isUnreadable) return [{ text: `On ${address}, this command ${doubt}. Correct that file.`, weight: "doubt" }];
   // etcd 3.3 only warns.

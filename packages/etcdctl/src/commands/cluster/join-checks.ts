@@ -1,4 +1,4 @@
-// Decides what `cluster join` has to do for a host, and whether it may.
+// Decides what `cluster join` has to do for a host or a pod, and whether it may.
 import { commandLine, DEFAULT_QUOTA_BYTES, EMPTY_REVISION, humanBytes, type Report, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../cluster/etcd-flags.ts";
 import { minorOf } from "../../cluster/members.ts";
@@ -9,10 +9,24 @@ import { HostError } from "../../hosts/steps.ts";
 import { idOf, silenceReport } from "./rolling-checks.ts";
 import { isConnected, serves, titleOf, votersOf } from "./spare.ts";
 
-const KEEP_DATA = sentence(
-  "It may have the only copy of some writes. If the others have lost their data, give all hosts to `etcdctl cluster recover`. " +
-    "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
-);
+const HOST_ADVICE = {
+  newerData: sentence(
+    "It may have the only copy of some writes. If the others have lost their data, give all hosts to `etcdctl cluster recover`. " +
+      "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
+  ),
+  withoutAnswer: sentence("Name the cluster's other members with --endpoints."),
+  withoutLeader: sentence(
+    "Give all its hosts to `etcdctl cluster doctor`, which says whether to start them, or to recover the cluster.",
+  ),
+};
+
+/** The host or pod that is to join. */
+export interface Candidate extends Pick<Machine, "address" | "name" | "dataDir" | "settings" | "release" | "data"> {
+  /** It has a WAL or a database, even if `data` shows nothing of them. */
+  readonly hasFiles?: boolean | undefined;
+  /** Takes the place of the advice for a host. */
+  readonly advice?: Readonly<Record<keyof typeof HOST_ADVICE, Report>>;
+}
 
 export interface Identity {
   readonly name: string;
@@ -39,7 +53,7 @@ export function sourcesOf(view: View, old: MemberView | undefined): MemberView[]
 }
 
 /** @throws HostError if the host's settings do not tell */
-export function identityOf({ address, settings, data, name: given }: Machine): Identity {
+export function identityOf({ address, settings, data, name: given }: Candidate): Identity {
   const { isKnown } = settings;
   const name = settings.flag("name") || (isKnown ? "default" : (given ?? data.member?.name));
   const own = settings.list("initial-advertise-peer-urls");
@@ -50,7 +64,7 @@ export function identityOf({ address, settings, data, name: given }: Machine): I
   throw new HostError(`the name or the peer URL of the member on ${address} is unknown, because ${cause}`);
 }
 
-function requireOneCluster(view: View, machine: Machine, isNamed: boolean): void {
+function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): void {
   const { address } = machine;
   const isOwn = ({ id }: { id: string }): boolean => id === idOf(machine) && machine.data.isRunning;
   const strangers = view.strangers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
@@ -66,30 +80,31 @@ function requireOneCluster(view: View, machine: Machine, isNamed: boolean): void
   // A member that has lost its data may have founded a cluster of its own.
   const isAlone = view.members.every(isOwn);
   if (view.members.length === 0 || (isAlone && (!isNamed || view.failures.length > 0))) {
-    const advice = sentence("Name the cluster's other members with --endpoints.");
+    const advice = (machine.advice ?? HOST_ADVICE).withoutAnswer;
     throw new HostError(`no other member than that of ${address} answers`, silenceReport(view), advice);
   }
   if (view.leader === undefined) {
-    const advice = sentence(
-      "Give all its hosts to `etcdctl cluster doctor`, which says whether to start them, or to recover the cluster.",
-    );
+    const advice = (machine.advice ?? HOST_ADVICE).withoutLeader;
     throw new HostError("the cluster has no leader, so it cannot take a member", silenceReport(view), advice);
   }
 }
 
-function requireNothingLost(view: View, { address, data }: Machine): void {
+function requireNothingLost(view: View, { address, data, hasFiles, advice = HOST_ADVICE }: Candidate): void {
   const revision = Math.max(
     ...view.members.filter(({ id }) => id !== data.member?.id).map(({ status }) => status?.revision ?? 0),
   );
-  const hasData = data.revision === undefined ? data.members.length > 0 : data.revision > EMPTY_REVISION;
+  const hasData = data.revision === undefined ? hasFiles || data.members.length > 0 : data.revision > EMPTY_REVISION;
   if (hasData && revision <= EMPTY_REVISION)
-    throw new HostError(`${address} has data, and the cluster is empty`, KEEP_DATA);
+    throw new HostError(`${address} has data, and the cluster is empty`, advice.newerData);
   if ((data.revision ?? 0) > revision)
-    throw new HostError(`${address} has revision ${data.revision}, and the cluster has only ${revision}`, KEEP_DATA);
+    throw new HostError(
+      `${address} has revision ${data.revision}, and the cluster has only ${revision}`,
+      advice.newerData,
+    );
 }
 
 /** An etcd that starts without settings always gets the same ID, so a new host may share it with the first member. */
-function withoutSharedId(view: View, machine: Machine): Machine {
+function withoutSharedId(view: View, machine: Candidate): Candidate {
   const { data, settings } = machine;
   const ownUrls = [...(data.member?.peerURLs ?? []), ...settings.list("initial-advertise-peer-urls")];
   const isElsewhere = ({ id, peerUrls }: MemberView): boolean =>
@@ -103,7 +118,7 @@ function withoutSharedId(view: View, machine: Machine): Machine {
 const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
 
 /** @param isNamed the user has given endpoints @throws HostError */
-export function planJoin(view: View, given: Machine, isNamed: boolean): JoinPlan {
+export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPlan {
   const machine = withoutSharedId(view, given);
   const { address, data } = machine;
   requireOneCluster(view, machine, isNamed);
@@ -140,7 +155,7 @@ export function planJoin(view: View, given: Machine, isNamed: boolean): JoinPlan
 }
 
 /** Returns what keeps the host's etcd from running in this cluster, apart from its certificates. */
-export function obstaclesToJoin(view: View, { address, settings, release }: Machine): Obstacle[] {
+export function obstaclesToJoin(view: View, { address, settings, release }: Candidate): Obstacle[] {
   const others = view.members.flatMap(({ status }) => status ?? []);
   const texts: string[] = [];
 
@@ -169,11 +184,11 @@ export function obstaclesToJoin(view: View, { address, settings, release }: Mach
 }
 
 /** Clients may have written to a host that has run as a cluster of its own. */
-export const hasOwnWrites = ({ data }: Machine): boolean =>
+export const hasOwnWrites = ({ data }: Candidate): boolean =>
   data.members.length === 1 && (data.revision ?? 0) > EMPTY_REVISION;
 
 /** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
-export function foundsCluster({ settings }: Machine): boolean {
+export function foundsCluster({ settings }: Candidate): boolean {
   const names = new Set(peersIn(settings.flag("initial-cluster")).map(({ name }) => name));
   const isDiscovered = ["discovery", "discovery-srv", "discovery-token"].some((name) => settings.flag(name) !== "");
   return settings.isKnown && !isDiscovered && names.size <= 1 && settings.flag("initial-cluster-state") !== "existing";

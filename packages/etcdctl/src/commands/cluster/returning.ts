@@ -66,10 +66,14 @@ export async function startAgain(session: Session, machine: Machine, units: read
   return result;
 }
 
-export interface Started extends Turn {
+/** A member that was started, on a host or in a pod. */
+export interface Watched {
+  readonly machine: Pick<Machine, "address">;
   readonly id: string;
   readonly watch: StartWatch;
 }
+
+export type Started = Turn & Watched;
 
 /**
  * Waits until `look` returns no reason to go on waiting.
@@ -77,7 +81,7 @@ export interface Started extends Turn {
  */
 export async function awaitWhileRunning(
   session: Session,
-  { machine, watch }: Started,
+  { machine, watch }: Watched,
   look: () => Promise<string | undefined>,
 ): Promise<void> {
   const attempt = async () => {
@@ -99,7 +103,7 @@ export async function awaitWhileRunning(
 export async function awaitServing(
   session: Session,
   checker: Checker,
-  started: Started,
+  started: Watched,
   onView: (view: View) => void = () => {},
 ): Promise<MemberView> {
   let member: MemberView | undefined;

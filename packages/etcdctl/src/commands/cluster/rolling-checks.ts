@@ -17,7 +17,7 @@ import { judge, type Obstacle } from "../../hosts/obstacles.ts";
 import { HostError, onAll } from "../../hosts/steps.ts";
 import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "./spare.ts";
 
-export const idOf = ({ data }: Machine): string => data.member?.id ?? "";
+export const idOf = ({ data }: Pick<Machine, "data">): string => data.member?.id ?? "";
 
 export const memberOf = (view: View, machine: Machine): MemberView | undefined =>
   view.members.find(({ id }) => id === idOf(machine));

@@ -69,23 +69,32 @@ function keysIn(map: KubernetesJson, origin: string, prefix = ""): [string, Text
   });
 }
 
+const placed = ({ onHost }: Start, all: [string, Text][]): Record<string, Setting> =>
+  Object.fromEntries(all.map(([name, text]) => [name, { ...text, path: onHost(text.value) }]));
+
+/** Returns those of the flags and variables. Reads no file. */
+export function settingsOnCommandLine(start: Start): SettingsAnswer {
+  const flags = flagsOf(start.args).map(([name, value]): [string, Text] => [name, { value, origin: start.origin }]);
+  // Even an empty variable counts.
+  const names = flags.map(([name]) => `ETCD_${name.toUpperCase().replaceAll("-", "_")}`);
+  const shadowed = [...start.variables].filter(([name]) => names.includes(name));
+  return {
+    program: start.program,
+    ofEtcdctl: placed(start, variablesIn(start, "ETCDCTL_")),
+    entries: placed(start, [...variablesIn(start, "ETCD_"), ...flags]),
+    shadowed: shadowed.map(([name, { origin }]) => `${name} in ${origin}`),
+  };
+}
+
 /** With a configuration file, etcd ignores all other flags and variables. */
 function interpret(start: Start): SettingsAnswer {
-  const placed = (all: [string, Text][]): Record<string, Setting> =>
-    Object.fromEntries(all.map(([name, text]) => [name, { ...text, path: start.onHost(text.value) }]));
-  const flags = flagsOf(start.args).map(([name, value]): [string, Text] => [name, { value, origin: start.origin }]);
-  const given = placed([...variablesIn(start, "ETCD_"), ...flags]);
-  const config = given["config-file"];
-  const known = { program: start.program, ofEtcdctl: placed(variablesIn(start, "ETCDCTL_")) };
-  if (!config) {
-    // Even an empty variable counts.
-    const names = flags.map(([name]) => `ETCD_${name.toUpperCase().replaceAll("-", "_")}`);
-    const shadowed = [...start.variables].filter(([name]) => names.includes(name));
-    return { ...known, entries: given, shadowed: shadowed.map(([name, { origin }]) => `${name} in ${origin}`) };
-  }
+  const given = settingsOnCommandLine(start);
+  const config = given.entries["config-file"];
+  if (!config) return given;
 
+  const known = { program: given.program, ofEtcdctl: given.ofEtcdctl };
   try {
-    const entries = { ...placed(keysIn(readYaml(config.path), config.path)), "config-file": config };
+    const entries = { ...placed(start, keysIn(readYaml(config.path), config.path)), "config-file": config };
     return { ...known, entries, configChangedMs: fs.statSync(config.path).mtimeMs };
   } catch (error) {
     return { ...known, entries: {}, doubt: errnoText(error), isUnreadable: true };
@@ -169,6 +178,10 @@ function ofUnit(unit: Unit): SettingsAnswer {
   return { ...found, entries: { ...found.entries, ...(isForced && { "force-new-cluster": force }) }, doubt };
 }
 
+/** As the kubelet does, leaves a `$(NAME)` that is not set as it is. */
+export const expandPodVariables = (text: string, variables: ReadonlyMap<string, Text>): string =>
+  text.replace(/\$\((\w+)\)/g, (all, name: string) => variables.get(name)?.value ?? all);
+
 function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
   const [container] = listAt(pod, "spec", "containers");
   if (container === undefined) throw new Error(`${origin} describes no pod`);
@@ -187,8 +200,7 @@ function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
   };
 
   const variables = new Map<string, Text>();
-  const expand = (word: KubernetesJson): string =>
-    String(word).replace(/\$\((\w+)\)/g, (all, name: string) => variables.get(name)?.value ?? all);
+  const expand = (word: KubernetesJson): string => expandPodVariables(String(word), variables);
   for (const each of listAt(container, "env").filter((variable) => fieldAt(variable, "valueFrom") === undefined))
     variables.set(textAt(each, "name"), { value: expand(textAt(each, "value")), origin });
   const args = [...listAt(container, "command"), ...listAt(container, "args")].map(expand);

@@ -1,0 +1,200 @@
+// The files of a pod's member, as the helper sees them: copies its database out, and puts a new member in its place.
+import { createHash, randomBytes } from "node:crypto";
+import fs from "node:fs";
+import { posix as path } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { linesOf } from "../hosts/execute.ts";
+import { type Host, shell } from "../hosts/network.ts";
+import { makeRoom } from "../hosts/room.ts";
+import { errorsOf, HostError } from "../hosts/steps.ts";
+import { SEE_SINGLE_STEPS } from "./kubectl.ts";
+import type { Mount } from "./objects.ts";
+import type { EtcdPod } from "./settings.ts";
+
+const STAGING = ".etcd-join-";
+
+/** Prints a fact on each line. It fails at a directory that it cannot use, which would otherwise look empty. */
+export const SURVEY = `set -e; root=$1 data=$2 wal=$3
+for dir in "$root" "$data" "$data/member" "$data/member/snap" "$wal"; do
+  [ ! -e "$dir" ] || { [ -r "$dir" ] && [ -x "$dir" ]; } || { echo "$dir: permission denied" >&2; exit 1; }
+done
+for dir in "$data" "$data/member" "$wal"; do
+  [ ! -e "$dir" ] || [ -w "$dir" ] || { echo "$dir is not writable" >&2; exit 1; }
+done
+if [ -w "$root" ]; then echo isRootWritable 1; fi
+for file in "$wal"/*.wal "$data"/member/snap/*; do if [ -e "$file" ]; then echo hasFiles 1; fi; done
+if [ -e "$wal" ]; then echo walKb $(du -sk "$wal"); fi
+for name in db db.lmdb; do
+  if [ -e "$data/member/snap/$name" ]; then size=$(wc -c <"$data/member/snap/$name"); echo $name $size; fi
+done`;
+
+export const STORE = 'set -e; umask 077; mkdir -p "$1"; cat >"$1/$2"; sync "$1/$2" "$1"; sha256sum <"$1/$2"';
+
+/**
+ * Deletes nothing. Bitnami's scripts remember the old member in three files, and with the last they would erase the new one.
+ * A helper that is root gives the files to the owner of the old ones.
+ */
+export const EXCHANGE = `set -e; umask 077; staged=$1 data=$2 wal=$3 kept=$4 root=$5
+keep() { to=$1; shift; for file; do if [ -e "$file" ]; then mkdir -p "$to"; mv "$file" "$to/"; fi; done; }
+for dir in "$data/member" "$data" "$root"; do if [ -e "$dir" ]; then owner=$(stat -c %u:%g "$dir"); break; fi; done
+give() { [ "$(id -u)" != 0 ] || chown -R "$owner" "$1"; }
+create() { [ -d "$1" ] || { mkdir -p "$1"; give "$1"; }; }
+give "$staged"; create "$data"
+[ ! -e "$data/member" ] || mv "$data/member" "$kept"
+[ -z "$wal" ] || keep "$kept/wal" "$wal"/*.wal "$wal"/*.tmp
+keep "$kept" "$data/member_id" "$data/new_member_envs" "$data/../member_removal.log"
+mv "$staged/member" "$data/member"
+[ -z "$wal" ] || { create "$wal"; mv "$data"/member/wal/* "$wal/"; rm -r "$data/member/wal"; sync "$wal"; }
+sync "$data/member" "$data" "$root"
+if [ -e "$kept" ]; then echo kept; fi`;
+
+/** A directory on a volume claim. */
+interface Located {
+  readonly mount: Mount;
+  /** As etcd names it. */
+  readonly dir: string;
+  /** Returns the helper's path for one of etcd's on this volume. */
+  inHelper(file: string): string;
+}
+
+export interface Layout {
+  readonly data: Located;
+  /** Undefined if the WAL is in its usual place. */
+  readonly wal: Located | undefined;
+  readonly mounts: readonly Mount[];
+}
+
+/** @throws HostError if a directory would not outlive the pod */
+export function layoutOf({ pod, container, settings, expand }: EtcdPod): Layout {
+  const locate = (given: string, inner = ""): Located => {
+    const dir = path.normalize(given).replace(/\/$/, "");
+    const isBelow = (file: string, { mountPath }: Mount): boolean => `${file}/`.startsWith(path.join(mountPath, "/"));
+    const mount = container.volumeMounts
+      ?.filter((each) => isBelow(path.join(dir, inner), each))
+      .sort((a, b) => b.mountPath.length - a.mountPath.length)[0];
+    const isClaim = pod.spec.volumes?.some((each) => each.name === mount?.name && each.persistentVolumeClaim);
+    if (!mount || !isClaim || !isBelow(dir, mount))
+      throw new HostError(`${dir} of pod/${pod.metadata.name} is not on one volume claim`, SEE_SINGLE_STEPS);
+
+    const top = path.join(mount.mountPath, mount.subPath ?? expand(mount.subPathExpr ?? ""));
+    return { mount, dir, inHelper: (file) => path.join(top, path.relative(mount.mountPath, file)) };
+  };
+  const data = locate(settings.flag("data-dir"), "member/snap");
+  const usual = path.join(data.dir, "member/wal");
+  const wal = locate(settings.flag("wal-dir") || usual);
+  const isUsual = wal.dir === usual && wal.mount === data.mount;
+  if (!isUsual && wal.mount !== data.mount && wal.dir.startsWith(`${data.dir}/member/`))
+    throw new HostError(`${wal.dir} of pod/${pod.metadata.name} is a mount point in member`, SEE_SINGLE_STEPS);
+  return { data, wal: isUsual ? undefined : wal, mounts: [...new Set([data.mount, wal.mount])] };
+}
+
+/** Opens the file only if it is read. */
+async function* piecesOf(file: string): AsyncIterable<Uint8Array> {
+  yield* fs.createReadStream(file);
+}
+
+async function sha256Of(file: string): Promise<string> {
+  const hash = createHash("sha256");
+  await pipeline(fs.createReadStream(file), hash);
+  return hash.digest("hex");
+}
+
+export class Volume {
+  readonly #helper: Host;
+  readonly #layout: Layout;
+  readonly #facts: ReadonlyMap<string, number>;
+  readonly #runId = randomBytes(4).toString("hex");
+
+  private constructor(helper: Host, layout: Layout, facts: ReadonlyMap<string, number>) {
+    this.#helper = helper;
+    this.#layout = layout;
+    this.#facts = facts;
+  }
+
+  static async survey(helper: Host, layout: Layout): Promise<Volume> {
+    const { data, wal } = layout;
+    const walDir = wal ? wal.inHelper(wal.dir) : data.inHelper(`${data.dir}/member/wal`);
+    const words = shell(SURVEY, data.inHelper(data.mount.mountPath), data.inHelper(data.dir), walDir);
+    const { stdout } = await helper.must(words, `cannot read ${data.dir}`);
+    const facts = linesOf(stdout).map((line) => line.split(" "));
+    return new Volume(helper, layout, new Map(facts.map(([name = "", value]) => [name, Number(value)])));
+  }
+
+  get hasFiles(): boolean {
+    return this.#facts.has("hasFiles");
+  }
+
+  /** The file's name in `member/snap`, and its size. */
+  get database(): { readonly name: string; readonly bytes: number } | undefined {
+    const name = ["db.lmdb", "db"].find((each) => this.#facts.has(each));
+    return name === undefined ? undefined : { name, bytes: this.#facts.get(name) ?? 0 };
+  }
+
+  /** Where the new member is built, and the old one kept. Bitnami's scripts may delete all that is in the data directory. */
+  get #home(): string {
+    const { mount, dir } = this.#layout.data;
+    return this.#facts.has("isRootWritable") ? mount.mountPath : dir;
+  }
+
+  #path(...parts: string[]): string {
+    return this.#layout.data.inHelper(path.join(...parts));
+  }
+
+  get #staged(): string {
+    return this.#path(this.#home, STAGING + this.#runId);
+  }
+
+  get #databaseFile(): string {
+    return this.#path(this.#layout.data.dir, "member/snap", this.database?.name ?? "");
+  }
+
+  async downloadDatabase(file: string): Promise<void> {
+    const output = fs.createWriteStream("", { fd: fs.openSync(file, "w") });
+    const result = await this.#helper.readFile(this.#databaseFile, output).finally(() => output.destroy());
+    // kubectl may exit with 0 after a lost connection.
+    if (result.code !== 0 || fs.statSync(file).size < (this.database?.bytes ?? 0))
+      throw new HostError(`cannot copy the database of ${this.#helper.address}`, errorsOf(result));
+  }
+
+  async isSameDatabase(file: string): Promise<boolean> {
+    const { stdout } = await this.#helper.must(["sha256sum", this.#databaseFile], "cannot read the database");
+    return stdout.startsWith(await sha256Of(file));
+  }
+
+  /** @throws HostError unless a database of this size fits beside the old one */
+  requireRoom(dbBytes: number): Promise<void> {
+    const { data, wal } = this.#layout;
+    const movedBytes = wal && wal.mount !== data.mount ? 1024 * (this.#facts.get("walKb") ?? 0) : 0;
+    return makeRoom(this.#helper, this.#path(this.#home), { title: "the new member", bytes: dbBytes + movedBytes });
+  }
+
+  /** Never fails, because the helper may be gone. @param runs `all` includes what killed runs have left */
+  async removeStaged(runs: "own" | "all"): Promise<void> {
+    const prefix = runs === "own" ? this.#staged : this.#path(this.#home, STAGING);
+    await this.#helper.uninterrupted.run(shell('rm -rf "$1"*', prefix)).catch(() => {});
+  }
+
+  /** Copies the member of a data directory on this machine beside the pod's own. */
+  async upload(dataDir: string): Promise<void> {
+    for (const file of fs.globSync("member/{snap,wal}/*", { cwd: dataDir })) {
+      const local = path.join(dataDir, file);
+      const words = shell(STORE, path.join(this.#staged, path.dirname(file)), path.basename(file));
+      const { stdout } = await this.#helper.must(words, `cannot store ${file}`, piecesOf(local));
+      if (!stdout.startsWith(await sha256Of(local)))
+        throw new HostError(`${file} has not arrived whole in ${this.#helper.address}`);
+    }
+  }
+
+  /** Puts the uploaded member in place. Returns the directory with the old files, if there were any. */
+  async exchange(nowMs: number): Promise<string | undefined> {
+    const { data, wal } = this.#layout;
+    const date = new Date(nowMs).toISOString().replace(/[-:]|\.\d+/g, "");
+    const kept = path.join(this.#home, `member.replaced-${date}`);
+    const dirs = [this.#path(data.dir), wal?.inHelper(wal.dir) ?? "", this.#path(kept), this.#path(this.#home)];
+    const { stdout } = await this.#helper.uninterrupted.must(
+      shell(EXCHANGE, this.#staged, ...dirs),
+      "cannot put the new member in place",
+    );
+    return stdout.includes("kept") ? kept : undefined;
+  }
+}
