@@ -137,6 +137,24 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
       await sh("kubectl delete statefulset etcd --cascade=foreground");
     });
 
+    it("cluster join holds a pod, so that the kubelet does not start its etcd, and goes on after a cut", async () => {
+      const command = "etcdctl-ts cluster join pod/etcd-2 --helper-image localhost/etcd-ts:latest --yes 2>&1";
+      const ctl = "etcdctl --endpoints 127.0.1.10:2379";
+      await sh("mkdir -p /claims/{0,1,2} cut; kubectl apply -f /scripts/statefulset.yaml");
+      await eventually(`${ctl} endpoint health --cluster && ${ctl} put key joined`);
+      await eventually(`${ctl} member remove $(${ctl} member list | grep ', etcd-2,' | cut -d, -f1)`);
+
+      const failsToDelete = 'case "$*" in *" delete pod/"*) exit 1 ;; esac; exec /opt/kube/kubectl "$@"';
+      await sh(`printf '%s\\n' '#!/bin/sh' '${failsToDelete}' > cut/kubectl; chmod 755 cut/kubectl`);
+      expect(await sh(`PATH=$PWD/cut:$PATH ${command} || true`)).toContain("pod/etcd-2 is held");
+      await eventually("kubectl get pod etcd-2 -o 'jsonpath={..waiting.reason}' | grep InvalidImageName");
+      expect(await sh("pgrep -fc '^etcd --name=etcd-2' || true")).toBe("0\n");
+
+      expect(await sh(command)).toContain("is a voter, and serves");
+      expect(await valueAt("127.0.1.12:2379")).toBe("joined");
+      await sh("kubectl delete statefulset etcd --cascade=foreground");
+    });
+
     it.each(["healthy", "restarted without a quorum"])(
       "the steps for kubeadm restore a control plane that is %s",
       async (state) => {
