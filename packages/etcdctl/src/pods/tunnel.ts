@@ -62,6 +62,9 @@ export class Tunnel implements AsyncDisposable {
     const { host, port } = parseEndpoint(address, false);
     const target = podAt(host.toLowerCase(), this.#pods);
     if (!target) throw new Error(`${host} is not the name of one pod`);
+    // Any user of this machine can connect, and must not reach further ports with the operator's rights.
+    if (!target.settings.list("advertise-client-urls").some((url) => parseEndpoint(url, false).port === port))
+      throw new Error(`${port} is no client port of pod/${target.pod.metadata.name}`);
 
     const key = `${target.pod.metadata.name}:${port}`;
     return this.#forwards.getOrInsertComputed(key, () => {
