@@ -21,7 +21,11 @@ done
 for dir in "$data" "$data/member" "$wal"; do
   [ ! -e "$dir" ] || [ -w "$dir" ] || { echo "$dir is not writable" >&2; exit 1; }
 done
-if [ -w "$root" ]; then echo isRootWritable 1; fi
+home=$data
+if [ -w "$root" ]; then home=$root; echo isRootWritable 1; fi
+kb=0
+for dir in "$home"/${STAGING}*; do if [ -e "$dir" ]; then set -- $(du -sk "$dir") 0; kb=$((kb + $1)); fi; done
+echo stagedKb $kb
 for file in "$wal"/*.wal "$data"/member/snap/*; do if [ -e "$file" ]; then echo hasFiles 1; fi; done
 if [ -e "$wal" ]; then echo walKb $(du -sk "$wal"); fi
 for name in db db.lmdb; do
@@ -161,11 +165,12 @@ export class Volume {
     return stdout.startsWith(await sha256Of(file));
   }
 
-  /** @throws HostError unless a database of this size fits beside the old one */
+  /** @throws HostError unless a database of this size fits beside the old one, once the uploads of other runs are gone */
   requireRoom(dbBytes: number): Promise<void> {
     const { data, wal } = this.#layout;
     const movedBytes = wal && wal.mount !== data.mount ? 1024 * (this.#facts.get("walKb") ?? 0) : 0;
-    return makeRoom(this.#helper, this.#path(this.#home), { title: "the new member", bytes: dbBytes + movedBytes });
+    const bytes = Math.max(0, dbBytes + movedBytes - 1024 * (this.#facts.get("stagedKb") ?? 0));
+    return makeRoom(this.#helper, this.#path(this.#home), { title: "the new member", bytes });
   }
 
   /** Never fails, because the helper may be gone. @param runs `all` includes what killed runs have left */

@@ -95,7 +95,7 @@ it("settings that list only their own member found a cluster, unless the state i
 
 it("a host has writes of its own only if it is a cluster of one that is not empty", () => {
   const all = [host({ members: [{}], revision: 2 }), packaged, host({ members: [{}, {}], revision: 2 })];
-  expect(all.map(hasOwnWrites)).toEqual([true, false, false]);
+  expect(all.map((each) => hasOwnWrites(each, []))).toEqual([true, false, false]);
 });
 
 it("the data comes from a follower, unless that has the alarm CORRUPT", () => {

@@ -115,7 +115,7 @@ function withoutSharedId(view: View, machine: Candidate): Candidate {
 }
 
 /** Unlike a stop, a removal costs no quorum: etcd refuses one that would. */
-const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
+export const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
 
 /** @param isNamed the user has given endpoints @throws HostError */
 export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPlan {
@@ -184,8 +184,11 @@ export function obstaclesToJoin(view: View, { address, settings, release }: Cand
 }
 
 /** Clients may have written to a host that has run as a cluster of its own. */
-export const hasOwnWrites = ({ data }: Candidate): boolean =>
-  data.members.length === 1 && (data.revision ?? 0) > EMPTY_REVISION;
+export function hasOwnWrites({ data }: Candidate, peers: readonly MemberView[]): boolean {
+  // A member that was removed from a cluster of two lists only the other.
+  const isOther = ({ id }: { id: string }): boolean => id !== data.member?.id && peers.some((peer) => peer.id === id);
+  return data.members.length === 1 && !data.members.some(isOther) && (data.revision ?? 0) > EMPTY_REVISION;
+}
 
 /** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
 export function foundsCluster({ settings }: Candidate): boolean {

@@ -227,6 +227,34 @@ it("cluster join only promotes the learner of a pod that an interrupted run has 
   expect([(await pods.run(JOIN)).exit, cluster.events]).toEqual([0, JOINED]);
 });
 
+it("cluster join removes the uploads of other runs only when it holds the pod, and counts them as room", async () => {
+  const removals = () => pods.api.calls.filter((call) => call.endsWith("/var/lib/.etcd-join-"));
+  pods.freeKb.volume = 128 * 1024;
+  expect((await pods.run(`${JOIN} --dry-run`)).err).toContain("Make room");
+
+  pods.stagedKb = 1_000_000;
+  expect((await pods.run(JOIN, { answer: "n" })).err).toContain("the answer was not yes");
+  expect(removals()).toEqual([]);
+  expect([(await pods.run(JOIN)).exit, removals().length]).toEqual([0, 1]);
+});
+
+it("cluster join does not advise a repetition if a start script has made etcd list the learner as a voter", async () => {
+  at("start", () => set(cluster.history.members[2], { isLearner: false }));
+  const { exit, err } = await pods.run(JOIN);
+  expect([exit, cluster.events]).toEqual([1, JOINED.slice(0, -1)]);
+  expect(err).toMatch(/has not promoted it.*etcdctl member remove \w+\n$/s);
+});
+
+it.each([
+  ["itself", "c", true],
+  ["a member that the cluster lacks", "founder", true],
+  ["the member that was left after its removal", "a", false],
+])("cluster join tells whether a pod has run alone, if its data lists only %s", async (_, id, isWarned) => {
+  set(pods, { listed: [{ id, name: id, peerURLs: [], clientURLs: [] }] });
+  const { exit, out } = await pods.run(`${JOIN} --dry-run`);
+  expect([exit, out.includes("a cluster of its own")]).toEqual([0, isWarned]);
+});
+
 it("cluster join shows the log of a pod whose learner exits", async () => {
   pods.host.exitsWith = "panic";
   expect((await pods.run(JOIN)).err).toMatch(/has exited.*the last words/s);

@@ -212,7 +212,6 @@ export class PodJoiner implements Joiner {
   }
 
   async requireRoom(bytes: number): Promise<void> {
-    if (!this.#session.isDryRun) await this.#examined.removeStaged("all");
     await this.#examined.requireRoom(bytes);
     await makeRoom(this.#here, this.#folder, { title: "a snapshot with the new member", bytes: 2 * bytes });
   }
@@ -225,6 +224,8 @@ export class PodJoiner implements Joiner {
     this.#session.say(sentence(`Holding ${this.#address}`));
     await this.#hold.take();
     this.#tunnel.forget(this.#options.name);
+    // Before the hold, an upload may be that of a run that goes on, and would put the rest of it in place.
+    await this.#examined.removeStaged("all");
   }
 
   async examineStopped(): Promise<Examined> {

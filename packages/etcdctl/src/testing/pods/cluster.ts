@@ -22,6 +22,10 @@ export class FakePods implements Network {
   /** That of etcd-2, which is the pod that joins. */
   readonly host = this.cluster.host("c");
   freeKb = { volume: 10_000_000, here: 10_000_000 };
+  /** What a killed run has left on the volume. */
+  stagedKb = 0;
+  /** The members in the old database. */
+  listed: MemberAnswer["members"] = [];
   /** What goes wrong with the bytes of a copy. */
   flaw: "short download" | "torn download" | "short upload" | undefined;
   /** The arguments of each etcdctl that has run. */
@@ -77,10 +81,9 @@ export class FakePods implements Network {
     return runEtcdctl(this.cluster, undefined, [`--endpoints=${endpoints}`, ...args]);
   };
 
-  /** A damaged database shows no members either. */
   #checkMember(): Result {
     const revision = this.flaw === "torn download" ? undefined : this.host.data?.revision;
-    return success(JSON.stringify({ isRunning: false, revision, members: [] } satisfies MemberAnswer));
+    return success(JSON.stringify({ isRunning: false, revision, members: this.listed } satisfies MemberAnswer));
   }
 
   #writeMember({ dataDir, memberId }: JoinRequest): Result {
@@ -104,7 +107,8 @@ export class FakePods implements Network {
     const { cluster, host } = this;
     if (program === "cat" && output) await pipeline([this.flaw === "short download" ? "ol" : "old"], output);
     if (program === "sha256sum") return success(hash("sha256", this.flaw === "torn download" ? "new" : "old"));
-    if (script === SURVEY) return success(`isRootWritable 1\n${host.data ? "hasFiles 1\ndb 3\n" : ""}`);
+    if (script === SURVEY)
+      return success(`isRootWritable 1\nstagedKb ${this.stagedKb}\n${host.data ? "hasFiles 1\ndb 3\n" : ""}`);
     if (script.includes("df -Pk")) return success(`disk 0 0 ${this.freeKb.volume}`);
     if (script === STORE) {
       this.#uploadedId = await text(Readable.from(input));
