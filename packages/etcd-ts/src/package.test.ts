@@ -228,7 +228,16 @@ it("the client works in a CommonJS bundle, and the server says that it must stay
 
 it("the root folder, which an install from a git URL packs, has the programs and both libraries", () => {
   const clone = path.join(folder, "clone");
-  for (const name of ["package.json", "package-lock.json", "tsconfig.json", "bin", "deploy", "scripts", "packages"]) {
+  for (const name of [
+    "package.json",
+    "package-lock.json",
+    "tsconfig.json",
+    "bin",
+    "deploy",
+    "docs",
+    "scripts",
+    "packages",
+  ]) {
     const filter = (file: string) => !/^(dist.*|testdata)$/.test(path.basename(file));
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true, filter });
   }
