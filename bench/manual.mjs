@@ -1,6 +1,7 @@
 // Measures every row of docs/performance.md, beside the real etcd. Needs a quiet Linux machine with 8 GB of memory,
 // 20 GB of disk, `script` and `gzip`. It builds the standalone programs, as `npm run release -- --archives` does.
 // The rows of the slow disks need FUSE and a C compiler, as `npm run power` does.
+// The rows of the cluster commands need what bench/cluster/run.ts needs.
 // The rows of the cold volume come last, and need what bench/cold/run.mjs needs. A missing row gives exit code 1.
 //
 //   node bench/manual.mjs --peer DIR    DIR contains the real etcd, etcdctl and etcdutl
@@ -71,6 +72,9 @@ const LATENCY_ROWS = [
 ];
 /** One round of these takes four minutes. */
 const EVERYDAY_ROWS = ["everyday-40-fresh", "everyday-40", "everyday-memory-fresh", "everyday-memory"];
+const CLUSTER_ROWS = ["8 MB", "8 MB, 50 ms", "8 MB, 50 ms, no tools", "1 GB"].flatMap((setting) =>
+  ["doctor", "restart", "defrag", "join", "restore", "recover"].map((job) => `cluster ${job}, ${setting}`),
+);
 const COLD_ROWS = [
   "defrag, cold",
   "--replace, cold",
@@ -138,6 +142,7 @@ await measureTables(BACKUP_ROWS, "backup/run.mjs", `--peer=${peer}`);
 await measureServer(SERVER_ROWS, "--seconds=3", ...dataAs("fixtures"));
 await measureServer(EVERYDAY_ROWS, "--rounds=1");
 await measureServer(LATENCY_ROWS);
+await measureTables(CLUSTER_ROWS, "cluster/run.ts", `--peer=${peer}`, ...dataAs("data"));
 await measureTables(COLD_ROWS, "cold/run.mjs", `--peer=${peer}`, ...dataAs("data"));
 for (const failure of failures) console.error(failure);
 if (failures.length > 0) process.exitCode = 1;

@@ -3,11 +3,11 @@
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
-import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePorts } from "../../scripts/free-ports.mjs";
 import { root } from "../../scripts/ensure.mjs";
+import { relayTo } from "../relay.ts";
 import { outputOf, start } from "./processes.mjs";
 import { makeCertificate } from "./servers.mjs";
 
@@ -21,28 +21,15 @@ const DATA = { kind: "fill", connections: 50, streams: 10, keys: 10_000, valueBy
 const READY_LIMIT_MS = 120_000;
 
 /**
- * Forwards connections with a delay in each direction, without a limit of bandwidth, and calls `use` with its port.
- * The first bytes of a connection wait a further round trip, in place of TCP's handshake.
+ * Forwards connections with a delay in each direction, and calls `use` with its port.
  * @param {number} port
  * @param {(port: number) => Promise<{ ms: number }>} use
  */
 async function overLongLink(port, use, roundTripMs = ROUND_TRIP_MS) {
-  const server = net.createServer({ noDelay: true }, (near) => {
-    const far = net.connect({ host: "127.0.0.1", port, noDelay: true });
-    for (const [from, to] of /** @type {const} */ ([
-      [near, far],
-      [far, near],
-    ])) {
-      from.on("data", (bytes) => setTimeout(() => to.write(bytes), roundTripMs / 2));
-      from.on("close", () => setTimeout(() => to.end(), roundTripMs / 2));
-      from.on("error", () => {});
-    }
-    near.pause();
-    setTimeout(() => near.resume(), roundTripMs);
-  });
+  const server = relayTo({ host: "127.0.0.1", port }, roundTripMs);
   await once(server.listen(0, "127.0.0.1"), "listening");
   try {
-    return await use(/** @type {net.AddressInfo} */ (server.address()).port);
+    return await use(/** @type {import("node:net").AddressInfo} */ (server.address()).port);
   } finally {
     server.close();
   }
