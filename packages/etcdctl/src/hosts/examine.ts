@@ -7,7 +7,7 @@ import { API_SERVER_MANIFEST, ETCD_MANIFEST, kubeadmRunner, listEtcd } from "./k
 import { type ApiServer, type Machine, type Operand, readMember, requireUnit } from "./machine.ts";
 import { isDedicated, refuseOtherManagers, requireListed, requireOwner, serviceOf } from "./owner.ts";
 import type { Runner } from "./runner.ts";
-import { readSettings, Settings } from "./settings.ts";
+import { readAhead, Settings, type SettingsReader } from "./settings.ts";
 import { HostError } from "./steps.ts";
 import { listServices, showUnit, type Unit } from "./systemd.ts";
 import { systemdRunner } from "./systemd-runner.ts";
@@ -28,6 +28,10 @@ interface Seen extends Equipped, Processes {
   /** The one that the user has named, or else the default. */
   readonly unit: Unit;
   readonly isNamed: boolean;
+  /** The services whose names suggest etcd, or an API server. */
+  readonly etcdServices: readonly Unit[];
+  readonly apiServices: readonly Unit[];
+  readonly read: SettingsReader;
 }
 
 /** Returns the directory on which etcd would start; empty if that is unknown. */
@@ -38,8 +42,8 @@ export const dataDirIn = (runner: Runner, settings: Settings): string =>
 /** Returns the units whose names suggest etcd, each with the data directory that its settings name. */
 async function etcdUnits(seen: Seen): Promise<{ unit: Unit; dataDir: string }[]> {
   // A backup job may name the data directory too.
-  const units = (await listServices(seen.host, "*etcd*")).filter(({ isJob }) => !isJob);
-  const all = await readSettings(seen, ...units.map((unit) => ({ unit })));
+  const units = seen.etcdServices.filter(({ isJob }) => !isJob);
+  const all = await seen.read(...units.map((unit) => ({ unit })));
   return units.map((unit, i) => ({ unit, dataDir: all[i]?.file("data-dir") ?? "" }));
 }
 
@@ -61,7 +65,7 @@ async function findDataDir(seen: Seen): Promise<string> {
     );
 
   const isPod = pod !== undefined && (!isNamed || unit.name === "kubelet");
-  const [settings] = isPod ? [pod] : await readSettings(seen, unit.isLoaded ? { unit } : undefined);
+  const [settings] = isPod ? [pod] : await seen.read(unit.isLoaded ? { unit } : undefined);
   const named = settings && dataDirIn(isPod ? kubeadmRunner(unit) : systemdRunner(unit), settings);
   const owned = members.filter((each) => !isNamed || [unit.name, undefined].includes(serviceOf(each)));
   // The unit etcd of a package may be unused.
@@ -106,17 +110,18 @@ async function findRunner(seen: Seen, dataDir: string, own: MemberProcess | unde
 }
 
 /** A manifest or a unit tells how the API server will start, and also shows one that is down. */
-async function findApiServers(seen: Seen, runner: Runner, manifest: Settings | undefined): Promise<ApiServer[]> {
+async function findApiServers(seen: Seen, runner: Runner): Promise<ApiServer[]> {
   const { host } = seen;
+  const [manifest] = await seen.read({ manifest: API_SERVER_MANIFEST });
   // The same kubelet runs it, and so it stops with etcd.
   if ("manifest" in runner.source) {
     const hasKubectl = manifest !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
     return manifest ? [{ settings: manifest, isStacked: true, kubectlHost: hasKubectl ? host : undefined }] : [];
   }
 
-  const units = (await listServices(host, "*kube-apiserver*")).map((unit) => ({ unit }));
+  const units = seen.apiServices.map((unit) => ({ unit }));
   const sources = seen.apiServers.length > 0 ? seen.apiServers.map((pid) => ({ pid })) : units;
-  const found = manifest?.isKnown ? [manifest] : [manifest, ...(await readSettings(seen, ...sources))];
+  const found = manifest?.isKnown ? [manifest] : [manifest, ...(await seen.read(...sources))];
   return found.flatMap((settings) => (settings ? { settings, isStacked: false } : []));
 }
 
@@ -136,23 +141,42 @@ export function warningsAbout({ address, runner: { unit }, settings }: Machine):
   return warnings;
 }
 
+/** Takes two round trips for all that the choices above usually ask for. */
+async function look({ address, dataDir }: Operand, at: Equipped, unitName: string | undefined): Promise<Seen> {
+  const isNamed = unitName !== undefined;
+  const [processes, unit, etcdServices, apiServices] = await Promise.all([
+    askHost(at, "processes", { dataDir }),
+    showUnit(at.host, unitName ?? DEFAULT_UNIT),
+    isNamed ? [] : listServices(at.host, "*etcd*"),
+    listServices(at.host, "*kube-apiserver*"),
+  ]);
+  const read = await readAhead(at, [
+    ...[ETCD_MANIFEST, API_SERVER_MANIFEST].map((manifest) => ({ manifest })),
+    ...[unit, ...etcdServices, ...apiServices].map((each) => ({ unit: each })),
+    ...[...processes.members.map(({ pid }) => pid), ...processes.apiServers].map((pid) => ({ pid })),
+  ]);
+  const [pod] = await read({ manifest: ETCD_MANIFEST });
+  return { ...at, ...processes, address, pod, unit, isNamed, etcdServices, apiServices, read };
+}
+
+/** Only the host can tell whether another path leads to the same directory. */
+async function withHolder(seen: Seen, dataDir: string): Promise<Seen> {
+  if (seen.members.some((each) => each.dataDir !== dataDir))
+    return { ...seen, ...(await askHost(seen, "processes", { dataDir })) };
+  return { ...seen, members: seen.members.map((each) => ({ ...each, isHolder: true })) };
+}
+
 /** @param unitName undefined unless the user has named it @throws HostError if stopping its unit would not stop that etcd */
 export async function examine(operand: Operand, at: Equipped, unitName: string | undefined): Promise<Machine> {
-  const { address } = operand;
-  const [processes, unit, [pod, apiManifest]] = await Promise.all([
-    askHost(at, "processes", { dataDir: operand.dataDir }),
-    showUnit(at.host, unitName ?? DEFAULT_UNIT),
-    readSettings(at, { manifest: ETCD_MANIFEST }, { manifest: API_SERVER_MANIFEST }),
-  ]);
-  const first = { ...at, ...processes, address, pod, unit, isNamed: unitName !== undefined };
+  const first = await look(operand, at, unitName);
   const dataDir = operand.dataDir || (await findDataDir(first));
-  const seen = dataDir === operand.dataDir ? first : { ...first, ...(await askHost(at, "processes", { dataDir })) };
+  const seen = dataDir === operand.dataDir ? first : await withHolder(first, dataDir);
 
   const own = seen.members.find(({ isHolder }) => isHolder);
   const runner = await findRunner(seen, dataDir, own);
   const [[next = NO_MANIFEST, running], apiServers] = await Promise.all([
-    readSettings(at, runner.source, own && { pid: own.pid }),
-    findApiServers(seen, runner, apiManifest),
+    seen.read(runner.source, own && { pid: own.pid }),
+    findApiServers(seen, runner),
   ]);
   const settings = next.or(running);
   const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : undefined);

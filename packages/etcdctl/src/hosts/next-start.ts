@@ -39,7 +39,7 @@ async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
 export async function startsElsewhere(machine: Machine): Promise<Obstacle[]> {
   const { address, host, runner, settings, dataDir } = machine;
   const named = dataDirIn(runner, settings);
-  if (named === "") return [];
+  if (named === "" || named === dataDir) return [];
   const resolved = await host.run(["realpath", "-m", "--", named, dataDir]);
   if (resolved.code !== 0 || new Set(linesOf(resolved.stdout)).size === 1) return [];
   // A bind mount gives a directory a second path.

@@ -121,3 +121,19 @@ export async function readSettings(
     return found ? new Settings(found) : undefined;
   });
 }
+
+export type SettingsReader = (...sources: readonly (SettingsSource | undefined)[]) => Promise<(Settings | undefined)[]>;
+
+/** Each call starts Node on the host. So this reads the likely sources at once, and its result asks only for others. */
+export async function readAhead(at: Equipped, likely: readonly SettingsSource[]): Promise<SettingsReader> {
+  const keyOf = (source: SettingsSource | undefined): string => JSON.stringify(source);
+  const known = new Map<string, Settings | undefined>();
+  const read: SettingsReader = async (...sources) => {
+    const missing = new Map(sources.filter((each) => !known.has(keyOf(each))).map((each) => [keyOf(each), each]));
+    const found = await readSettings(at, ...missing.values());
+    for (const [i, key] of [...missing.keys()].entries()) known.set(key, found[i]);
+    return sources.map((each) => known.get(keyOf(each)));
+  };
+  await read(...likely);
+  return read;
+}

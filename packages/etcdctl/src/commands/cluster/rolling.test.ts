@@ -37,6 +37,12 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     expect(out).toMatch(/Waiting \d+ s, so that clients can reconnect.*All 3 members are \w+\.\n$/s);
   });
 
+  it("reads a host's processes and its settings once each before the question", async () => {
+    await expectSuccess(`${line} --dry-run`, []);
+    const verbs = host("a").programs.flatMap((each) => /__agent (processes|settings)/.exec(each)?.[1] ?? []);
+    expect(verbs).toEqual(["processes", "settings"]);
+  });
+
   it("changes nothing in a dry run, or if the operator says no", async () => {
     await expectSuccess(`${line} --dry-run --yes`, []);
     expect([(await cluster.run(line, { answer: "n" })).exit, cluster.events]).toEqual([1, []]);
