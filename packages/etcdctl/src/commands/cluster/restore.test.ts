@@ -46,6 +46,12 @@ it("cluster restore stops all, then replaces all, then starts all, and leaves ne
   expect([exit, cluster.events, leftovers()], err).toEqual([0, RESTORED, []]);
 });
 
+it("cluster restore stops the leader last, so that it does not wait for a successor", async () => {
+  cluster.history.leader = "a";
+  const { exit, err } = await restore();
+  expect([exit, cluster.events.slice(0, 4)], err).toEqual([0, [...onAll("stop etcd on", "bca"), "write a"]]);
+});
+
 it("cluster restore changes nothing in a dry run, after a no, or after Ctrl-C at the question", async () => {
   expect((await restore("a b c --dry-run --yes")).exit).toBe(0);
   expect((await restore("a b c --yes -- --dry-run")).exit).toBe(128);
@@ -150,7 +156,8 @@ it("cluster restore prints the command without a lost host, but not without one 
   cluster.kill("c");
   const { err } = await expectRefusal(/cluster join/);
   const { exit } = await cluster.run(/^ {2}etcdctl cluster (.*)/m.exec(err)![1]!.split(" "));
-  expect([exit, cluster.events]).toEqual([0, RESTORED.filter((event) => !event.endsWith(" c"))]);
+  const replaced = [...onAll("stop etcd on", "ba"), ...onAll("write", "ab"), ...onAll("start etcd on", "ab")];
+  expect([exit, cluster.events]).toEqual([0, replaced]);
 });
 
 it("cluster restore leaves out a reinstalled kubeadm node, and says how to add it", async () => {
