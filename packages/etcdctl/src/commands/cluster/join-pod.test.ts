@@ -238,11 +238,20 @@ it("cluster join removes the uploads of other runs only when it holds the pod, a
   expect([(await pods.run(JOIN)).exit, removals().length]).toEqual([0, 1]);
 });
 
-it("cluster join does not advise a repetition if a start script has made etcd list the learner as a voter", async () => {
+it("cluster join fails each time if a start script makes etcd list the learner as a voter", async () => {
+  for (const _ of [1, 2]) {
+    at("start", () => set(cluster.history.members[2], { isLearner: false }));
+    const { exit, err } = await pods.run(JOIN);
+    expect([exit, voters()]).toEqual([1, ["a", "b"]]);
+    expect(err).toMatch(/has not promoted it.*was removed again/s);
+  }
+  expect([(await pods.run(JOIN)).exit, voters()]).toEqual([0, ["a", "b", "c"]]);
+});
+
+it("cluster join accepts a learner that somebody else has promoted, if etcd cannot list it wrongly", async () => {
+  for (const host of cluster.hosts.values()) set(host.process ?? host, { version: "3.5.31" });
   at("start", () => set(cluster.history.members[2], { isLearner: false }));
-  const { exit, err } = await pods.run(JOIN);
-  expect([exit, cluster.events]).toEqual([1, JOINED.slice(0, -1)]);
-  expect(err).toMatch(/has not promoted it.*etcdctl member remove \w+\n$/s);
+  expect([(await pods.run(JOIN)).exit, cluster.events, voters()]).toEqual([0, JOINED.slice(0, -1), ["a", "b", "c"]]);
 });
 
 it.each([

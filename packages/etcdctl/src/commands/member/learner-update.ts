@@ -10,7 +10,7 @@ interface Update {
   readonly urls: string;
 }
 
-function forgetsLearners(version: string): boolean {
+export function forgetsLearners(version: string): boolean {
   const [major, minor = 0, patch = 0] = version.split(".").map((part) => Number.parseInt(part, 10));
   return major === 3 && (minor < 5 || (minor === 5 && patch < 31) || (minor === 6 && patch < 12));
 }

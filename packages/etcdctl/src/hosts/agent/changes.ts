@@ -32,7 +32,8 @@ export interface Admission extends At {
   readonly oldId: string | undefined;
   readonly name: string;
   readonly urls: string;
-  readonly isDryRun: boolean;
+  /** The last step to take. */
+  readonly upTo: "checks" | "removal" | "addition";
 }
 
 /** Makes the checks of `member replace`, removes the old member, and adds a learner. Returns its ID. */
@@ -49,9 +50,11 @@ export async function admit(request: Admission, context: CommandContext): Promis
   checkNewMember(replacement);
   (await replacementRequirement(await MemberMetrics.open(connected, []), found, replacement))(found);
   await checkPeerAddresses(members, replacement);
-  if (request.isDryRun) return null;
+  if (request.upTo === "checks") return null;
 
   if (old) await untilHealthy(() => client.call(Cluster.methods.memberRemove, { id: old.id }, { timeoutMs }));
+  if (request.upTo === "removal") return null;
+
   const learner = { peerUrls: checkedUrls(urls), isLearner: true };
   const { member } = await untilHealthy(() => client.call(Cluster.methods.memberAdd, learner, { timeoutMs }));
   return hexId(member?.id ?? 0n);

@@ -142,11 +142,14 @@ export const VERBS: Handlers = {
 
   admit(place, request) {
     const history = leading(place, request);
-    if (request.isDryRun) return null;
-    const { name, oldId, urls } = request;
+    const { name, oldId, urls, upTo } = request;
+    if (upTo === "checks") return null;
+    history.members = history.members.filter((member) => member.id !== oldId);
+    if (upTo === "removal") return null;
+
     const id = `${name}${place.cluster.events.length}`;
     const learner = { ...recordOf("", id), peerUrls: [urls], clientUrls: [], isLearner: true };
-    history.members = [...history.members.filter((member) => member.id !== oldId), learner];
+    history.members = [...history.members, learner];
     place.cluster.happen(`admit ${name}`);
     return id;
   },
