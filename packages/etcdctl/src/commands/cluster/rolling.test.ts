@@ -95,10 +95,22 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     await expectEnd(line, /systemd on a has rejected the unit etcd/);
   });
 
-  it("names the reload if it refuses a unit that has been corrected since systemd has loaded it", async () => {
+  it("reloads a unit that has been corrected since systemd has loaded it, except in a dry run", async () => {
     host("a").moreSettings = { shadowed: ["ETCD_NAME in /e"] };
     host("a").unitEdit = () => Object.assign(host("a"), { moreSettings: {} });
-    await expectEnd(line, /and its flag.*on a needs a reload.*\n {2}systemctl daemon-reload\n/s);
+    await expectEnd(`${line} --dry-run`, /and its flag.*on a needs a reload.*\n {2}systemctl daemon-reload\n/s);
+    expect((await expectSuccess(line)).out).toContain("Reloading systemd on a");
+  });
+
+  it("stops nothing if the reload leaves an obstacle, and reloads nothing unasked without one", async () => {
+    host("b").unitEdit = () => edit("b", FORCE);
+    await cluster.run(line, { answer: "n" });
+    expect(host("b").unitEdit).toBeDefined();
+    host("a").moreSettings = { shadowed: ["ETCD_NAME in /e"] };
+    await expectEnd(line, /and its flag.*force-new-cluster/s);
+  });
+
+  it("names the reload for a unit that systemd has rejected", async () => {
     host("a").unit("etcd")["LoadState"] = "bad-setting";
     await expectEnd(line, /has rejected the unit.*systemctl daemon-reload/s);
   });
