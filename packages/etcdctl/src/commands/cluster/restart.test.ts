@@ -3,7 +3,8 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { expect, it } from "vitest";
+import { text } from "node:stream/consumers";
+import { expect, it, onTestFinished } from "vitest";
 import { RUN } from "./restart.ts";
 
 it.runIf(process.platform === "linux")("the command of --run finishes although nobody reads its output", async () => {
@@ -14,3 +15,18 @@ it.runIf(process.platform === "linux")("the command of --run finishes although n
   await once(child, "exit");
   expect(fs.readdirSync(folder.path)).toContain("done");
 });
+
+it.runIf(process.platform === "linux")(
+  "the command of --run says that it waits for that of an earlier run",
+  async () => {
+    using folder = fs.mkdtempDisposableSync(path.join(os.tmpdir(), "run-"));
+    const earlier = spawn("flock", ["lock", "sh", "-c", "echo held; cat"], { cwd: folder.path });
+    onTestFinished(() => void earlier.stdin.end());
+    await once(earlier.stdout, "data");
+
+    const child = spawn("sh", ["-c", RUN, "sh", "lock", "echo done", ""], { cwd: folder.path });
+    expect(String(await once(child.stdout, "data"))).toMatch(/^Waiting for the command of an earlier run.*\n$/);
+    earlier.stdin.end();
+    expect(await text(child.stdout)).toMatch(/^done\n/);
+  },
+);

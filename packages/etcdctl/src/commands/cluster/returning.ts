@@ -52,7 +52,10 @@ export async function startAgain(session: Session, machine: Machine, units: read
   const { address, host, runner, dataDir } = machine;
   const attempt = async (): Promise<StartWatch> => {
     // A job may have outlived a lost connection.
-    await host.run(["flock", dataDir, "true"]);
+    if (!(await host.succeeds(["flock", "-n", dataDir, "true"]))) {
+      session.say(sentence(`Waiting for a job that still uses ${dataDir} on ${address}`));
+      await host.run(["flock", dataDir, "true"]);
+    }
     const watch = await runner.watchStart(host);
     await startUnits(host, units);
     return watch;

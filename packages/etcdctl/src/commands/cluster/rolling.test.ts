@@ -115,6 +115,11 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     await expectEnd(line, /has rejected the unit.*systemctl daemon-reload/s);
   });
 
+  it("says so if a job of an earlier run holds up the start", async () => {
+    host("a").failing = /^flock -n /;
+    expect((await expectSuccess(line)).out).toMatch(/Waiting for a job that still uses \S+ on a\n/);
+  });
+
   it("lets etcd 3.3 have a setting twice, because it only warns", async () => {
     for (const each of cluster.hosts.values()) {
       Object.assign(each, { version: "3.3.27", moreSettings: { shadowed: ["ETCD_NAME in /e"] } });

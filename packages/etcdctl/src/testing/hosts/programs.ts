@@ -147,7 +147,7 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     return program(call, args);
   },
   env: (call, args) => runProgram(call, args.slice(args.findIndex((word) => !/^(?:-u|[A-Z_]+(?:=.*)?)$/.test(word)))),
-  flock: (call, args) => runProgram(call, args.slice(1)),
+  flock: (call, args) => runProgram(call, args.slice(args[0] === "-n" ? 2 : 1)),
   timeout: (call, args) => runProgram(call, args.slice(1)),
   cat({ host }, args) {
     const file = args.at(-1) ?? "";
