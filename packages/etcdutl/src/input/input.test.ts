@@ -83,6 +83,16 @@ it("every command reads a snapshot in gzip, zip and tar, whatever the file is ca
   }
 });
 
+it("a tar archive is read also if its database begins at the offset of a page", async () => {
+  const { at, put, bytes } = setUp(3);
+  const tar = tarOf([
+    ["etcd.conf", Buffer.alloc(4096 - 2 * 512)],
+    ["s.db", bytes],
+  ]);
+  const expected = await run(["snapshot", "status", at("s.db")]);
+  expect(await run(["snapshot", "status", put(tar)])).toEqual({ ...expected, code: 0 });
+});
+
 it("a compressed file of many chunks is read to its end", { tags: ["slow"] }, async () => {
   const { at, put } = setUp();
   const random = (i: number) => createHash("shake256", { outputLength: 100_000 }).update(`${i}`).digest("base64");
