@@ -427,6 +427,13 @@ describe("cluster restart", () => {
     expect((await expectSuccess(WITH_RUN)).out).toMatch(/etcd 3.5.30 -> etcd 3.5.31.*are restarted.\n$/s);
   });
 
+  it("does not call a release unchanged that a script hides, as the unit of etcd-ts does", async () => {
+    host("a").moreSettings = { doubt: "the unit etcd starts /bin/sh", isEtcd: false };
+    const { out } = await expectSuccess("restart --run=fix a");
+    expect(out).toContain("a serves again. Its version of etcd and its settings are as before.");
+    expect(out).not.toContain("neither a release");
+  });
+
   it("shows the last state of a progress line, and no escape code", async () => {
     const { out } = await expectSuccess(["restart", "--run=echo 5%\r50%\r100%\r\nname\tsize\x1b[2J", "a"]);
     expect(out).toContain("\n  100%\n  name\tsize\\x1b[2J\n");
