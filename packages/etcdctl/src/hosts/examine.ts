@@ -21,6 +21,13 @@ export const NO_MANIFEST = new Settings({
   doubt: `${ETCD_MANIFEST} is missing`,
 });
 
+/** What an earlier run has found out about a host. No process shows it once etcd has stopped. */
+export interface Noted extends Partial<Pick<Machine, "dataDir" | "walDir">> {
+  /** The host, as it was typed. */
+  readonly host?: string;
+  readonly unit?: string;
+}
+
 interface Seen extends Equipped, Processes {
   readonly address: string;
   /** Of etcd's static pod. */
@@ -166,10 +173,19 @@ async function withHolder(seen: Seen, dataDir: string): Promise<Seen> {
   return { ...seen, members: seen.members.map((each) => ({ ...each, isHolder: true })) };
 }
 
-/** @param unitName undefined unless the user has named it @throws HostError if stopping its unit would not stop that etcd */
-export async function examine(operand: Operand, at: Equipped, unitName: string | undefined): Promise<Machine> {
+/**
+ * @param unitName undefined unless the user has named it
+ * @param noted the directories of an earlier run, for a member that it has stopped, and whose settings are unknown
+ * @throws HostError if stopping its unit would not stop that etcd
+ */
+export async function examine(
+  operand: Operand,
+  at: Equipped,
+  unitName: string | undefined,
+  noted?: Noted,
+): Promise<Machine> {
   const first = await look(operand, at, unitName);
-  const dataDir = operand.dataDir || (await findDataDir(first));
+  const dataDir = operand.dataDir || (await findDataDir(first)) || (noted?.dataDir ?? "");
   const seen = dataDir === operand.dataDir ? first : await withHolder(first, dataDir);
 
   const own = seen.members.find(({ isHolder }) => isHolder);
@@ -179,7 +195,7 @@ export async function examine(operand: Operand, at: Equipped, unitName: string |
     findApiServers(seen, runner),
   ]);
   const settings = next.or(running);
-  const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : undefined);
+  const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : noted?.walDir);
   const [data, release] = await Promise.all([
     readMember({ ...at, dataDir, walDir }),
     runner.releaseOf(at.host, settings),

@@ -37,13 +37,11 @@ export async function openSite(session: Session, options: SiteOptions, steps: Op
   if (unreached[0] && !steps.requireHosts) throw unreached[0].error;
   const noted = await steps.afterLogin?.(reached.map(({ host }) => host));
 
-  const examined = await session
-    .examine(reached, (address) => options.unit ?? noted?.find(({ host }) => host === address)?.unit)
-    .catch((error: unknown) => {
-      if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
-      const command = commandLine(options.commandWith(error.dataDir));
-      throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
-    });
+  const examined = await session.examine(reached, options.unit, noted ?? []).catch((error: unknown) => {
+    if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
+    const command = commandLine(options.commandWith(error.dataDir));
+    throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
+  });
   const machines = steps.requireHosts?.(examined, unreached) ?? examined;
   for (const machine of machines) requireUnit(machine);
 

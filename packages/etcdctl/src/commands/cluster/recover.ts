@@ -224,7 +224,7 @@ export class ClusterRecovery {
     const { machines, checker } = this.#site;
     const clients = await findClients(machines, this.#options.stopUnits, checker);
     const units = await onAll(clients.hosts, async (found) => {
-      const { address, host, runner, data } = found.machine;
+      const { address, host, runner, data, dataDir, walDir } = found.machine;
       const earlier = this.#note?.units.find((each) => each.host === address);
       const { held, restarted } = withEarlier(found, earlier);
       const running = data.isRunning
@@ -234,6 +234,8 @@ export class ClusterRecovery {
         member: identityOf(found.machine).name,
         host: address,
         unit: runner.unit.name,
+        dataDir,
+        walDir,
         held,
         restarted,
         ran: [...new Set([...(earlier?.ran ?? []), ...running])],

@@ -213,6 +213,13 @@ it.each([SNAPSHOT, OTHER_SNAPSHOT])(
   },
 );
 
+it("cluster restore goes on in the directories that only the processes of the first run have shown", async () => {
+  for (const each of all()) each.moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
+  await restoreAllButC();
+  const { exit, err } = await restore();
+  expect([exit, cluster.events], err).toEqual([0, ["write c", ...onAll("start etcd on")]]);
+});
+
 it("cluster restore starts the units that an earlier run has stopped", async () => {
   host("a").unit("etcd")["WantedBy"] = "api.service";
   host("a").unit("api")["ActiveState"] = "active";
