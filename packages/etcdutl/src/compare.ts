@@ -17,10 +17,10 @@ import type { ToolIo } from "./context.ts";
 import { hex } from "./print.ts";
 import { withoutSuspicion } from "./verify-losses.ts";
 
-/** Returns an empty text for a directory that has nothing. */
+/** Returns an empty text for a directory that has nothing but data that was given up earlier. */
 async function trace(dataDir: string, walDir: string): Promise<string> {
   const dir = { dataDir, walDir };
-  if (!fs.statSync(dataDir, { throwIfNoEntry: false }) || verifyBareDir(dir)) return "";
+  if (!fs.statSync(dataDir, { throwIfNoEntry: false }) || verifyBareDir(dir, { ignoresKept: true })) return "";
   try {
     return await traceOfStopped(dir, await withoutSuspicion(await verifyDataDir(dir), { ...dir, source: dataDir }, {}));
   } catch (error) {
