@@ -5,6 +5,7 @@ import { Checker } from "../../hosts/checker.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
 import { type Machine, requireUnit } from "../../hosts/machine.ts";
+import { editedUnit } from "../../hosts/next-start.ts";
 import { stops } from "../../hosts/obstacles.ts";
 import { freeBytesOn } from "../../hosts/room.ts";
 import { lastErrorIn, type Runner } from "../../hosts/runner.ts";
@@ -79,7 +80,11 @@ async function withoutTools(reached: Reached, unitName: string | undefined, erro
 async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
   const { machine, status, unread } = seen;
   const side = sides.find(({ hosts }) => hosts.includes(seen));
-  if (!side) return unread ? [causeOf(unread)] : [];
+  if (!side) {
+    // A join keeps whatever is there, such as a member that was set aside.
+    const mayJoin = sides.some(({ hasLeader }) => hasLeader) && !machine.data.isRunning;
+    return unread ? [{ ...causeOf(unread), ...(mayJoin && { effect: undefined }) }] : [];
+  }
   requireUnit(machine);
 
   const running = [
@@ -97,7 +102,7 @@ async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
     status?.version ?? side.hosts.find(isServing)?.status?.version,
   );
   const situation = machine.data.isRunning ? "running" : "stopped";
-  return obstacles.map((each) => ({
+  return [...obstacles, ...editedUnit(machine)].map((each) => ({
     text: each.text,
     details: each.details,
     effect: stops(each, situation) ? "blocked" : undefined,

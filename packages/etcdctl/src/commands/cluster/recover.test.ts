@@ -107,6 +107,18 @@ describe("cluster doctor", () => {
       /b last exited with: no: why/,
     ],
     ["one is empty", () => wipe("b"), "join b"],
+    [
+      "one is set aside",
+      () => [wipe("b"), Object.assign(host("b"), { failing: /__trace/ })],
+      "join b",
+      /cannot read b/,
+    ],
+    [
+      "systemd has not loaded an edit",
+      () => Object.assign(host("b"), { unitEdit() {} }),
+      "doctor a b c",
+      /systemd on b needs a reload/,
+    ],
     ["one is damaged", () => [cluster.kill("b"), setData("b", { defect: "damaged" })], "join b"],
     ["one was removed", () => [cluster.kill("b"), cluster.history.members.splice(1, 1)], "join b"],
     [
