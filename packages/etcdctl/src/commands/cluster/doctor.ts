@@ -29,7 +29,7 @@ interface Cause {
   readonly text: string;
   readonly details?: Report;
   /** What it means for the next step. */
-  readonly effect?: "full" | "blocked" | "exited" | "rolled back" | undefined;
+  readonly effect?: "full" | "blocked" | "exited" | "rolled back" | "not loaded" | undefined;
 }
 
 interface Finding {
@@ -82,7 +82,7 @@ async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
   const side = sides.find(({ hosts }) => hosts.includes(seen));
   if (!side) {
     // A join keeps whatever is there, such as a member that was set aside.
-    const mayJoin = sides.some(({ hasLeader }) => hasLeader) && !machine.data.isRunning;
+    const mayJoin = sides.some(({ hasLeader, hasKeys }) => hasLeader && hasKeys) && !machine.data.isRunning;
     return unread ? [{ ...causeOf(unread), ...(mayJoin && { effect: undefined }) }] : [];
   }
   requireUnit(machine);
@@ -102,7 +102,7 @@ async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
     status?.version ?? side.hosts.find(isServing)?.status?.version,
   );
   const situation = machine.data.isRunning ? "running" : "stopped";
-  return [...obstacles, ...editedUnit(machine)].map((each) => ({
+  return obstacles.map((each) => ({
     text: each.text,
     details: each.details,
     effect: stops(each, situation) ? "blocked" : undefined,
@@ -120,7 +120,10 @@ async function withTools(seen: Seen, outage: Outage): Promise<Finding> {
   const [silence] = data.isRunning && !seen.status && found.length === 0 ? (seen.view?.failures ?? []) : [];
   const silent =
     silence === undefined ? [] : [{ text: `etcd on ${machine.address} runs, but does not answer at ${silence}` }];
-  return { row: { ...rowOf(seen, outage.sides), freeBytes }, causes: [...found, ...silent, ...causes] };
+  const edits = ("unit" in runner.source ? editedUnit(machine) : []).map(
+    ({ text, details }): Cause => ({ text, details, effect: "not loaded" }),
+  );
+  return { row: { ...rowOf(seen, outage.sides), freeBytes }, causes: [...found, ...silent, ...causes, ...edits] };
 }
 
 const clusterCauses = ({ sides }: Outage): Cause[] =>
@@ -182,6 +185,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
     blocked: having("blocked"),
     exited: having("exited"),
     rolledBack: having("rolled back"),
+    notLoaded: having("not loaded"),
     unfinished: unfinished instanceof HostError ? undefined : unfinished,
     commandOf,
     etcdctl: (...args) => [...programWords(session.context), ...args],

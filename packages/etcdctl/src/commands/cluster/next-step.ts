@@ -36,6 +36,8 @@ export interface Facts extends Outage {
   readonly exited: readonly string[];
   /** The hosts whose etcd has exited because its log lacks entries that it had acknowledged. */
   readonly rolledBack: readonly string[];
+  /** The hosts whose systemd needs a reload, so that their next start is unknown. */
+  readonly notLoaded: readonly string[];
   /** The command that was interrupted, or still runs, after it has kept its plan. */
   readonly unfinished: "recover" | "restore" | undefined;
   readonly commandOf: CommandOf;
@@ -61,7 +63,7 @@ function canStart(seen: Seen, { hosts, hasLeader, members }: Side, { rolledBack 
 }
 
 function withLeader(side: Side, facts: Facts): Step {
-  const { commandOf, operands, unreached, etcdctl } = facts;
+  const { commandOf, operands, unreached, notLoaded, etcdctl } = facts;
   const lost = facts.hosts.find((seen) => !canStart(seen, side, facts));
   if (lost) {
     const { address, runner } = lost.machine;
@@ -92,6 +94,12 @@ function withLeader(side: Side, facts: Facts): Step {
       "reach",
       "All members serve. To see whether all would start again, make the login work on each, and run:",
       commandOf("doctor", withAbsent(side, facts)),
+    );
+  if (notLoaded.length > 0)
+    return step(
+      "fix",
+      `All members serve. To see whether all would start again, reload systemd on ${notLoaded.join(", ")}, and run:`,
+      commandOf("doctor", operands),
     );
   return {
     kind: "none",

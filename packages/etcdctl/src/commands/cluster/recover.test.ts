@@ -119,6 +119,16 @@ describe("cluster doctor", () => {
       "doctor a b c",
       /systemd on b needs a reload/,
     ],
+    [
+      "two are empty, and need a reload",
+      () => [wipe("bc"), Object.assign(host("b"), { unitEdit() {} })],
+      "recover a b c",
+    ],
+    [
+      "two lead an empty cluster, and the third cannot be read",
+      () => [refound("bc", 1), cluster.kill("a"), Object.assign(host("a"), { failing: /__trace/ })],
+      "doctor a b c",
+    ],
     ["one is damaged", () => [cluster.kill("b"), setData("b", { defect: "damaged" })], "join b"],
     ["one was removed", () => [cluster.kill("b"), cluster.history.members.splice(1, 1)], "join b"],
     [
