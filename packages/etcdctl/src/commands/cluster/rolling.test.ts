@@ -107,7 +107,9 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     await cluster.run(line, { answer: "n" });
     expect(host("b").unitEdit).toBeDefined();
     host("a").moreSettings = { shadowed: ["ETCD_NAME in /e"] };
+    host("a").unitEdit = () => edit("a", FORCE);
     await expectEnd(line, /and its flag.*force-new-cluster/s);
+    expect(host("b").unitEdit).toBeDefined();
   });
 
   it("names the reload for a unit that systemd has rejected", async () => {
