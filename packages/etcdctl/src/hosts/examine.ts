@@ -148,14 +148,17 @@ export function warningsAbout({ address, runner: { unit }, settings }: Machine):
   return warnings;
 }
 
-/** Takes two round trips for all that the choices above usually ask for. */
+/** Fetches ahead what the choices above usually ask for. */
 async function look({ address, dataDir }: Operand, at: Equipped, unitName: string | undefined): Promise<Seen> {
   const isNamed = unitName !== undefined;
-  const [processes, unit, etcdServices, apiServices] = await Promise.all([
+  // No more than three at once, because a hardened sshd allows few sessions, and the lock has one.
+  const [processes, etcdServices, { unit, apiServices }] = await Promise.all([
     askHost(at, "processes", { dataDir }),
-    showUnit(at.host, unitName ?? DEFAULT_UNIT),
     isNamed ? [] : listServices(at.host, "*etcd*"),
-    listServices(at.host, "*kube-apiserver*"),
+    showUnit(at.host, unitName ?? DEFAULT_UNIT).then(async (shown) => ({
+      unit: shown,
+      apiServices: await listServices(at.host, "*kube-apiserver*"),
+    })),
   ]);
   const read = await readAhead(at, [
     ...[ETCD_MANIFEST, API_SERVER_MANIFEST].map((manifest) => ({ manifest })),
@@ -195,7 +198,8 @@ export async function examine(
     findApiServers(seen, runner),
   ]);
   const settings = next.or(running);
-  const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : noted?.walDir);
+  const notedWalDir = noted?.dataDir === dataDir ? noted.walDir : undefined;
+  const walDir = own?.walDir ?? (settings.isKnown ? settings.file("wal-dir") : notedWalDir);
   const [data, release] = await Promise.all([
     readMember({ ...at, dataDir, walDir }),
     runner.releaseOf(at.host, settings),
