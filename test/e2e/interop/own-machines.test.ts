@@ -111,7 +111,9 @@ describe.skipIf(!hasMachines || !realBin)("members in network namespaces", () =>
     await nodes[2]?.member.stop();
     for (const { job } of nodes.slice(0, 2)) expect(await job(1)).toMatch(/Error: member \w+ \(m2\)/);
     expect(pausesOf(nodes)).toEqual(pauses);
-    expect(await first.sh("etcdctl-ts doctor --interval=2s", 1)).not.toMatch(/copy|replace/);
+    // Only the stopped member may get the advice for lost data, which it does if the first one leads.
+    const findings = (await first.sh("etcdctl-ts doctor --interval=2s", 1)).split("\n\n");
+    for (const text of findings) expect(text).not.toMatch(text.includes("m2: no answer") ? /copy/ : /copy|replace/);
   });
 
   it("the manual, and the printed advice, each lead from NOSPACE to accepted writes", async () => {
