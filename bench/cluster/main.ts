@@ -5,6 +5,7 @@ import { realBin, temporaryFolder } from "../../test/e2e/harness/processes.ts";
 import { PRODUCTION_BYTES } from "../../test/e2e/harness/production-data.ts";
 import { productionSnapshot } from "../../test/e2e/harness/production-snapshot.ts";
 import { hasSshHosts } from "../../test/e2e/harness/ssh-hosts.ts";
+import { median } from "../side-by-side/report.mjs";
 import { JOBS, type Job } from "./jobs.ts";
 import { type Setting, Stage, type Timing } from "./stage.ts";
 
@@ -25,8 +26,7 @@ const SETTINGS: readonly Setting[] = [
 const row = (...cells: readonly string[]): void => console.log(`| ${cells.join(" | ")} |`);
 
 function medianOf(timings: readonly Timing[], field: keyof Timing): number | undefined {
-  const sorted = timings.flatMap((each) => each[field] ?? []).sort((a, b) => a - b);
-  return sorted[sorted.length >> 1];
+  return median(timings.map((each) => each[field]));
 }
 
 async function measureJob(stage: Stage, { emptied = "", command, byHand }: Job, rounds: number): Promise<string[]> {
