@@ -1,5 +1,5 @@
 import fs from "node:fs";
-import { gzipSync } from "node:zlib";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { run, temporaryFolder, writeChanges, writeSnapshot } from "../../testing/harness.ts";
 
@@ -18,10 +18,10 @@ it.each([
   expect(fs.readdirSync(folder)).toEqual(["s.db"]);
 });
 
-function snapshotWith(keys: number) {
+function snapshotWith(keys: number, pack: (bytes: Buffer) => Buffer = gzipSync) {
   const file = `${temporaryFolder()}/source.db`;
   writeSnapshot(file, keys);
-  return { file, packed: gzipSync(fs.readFileSync(file)) };
+  return { file, packed: pack(fs.readFileSync(file)) };
 }
 
 it("snapshot save keeps an earlier file that has a later revision", async () => {
@@ -57,14 +57,17 @@ it("snapshot save reads an earlier gzip file even if TMPDIR is unusable", async 
   expect([result, fs.readdirSync(folder)]).toEqual([{ code: 0, out: "", err: "" }, ["s.gz"]]);
 });
 
-it("snapshot save stores compressed standard input as it is, if it is whole, by the same rule", async () => {
+it.each([
+  ["s.gz", gzipSync],
+  ["s.zst", zstdCompressSync],
+])("snapshot save stores compressed standard input as %s, if it is whole, by the same rule", async (target, pack) => {
   const folder = temporaryFolder();
-  const save = (input: Buffer) => run(["snapshot", "save", `${folder}/s.gz`, "--from", "-"], {}, [input]);
+  const save = (input: Buffer) => run(["snapshot", "save", `${folder}/${target}`, "--from", "-"], {}, [input]);
   const stored = () => fs.readdirSync(folder).map((name) => fs.readFileSync(`${folder}/${name}`));
-  const [wiped, first, second] = [snapshotWith(1).packed, snapshotWith(4).packed, snapshotWith(5).packed];
+  const [wiped, first, second] = [1, 4, 5].map((keys) => snapshotWith(keys, pack).packed);
   for (const input of [first, second]) expect(await save(input)).toEqual({ code: 0, out: "", err: "" });
 
-  const wrongHash = gzipSync(fs.readFileSync(snapshotWith(9).file).fill(0, 9000, 9001).fill(1, 9001, 9002));
+  const wrongHash = pack(fs.readFileSync(snapshotWith(9).file).fill(0, 9000, 9001).fill(1, 9001, 9002));
   for (const input of [second.subarray(0, -4), wrongHash, Buffer.alloc(0)]) expect((await save(input)).code).toBe(1);
   expect(stored()).toEqual([second]);
 
