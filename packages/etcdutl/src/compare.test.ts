@@ -17,5 +17,7 @@ it.each([
   fs.mkdirSync(path.dirname(path.join(dataDir, name)), { recursive: true });
   fs.renameSync(path.join(dataDir, "member"), path.join(dataDir, name));
 
-  expect(await run([TRACE_ARGUMENT, dataDir, ""])).toMatchObject({ code, out: "" });
+  const result = await run([TRACE_ARGUMENT, dataDir, ""]);
+  expect(result).toMatchObject({ code, out: "" });
+  expect(result.err.includes(name.split("/")[0]!)).toBe(code === 1);
 });

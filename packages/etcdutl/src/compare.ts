@@ -5,6 +5,8 @@ import {
   type Copy,
   compareTraces,
   DataDirLockedError,
+  NoDatabaseError,
+  OfflineError,
   offlineErrorText,
   traceOfRunning,
   traceOfStopped,
@@ -17,6 +19,15 @@ import type { ToolIo } from "./context.ts";
 import { hex } from "./print.ts";
 import { withoutSuspicion } from "./verify-losses.ts";
 
+/** Names what a directory has in the place of a member, such as `member.old`. */
+function withEntries(error: NoDatabaseError, dataDir: string): OfflineError {
+  const entries = fs.readdirSync(dataDir);
+  if (entries.length === 0 || entries.includes("member")) return error;
+  return new OfflineError(`${error.message}. The directory has no \`member\`, but has ${entries.join(", ")}`, {
+    cause: error,
+  });
+}
+
 /** Returns an empty text for a directory that has nothing but data that was given up earlier. */
 async function trace(dataDir: string, walDir: string): Promise<string> {
   const dir = { dataDir, walDir };
@@ -25,7 +36,7 @@ async function trace(dataDir: string, walDir: string): Promise<string> {
     return await traceOfStopped(dir, await withoutSuspicion(await verifyDataDir(dir), { ...dir, source: dataDir }, {}));
   } catch (error) {
     if (error instanceof DataDirLockedError) return traceOfRunning(dir);
-    throw error;
+    throw error instanceof NoDatabaseError ? withEntries(error, dataDir) : error;
   }
 }
 
