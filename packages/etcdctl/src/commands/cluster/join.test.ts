@@ -22,6 +22,11 @@ it("cluster join replaces a member, keeps its data, leaves no copy, and then cha
   expect([[...host.disks.values()].includes(old!), host.files.size, voters()]).toEqual([true, 0, ["b", "c", "a"]]);
 });
 
+it("cluster join opens no more than four sessions at once, because a hardened sshd allows few", async () => {
+  expect((await cluster.run("join a")).exit).toBe(0);
+  expect(host.sessions.max).toBeLessThanOrEqual(4);
+});
+
 it("cluster join changes nothing in a dry run, or if the operator says no", async () => {
   expect((await cluster.run("join a --dry-run --yes")).exit).toBe(0);
   expect([(await cluster.run("join a", { answer: "n" })).exit, cluster.events]).toEqual([1, []]);

@@ -220,6 +220,19 @@ it("cluster restore goes on in the directories that only the processes of the fi
   expect([exit, cluster.events], err).toEqual([0, ["write c", ...onAll("start etcd on")]]);
 });
 
+it.each([
+  ["c", true],
+  ["c:/other", false],
+])("cluster restore of %s uses the WAL directory of the first run only with its data directory", async (c, isUsed) => {
+  for (const each of all()) each.moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
+  host("c").processFacts = { walDir: "/wal" };
+  await restoreAllButC();
+  host("c").programs.length = 0;
+  await restore(`a b ${c} --dry-run`);
+  const check = host("c").programs.find((line) => line.includes("check member"));
+  expect(check?.includes("--wal-dir=/wal")).toBe(isUsed);
+});
+
 it("cluster restore starts the units that an earlier run has stopped", async () => {
   host("a").unit("etcd")["WantedBy"] = "api.service";
   host("a").unit("api")["ActiveState"] = "active";

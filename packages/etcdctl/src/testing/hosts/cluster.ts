@@ -135,6 +135,9 @@ export class FakeCluster implements Network {
     if (host.lost?.test(line)) throw new HostError(`the connection to ${host.address} is lost`);
     if (host.failing?.test(line)) return { code: 1, stdout: "", stderr: "it fails" };
     const read = () => text(Readable.from(options.input ?? []));
+    const { sessions } = host;
+    sessions.max = Math.max(sessions.max, ++sessions.open);
+    using _ = { [Symbol.dispose]: () => void sessions.open-- };
     const result = await runProgram({ cluster: this, host, read, write: options.onOutput }, words);
     if (options.output) await pipeline([result.stdout], options.output);
     return result;

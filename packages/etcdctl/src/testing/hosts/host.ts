@@ -47,6 +47,8 @@ export class FakeHost {
   lost: RegExp | undefined;
   /** The command line of each program that has run. */
   readonly programs: string[] = [];
+  /** The programs that run now, and the most that have run at once. Each takes a session of SSH. */
+  readonly sessions = { open: 0, max: 0 };
   readonly files = new Map<string, string>();
   system: string | undefined;
   freeKb = 10_000_000;
