@@ -13,7 +13,7 @@ const ALL = "10.0.0.1 10.0.0.2 10.0.0.3";
 /** For the scripts. They also have SNAPSHOT, and the folder REAL with etcd's programs. */
 export const FUNCTIONS = `set -e
 ssh() { command ssh -o ControlMaster=auto -o ControlPersist=1 -S "$PWD/%h" "$@"; }
-retry() { until "$@"; do sleep 0.1; done; }
+retry() { until "$@"; do [ $SECONDS -lt 600 ] || exit 1; sleep 0.1; done; }
 healthy() { retry $REAL/etcdctl endpoint health --command-timeout=1s; }
 on_a() { ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 $REAL/etcdctl "$@"; }
 on_all() { local pids=() pid host; for host in ${ALL}; do "$@" $host & pids+=($!); done; for pid in \${pids[@]}; do wait $pid; done; }
