@@ -5,6 +5,7 @@ import {
   type Copy,
   compareTraces,
   DataDirLockedError,
+  KEPT_PREFIX,
   NoDatabaseError,
   OfflineError,
   offlineErrorText,
@@ -19,13 +20,11 @@ import type { ToolIo } from "./context.ts";
 import { hex } from "./print.ts";
 import { withoutSuspicion } from "./verify-losses.ts";
 
-/** Names what a directory has in the place of a member, such as `member.old`. */
-function withEntries(error: NoDatabaseError, dataDir: string): OfflineError {
-  const entries = fs.readdirSync(dataDir);
-  if (entries.length === 0 || entries.includes("member")) return error;
-  return new OfflineError(`${error.message}. The directory has no \`member\`, but has ${entries.join(", ")}`, {
-    cause: error,
-  });
+/** Names what may be the missing member, such as `member.old`. */
+function withRenamedMembers(error: NoDatabaseError, dataDir: string): OfflineError {
+  const names = fs.readdirSync(dataDir).filter((name) => /^member./.test(name) && !name.startsWith(KEPT_PREFIX));
+  if (names.length === 0) return error;
+  return new OfflineError(`${error.message}. The member's data may be in ${names.join(" or ")}`, { cause: error });
 }
 
 /** Returns an empty text for a directory that has nothing but data that was given up earlier. */
@@ -36,7 +35,7 @@ async function trace(dataDir: string, walDir: string): Promise<string> {
     return await traceOfStopped(dir, await withoutSuspicion(await verifyDataDir(dir), { ...dir, source: dataDir }, {}));
   } catch (error) {
     if (error instanceof DataDirLockedError) return traceOfRunning(dir);
-    throw error instanceof NoDatabaseError ? withEntries(error, dataDir) : error;
+    throw error instanceof NoDatabaseError ? withRenamedMembers(error, dataDir) : error;
   }
 }
 
