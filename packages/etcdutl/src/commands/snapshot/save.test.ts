@@ -64,7 +64,8 @@ it.each([
   const folder = temporaryFolder();
   const save = (input: Buffer) => run(["snapshot", "save", `${folder}/${target}`, "--from", "-"], {}, [input]);
   const stored = () => fs.readdirSync(folder).map((name) => fs.readFileSync(`${folder}/${name}`));
-  const [wiped, first, second] = [1, 4, 5].map((keys) => snapshotWith(keys, pack).packed);
+  const packedWith = (keys: number) => snapshotWith(keys, pack).packed;
+  const [wiped, first, second] = [packedWith(1), packedWith(4), packedWith(5)];
   for (const input of [first, second]) expect(await save(input)).toEqual({ code: 0, out: "", err: "" });
 
   const wrongHash = pack(fs.readFileSync(snapshotWith(9).file).fill(0, 9000, 9001).fill(1, 9001, 9002));
@@ -75,11 +76,13 @@ it.each([
   expect(stored()).toEqual([wiped, second]);
 });
 
-it("snapshot save unpacks standard input for a name without .gz, and never compresses", async () => {
-  const folder = temporaryFolder();
-  const { file, packed } = snapshotWith(3);
-  await run(["snapshot", "save", `${folder}/s.db`, "--from", "-"], {}, [packed]);
-  await run(["snapshot", "save", `${folder}/s.gz`, "--from", "-"], {}, [fs.readFileSync(file)]);
-  const magics = fs.readdirSync(folder).map((name) => fs.readFileSync(`${folder}/${name}`).toString("hex", 16, 20));
-  expect(magics).toEqual(["edda0ced", "edda0ced"]);
+it.each([
+  ["gzip", "s.db", gzipSync, false],
+  ["gzip", "s.zst", gzipSync, true],
+  ["a plain snapshot", "s.gz", (bytes: Buffer) => bytes, true],
+])("snapshot save stores %s as a plain %s, and tells if that name misleads", async (_, name, pack, isNoted) => {
+  const file = `${temporaryFolder()}/${name}`;
+  const { code, err } = await run(["snapshot", "save", file, "--from", "-"], {}, [snapshotWith(3, pack).packed]);
+  expect([code, err.includes("is not compressed")]).toEqual([0, isNoted]);
+  expect(fs.readFileSync(file).toString("hex", 16, 20)).toBe("edda0ced");
 });
