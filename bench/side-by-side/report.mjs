@@ -41,6 +41,9 @@ export function summarize(row, runs) {
   const pairs = (read, list = ours) =>
     peer ? median(list.map((run, i) => (peer[i] && read(peer[i]) ? read(run) / read(peer[i]) : null))) : undefined;
   const ratio = pairs(row.figure);
+  // The two medians may be of different rounds, and would then contradict the ratio.
+  const round = peer?.findIndex((run, i) => row.figure(ours[i]) / row.figure(run) === ratio) ?? -1;
+  if (round >= 0) for (const kind of ["ours", "peer"]) kinds[kind].figure = row.figure(runs[kind][round]);
   const p99Ratio = pairs((run) => run.latencyMs?.p99);
   const cpuRatio = pairs((run) => (run.count > 0 ? run.serverCpuMs / run.count : undefined));
   const against = row.goalIs === "limit" ? kinds.ours.figure : ratio;
