@@ -7,7 +7,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, connect, putOp } from "@etcd-ts/client";
 import { Backup, storedRevision, tools } from "../../test/e2e/backup/harness.ts";
-import { Member, must, ourBin, temporaryFolder, until } from "../../test/e2e/harness/processes.ts";
+import { cleanEnvironment, Member, must, ourBin, temporaryFolder, until } from "../../test/e2e/harness/processes.ts";
 
 const WRITES_PER_SECOND = 5_000;
 const LOAD_SECONDS = 20;
@@ -37,7 +37,7 @@ function peakMegabytes(pid: number | undefined): number {
 
 async function timed(program: string, args: readonly string[]): Promise<{ seconds: number; megabytes: number }> {
   const startMs = performance.now();
-  const child = spawn(program, args, { stdio: "ignore" });
+  const child = spawn(program, args, { stdio: "ignore", env: cleanEnvironment({}) });
   let megabytes = 0;
   const timer = setInterval(() => {
     megabytes = Math.max(megabytes, peakMegabytes(child.pid));

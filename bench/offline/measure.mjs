@@ -3,7 +3,10 @@ import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import { text } from "node:stream/consumers";
+import { importSource } from "../../scripts/command-line.mjs";
 import { cpuOf } from "../generator/measure.mjs";
+
+const { cleanEnvironment } = await importSource("test/e2e/harness/processes.ts");
 
 const childOf = (pid) => Number.parseInt(fs.readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), 10);
 
@@ -13,7 +16,11 @@ export async function measureIn(folder, program, args) {
   execFileSync("sync");
   const isOnTerminal = program === "script";
   const started = process.hrtime.bigint();
-  const child = spawn(program, args, { stdio: [isOnTerminal ? "pipe" : "ignore", "ignore", "pipe"], cwd: folder });
+  const child = spawn(program, args, {
+    stdio: [isOnTerminal ? "pipe" : "ignore", "ignore", "pipe"],
+    cwd: folder,
+    env: cleanEnvironment({}),
+  });
   child.stdin?.write("y\n");
   let peakBytes = 0;
   let cpuSeconds = 0;
