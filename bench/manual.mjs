@@ -101,8 +101,8 @@ const failures = [];
 /** @type {(names: readonly string[]) => string} */
 const only = (names) => `--only=^(${names.join("|").replace(/[()]/g, "\\$&")})$`;
 
-/** @type {(flag: string) => string[]} */
-const dataAs = (flag) => (data ? [`--${flag}=${data}`] : []);
+/** @type {(flag: string, below?: string) => string[]} */
+const dataAs = (flag, below = "") => (data ? [`--${flag}=${path.join(data, below)}`] : []);
 
 /**
  * Shows and returns the output of a benchmark. The later ones still run if it fails.
@@ -143,7 +143,8 @@ await measureServer(SERVER_ROWS, "--seconds=3", ...dataAs("fixtures"));
 await measureServer(EVERYDAY_ROWS, "--rounds=1");
 await measureServer(LATENCY_ROWS);
 await measureTables(CLUSTER_ROWS, "cluster/run.ts", `--peer=${peer}`, ...dataAs("data"));
-await measureTables(COLD_ROWS, "cold/run.mjs", `--peer=${peer}`, ...dataAs("data"));
+// Its own folder, because its aged.db is not that of the tools' rows.
+await measureTables(COLD_ROWS, "cold/run.mjs", `--peer=${peer}`, ...dataAs("data", "cold"));
 for (const failure of failures) console.error(failure);
 if (failures.length > 0) process.exitCode = 1;
 else console.log("\nEvery row was measured.");
