@@ -239,7 +239,8 @@ const secondFaults = {
       );
       const request = { revision: modRevision, physical: true };
       await client.call(KV.methods.compact, request, { endpoint: a.endpoint, timeoutMs: 60_000 });
-      await client.maintenance.defragment({ endpoint: round.b.endpoint, timeoutMs: 60_000 });
+      // etcd does not always reuse the freed pages in time, and would then raise the alarm itself.
+      for (const { endpoint } of [a, round.b]) await client.maintenance.defragment({ endpoint, timeoutMs: 60_000 });
     }
     await round.persist(a, (options) => client.put("z", "", options));
   },
