@@ -135,3 +135,6 @@ export const pagesOfValue = (bytes: number, pageBytes: number): number =>
 
 /** Returns the size of the largest node whose value is stored in the leaf instead of in overflow pages. */
 export const nodeBytesMax = (pageBytes: number): number => (((pageBytes - PAGE_HEADER_BYTES) >> 1) & -2) - 2;
+
+/** Nodes begin at even offsets. */
+export const even = (bytes: number): number => (bytes + 1) & -2;

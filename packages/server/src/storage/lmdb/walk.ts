@@ -18,6 +18,7 @@ import {
   decodeLmdbMeta,
   decodeTree,
   EMPTY_TREE,
+  even,
   LmdbFileError,
   type LmdbMeta,
   LONG_VALUE_BYTES,
@@ -259,6 +260,7 @@ export class TreeCursor extends RowCursor {
   readonly #sumBytes: number;
   readonly #root: number | undefined;
   readonly #visit: PageVisitor | undefined;
+  readonly #checksLeafBytes: boolean;
   readonly #compare: typeof compareRanges;
   readonly #branches: Branch[] = [];
   readonly #ahead: ReadAhead;
@@ -281,6 +283,11 @@ export class TreeCursor extends RowCursor {
   isTree = false;
   /** Page of the current row's long value. */
   longPage: number | undefined;
+  /**
+   * A page whose nodes claim more bytes than it has. It can be read, but LMDB would destroy it with the next change.
+   * The leaves of the data tables are not checked, because a row's checksum covers its lengths.
+   */
+  overfullPage: number | undefined;
   branchPages = 0;
   leafPages = 0;
   overflowPages = 0;
@@ -295,6 +302,7 @@ export class TreeCursor extends RowCursor {
     this.#root = tree.root;
     this.#visit = visit;
     this.#ahead = readAheadOf(file, tree, { readsOverflow: true });
+    this.#checksLeafBytes = tree === file.meta.free || name === SUMS_MARK;
     this.#compare = tree === file.meta.free ? compareTransactions : compareRanges;
   }
 
@@ -358,6 +366,10 @@ export class TreeCursor extends RowCursor {
       fail(number, `its bounds ${lower} and ${upper} are invalid`);
     }
     const count = lower / 2;
+    const mayBeOverfull = flags === PAGE_BRANCH || (flags === PAGE_LEAF && this.#checksLeafBytes);
+    if (mayBeOverfull && bytesOfNodes(buffer, at, number) > pageBytes - PAGE_HEADER_BYTES - upper) {
+      this.overfullPage = number;
+    }
     if (flags === PAGE_LEAF) {
       this.#visit?.(number, 1);
       this.#ahead.atLeaf(number, this.#branches.length);
@@ -506,6 +518,18 @@ function nodeAt(buffer: Buffer, page: number, i: number, number: number): number
   const node = page + PAGE_HEADER_BYTES + offset;
   if (node + NODE_HEADER_BYTES > buffer.length) fail(number, `node ${i} reaches beyond the page`);
   return node;
+}
+
+function bytesOfNodes(buffer: Buffer, page: number, number: number): number {
+  const isLeaf = uint16At(buffer, page + 18) === PAGE_LEAF;
+  const count = uint16At(buffer, page + 20) / 2;
+  let bytes = 0;
+  for (let i = 0; i < count; i++) {
+    const node = nodeAt(buffer, page, i, number);
+    const valueBytes = uint16At(buffer, node + 4) === NODE_LONG ? LONG_VALUE_BYTES : buffer.readUInt32LE(node);
+    bytes += even(NODE_HEADER_BYTES + uint16At(buffer, node + 6) + (isLeaf ? valueBytes : 0));
+  }
+  return bytes;
 }
 
 function branchKey({ page, number }: Branch, i: number): Buffer {

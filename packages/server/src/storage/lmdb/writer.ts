@@ -18,6 +18,7 @@ import {
   EMPTY_TREE,
   encodeLmdbMetaPage,
   encodeTree,
+  even,
   LmdbFileError,
   type LmdbMeta,
   LONG_VALUE_BYTES,
@@ -54,8 +55,6 @@ function metaPages({ names, lastPage, transaction }: Pick<LmdbMeta, "names" | "l
 
 /** Returns the content of an LMDB file without tables, as written by LMDB. */
 export const emptyLmdbFile = (): Buffer => metaPages({ names: EMPTY_TREE, lastPage: 1, transaction: 0 });
-
-const even = (bytes: number): number => (bytes + 1) & -2;
 
 export class LmdbWriter {
   readonly #file: OpenFile;

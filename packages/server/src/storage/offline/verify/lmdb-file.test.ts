@@ -1,8 +1,15 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { encodeTree, type TreeRecord } from "../../lmdb/format.ts";
-import { LmdbFile } from "../../lmdb/walk.ts";
+import {
+  encodeTree,
+  NODE_TREE,
+  PAGE_BRANCH,
+  PAGE_HEADER_BYTES,
+  PAGE_LEAF,
+  type TreeRecord,
+} from "../../lmdb/format.ts";
+import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import { durabilityProblems } from "../../testing/durability.ts";
 import { listUsedPageAsFree, patchFreeRecord, patchNumbers } from "../../testing/free-list.ts";
 import {
@@ -44,6 +51,36 @@ test("bytes after the count of a free record are no damage, and its pages count 
   const after = countLmdbPages(file);
   expect(after.lost).toBeGreaterThan(0);
   expect([after.used, after.free + after.lost]).toEqual([before.used, before.free]);
+});
+
+/** Adds to a byte of a node in the first page of this kind: the first node of a branch, or the lowest of a leaf. */
+function raiseInNode(
+  file: string,
+  { table, kind, byte, by }: { table: string; kind: number; byte: number; by: number },
+) {
+  using lmdb = new LmdbFile(file);
+  const content = fs.readFileSync(file);
+  const starts: number[] = [];
+  const tree = lmdb.tables.get(table) ?? lmdb.meta.free;
+  for (const rows = new TreeCursor(lmdb, tree, 0, "", (page) => starts.push(page * lmdb.pageBytes)); rows.next(););
+  const page = starts.find((at) => content.readUInt16LE(at + 18) === kind)!;
+  const offsetAt = kind === PAGE_BRANCH ? page + PAGE_HEADER_BYTES : page + 22;
+  content[page + PAGE_HEADER_BYTES + content.readUInt16LE(offsetAt) + byte]! += by;
+  fs.writeFileSync(file, content);
+}
+
+test.each([
+  ["a longer record of free pages", { table: "free pages", kind: PAGE_LEAF, byte: 0, by: 8 }],
+  ["a longer row in the table of marks", { table: "sums", kind: PAGE_LEAF, byte: 0, by: 2 }],
+  ["a longer first key of a branch", { table: "key", kind: PAGE_BRANCH, byte: 6, by: 2 }],
+  ["a row that is marked as a table", { table: "meta", kind: PAGE_LEAF, byte: 4, by: NODE_TREE }],
+])("a rewrite repairs %s, which no read notices but a commit would", async (_, change) => {
+  const file = await withFreePages();
+  const rows = await lmdbContent(file);
+  raiseInNode(file, change);
+  expect(findLmdbDamage(file)).toMatchObject({ extent: "structure", isOnlyFreeList: true });
+  await defragBeforeStart(file, async () => {});
+  expect([findLmdbDamage(file), await lmdbContent(file)]).toEqual([undefined, rows]);
 });
 
 test.each<[string, (file: string) => void]>([
