@@ -44,7 +44,7 @@ test("a lone member whose free list has a page in use rewrites its file, also af
 
   await using repaired = await Member.start({ dataDir });
   expect(await served(repaired)).toEqual(before);
-  expect(repaired.log.match(/free pages|damage|defragment/g)).toEqual(["free pages"]);
+  expect(repaired.log.match(/free pages|damage|defragment/g)).toEqual(["damage"]);
   await ctl(repaired, "put", "next", "write");
   await repaired.stop();
   expect(await run("etcdutl", ["verify", dataDir])).toMatchObject({ code: 0 });

@@ -18,5 +18,6 @@ export function countLmdbPages(file: string): PageCounts {
   check.metas();
   check.sums((table, { page }) => stop(`a row of ${table} has a wrong checksum (page ${page})`));
   for (const problem of check.freeList()) stop(problem);
+  for (const { problem } of check.commitProblems) stop(problem);
   return check.pageCounts;
 }

@@ -83,6 +83,13 @@ test.each([
   expect([findLmdbDamage(file), await lmdbContent(file)]).toEqual([undefined, rows]);
 });
 
+test("a marked row in an index that must be rebuilt anyway leaves the damage at the index", async () => {
+  const file = await withFreePages();
+  raiseInNode(file, { table: "live", kind: PAGE_LEAF, byte: 4, by: NODE_TREE });
+  raiseInNode(file, { table: "live", kind: PAGE_LEAF, byte: 0, by: -2 });
+  expect(findLmdbDamage(file)).toMatchObject({ extent: "index" });
+});
+
 test.each<[string, (file: string) => void]>([
   ["a page in use", listUsedPageAsFree],
   ["a page twice", (file) => patchFreeRecord(file, ({ free }) => [2, free, free])],

@@ -45,7 +45,7 @@ export function requireSoundPages(file: string): void {
   if (damage?.extent !== "structure") return;
   if (!damage.isOnlyFreeList) throw damageAsError(file, new LmdbFileError(damage.problem));
   throw new OfflineError(
-    `${file} has a wrong list of free pages: ${damage.problem}. Its rows are intact: run \`etcdutl defrag\`, and then this command again`,
+    `${file} has a damaged page: ${damage.problem}. Its rows are intact: run \`etcdutl defrag\`, and then this command again`,
   );
 }
 
