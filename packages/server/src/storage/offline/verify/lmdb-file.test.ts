@@ -78,7 +78,7 @@ test.each([
   const file = await withFreePages();
   const rows = await lmdbContent(file);
   raiseInNode(file, change);
-  expect(findLmdbDamage(file)).toMatchObject({ extent: "structure", isOnlyFreeList: true });
+  expect(findLmdbDamage(file)).toMatchObject({ extent: "structure", isRewritable: true });
   await defragBeforeStart(file, async () => {});
   expect([findLmdbDamage(file), await lmdbContent(file)]).toEqual([undefined, rows]);
 });
@@ -101,7 +101,7 @@ test.each<[string, (file: string) => void]>([
   const file = await withFreePages();
   const rows = await lmdbContent(file);
   harm(file);
-  expect(findLmdbDamage(file)).toMatchObject({ extent: "structure", isOnlyFreeList: true });
+  expect(findLmdbDamage(file)).toMatchObject({ extent: "structure", isRewritable: true });
   expect(() => countLmdbPages(file)).toThrow(/page/);
   const files = plain();
   await defragBeforeStart(file, async () => {}, { files });

@@ -43,7 +43,7 @@ const writeOptions = ({ file, job, logger }: Files) =>
 export function requireSoundPages(file: string): void {
   const damage = findLmdbDamage(file);
   if (damage?.extent !== "structure") return;
-  if (!damage.isOnlyFreeList) throw damageAsError(file, new LmdbFileError(damage.problem));
+  if (!damage.isRewritable) throw damageAsError(file, new LmdbFileError(damage.problem));
   throw new OfflineError(
     `${file} has a damaged page: ${damage.problem}. Its rows are intact: run \`etcdutl defrag\`, and then this command again`,
   );
