@@ -4,9 +4,9 @@ import fs from "node:fs";
 import https from "node:https";
 import type { AddressInfo } from "node:net";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { requireStart } from "../../../packages/etcdctl/src/commands/cluster/restore-start.ts";
-import * as tls from "../../../packages/etcdctl/src/hosts/agent/tls.ts";
-import type { MemberView } from "../../../packages/etcdctl/src/hosts/agent/view.ts";
+import { requireStart } from "../../../packages/etcdctl/src/commands/cluster/restore/preflight.ts";
+import * as tls from "../../../packages/etcdctl/src/agent/tls.ts";
+import type { MemberView } from "../../../packages/etcdctl/src/agent/view.ts";
 import { execute } from "../../../packages/etcdctl/src/hosts/execute.ts";
 import type { Machine } from "../../../packages/etcdctl/src/hosts/machine.ts";
 import {

@@ -1,6 +1,6 @@
 import { badArgs } from "@etcd-ts/cli";
 import type { AlarmMember } from "@etcd-ts/client/wire";
-import { disarm, listAlarms } from "../cluster/alarms.ts";
+import { disarm, listAlarms } from "../members/alarms.ts";
 import { command } from "../context.ts";
 
 export const alarm = () =>

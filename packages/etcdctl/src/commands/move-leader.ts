@@ -1,7 +1,7 @@
 import { badArgs, onlyArgument } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
-import { parseMemberId } from "./member/arguments.ts";
+import { parseMemberId } from "../members/arguments.ts";
 
 /** Requests the status of each endpoint until it finds the leader, and sends the request there. */
 export const moveLeader = () =>

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { dialText } from "./attempt-log.ts";
-import { checkedUrls } from "../commands/member/arguments.ts";
+import { checkedUrls } from "../members/arguments.ts";
 
 // Error texts of the Go tool.
 test.each([

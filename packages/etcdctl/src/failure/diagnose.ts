@@ -8,10 +8,10 @@ import { terminalText } from "@etcd-ts/cli";
 import type { MethodOf, TlsOptions } from "@etcd-ts/client";
 import { ClientTls, clientTlsOf, dial, type Endpoint, machineNames, parseEndpoint, proxyOf } from "@etcd-ts/client/net";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
-import { quorumOf } from "../cluster/members.ts";
-import { fetchPage, metricsUrl } from "../cluster/metrics.ts";
+import { quorumOf } from "../members/members.ts";
+import { fetchPage, metricsUrl } from "../members/metrics.ts";
 import { QuickClient } from "../connect/quick-client.ts";
-import { directUrls } from "../cluster/member-urls.ts";
+import { directUrls } from "../members/member-urls.ts";
 
 export type Step = "dns" | "tcp" | "tls" | "no leader" | "repair" | "time-out";
 

@@ -1,8 +1,8 @@
 // Finds out what runs etcd on a host, and reads its settings. It changes nothing.
 import path from "node:path";
 import { sentence } from "@etcd-ts/cli";
-import { askHost } from "./agent/ask.ts";
-import type { MemberProcess, Processes } from "./agent/processes.ts";
+import { askHost } from "../agent/ask.ts";
+import type { MemberProcess, Processes } from "../agent/processes.ts";
 import { API_SERVER_MANIFEST, ETCD_MANIFEST, kubeadmRunner, listEtcd } from "./kubeadm.ts";
 import { type ApiServer, type Machine, type Operand, readMember, requireUnit } from "./machine.ts";
 import { isDedicated, refuseOtherManagers, requireListed, requireOwner, serviceOf } from "./owner.ts";

@@ -1,8 +1,8 @@
 // Will a member start again? "It runs" does not tell: etcd keeps its connections, and reads its settings only once.
 import { commandLine, type Report, shellCommand } from "@etcd-ts/cli";
-import { minorOf } from "../cluster/members.ts";
-import { askHost } from "./agent/ask.ts";
-import type { MemberView } from "./agent/view.ts";
+import { minorOf } from "../members/members.ts";
+import { askHost } from "../agent/ask.ts";
+import type { MemberView } from "../agent/view.ts";
 import { hasApiServer } from "./api-server.ts";
 import { dataDirIn } from "./examine.ts";
 import { linesOf } from "./execute.ts";

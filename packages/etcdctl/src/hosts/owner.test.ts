@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import type { MemberProcess } from "./agent/processes.ts";
+import type { MemberProcess } from "../agent/processes.ts";
 import { isDedicated, refuseOtherManagers, requireListed, requireOwner, serviceOf } from "./owner.ts";
 import type { Unit } from "./systemd.ts";
 

@@ -1,6 +1,6 @@
 // Tells from the facts about etcd's process whether stopping a unit would stop that member, and nothing else.
 import { sentence } from "@etcd-ts/cli";
-import type { MemberProcess } from "./agent/processes.ts";
+import type { MemberProcess } from "../agent/processes.ts";
 import { HostError } from "./steps.ts";
 import type { Unit } from "./systemd.ts";
 

@@ -1,7 +1,7 @@
 // Finds Patroni. If it runs through a restore, a former primary can win the next election, and PostgreSQL loses rows.
 import { fieldAt, type KubernetesJson, textAt } from "@etcd-ts/kubernetes";
 import { answerOf, type Result } from "./execute.ts";
-import { askHost } from "./agent/ask.ts";
+import { askHost } from "../agent/ask.ts";
 import type { Host } from "./network.ts";
 import { listServices, type Unit } from "./systemd.ts";
 import type { Equipped } from "./tools.ts";

@@ -1,7 +1,7 @@
 // What runs a member: a unit of systemd, or the kubelet of a kubeadm node.
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { TlsPaths } from "@etcd-ts/client/net";
-import type { SettingsSource } from "./agent/settings.ts";
+import type { SettingsSource } from "../agent/settings.ts";
 import { answerOf, linesOf } from "./execute.ts";
 import type { Machine } from "./machine.ts";
 import type { Host } from "./network.ts";

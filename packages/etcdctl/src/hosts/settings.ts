@@ -1,7 +1,7 @@
 // The settings of etcd or an API server, under the names of their flags.
 import path from "node:path";
-import { askHost } from "./agent/ask.ts";
-import type { SettingsSource } from "./agent/settings.ts";
+import { askHost } from "../agent/ask.ts";
+import type { SettingsSource } from "../agent/settings.ts";
 import type { Obstacle } from "./obstacles.ts";
 import type { Equipped } from "./tools.ts";
 

@@ -1,5 +1,5 @@
 // Asks systemd about units, and stops and starts them.
-import type { Account } from "./agent/tls.ts";
+import type { Account } from "../agent/tls.ts";
 import { linesOf } from "./execute.ts";
 import type { Host } from "./network.ts";
 

@@ -1,7 +1,7 @@
 // Judges the certificates with which a member would start, as its peers and its clients will.
 import { Certificate, checkAny, pemBlocks, type TlsPaths, type Usage, verifyChain } from "@etcd-ts/client/net";
-import { missingHostOf } from "../cluster/certificate-names.ts";
-import type { Loaded, PeerTls, TlsFiles } from "./agent/tls.ts";
+import { missingHostOf } from "../members/certificate-names.ts";
+import type { Loaded, PeerTls, TlsFiles } from "../agent/tls.ts";
 import type { Settings } from "./settings.ts";
 
 export const TLS_ROLES = ["server", "peer", "peerClient"] as const;

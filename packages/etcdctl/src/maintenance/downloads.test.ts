@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Metrics } from "../cluster/metrics.ts";
+import { Metrics } from "../members/metrics.ts";
 import { untilSnapshotsEnd } from "./downloads.ts";
 import type { MaintainedCluster } from "./plan.ts";
 import type { Answering } from "./survey.ts";

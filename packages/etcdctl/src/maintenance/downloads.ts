@@ -2,9 +2,9 @@
 // end it before its snapshots have been read.
 import { setTimeout as delay } from "node:timers/promises";
 import { type Io, report, terminalText, warning } from "@etcd-ts/cli";
-import { alarmsIn } from "../cluster/alarms.ts";
-import { isOwnServer, mayMissCalls } from "../cluster/member-metrics.ts";
-import type { Metrics } from "../cluster/metrics.ts";
+import { alarmsIn } from "../members/alarms.ts";
+import { isOwnServer, mayMissCalls } from "../members/member-metrics.ts";
+import type { Metrics } from "../members/metrics.ts";
 import { refreshSizes, whileBusy } from "./idle.ts";
 import type { MaintainedCluster } from "./plan.ts";
 import type { Answering } from "./survey.ts";

@@ -3,8 +3,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
-import { confirmRead } from "../cluster/members.ts";
-import { readMetrics } from "../cluster/metrics.ts";
+import { confirmRead } from "../members/members.ts";
+import { readMetrics } from "../members/metrics.ts";
 import type { Connected } from "../context.ts";
 import { isRefused, kindOf } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";

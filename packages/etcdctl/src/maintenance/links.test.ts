@@ -1,7 +1,7 @@
 // Maintenance from the machine of the second member, whose peers advertise the same loopback URL.
 import { afterEach, expect, test, vi } from "vitest";
-import { MemberMetrics } from "../cluster/member-metrics.ts";
-import { Metrics } from "../cluster/metrics.ts";
+import { MemberMetrics } from "../members/member-metrics.ts";
+import { Metrics } from "../members/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
 import { type Answers, etcdctl } from "../testing/harness.ts";
 

@@ -2,9 +2,9 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
 import type { Member } from "@etcd-ts/client/wire";
-import type { MemberMetrics } from "../cluster/member-metrics.ts";
-import { fetchPage, type Metrics, NoHttpError } from "../cluster/metrics.ts";
-import { ACTIVE_PEERS, hasHeardFrom, hasLiveLink, IDLE_STREAM_MS, isActivePeer } from "../cluster/peer-traffic.ts";
+import type { MemberMetrics } from "../members/member-metrics.ts";
+import { fetchPage, type Metrics, NoHttpError } from "../members/metrics.ts";
+import { ACTIVE_PEERS, hasHeardFrom, hasLiveLink, IDLE_STREAM_MS, isActivePeer } from "../members/peer-traffic.ts";
 import { type Answering, type Silent, type Survey, titleOf } from "./survey.ts";
 
 const POLL_INTERVAL_MS = 250;

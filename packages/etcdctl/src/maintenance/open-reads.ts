@@ -1,6 +1,6 @@
 // Infers a snapshot download from a member's open read transactions, for releases of etcd whose counters can miss it.
 // etcd always has one such transaction. A download holds another all the time, and a list holds one for a moment.
-import type { Metrics } from "../cluster/metrics.ts";
+import type { Metrics } from "../members/metrics.ts";
 
 /** So many readings in a row tell a download from lists. */
 const READINGS_MIN = 20;

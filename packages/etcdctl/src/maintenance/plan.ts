@@ -4,14 +4,14 @@ import { ERROR, ExitError, exitSilently, startProgress, terminalText } from "@et
 import { Auth } from "@etcd-ts/client/wire";
 import { sleep } from "@etcd-ts/client/internal";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
-import { type Disk, disksOf } from "../cluster/disk.ts";
-import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../cluster/member-metrics.ts";
-import { QUOTA_METRIC, quotaOf } from "../cluster/quota.ts";
+import { type Disk, disksOf } from "../members/disk.ts";
+import { isOwnServer, METRICS_ADVICE, MemberMetrics } from "../members/member-metrics.ts";
+import { QUOTA_METRIC, quotaOf } from "../members/quota.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { errorText, isRefused, withConsequence } from "../errors.ts";
 import { isHidden, isOutOfReach, silenceText, withLinks } from "./links.ts";
 import { type Answering, membersAt, rootNeeded, type Silent, type Survey, survey, titleOf } from "./survey.ts";
-import type { Durations } from "../cluster/metrics.ts";
+import type { Durations } from "../members/metrics.ts";
 
 /** How long a member may take to find a leader, and to catch up with it. */
 const ELECTION_TIMEOUT_MS = 15_000;

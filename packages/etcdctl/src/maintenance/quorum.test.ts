@@ -1,7 +1,7 @@
 // A defragmentation blocks its member, so none may begin once another voter has failed, whenever that happens.
 import { afterEach, expect, test, vi } from "vitest";
-import { MemberMetrics } from "../cluster/member-metrics.ts";
-import { Metrics } from "../cluster/metrics.ts";
+import { MemberMetrics } from "../members/member-metrics.ts";
+import { Metrics } from "../members/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
 import { etcdctl } from "../testing/harness.ts";
 

@@ -1,8 +1,8 @@
 // The states of a cluster in which a planned defragmentation must block no member.
 import { afterEach, expect, test, vi } from "vitest";
-import { FILE_METRIC } from "../cluster/disk.ts";
-import { MemberMetrics } from "../cluster/member-metrics.ts";
-import { Metrics } from "../cluster/metrics.ts";
+import { FILE_METRIC } from "../members/disk.ts";
+import { MemberMetrics } from "../members/member-metrics.ts";
+import { Metrics } from "../members/metrics.ts";
 import { changes, fakeCluster, urls } from "../testing/cluster.ts";
 import { type Answers, etcdctl } from "../testing/harness.ts";
 

@@ -14,7 +14,7 @@ import type { Connected } from "../context.ts";
 import { errorText, exitWith, isRefused, isTransient } from "../errors.ts";
 import { diagnoseAll } from "../failure/diagnose.ts";
 import { explainedFailure } from "../failure/outage.ts";
-import { directUrls, isSharedUrl } from "../cluster/member-urls.ts";
+import { directUrls, isSharedUrl } from "../members/member-urls.ts";
 
 /** An advertised URL that is this much slower than another endpoint of its member is examined. */
 const HEAD_START_MS = 100;

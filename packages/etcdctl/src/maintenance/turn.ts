@@ -1,7 +1,7 @@
 // Decides what happens at a voter's turn, for `defrag` and for `space recover`.
 import { flag, type Flags, humanBytes } from "@etcd-ts/cli";
 import type { StatusResponse } from "@etcd-ts/client/wire";
-import { isTight, mayExceed, mayOutgrow } from "../cluster/quota.ts";
+import { isTight, mayExceed, mayOutgrow } from "../members/quota.ts";
 import type { MemberFacts } from "./plan.ts";
 
 /** While etcd's leader is defragmented, no member can renew a lease. Beyond either limit, its turn counts as long. */

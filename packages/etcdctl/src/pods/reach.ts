@@ -2,7 +2,7 @@
 // one chart gives its clusters the same IDs, so that etcd's answers do not tell them apart.
 import { sentence } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
-import type { MemberView } from "../hosts/agent/view.ts";
+import type { MemberView } from "../agent/view.ts";
 import type { Checker } from "../hosts/checker.ts";
 import { HostError, orHostError } from "../hosts/steps.ts";
 import { statusOf } from "./objects.ts";

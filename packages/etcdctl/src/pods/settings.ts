@@ -1,5 +1,5 @@
 // Reads etcd's settings from the arguments and variables of a pod. It reads ConfigMaps, but no Secret.
-import { expandPodVariables, settingsOnCommandLine } from "../hosts/agent/settings.ts";
+import { expandPodVariables, settingsOnCommandLine } from "../agent/settings.ts";
 import { Settings } from "../hosts/settings.ts";
 import { onAll } from "../hosts/steps.ts";
 import type { Kubectl } from "./kubectl.ts";

@@ -1,7 +1,7 @@
 // A healthy cluster for tests of the checks of `etcdctl doctor`. Each test changes some values.
 import { StatusResponse } from "@etcd-ts/client/wire";
 import type { Examination, MemberMeasurements } from "../commands/doctor/measurements.ts";
-import { Metrics } from "../cluster/metrics.ts";
+import { Metrics } from "../members/metrics.ts";
 
 type Status = Partial<StatusResponse>;
 

@@ -1,7 +1,7 @@
 // Samples of members for tests of `top`.
 import { StatusResponse } from "@etcd-ts/client/wire";
 import type { MemberMetrics, Sample } from "../commands/top/sample.ts";
-import type { Durations } from "../cluster/metrics.ts";
+import type { Durations } from "../members/metrics.ts";
 import { header } from "./harness.ts";
 
 /** Returns a histogram with `small` durations below 1 ms, `medium` from 1 to 10 ms and `large` from 10 to 100 ms. */

@@ -1,5 +1,5 @@
 // States of a cluster for the tests of `etcdctl cluster`. Each member's ID is its name.
-import type { MemberStatus, MemberView, View } from "../hosts/agent/view.ts";
+import type { MemberStatus, MemberView, View } from "../agent/view.ts";
 
 type Change = "down" | (Partial<MemberStatus> & { readonly isLearner?: boolean });
 

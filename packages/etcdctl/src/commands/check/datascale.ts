@@ -1,6 +1,6 @@
 import { bar, ERROR, exitSilently, startProgress } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
-import { readMetric } from "../../cluster/metrics.ts";
+import { readMetric } from "../../members/metrics.ts";
 import { type Loads, LoadTest, loadFlags, printErrors } from "./load.ts";
 
 const dataLoads: Loads = {

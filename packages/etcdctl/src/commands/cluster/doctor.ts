@@ -13,12 +13,12 @@ import type { Outcome, Reached, Session } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
-import { type Facts, nextStep } from "./next-step.ts";
-import type { SiteOptions } from "./opening.ts";
-import { absentText, examineOutage, isServing, type Outage, type Seen } from "./outage.ts";
-import { hostsTable, type Row, rowOf, stepsReport } from "./outage-report.ts";
-import { obstaclesToReturn } from "./rolling-checks.ts";
-import { isPlanOf, readAllKept, readRecovery } from "./work-directory.ts";
+import { type Facts, nextStep } from "./diagnosis/next-step.ts";
+import type { SiteOptions } from "./common/connect.ts";
+import { absentText, examineOutage, isServing, type Outage, type Seen } from "./diagnosis/examine.ts";
+import { hostsTable, type Row, rowOf, stepsReport } from "./diagnosis/report.ts";
+import { obstaclesToReturn } from "./common/preflight.ts";
+import { isPlanOf, readAllKept, readRecovery } from "./common/state-files.ts";
 
 /** etcd allocates one segment of its WAL at each start. */
 const WAL_SEGMENT_BYTES = 64_000_000;

@@ -1,7 +1,7 @@
 import { badArgs, flag, longDuration, report, shellCommand, warning } from "@etcd-ts/cli";
 import { comparisonsWithoutUnit, parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
-import { warnOfSeveralClusters } from "../../cluster/identity.ts";
-import { metricsFlag } from "../../cluster/member-metrics.ts";
+import { warnOfSeveralClusters } from "../../members/identity.ts";
+import { metricsFlag } from "../../members/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
 import { moveLeaderFlag } from "../../maintenance/turn.ts";

@@ -1,8 +1,8 @@
 // Says what a defragmentation leaves to do: a standing NOSPACE alarm, or a history that fills the database.
 import { type Report, sentence, warning } from "@etcd-ts/cli";
-import { alarmsIn } from "../../cluster/alarms.ts";
-import { COMPACT_COMMAND, longHistoryText, NOTABLE_BYTES } from "../../cluster/history.ts";
-import { ROOM_PERCENT } from "../../cluster/quota.ts";
+import { alarmsIn } from "../../members/alarms.ts";
+import { COMPACT_COMMAND, longHistoryText, NOTABLE_BYTES } from "../../members/history.ts";
+import { ROOM_PERCENT } from "../../members/quota.ts";
 import type { MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering } from "../../maintenance/survey.ts";
 import { isDisarmEnough } from "../space/recover-plan.ts";

@@ -1,6 +1,6 @@
 import { renderReport } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
-import { Metrics } from "../../cluster/metrics.ts";
+import { Metrics } from "../../members/metrics.ts";
 import { fakeCluster } from "../../testing/cluster.ts";
 import { histogram } from "../../testing/examination.ts";
 import { etcdctl } from "../../testing/harness.ts";

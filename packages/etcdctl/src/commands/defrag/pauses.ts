@@ -1,6 +1,6 @@
 // Tells from each member's earlier defragmentations how long the next one will stop it.
 import { blankLine, type Report, sentence } from "@etcd-ts/cli";
-import { slowestSeconds } from "../../cluster/metrics.ts";
+import { slowestSeconds } from "../../members/metrics.ts";
 import type { MemberFacts } from "../../maintenance/plan.ts";
 import { formatMs } from "../doctor/finding.ts";
 

@@ -6,7 +6,7 @@ import { Defragmentation, learnerNotes } from "../../maintenance/defragment.ts";
 import { refreshSizes, untilCompacted } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
-import { METRICS_ADVICE } from "../../cluster/member-metrics.ts";
+import { METRICS_ADVICE } from "../../members/member-metrics.ts";
 import { handoverOf } from "../../maintenance/turn.ts";
 import { untilSnapshotsEnd } from "../../maintenance/downloads.ts";
 import { alarmReport, historyReport } from "./outlook.ts";

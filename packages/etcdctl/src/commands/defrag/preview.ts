@@ -1,8 +1,8 @@
 // The dry run of a plain `defrag`. Like that command, it makes no health check, and goes on after a member that fails.
 import { ERROR, exitSilently, humanBytes, report, writeLine } from "@etcd-ts/cli";
 import { Member } from "@etcd-ts/client/wire";
-import { alarmsIn } from "../../cluster/alarms.ts";
-import { isOwnServer, MemberMetrics } from "../../cluster/member-metrics.ts";
+import { alarmsIn } from "../../members/alarms.ts";
+import { isOwnServer, MemberMetrics } from "../../members/member-metrics.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { refreshSizes } from "../../maintenance/idle.ts";

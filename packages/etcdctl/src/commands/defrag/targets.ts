@@ -1,7 +1,7 @@
 // Lists what a plain `defrag` works on. The command and its dry run share this, and so reach the same members.
 import { endpointKey } from "@etcd-ts/client/net";
 import { Maintenance, type Member, type MemberListResponse, type StatusResponse } from "@etcd-ts/client/wire";
-import { directUrls } from "../../cluster/member-urls.ts";
+import { directUrls } from "../../members/member-urls.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { isProxy, locate, searchOf, titleOf } from "../../maintenance/survey.ts";
 import { listMembers } from "../endpoint.ts";

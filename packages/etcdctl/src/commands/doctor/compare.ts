@@ -1,7 +1,7 @@
 // Compares the data of the members: always their revisions, and on request the hashes of their keys.
 import { setTimeout as delay } from "node:timers/promises";
 import { type HashKVResponse, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
-import { askForStatus, otherMemberIn } from "../../cluster/own-answer.ts";
+import { askForStatus, otherMemberIn } from "../../members/own-answer.ts";
 import type { Connected } from "../../context.ts";
 import { errorText, isRpcError, isTimeout } from "../../errors.ts";
 import type { Difference, MemberMeasurements } from "./measurements.ts";

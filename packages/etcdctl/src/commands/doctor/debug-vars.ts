@@ -1,6 +1,6 @@
 // Reads what a member tells about its process and its raft node at /debug/vars.
 import { hexId } from "@etcd-ts/cli";
-import { fetchPage, metricsUrl } from "../../cluster/metrics.ts";
+import { fetchPage, metricsUrl } from "../../members/metrics.ts";
 import type { Connected } from "../../context.ts";
 import type { MemberMeasurements } from "./measurements.ts";
 

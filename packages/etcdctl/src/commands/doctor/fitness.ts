@@ -1,7 +1,7 @@
 // Reads what decides whether others accept a member's certificate, apart from its dates.
 import type { X509Certificate } from "node:crypto";
 import { allowsUsage, Certificate } from "@etcd-ts/client/net";
-import { missingHostOf } from "../../cluster/certificate-names.ts";
+import { missingHostOf } from "../../members/certificate-names.ts";
 import type { Fitness, Issuer } from "./measurements.ts";
 
 const AUTHORITY_KEY_ID = "2.5.29.35";

@@ -1,8 +1,8 @@
 // Input of the checks, collected by examine.ts.
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
-import { durationsSince, type Metrics, slowestSeconds } from "../../cluster/metrics.ts";
-import { limitOf, QUOTA_METRIC, quotaOf as reportedQuota } from "../../cluster/quota.ts";
+import { durationsSince, type Metrics, slowestSeconds } from "../../members/metrics.ts";
+import { limitOf, QUOTA_METRIC, quotaOf as reportedQuota } from "../../members/quota.ts";
 
 export interface Examination {
   readonly members: readonly MemberMeasurements[];

@@ -1,9 +1,9 @@
 // Finds out whether the endpoints serve several clusters, and what each of them holds.
 import { hexId } from "@etcd-ts/cli";
 import { Cluster, KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
-import { confirmRead } from "../../cluster/members.ts";
-import { openObserver } from "../../cluster/observer.ts";
-import type { Target } from "../../cluster/targets.ts";
+import { confirmRead } from "../../members/members.ts";
+import { openObserver } from "../../members/observer.ts";
+import type { Target } from "../../members/targets.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { isLeader, type MemberMeasurements, type Side } from "./measurements.ts";
 

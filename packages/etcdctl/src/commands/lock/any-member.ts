@@ -1,7 +1,7 @@
 // Lets the lock outlive the members at its endpoints, which its own command may stop.
 import type { Client, Session } from "@etcd-ts/client";
 import { RENEWALS_PER_TTL } from "@etcd-ts/client/internal";
-import { OtherMembers } from "../../cluster/other-members.ts";
+import { OtherMembers } from "../../members/other-members.ts";
 import type { Connected, CtlClient } from "../../context.ts";
 
 const POLL_MS = 100;

@@ -1,7 +1,7 @@
 import { badArgs, flag, type Io, isTty, quote, shellCommand, usesOwnWords } from "@etcd-ts/cli";
 import { Cluster, type MemberAddResponse } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
-import { checkedUrls } from "./arguments.ts";
+import { checkedUrls } from "../../members/arguments.ts";
 
 /** The simple format also prints the environment variables for the new member. */
 export const memberAdd = () =>

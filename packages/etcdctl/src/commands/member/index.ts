@@ -4,7 +4,7 @@ import { consistencyFlag, isSerializable } from "../../args/consistency.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { isRpcError, isTimeout } from "../../errors.ts";
 import { memberAdd } from "./add.ts";
-import { checkedUrls, memberId } from "./arguments.ts";
+import { checkedUrls, memberId } from "../../members/arguments.ts";
 import { checkLearnerUpdate } from "./learner-update.ts";
 import { memberReplace } from "./replace.ts";
 

@@ -5,7 +5,7 @@ import { programWords } from "../../contexts/apply.ts";
 import type { MaintainedCluster } from "../../maintenance/plan.ts";
 import { titleOf } from "../../maintenance/survey.ts";
 import { printSettings } from "./add.ts";
-import { noSuchMember } from "./arguments.ts";
+import { noSuchMember } from "../../members/arguments.ts";
 
 /** Short names such as `c` are hexadecimal too. */
 const PRINTED_ID = /^[\da-f]{12,16}$/i;

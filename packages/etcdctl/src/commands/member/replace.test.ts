@@ -4,7 +4,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { beforeEach, expect, test, vi } from "vitest";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
-vi.mock("../../cluster/metrics.ts", () => ({
+vi.mock("../../members/metrics.ts", () => ({
   metricsUrl: () => "",
   fetchPage: () => Promise.reject(new Error("no page")),
 }));

@@ -3,8 +3,8 @@
 import { ERROR, ExitError, flag, hexId, onlyArgument, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
-import { alarmsIn } from "../../cluster/alarms.ts";
-import { metricsFlag } from "../../cluster/member-metrics.ts";
+import { alarmsIn } from "../../members/alarms.ts";
+import { metricsFlag } from "../../members/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { isTransient, kindOf, withConsequence } from "../../errors.ts";
@@ -12,9 +12,9 @@ import { MaintainedCluster, NOTHING_CHANGED, type Step } from "../../maintenance
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
 import { repeatSettings } from "./repeated-replace.ts";
-import { findMember } from "./arguments.ts";
+import { findMember } from "../../members/arguments.ts";
 import { refuseEmptyMajority } from "./empty-majority.ts";
-import { checkPeerAddresses } from "./peer-addresses.ts";
+import { checkPeerAddresses } from "../../members/peer-addresses.ts";
 import {
   checkNewMember,
   type Replacement,
@@ -22,7 +22,7 @@ import {
   replacementRequirement,
   untilHealthy,
   votersText,
-} from "./replacement.ts";
+} from "../../members/replacement.ts";
 
 export const memberReplace = () =>
   command("replace", "<memberID or name> [options]")

@@ -1,7 +1,7 @@
 // Decides how long a save waits for a member that answers no call.
 import { ExitError, terminalText, writeLog } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
-import { confirmRead } from "../../cluster/members.ts";
+import { confirmRead } from "../../members/members.ts";
 import type { CommandContext } from "../../context.ts";
 import { isRefused, isTransient } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";

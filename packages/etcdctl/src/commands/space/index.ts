@@ -19,7 +19,7 @@ import {
 import { type KeySource, type Source, scanPages } from "@etcd-ts/sources";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
-import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
+import { type MemberStatus, memberStatuses } from "../../members/members.ts";
 import { isDenied, isTransient } from "../../errors.ts";
 import { memberKeys } from "../../sources/cluster-keys.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";

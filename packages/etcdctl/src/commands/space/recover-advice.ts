@@ -1,7 +1,7 @@
 // What `space recover` says about members that are full: as voters or as learners.
 import { ERROR, ExitError, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
-import { isShort, shortageOf } from "../../cluster/disk.ts";
-import { quotaText } from "../../cluster/quota.ts";
+import { isShort, shortageOf } from "../../members/disk.ts";
+import { quotaText } from "../../members/quota.ts";
 import { errorText } from "../../errors.ts";
 import { isHidden } from "../../maintenance/links.ts";
 import type { MemberFacts } from "../../maintenance/plan.ts";

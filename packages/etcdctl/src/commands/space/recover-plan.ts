@@ -1,9 +1,9 @@
 // What `space recover` is going to do, and how it shows that.
 import { ERROR, ExitError, humanBytes } from "@etcd-ts/cli";
-import { alarmsIn } from "../../cluster/alarms.ts";
+import { alarmsIn } from "../../members/alarms.ts";
 import { allVotersAnswer, type MaintainedCluster, type MemberFacts, type Requirement } from "../../maintenance/plan.ts";
 import { type Answering, latestRevision, type Survey } from "../../maintenance/survey.ts";
-import { haveRoom, quotaText } from "../../cluster/quota.ts";
+import { haveRoom, quotaText } from "../../members/quota.ts";
 import { fullLearnerWarnings } from "./recover-advice.ts";
 
 export const canRecover: Requirement = (cluster) => {

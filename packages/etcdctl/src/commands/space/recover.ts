@@ -7,8 +7,8 @@ import { isHidden } from "../../maintenance/links.ts";
 import { MaintainedCluster, NOTHING_CHANGED } from "../../maintenance/plan.ts";
 import { rootNeeded } from "../../maintenance/survey.ts";
 import { handoverOf, moveLeaderFlag } from "../../maintenance/turn.ts";
-import { metricsFlag } from "../../cluster/member-metrics.ts";
-import { disarmIsEnough, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { metricsFlag } from "../../members/member-metrics.ts";
+import { disarmIsEnough, ROOM_PERCENT } from "../../members/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import {
   canRecover,

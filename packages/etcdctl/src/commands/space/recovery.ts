@@ -2,14 +2,14 @@
 import { AlarmType, KV } from "@etcd-ts/client/wire";
 import { report, sentence } from "@etcd-ts/cli";
 import { shortDiskNotes } from "./short-disks.ts";
-import { disarm, listAlarms } from "../../cluster/alarms.ts";
+import { disarm, listAlarms } from "../../members/alarms.ts";
 import type { Connected } from "../../context.ts";
 import { kindOf, withConsequence } from "../../errors.ts";
 import { Defragmentation, type DefragmentOptions, lacksDiskSpace } from "../../maintenance/defragment.ts";
 import { compact } from "../../maintenance/idle.ts";
 import { type MaintainedCluster, NOTHING_CHANGED, type Step } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
-import { haveRoom, quotaText, ROOM_PERCENT } from "../../cluster/quota.ts";
+import { haveRoom, quotaText, ROOM_PERCENT } from "../../members/quota.ts";
 import { fullOfMarkers, noRoomNote, stillFull, stillRefuses } from "./recover-advice.ts";
 import { canRecover, quotaIn, type RecoveryPlan } from "./recover-plan.ts";
 import { bytesOfFewKeys } from "./remainder.ts";

@@ -3,7 +3,7 @@ import { humanBytes, type Report, sentence } from "@etcd-ts/cli";
 import { KV, type StatusResponse } from "@etcd-ts/client/wire";
 import { scanPages } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
-import { COMPACT_COMMAND, type CurrentKeys, canFill, NOTABLE_BYTES } from "../../cluster/history.ts";
+import { COMPACT_COMMAND, type CurrentKeys, canFill, NOTABLE_BYTES } from "../../members/history.ts";
 import type { Connected } from "../../context.ts";
 import { memberKeys } from "../../sources/cluster-keys.ts";
 

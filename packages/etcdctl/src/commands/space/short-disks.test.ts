@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { Metrics } from "../../cluster/metrics.ts";
+import { Metrics } from "../../members/metrics.ts";
 import { etcdctl } from "../../testing/harness.ts";
 
 const FULL_WAL_DISK = [
@@ -9,7 +9,7 @@ const FULL_WAL_DISK = [
   "",
 ].join("\n");
 
-vi.mock("../../cluster/metrics.ts", async (original) => ({
+vi.mock("../../members/metrics.ts", async (original) => ({
   ...(await original<object>()),
   readMetrics: async () => new Metrics(FULL_WAL_DISK),
 }));

@@ -1,7 +1,7 @@
 // A member of etcd-ts whose disk is short gives its clients the error of NOSPACE, but raises no alarm.
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
-import { disksOf, diskText, isShort, shortageOf } from "../../cluster/disk.ts";
-import { readMetrics } from "../../cluster/metrics.ts";
+import { disksOf, diskText, isShort, shortageOf } from "../../members/disk.ts";
+import { readMetrics } from "../../members/metrics.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 
 const REFUSED_METRIC = "etcd_ts_disk_write_refused";

@@ -8,7 +8,7 @@ import {
   prefixCell,
   terminalText,
 } from "@etcd-ts/cli";
-import { refusalAdvice } from "../../cluster/observer.ts";
+import { refusalAdvice } from "../../members/observer.ts";
 import type { Latency, MemberReport, Report } from "./report.ts";
 
 export interface View {

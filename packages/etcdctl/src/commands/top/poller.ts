@@ -4,14 +4,14 @@ import { Cluster, Lease, type Member } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../../context.ts";
 import { diagnoseAll } from "../../failure/diagnose.ts";
 import { errorText, isRefused } from "../../errors.ts";
-import { confirmRead } from "../../cluster/members.ts";
-import { fetchOwnPage } from "../../cluster/member-metrics.ts";
-import { metricsUrl } from "../../cluster/metrics.ts";
-import { answeredByText, askForStatus, otherMemberIn } from "../../cluster/own-answer.ts";
-import type { Target } from "../../cluster/targets.ts";
+import { confirmRead } from "../../members/members.ts";
+import { fetchOwnPage } from "../../members/member-metrics.ts";
+import { metricsUrl } from "../../members/metrics.ts";
+import { answeredByText, askForStatus, otherMemberIn } from "../../members/own-answer.ts";
+import type { Target } from "../../members/targets.ts";
 import { type MemberMetrics, selectMetrics, type Sample } from "./sample.ts";
 import type { MemberSamples } from "./report.ts";
-import { directUrls } from "../../cluster/member-urls.ts";
+import { directUrls } from "../../members/member-urls.ts";
 
 /** Timeout of each request, so that one slow member does not delay the others. */
 const ANSWER_TIMEOUT_MS = 2_000;

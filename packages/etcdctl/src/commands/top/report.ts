@@ -1,9 +1,9 @@
 // Computes rates and latencies from the samples of each member.
 import { hexId } from "@etcd-ts/cli";
-import { alarmsIn } from "../../cluster/alarms.ts";
-import { quorumOf } from "../../cluster/members.ts";
-import { type Durations, durationsSince } from "../../cluster/metrics.ts";
-import { limitOf } from "../../cluster/quota.ts";
+import { alarmsIn } from "../../members/alarms.ts";
+import { quorumOf } from "../../members/members.ts";
+import { type Durations, durationsSince } from "../../members/metrics.ts";
+import { limitOf } from "../../members/quota.ts";
 import type { MemberMetrics, Sample } from "./sample.ts";
 
 /** A member with its recent samples. */

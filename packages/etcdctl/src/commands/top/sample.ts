@@ -1,8 +1,8 @@
 // The values that are kept from each refresh. Keeping a whole metrics page would take hundreds of kilobytes.
 import type { StatusResponse } from "@etcd-ts/client/wire";
-import type { Metrics } from "../../cluster/metrics.ts";
-import { QUOTA_METRIC } from "../../cluster/quota.ts";
-import { mayMissCalls } from "../../cluster/member-metrics.ts";
+import type { Metrics } from "../../members/metrics.ts";
+import { QUOTA_METRIC } from "../../members/quota.ts";
+import { mayMissCalls } from "../../members/member-metrics.ts";
 
 export interface Sample {
   readonly atMs: number;

@@ -1,5 +1,5 @@
 // The calls with which the page looks at the members, as `top` and `doctor` do.
-import { openObserver } from "../../cluster/observer.ts";
+import { openObserver } from "../../members/observer.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { examine } from "../doctor/examine.ts";
 import { findingsOf } from "../doctor/advice.ts";

@@ -1,5 +1,5 @@
 import { badArgs, encryptionFlag, flag, toBytes } from "@etcd-ts/cli";
-import { metricsFlag } from "../../cluster/member-metrics.ts";
+import { metricsFlag } from "../../members/member-metrics.ts";
 import { command } from "../../context.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";
 

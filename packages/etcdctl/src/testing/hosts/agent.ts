@@ -1,8 +1,8 @@
 // The verbs of the agent, for hosts in memory.
-import type { Answer, Request } from "../../hosts/agent/ask.ts";
-import type { SettingsSource } from "../../hosts/agent/settings.ts";
-import type { Verbs } from "../../hosts/agent/verbs.ts";
-import type { MemberRecord, MemberView, View } from "../../hosts/agent/view.ts";
+import type { Answer, Request } from "../../agent/ask.ts";
+import type { SettingsSource } from "../../agent/settings.ts";
+import type { Verbs } from "../../agent/verbs.ts";
+import type { MemberRecord, MemberView, View } from "../../agent/view.ts";
 import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";
 import type { FakeCluster } from "./cluster.ts";

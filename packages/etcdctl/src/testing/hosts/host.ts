@@ -1,7 +1,7 @@
 // One host in memory: its units, its files, and its etcd. Tests change the fields.
 import type { EncryptionGroup } from "@etcd-ts/cli";
-import type { MemberProcess } from "../../hosts/agent/processes.ts";
-import type { MemberRecord } from "../../hosts/agent/view.ts";
+import type { MemberProcess } from "../../agent/processes.ts";
+import type { MemberRecord } from "../../agent/view.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";
 
 export const DATA_DIR = "/var/lib/etcd";

@@ -11,9 +11,9 @@ import {
   type StoppedAnswer,
   TRACE_ARGUMENT,
 } from "@etcd-ts/cli";
-import { flagsOf, peersIn } from "../../cluster/etcd-flags.ts";
-import { COPY } from "../../commands/cluster/work-directory.ts";
-import { AGENT } from "../../hosts/agent/ask.ts";
+import { flagsOf, peersIn } from "../../members/etcd-flags.ts";
+import { COPY } from "../../commands/cluster/common/state-files.ts";
+import { AGENT } from "../../agent/ask.ts";
 import type { Result } from "../../hosts/execute.ts";
 import { historyAt, type Place, VERBS } from "./agent.ts";
 import type { FakeCluster } from "./cluster.ts";

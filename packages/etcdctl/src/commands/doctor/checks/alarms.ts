@@ -1,7 +1,7 @@
 // Checks for alarms, and says what ends each.
 import { hexId } from "@etcd-ts/cli";
-import { alarmsIn } from "../../../cluster/alarms.ts";
-import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../cluster/quota.ts";
+import { alarmsIn } from "../../../members/alarms.ts";
+import { disarmIsEnough, haveRoom, ROOM_PERCENT } from "../../../members/quota.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, reportedQuotaOf } from "../measurements.ts";
 import { connectedPeer } from "./peer-links.ts";

@@ -1,6 +1,6 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { DEFAULT_PEER_URL, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
-import { quorumOf } from "../../../cluster/members.ts";
+import { quorumOf } from "../../../members/members.ts";
 import { type Finding, formatMs, IF_LOST, INSPECT, JOIN, restoreCommands } from "../finding.ts";
 import {
   answers,
@@ -12,7 +12,7 @@ import {
   type Outage,
 } from "../measurements.ts";
 import { serviceCommands } from "../service-commands.ts";
-import { flagsOf } from "../../../cluster/etcd-flags.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
 import { ACTIVE_PEERS, connectedPeer } from "./peer-links.ts";
 import { areApart, hasFirstMembers } from "./restored.ts";
 import { isContested, keysText, sideText } from "./sides.ts";

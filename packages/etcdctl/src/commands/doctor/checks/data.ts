@@ -1,6 +1,6 @@
 // Checks that the members have the same data.
 import { hexId, shellCommand } from "@etcd-ts/cli";
-import { quorumOf } from "../../../cluster/members.ts";
+import { quorumOf } from "../../../members/members.ts";
 import { type Finding, JOIN } from "../finding.ts";
 import { type Difference, type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
 import { isContested } from "./sides.ts";

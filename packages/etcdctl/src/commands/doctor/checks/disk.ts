@@ -1,6 +1,6 @@
 // Checks the disks of members of etcd-ts, which report their free space.
 import { humanBytes } from "@etcd-ts/cli";
-import { type Disk, disksOf, diskText, isShort, shortageOf } from "../../../cluster/disk.ts";
+import { type Disk, disksOf, diskText, isShort, shortageOf } from "../../../members/disk.ts";
 import type { Finding } from "../finding.ts";
 import type { Examination } from "../measurements.ts";
 

@@ -1,6 +1,6 @@
 // Checks for slow links between members.
 import { hexId, shellCommand } from "@etcd-ts/cli";
-import { isOwnServer } from "../../../cluster/member-metrics.ts";
+import { isOwnServer } from "../../../members/member-metrics.ts";
 import { addressOf } from "../../../failure/diagnose.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, type MemberMeasurements, type Timing, timing } from "../measurements.ts";

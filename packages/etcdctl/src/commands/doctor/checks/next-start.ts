@@ -3,7 +3,7 @@ import { terminalText } from "@etcd-ts/cli";
 import type { Finding } from "../finding.ts";
 import type { Examination, Fitness, Issuer, MemberMeasurements } from "../measurements.ts";
 import { serviceCommands } from "../service-commands.ts";
-import { flagsOf } from "../../../cluster/etcd-flags.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
 
 /** Returns the value of a flag that is in effect. etcd ignores its flags beside a configuration file. */
 function flagOf(member: MemberMeasurements | undefined, name: string): string {

@@ -6,7 +6,7 @@ import {
   hasLiveLink,
   IDLE_STREAM_MS,
   isActivePeer,
-} from "../../../cluster/peer-traffic.ts";
+} from "../../../members/peer-traffic.ts";
 import type { Finding } from "../finding.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
 import { serviceCommands } from "../service-commands.ts";

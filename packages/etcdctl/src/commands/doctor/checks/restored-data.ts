@@ -1,6 +1,6 @@
 // `doctor --restored`: each member must show that it serves the result of one restore. What is unknown is a problem too.
 import { badArgs, hexId } from "@etcd-ts/cli";
-import { answeredByText } from "../../../cluster/own-answer.ts";
+import { answeredByText } from "../../../members/own-answer.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, isUnlisted, type MemberMeasurements, type RestoredCluster } from "../measurements.ts";
 import { isContested, restoredSides } from "./sides.ts";

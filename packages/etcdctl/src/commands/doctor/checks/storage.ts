@@ -1,7 +1,7 @@
 // Checks for damaged or full databases and large values.
 import { hexId, humanBytes, percent, shellCommand } from "@etcd-ts/cli";
-import { COMPACT_COMMAND, keptRevisions, longHistoryText } from "../../../cluster/history.ts";
-import { isOwnServer } from "../../../cluster/member-metrics.ts";
+import { COMPACT_COMMAND, keptRevisions, longHistoryText } from "../../../members/history.ts";
+import { isOwnServer } from "../../../members/member-metrics.ts";
 import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import { DATA_DIR, type Finding, JOIN } from "../finding.ts";
 import {

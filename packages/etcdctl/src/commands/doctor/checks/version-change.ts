@@ -2,8 +2,8 @@
 import { shellCommand } from "@etcd-ts/cli";
 import { DATA_DIR, type Finding } from "../finding.ts";
 import { type Examination, type MemberMeasurements, REPAIRS_METRIC } from "../measurements.ts";
-import { flagsOf } from "../../../cluster/etcd-flags.ts";
-import { minorOf } from "../../../cluster/members.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
+import { minorOf } from "../../../members/members.ts";
 import { flagChanges } from "../target-version/flags.ts";
 
 /** Only members of 3.6 and later report a downgrade, which ends when the last of them is gone. */

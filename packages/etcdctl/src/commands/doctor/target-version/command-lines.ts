@@ -1,9 +1,9 @@
 // Reads the settings of the members, for a change of version.
-import { fetchPage, metricsUrl, NoHttpError } from "../../../cluster/metrics.ts";
+import { fetchPage, metricsUrl, NoHttpError } from "../../../members/metrics.ts";
 import { type Connection, readDebugVars } from "../debug-vars.ts";
 import { uncheckedPages } from "../grpc-only.ts";
 import type { Examination, MemberMeasurements } from "../measurements.ts";
-import { flagsOf } from "../../../cluster/etcd-flags.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
 
 /** Asks a member of 3.5 or earlier whether the v2 API is on. Unlike `/health` and `/v2/keys`, this path logs no entry. */
 async function askForV2(

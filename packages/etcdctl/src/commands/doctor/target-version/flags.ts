@@ -1,5 +1,5 @@
 // The flags of the server that some versions of etcd lack. A test compares this table with the real programs.
-import { flagsOf } from "../../../cluster/etcd-flags.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
 
 export const TARGET_VERSIONS = ["3.5", "3.6", "3.7"];
 

@@ -1,0 +1,225 @@
+// The state of a cluster as far as it answers. Unlike a survey, it needs no quorum, and does not examine a member that is down.
+import { setTimeout as delay } from "node:timers/promises";
+import { hexId } from "@etcd-ts/cli";
+import type { MethodOf } from "@etcd-ts/client";
+import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
+import { alarmsIn } from "../members/alarms.ts";
+import { MemberMetrics } from "../members/member-metrics.ts";
+import { limitOf, QUOTA_METRIC } from "../members/quota.ts";
+import type { CommandContext, Connected } from "../context.ts";
+import { connectionErrorIn, errorText, isRefused, kindOf } from "../errors.ts";
+import { peerLinks } from "../maintenance/links.ts";
+import { type Answering, isProxy, locate, PROXY_PROBLEM, searchOf } from "../maintenance/survey.ts";
+
+const NEXT_LOOK_MS = 200;
+
+export interface ViewRequest {
+  /** Asked in addition to the endpoints. */
+  readonly more?: readonly string[] | undefined;
+  /** The ID of a member that has no say in which cluster is meant, unless no other answers. */
+  readonly apart?: string | undefined;
+  /** Also reads the links and the quotas, which takes up to four seconds. */
+  readonly withMetrics?: boolean | undefined;
+}
+
+export interface MemberStatus {
+  readonly endpoint: string;
+  readonly version: string;
+  /** Undefined if it has none. */
+  readonly leader: string | undefined;
+  readonly revision: number;
+  readonly dbSize: number;
+  /** It has applied, within the command timeout, what was committed when the members first answered. */
+  readonly isCaughtUp: boolean;
+  readonly quota?: number | undefined;
+  /** The IDs of the members to which it is connected. Undefined if its metrics do not tell. */
+  readonly peers?: readonly string[] | undefined;
+}
+
+/** IDs are in hexadecimal. */
+export interface MemberRecord extends Pick<Member, "name" | "isLearner" | "peerUrls" | "clientUrls"> {
+  readonly id: string;
+}
+
+export interface MemberView extends MemberRecord {
+  readonly status?: MemberStatus | undefined;
+  /** Why it has no status. */
+  readonly silence?: string | undefined;
+}
+
+export interface View {
+  /** Empty if no voter answers. */
+  readonly members: readonly MemberView[];
+  readonly clusterId: string;
+  readonly leader: string | undefined;
+  readonly alarms: readonly { readonly memberId: string; readonly alarm: string }[];
+  /** Members of other clusters that answer. `isInUse`: it has a leader, and further voters. */
+  readonly strangers: readonly { readonly endpoint: string; readonly id: string; readonly isInUse: boolean }[];
+  /** Why each of the other endpoints has not answered. */
+  readonly failures: readonly string[];
+  /** Some endpoint has at least refused the user. */
+  readonly isReachable: boolean;
+}
+
+type Told = Pick<Answering, "endpoint" | "status">;
+
+export const recordOf = ({ id, name, isLearner, peerUrls, clientUrls }: Member): MemberRecord => ({
+  id: hexId(id),
+  name,
+  isLearner,
+  peerUrls,
+  clientUrls,
+});
+
+const idOf = ({ status }: Told): string => hexId(status.header?.memberId ?? 0n);
+const clusterOf = ({ status }: Told): string => hexId(status.header?.clusterId ?? 0n);
+const isLeader = ({ status }: Told): boolean => status.leader === status.header?.memberId;
+
+const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: true } as const;
+
+/** Logs in only if a member demands it, because a login needs a leader. */
+class Asker implements AsyncDisposable {
+  /** The first call for the status of each endpoint. */
+  readonly asked = new Map<string, Promise<StatusResponse>>();
+  readonly #context: CommandContext;
+  readonly #probes = new Map<string, Promise<Connected>>();
+  readonly #endpoints: readonly string[];
+  login: Promise<Connected> | undefined;
+
+  constructor(context: CommandContext, endpoints: readonly string[]) {
+    this.#context = context;
+    this.#endpoints = endpoints;
+  }
+
+  probe(endpoint: string): Promise<Connected> {
+    return this.#probes.getOrInsertComputed(endpoint, () => this.#context.connect({ ...PROBE, endpoints: [endpoint] }));
+  }
+
+  async #call<Request, Response>(endpoint: string, method: MethodOf<Request, Response>, request: Request) {
+    const call = ({ client, timeoutMs }: Connected) => client.call(method, request, { timeoutMs, endpoint });
+    try {
+      return await call(await this.probe(endpoint));
+    } catch (error) {
+      // Without a login, etcd takes the common name of a client certificate for the user.
+      if (!isRefused(error) && kindOf(error) !== "UserNotFound") throw error;
+      const endpoints = [...new Set([...this.#endpoints, endpoint])];
+      this.login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
+      return call(await this.login);
+    }
+  }
+
+  /** Fails with a plain error, which `locate` reports at once, without examining the endpoint. */
+  readonly status = (endpoint: string): Promise<StatusResponse> =>
+    this.#call(endpoint, Maintenance.methods.status, {}).catch((error: unknown) => {
+      throw new Error(connectionErrorIn(error)?.message ?? errorText(error));
+    });
+
+  async outcomes(endpoints: readonly string[]): Promise<{ told: Told[]; failures: string[] }> {
+    const calls = [...new Set(endpoints)].map((endpoint) =>
+      this.asked.getOrInsertComputed(endpoint, this.status).then(
+        (status) => ({ endpoint, status }),
+        (error: Error) => `${endpoint}: ${error.message}`,
+      ),
+    );
+    const all = await Promise.all(calls);
+    return {
+      told: all.filter((each) => typeof each !== "string"),
+      failures: all.filter((each) => typeof each === "string"),
+    };
+  }
+
+  async members({ endpoint }: Told): Promise<Member[]> {
+    const { members } = await this.#call(endpoint, Cluster.methods.memberList, { linearizable: false });
+    if (members.some(isProxy)) throw new Error(PROXY_PROBLEM);
+    return members;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const opening of [...this.#probes.values(), this.login])
+      await (await opening?.catch(() => undefined))?.[Symbol.asyncDispose]();
+  }
+}
+
+/** Returns the voter that knows best, in the cluster that most answers come from. */
+function witnessAmong(told: readonly Told[], apart: string | undefined): Told | undefined {
+  const others = told.filter((each) => idOf(each) !== apart);
+  const counted = others.length > 0 ? others : told;
+  const sizeOf = (one: Told): number =>
+    new Set(counted.filter((each) => clusterOf(each) === clusterOf(one)).map(idOf)).size;
+  return counted
+    .filter(({ status }) => !status.isLearner)
+    .sort(
+      (a, b) =>
+        sizeOf(b) - sizeOf(a) || Number(isLeader(b)) - Number(isLeader(a)) || b.status.raftTerm - a.status.raftTerm,
+    )[0];
+}
+
+async function metricsOf(asker: Asker, at: Answering, members: readonly Member[]): Promise<Partial<MemberStatus>> {
+  const metrics = await MemberMetrics.open(await asker.probe(at.endpoint), []);
+  const remotes = members.filter(({ id }) => id !== at.member.id).map(({ id }) => hexId(id));
+  const links = await peerLinks(metrics, at, remotes);
+  const page = links?.page ?? (await metrics.read(at));
+  return { peers: links?.connected, quota: limitOf(at.status, page?.value(QUOTA_METRIC)) };
+}
+
+export async function view({ more = [], apart, withMetrics }: ViewRequest, context: CommandContext): Promise<View> {
+  const endpoints = [...(await context.endpoints()).map((each) => each.trim()), ...more];
+  await using asker = new Asker(context, endpoints);
+  const witness = witnessAmong((await asker.outcomes(endpoints)).told, apart);
+  const clusterId = witness ? clusterOf(witness) : "";
+  const members = witness ? await asker.members(witness) : [];
+
+  const search = searchOf({ header: witness?.status.header, members }, endpoints, asker.status, asker.asked);
+  const { tls } = witness ? await asker.probe(witness.endpoint) : {};
+  const found = await Promise.all(members.map((member) => locate(member, search, { tls })));
+  const answers = found.flatMap((each) => ("answer" in each ? { endpoint: each.endpoint, status: each.answer } : []));
+  const committed = Math.max(...answers.map(({ status }) => status.raftIndex));
+
+  // Under load, a member with a slow disk or a long link is always behind the others, and serves all the same.
+  const deadlineMs = performance.now() + context.flags.milliseconds("command-timeout");
+  const catchesUp = async (endpoint: string, status: StatusResponse | undefined): Promise<boolean> => {
+    if (status && status.raftAppliedIndex >= committed) return true;
+    if (!status?.leader || performance.now() > deadlineMs) return false;
+    await delay(NEXT_LOOK_MS);
+    return catchesUp(endpoint, await asker.status(endpoint).catch(() => undefined));
+  };
+
+  const describe = async (each: (typeof found)[number]): Promise<MemberView> => {
+    const { member } = each;
+    if ("problem" in each)
+      return { ...recordOf(member), silence: member.clientUrls.length > 0 ? each.problem : "has never started" };
+
+    const { endpoint, answer: status } = each;
+    const facts = {
+      endpoint,
+      version: status.version,
+      leader: status.leader === 0n ? undefined : hexId(status.leader),
+      revision: status.header?.revision ?? 0,
+      dbSize: status.dbSize,
+      isCaughtUp: await catchesUp(endpoint, status),
+    };
+    const at = { member, endpoint, status, isLeader: status.leader === member.id };
+    return { ...recordOf(member), status: { ...facts, ...(withMetrics && (await metricsOf(asker, at, members))) } };
+  };
+
+  const strangerOf = async (each: Told): Promise<View["strangers"][number]> => {
+    const isInUse = each.status.leader !== 0n && (await asker.members(each).catch(() => [])).length > 1;
+    return { endpoint: each.endpoint, id: idOf(each), isInUse };
+  };
+  // What answers at the URL of a member that was found elsewhere, such as localhost, says nothing about that member.
+  const silentUrls = found.flatMap((each) => ("problem" in each ? each.member.clientUrls : []));
+  const { told, failures } = await asker.outcomes([...endpoints, ...silentUrls]);
+  const leader = answers.filter(isLeader).sort((a, b) => b.status.raftTerm - a.status.raftTerm)[0];
+  return {
+    members: await Promise.all(found.map(describe)),
+    clusterId,
+    leader: leader && idOf(leader),
+    alarms: alarmsIn(answers.map(({ status }) => status)).map(({ memberId, alarm }) => ({
+      memberId: hexId(memberId),
+      alarm,
+    })),
+    strangers: await Promise.all(told.filter((each) => witness && clusterOf(each) !== clusterId).map(strangerOf)),
+    failures,
+    isReachable: told.length > 0 || asker.login !== undefined,
+  };
+}

@@ -1,0 +1,53 @@
+// How each cluster command begins: it logs in, locks and examines the hosts, and finds a way to the cluster.
+import { commandLine, sentence } from "@etcd-ts/cli";
+import { OtherDirectoryError } from "../../../hosts/owner.ts";
+import { HostError } from "../../../hosts/steps.ts";
+import { Checker } from "../../../hosts/checker.ts";
+import { type Machine, type Operand, requireUnit } from "../../../hosts/machine.ts";
+import type { Session, Unreached } from "../../../hosts/session.ts";
+import type { Host } from "../../../hosts/network.ts";
+import type { StoppedUnits } from "./state-files.ts";
+
+/** Returns the words of a cluster command for these hosts, with this run's way to the cluster. */
+export type CommandOf = (name: string, hosts: readonly Pick<Operand, "text">[], ...flags: string[]) => string[];
+
+export interface SiteOptions {
+  readonly operands: readonly Operand[];
+  /** The value of --unit, if it is set. */
+  readonly unit: string | undefined;
+  /** Returns the command line of this run with another DATA_DIR. */
+  commandWith(dataDir: string): string[];
+  readonly commandOf: CommandOf;
+}
+
+export interface Site {
+  readonly machines: readonly Machine[];
+  readonly checker: Checker;
+}
+
+export interface OpeningSteps {
+  /** Runs before anything is copied to the hosts. Returns the units that an earlier run has noted. */
+  afterLogin?(hosts: readonly Host[]): Promise<readonly StoppedUnits[]>;
+  /** Throws with advice for hosts that are lost. Returns those to work on. Without it, each failed login ends the command. */
+  requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
+  /** The cluster is not expected to answer, so no time is spent on finding a way to it. */
+  readonly isDown?: boolean;
+}
+
+export async function openSite(session: Session, options: SiteOptions, steps: OpeningSteps = {}): Promise<Site> {
+  const { reached, unreached } = await session.logIn(options.operands);
+  if (unreached[0] && !steps.requireHosts) throw unreached[0].error;
+  const noted = await steps.afterLogin?.(reached.map(({ host }) => host));
+
+  const examined = await session.examine(reached, options.unit, noted ?? []).catch((error: unknown) => {
+    if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
+    const command = commandLine(options.commandWith(error.dataDir));
+    throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
+  });
+  const machines = steps.requireHosts?.(examined, unreached) ?? examined;
+  for (const machine of machines) requireUnit(machine);
+
+  const checker = await Checker.open(session, machines);
+  if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await checker.settle();
+  return { machines, checker };
+}

@@ -1,0 +1,34 @@
+// Which member a host has.
+import { commandLine, type Report } from "@etcd-ts/cli";
+import type { MemberView, View } from "../../../agent/view.ts";
+import type { Machine } from "../../../hosts/machine.ts";
+import { HostError } from "../../../hosts/steps.ts";
+
+export const idOf = ({ data }: Pick<Machine, "data">): string => data.member?.id ?? "";
+
+export const memberOf = (view: View, machine: Machine): MemberView | undefined =>
+  view.members.find(({ id }) => id === idOf(machine));
+
+export const silenceReport = ({ failures }: View): Report => failures.map((line) => commandLine(line));
+
+export interface Identity {
+  readonly name: string;
+  readonly peerUrls: readonly string[];
+}
+
+/** @throws HostError if the host's settings do not tell */
+export function identityOf({
+  address,
+  settings,
+  data,
+  name: given,
+}: Pick<Machine, "address" | "settings" | "data" | "name">): Identity {
+  const { isKnown } = settings;
+  const name = settings.flag("name") || (isKnown ? "default" : (given ?? data.member?.name));
+  const own = settings.list("initial-advertise-peer-urls");
+  const peerUrls = own.length > 0 ? own : (data.member?.peerURLs ?? []);
+  if (name && peerUrls.length > 0) return { name, peerUrls };
+
+  const cause = isKnown ? "its settings lack initial-advertise-peer-urls" : settings.doubt;
+  throw new HostError(`the name or the peer URL of the member on ${address} is unknown, because ${cause}`);
+}

@@ -1,0 +1,86 @@
+// Can the cluster spare a member? And which go first, if it has no quorum to keep?
+import { quorumOf } from "../../../members/members.ts";
+import type { MemberView, View } from "../../../agent/view.ts";
+
+/** With fewer, stopping one costs the quorum. */
+export const VOTERS_MIN = 3;
+
+export const titleOf = ({ id, name }: Pick<MemberView, "id" | "name">): string => name || id;
+export const votersOf = ({ members }: Pick<View, "members">): MemberView[] =>
+  members.filter(({ isLearner }) => !isLearner);
+export const serves = ({ status }: MemberView): boolean => status?.leader !== undefined;
+
+/** Returns undefined if the metrics of neither tell. */
+function areLinked(a: MemberView, b: MemberView): boolean | undefined {
+  const told = [a.status?.peers?.includes(b.id), b.status?.peers?.includes(a.id)];
+  return told.includes(true) || (told.includes(false) ? false : undefined);
+}
+
+export const isConnected = (view: View, member: MemberView): boolean =>
+  view.members.some((other) => other.status?.peers?.includes(member.id));
+
+function stateText(view: View, voter: MemberView): string | undefined {
+  const title = `voter ${titleOf(voter)}`;
+  if (!voter.status) {
+    const advice = isConnected(view, voter) ? ". It runs, so add its own address to --endpoints" : "";
+    return `${title} ${voter.silence}${advice}`;
+  }
+  if (!serves(voter)) return `${title} has no leader`;
+  return voter.status.isCaughtUp ? undefined : `${title} has not caught up`;
+}
+
+/** Returns why the others might have no quorum without this member. Any reason counts, even if a majority is left. */
+export function reasonsToKeep(view: View, member: MemberView): string[] {
+  if (member.isLearner) return [];
+  const voters = votersOf(view);
+  const others = voters.filter(({ id }) => id !== member.id);
+  const sound = others.filter((voter) => stateText(view, voter) === undefined);
+  // A member that is out already is missed by nobody, if the sound ones are a quorum by themselves.
+  const isOut = !serves(member) && sound.length >= quorumOf(voters.length);
+  const states = isOut ? [] : others.flatMap((voter) => stateText(view, voter) ?? []);
+
+  const links = sound.flatMap((a, i) =>
+    sound
+      .slice(i + 1)
+      .filter((b) => areLinked(a, b) === false)
+      .map(
+        (b) =>
+          `${titleOf(a)} and ${titleOf(b)} are not connected to each other. Check their peer URLs, certificates and firewalls`,
+      ),
+  );
+  const alarms = view.alarms
+    .filter(({ alarm, memberId }) => alarm !== "NOSPACE" && memberId !== member.id && !isOut)
+    .map(({ alarm }) => `the alarm ${alarm} is raised. Run etcdctl doctor`);
+  return [...states, ...links, ...new Set(alarms)];
+}
+
+export const haveUnknownLinks = (view: View): boolean =>
+  votersOf(view).some((a) =>
+    votersOf(view).some((b) => a !== b && serves(a) && serves(b) && areLinked(a, b) === undefined),
+  );
+
+export interface Listed {
+  readonly id: string;
+  readonly isLearner: boolean;
+  /** Its process runs. */
+  readonly isRunning: boolean;
+}
+
+/**
+ * Returns the listed members to start together, when no member that answers has a leader. A silent process may be part of
+ * a quorum that is only out of reach, so it is among them only if the others leave too few for one.
+ */
+export function groupWithoutQuorum<Each extends Listed>(
+  view: View,
+  listed: readonly Each[],
+  voterCount: number,
+): Each[] {
+  const answers = ({ id }: Listed): boolean => view.members.some((member) => member.id === id && member.status);
+  const stopped = listed.filter(({ isRunning }) => !isRunning);
+  const out =
+    votersOf(view).filter(({ status }) => status).length + stopped.filter(({ isLearner }) => !isLearner).length;
+  if (voterCount - out >= quorumOf(voterCount)) return stopped;
+
+  const down = listed.filter((each) => !answers(each));
+  return down.length > 0 ? down : [...listed];
+}

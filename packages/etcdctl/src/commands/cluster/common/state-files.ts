@@ -1,0 +1,159 @@
+// Each host gets a copy of the snapshot. While the cluster is half restored, each also keeps the plan.
+import { createHash } from "node:crypto";
+import fs from "node:fs";
+import { pipeline } from "node:stream/promises";
+import { ERROR, ExitError, isBucketAddress, type PlanAnswer, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/formats/go/errno";
+import type { Noted } from "../../../hosts/examine.ts";
+import { answerOf } from "../../../hosts/execute.ts";
+import { makeRoom } from "../../../hosts/room.ts";
+import { type Host, shell } from "../../../hosts/network.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
+
+export const WORK = "/var/lib/etcd-restore";
+export const COPY = `${WORK}/snapshot`;
+export const PLAN = `${WORK}/plan.json`;
+export const RECOVERY = `${WORK}/recovery.json`;
+
+export interface Snapshot {
+  readonly file: string;
+  readonly bytes: number;
+  readonly sha256: string;
+}
+
+/** The units of one host that a restore has stopped. */
+export interface StoppedUnits extends Noted {
+  readonly member: string;
+  /** Started again with etcd. */
+  readonly restarted: readonly string[];
+  /** Left for the operator to start. */
+  readonly held: readonly string[];
+}
+
+/** Without it, a repeated run would discard the writes that a restored majority has accepted. */
+export interface KeptPlan {
+  /** A plan belongs to one snapshot and one set of flags. */
+  readonly key: string;
+  readonly since: string;
+  readonly plan: PlanAnswer;
+  /** A repeated run would find them stopped, and take that for their usual state. */
+  readonly units: readonly StoppedUnits[];
+}
+
+/** What a recovery has done before its restore, which then keeps a plan as any other does. */
+export interface Recovery {
+  /** `ran`: those to start again if nothing is restored. */
+  readonly units: readonly (StoppedUnits & { readonly ran: readonly string[] })[];
+  readonly salvage?: {
+    readonly snapshot: Snapshot;
+    /** For the restore, and the members that they name. */
+    readonly flags: readonly string[];
+    readonly names: readonly string[];
+    /** The host, and the revision of its data. */
+    readonly source: string;
+    readonly revision: number;
+    /** The lost cluster, and the revision that each member had when it was stopped. */
+    readonly clusterId: string | undefined;
+    readonly revisions: Readonly<Record<string, number | undefined>>;
+    readonly leftOut: readonly string[];
+    readonly loss: string | undefined;
+  };
+}
+
+export type Salvage = NonNullable<Recovery["salvage"]>;
+
+/** Returns whether the plan is that of the recovery, and not of a `cluster restore`. */
+export const isPlanOf = ({ key }: KeptPlan, salvage: Salvage | undefined): boolean =>
+  salvage !== undefined && key.includes(salvage.snapshot.sha256);
+
+export async function readSnapshot(file: string): Promise<Snapshot> {
+  const hash = createHash("sha256");
+  try {
+    const stats = isBucketAddress(file) ? undefined : fs.statSync(file);
+    if (!stats?.isFile()) {
+      // That command replaces its output, which may be the last good snapshot.
+      let output = "restore.db";
+      for (let n = 2; fs.existsSync(output); n++) output = `restore-${n}.db`;
+      const advice = shellCommand(["etcdutl", "snapshot", "save", output, "--from", file]);
+      const text = `${file} is not a snapshot file. If it is a backup repository or in a bucket, write a file from it first`;
+      throw new ExitError(ERROR, text, { advice });
+    }
+    await pipeline(fs.createReadStream(file), hash);
+    return { file, bytes: stats.size, sha256: hash.digest("hex") };
+  } catch (error) {
+    throw error instanceof ExitError ? error : new ExitError(ERROR, `cannot read ${file}: ${errnoText(error)}`);
+  }
+}
+
+/** @throws HostError if this machine is the host, and the snapshot is the copy that the restore deletes */
+export async function refuseOwnCopy(host: Host, { file }: Snapshot): Promise<void> {
+  const { dev, ino, size } = fs.statSync(file, { bigint: true });
+  const { stdout } = await host.run(["stat", "-c", "%d %i %s", COPY]);
+  if (stdout.trim() === `${dev} ${ino} ${size}`)
+    throw new HostError(`this command deletes ${COPY} when it ends: copy that file elsewhere first`);
+}
+
+export const hasCopy = async (host: Host, { sha256 }: Snapshot): Promise<boolean> =>
+  (await host.run(["sha256sum", COPY])).stdout.startsWith(sha256);
+
+/** Returns whether the host has needed a copy. */
+async function copyTo(host: Host, snapshot: Snapshot, say: (line: Report) => void): Promise<boolean> {
+  const { file, bytes } = snapshot;
+  if (await hasCopy(host, snapshot)) return false;
+
+  await host.must(["rm", "-f", COPY], `cannot remove ${COPY}`);
+  await makeRoom(host, WORK, { title: "the snapshot's copy", bytes });
+  say(sentence(`Copying ${file} to ${host.address}`));
+  await host.must(shell('umask 077 && cat >"$1"', COPY), `cannot store ${file}`, fs.createReadStream(file));
+  return true;
+}
+
+/** Two addresses may lead to one machine, and so to one file. So no copy is verified before all are written. */
+export async function copyToAll(
+  hosts: readonly Host[],
+  snapshot: Snapshot,
+  say: (line: Report) => void,
+): Promise<void> {
+  const areNew = await onAll(hosts, (host) => copyTo(host, snapshot, say));
+  await onAll(
+    hosts.filter((_, i) => areNew[i]),
+    async (host) => {
+      if (await hasCopy(host, snapshot)) return;
+      throw new HostError(`the copy in ${host.address}:${WORK} differs from ${snapshot.file}`);
+    },
+  );
+}
+
+/** A copy has all secrets of the cluster. Returns whether it is gone. */
+export const removeCopy = (host: Host): Promise<boolean> =>
+  host.uninterrupted
+    .succeeds(shell('rm -f "$1" && { rmdir "$2" 2>/dev/null || true; }', COPY, WORK))
+    .catch(() => false);
+
+export async function readKept(host: Host): Promise<KeptPlan | undefined> {
+  const result = await host.run(["cat", PLAN]);
+  if (result.code !== 0) return undefined;
+  const kept = answerOf<Partial<KeptPlan> | null>(result);
+  if (kept?.plan?.anyMachine && kept.units) return kept as KeptPlan;
+  throw new HostError(
+    `${host.address}:${PLAN} is not the plan of a restore`,
+    sentence("For a new restore of all members, delete that file, and repeat this command."),
+  );
+}
+
+/** Returns the hosts' plans, the newest first. */
+export const readAllKept = async (hosts: readonly Host[]): Promise<KeptPlan[]> =>
+  (await onAll(hosts, readKept)).flatMap((each) => each ?? []).sort((a, b) => b.since.localeCompare(a.since));
+
+export const readRecovery = async (host: Host): Promise<Recovery | undefined> =>
+  answerOf<Recovery>(await host.run(["cat", RECOVERY]));
+
+/** Neither a lost connection nor a power cut leaves half a file. */
+export async function keep(host: Host, file: string, kept: KeptPlan | Recovery): Promise<void> {
+  const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
+  await host.must(shell(program, file, WORK, JSON.stringify(kept)), "cannot keep the plan");
+}
+
+export async function forget(host: Host, file = PLAN): Promise<void> {
+  await host.must(["rm", "-f", file, `${file}.new`], "cannot remove the plan");
+}

@@ -1,0 +1,181 @@
+// Decides what `cluster join` has to do for a host or a pod, and whether it may.
+import { commandLine, DEFAULT_QUOTA_BYTES, EMPTY_REVISION, humanBytes, type Report, sentence } from "@etcd-ts/cli";
+import { peersIn } from "../../../members/etcd-flags.ts";
+import { minorOf } from "../../../members/members.ts";
+import type { MemberView, View } from "../../../agent/view.ts";
+import type { Machine } from "../../../hosts/machine.ts";
+import type { Obstacle } from "../../../hosts/obstacles.ts";
+import { HostError } from "../../../hosts/steps.ts";
+import { type Identity, identityOf, idOf, silenceReport } from "../common/members.ts";
+import { isConnected, serves, titleOf, votersOf } from "../common/quorum.ts";
+
+const HOST_ADVICE = {
+  newerData: sentence(
+    "It may have the only copy of some writes. If the others have lost their data, give all hosts to `etcdctl cluster recover`. " +
+      "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
+  ),
+  withoutAnswer: sentence("Name the cluster's other members with --endpoints."),
+  withoutLeader: sentence(
+    "Give all its hosts to `etcdctl cluster doctor`, which says whether to start them, or to recover the cluster.",
+  ),
+};
+
+/** The host or pod that is to join. */
+export interface Candidate extends Pick<Machine, "address" | "name" | "dataDir" | "settings" | "release" | "data"> {
+  /** It has a WAL or a database, even if `data` shows nothing of them. */
+  readonly hasFiles?: boolean | undefined;
+  /** Takes the place of the advice for a host. */
+  readonly advice?: Readonly<Record<keyof typeof HOST_ADVICE, Report>>;
+}
+
+export interface JoinPlan extends Identity {
+  /** The member that the host has, or replaces. */
+  readonly old: MemberView | undefined;
+  /** `promote`: its learner runs, as after an interruption. */
+  readonly step: "nothing" | "promote" | "add";
+}
+
+const hasCorruptAlarm = ({ alarms }: View, member: MemberView | undefined): boolean =>
+  alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === member?.id);
+
+/** Returns the other voters that serve. The first is the best one to copy: its data is sound, and it does not lead. */
+export function sourcesOf(view: View, old: MemberView | undefined): MemberView[] {
+  const rankOf = (member: MemberView): number =>
+    2 * Number(hasCorruptAlarm(view, member)) + Number(member.id === view.leader);
+  return votersOf(view)
+    .filter((member) => serves(member) && member.id !== old?.id)
+    .sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): void {
+  const { address } = machine;
+  const isOwn = ({ id }: { id: string }): boolean => id === idOf(machine) && machine.data.isRunning;
+  const strangers = view.strangers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
+  if (strangers.length > 0) {
+    throw new HostError(
+      `the endpoints belong to two clusters: ${strangers.join(", ")} to one, and the others to another`,
+      sentence("Run `etcdctl doctor`, and name only the members that have your data in --endpoints."),
+    );
+  }
+  if (view.strangers.some((each) => isOwn(each) && each.isInUse))
+    throw new HostError(`the etcd on ${address} serves in another cluster, which has further members`);
+
+  // A member that has lost its data may have founded a cluster of its own.
+  const isAlone = view.members.every(isOwn);
+  if (view.members.length === 0 || (isAlone && (!isNamed || view.failures.length > 0))) {
+    const advice = (machine.advice ?? HOST_ADVICE).withoutAnswer;
+    throw new HostError(`no other member than that of ${address} answers`, silenceReport(view), advice);
+  }
+  if (view.leader === undefined) {
+    const advice = (machine.advice ?? HOST_ADVICE).withoutLeader;
+    throw new HostError("the cluster has no leader, so it cannot take a member", silenceReport(view), advice);
+  }
+}
+
+function requireNothingLost(view: View, { address, data, hasFiles, advice = HOST_ADVICE }: Candidate): void {
+  const revision = Math.max(
+    ...view.members.filter(({ id }) => id !== data.member?.id).map(({ status }) => status?.revision ?? 0),
+  );
+  const hasData = data.revision === undefined ? hasFiles || data.members.length > 0 : data.revision > EMPTY_REVISION;
+  if (hasData && revision <= EMPTY_REVISION)
+    throw new HostError(`${address} has data, and the cluster is empty`, advice.newerData);
+  if ((data.revision ?? 0) > revision)
+    throw new HostError(
+      `${address} has revision ${data.revision}, and the cluster has only ${revision}`,
+      advice.newerData,
+    );
+}
+
+/** An etcd that starts without settings always gets the same ID, so a new host may share it with the first member. */
+function withoutSharedId(view: View, machine: Candidate): Candidate {
+  const { data, settings } = machine;
+  const ownUrls = [...(data.member?.peerURLs ?? []), ...settings.list("initial-advertise-peer-urls")];
+  const isElsewhere = ({ id, peerUrls }: MemberView): boolean =>
+    id === idOf(machine) && !peerUrls.some((url) => ownUrls.includes(url));
+  return data.members.length === 1 && view.members.some(isElsewhere)
+    ? { ...machine, data: { ...data, member: undefined } }
+    : machine;
+}
+
+/** Unlike a stop, a removal costs no quorum: etcd refuses one that would. */
+export const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
+
+/** @param isNamed the user has given endpoints @throws HostError */
+export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPlan {
+  const machine = withoutSharedId(view, given);
+  const { address, data } = machine;
+  requireOneCluster(view, machine, isNamed);
+  const { name, peerUrls } = identityOf(machine);
+  // The data comes last, because a disk may be a copy of another member's.
+  const old =
+    view.members.find((member) => member.peerUrls.some((url) => peerUrls.includes(url))) ??
+    view.members.find((member) => member.name === name && (name !== "default" || member.id === idOf(machine)));
+  const plan = { name, peerUrls, old };
+
+  const isOwn = old?.id === idOf(machine) && data.isRunning && !view.strangers.some(({ id }) => id === old.id);
+  const isCorrupt = hasCorruptAlarm(view, old);
+  if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
+  if (isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt) return { ...plan, step: "nothing" };
+
+  const live = [old, data.isRunning ? view.members.find(({ id }) => id === idOf(machine)) : undefined].find(
+    (member) => member && !(isOwn && member.status) && (serves(member) || isConnected(view, member)),
+  );
+  if (live) {
+    throw new HostError(
+      `member ${titleOf(live)} at ${live.peerUrls.join()} still runs in the cluster`,
+      sentence(
+        `Correct the name and the peer URL in the settings on ${address}. If you mean to replace that member, remove it first:`,
+      ),
+      removalOf(live),
+    );
+  }
+  if (isOwn && !old.isLearner && votersOf(view).length === 2) {
+    const advice = sentence("Remove it while it runs, and repeat this command:");
+    throw new HostError(`the cluster would lose its quorum when ${titleOf(old)} stops`, advice, removalOf(old));
+  }
+  requireNothingLost(view, machine);
+  return { ...plan, step: "add" };
+}
+
+/** Returns what keeps the host's etcd from running in this cluster, apart from its certificates. */
+export function obstaclesToJoin(view: View, { address, settings, release }: Candidate): Obstacle[] {
+  const others = view.members.flatMap(({ status }) => status ?? []);
+  const texts: string[] = [];
+
+  const quota = Number(settings.flag("quota-backend-bytes")) || DEFAULT_QUOTA_BYTES;
+  const quotas = others.flatMap((status) => status.quota ?? []);
+  const needed = quotas.length > 0 ? Math.min(...quotas) : Math.min(...others.map(({ dbSize }) => dbSize));
+  if (quota > 0 && quota < needed) {
+    texts.push(
+      `${address} has a quota of ${humanBytes(quota)}, and the others have ${quotas.length > 0 ? "one" : "databases"} of ${humanBytes(needed)}. ` +
+        `The first member that is full stops all writes, so set quota-backend-bytes there to ${quotas.length > 0 ? needed : "theirs"}.`,
+    );
+  }
+
+  const oldest = Math.min(...others.map(({ version }) => minorOf(version)));
+  const step = release ? minorOf(release.version) - oldest : 0;
+  if (step < 0 || step > 1)
+    texts.push(`${address} has etcd ${release?.version}, and the cluster runs 3.${oldest}. Install that version.`);
+
+  if (settings.isOn("enable-v2")) {
+    texts.push(
+      `enable-v2 is set in ${settings.originOf("enable-v2")} on ${address}, and this command copies no keys of the v2 API. ` +
+        "Remove that setting, or take the single steps in docs/operating/replace-member.md of etcd-ts.",
+    );
+  }
+  return texts.map((text) => ({ text, weight: settings.weight }));
+}
+
+/** Clients may have written to a host that has run as a cluster of its own. */
+export function hasOwnWrites({ data }: Candidate, peers: readonly MemberView[]): boolean {
+  // A member that was removed from a cluster of two lists only the other.
+  const isOther = ({ id }: { id: string }): boolean => id !== data.member?.id && peers.some((peer) => peer.id === id);
+  return data.members.length === 1 && !data.members.some(isOther) && (data.revision ?? 0) > EMPTY_REVISION;
+}
+
+/** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
+export function foundsCluster({ settings }: Candidate): boolean {
+  const names = new Set(peersIn(settings.flag("initial-cluster")).map(({ name }) => name));
+  const isDiscovered = ["discovery", "discovery-srv", "discovery-token"].some((name) => settings.flag(name) !== "");
+  return settings.isKnown && !isDiscovered && names.size <= 1 && settings.flag("initial-cluster-state") !== "existing";
+}

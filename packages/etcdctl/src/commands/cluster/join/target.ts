@@ -1,0 +1,57 @@
+// All that differs between the join of a host and that of a pod. join.ts has the order, and join-checks.ts the decisions.
+import type { JoinRequest, Report } from "@etcd-ts/cli";
+import type { MemberView, View } from "../../../agent/view.ts";
+import type { Checker } from "../../../hosts/checker.ts";
+import type { Result } from "../../../hosts/execute.ts";
+import type { Obstacle } from "../../../hosts/obstacles.ts";
+import type { StartWatch } from "../../../hosts/runner.ts";
+import type { Candidate, JoinPlan } from "./plan.ts";
+
+export interface Examined {
+  readonly view: View;
+  readonly candidate: Candidate;
+  /** The endpoints are known to name the whole cluster. */
+  readonly isNamed: boolean;
+}
+
+/** Parts of the list of steps, and the warnings below it. */
+export interface Wording {
+  readonly stop: string;
+  readonly start: string;
+  readonly beforePromotion: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+export type NewMember = Omit<JoinRequest, "snapshot" | "dataDir" | "walDir">;
+
+export interface Joiner {
+  readonly checker: Checker;
+  /** Fields of the JSON result that say where the member is. */
+  readonly place: Readonly<Record<string, string>>;
+  examine(): Promise<Examined>;
+  /** For old data that `examine` has left out, because reading it changes something. Only a replacement needs it. */
+  examineData?(): Promise<Examined>;
+  /** For a member whose stop runs a hook, which may change the members. */
+  examineStopped?(): Promise<Examined>;
+  /** @throws HostError if the member could not be stopped and started */
+  prepare(): Promise<Wording>;
+  /** Returns what its own files and connections hold against a start beside these members. */
+  obstacles(plan: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]>;
+  /** @throws HostError unless a database of this size can be written */
+  requireRoom(bytes: number): Promise<void>;
+  /** @throws HostError if another run may have begun */
+  requireExclusive(): Promise<void>;
+  stop(): Promise<void>;
+  /** Saves a snapshot of that member, for `write`. */
+  saveSnapshot(endpoint: string): Promise<Result>;
+  /** Returns the directory with the old data, if there was any. */
+  write(member: NewMember): Promise<string | undefined>;
+  /** @param isStopped false if the learner of an earlier run is running */
+  start(isStopped: boolean): Promise<StartWatch>;
+  /** A repeated run changes nothing for a voter, so all that must last is done here. */
+  beforePromotion?(learner: MemberView): Promise<void>;
+  /** Waits for the programs that have stopped with etcd. */
+  awaitClients?(): Promise<void>;
+  /** Says what a dry run leaves behind from an earlier run. */
+  leftBehind?(): Promise<Report>;
+}

@@ -1,0 +1,336 @@
+// Restores all members of a cluster over SSH. Each member's old data is kept.
+import {
+  commandLine,
+  type DataSummary,
+  keyCountText,
+  type Report,
+  report,
+  sentence,
+  terminalText,
+  warning,
+} from "@etcd-ts/cli";
+import { hasApiServer, lacksKubectl, withLooseApiServer } from "../../../hosts/api-server.ts";
+import type { Checker } from "../../../hosts/checker.ts";
+import { isStopped, type Machine } from "../../../hosts/machine.ts";
+import type { Outcome, Session } from "../../../hosts/session.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
+import { startUnits } from "../../../hosts/systemd.ts";
+import { type Clients, planRestart, restartReport, stopClients } from "./dependents.ts";
+import { startLines } from "../common/stop-start.ts";
+import { isOld, replaceMember, type Target } from "./member.ts";
+import { type CommandFor, requireAllHosts } from "./missing-hosts.ts";
+import { awaitKubernetes, awaitMembers, checkUnits, findingsReport, reachReport, verdictReport } from "./verify.ts";
+import { openSite, type Site, type SiteOptions } from "../common/connect.ts";
+import { requireDirectories } from "./preflight.ts";
+import { type Preview, type PreviewOptions, preview, previewReport } from "./plan.ts";
+import { idOf } from "../common/members.ts";
+import { deletionsOf } from "./encryption.ts";
+import { refuseRepetition, refuseRunningPatroni } from "./unattended.ts";
+import {
+  COPY,
+  copyToAll,
+  forget,
+  keep,
+  PLAN,
+  readAllKept,
+  refuseOwnCopy,
+  type KeptPlan,
+  removeCopy,
+} from "../common/state-files.ts";
+
+const UNCHANGED = "This run has stopped and restored nothing.";
+const UNFINISHED = "The restore is not finished. Do not start etcd by hand, but run the same command again.";
+/** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
+const ETCD_START_WAIT_MS = 7_000;
+
+export interface RestoreOptions extends PreviewOptions, SiteOptions {
+  readonly commandFor: CommandFor;
+}
+
+/** Returns what a person must confirm, apart from the loss of writes. */
+export function conditionsOf({ clients, secrets: { unchecked } }: Preview): string {
+  const byHand = terminalText(clients.elsewhere.map(({ name }) => name).join(", "));
+  return `${unchecked ? `${unchecked} ` : ""}${byHand ? `Is Patroni stopped on ${byHand}? ` : ""}`;
+}
+
+export async function restoreCluster(session: Session, options: RestoreOptions): Promise<Outcome> {
+  const { snapshot, commandFor } = options;
+  session.lastWords = sentence(UNCHANGED);
+  let kept: KeptPlan[] = [];
+  const site = await openSite(session, options, {
+    async afterLogin(hosts) {
+      await onAll(hosts, (host) => refuseOwnCopy(host, snapshot));
+      kept = await readAllKept(hosts);
+      if (kept.length > 0)
+        session.lastWords = sentence(
+          `${UNCHANGED} An earlier restore has left its plan, so the cluster may be half restored.`,
+        );
+      return kept.find(({ key }) => key.includes(snapshot.sha256))?.units ?? [];
+    },
+    requireHosts: (examined, unreached) =>
+      requireAllHosts(examined, unreached, { commandFor, hasKeptPlan: kept.length > 0 }),
+  });
+  await requireDirectories(site.machines);
+
+  const restore = new ClusterRestore(session, options, site);
+  const previewed = await restore.prepare(kept);
+  if (previewed.finished) session.lastWords = sentence(UNCHANGED);
+  if (session.isUnattended) refuseRepetition(previewed, site.checker);
+  session.say(restore.describe(previewed));
+  if (session.isDryRun) return { text: sentence(UNCHANGED), json: { dryRun: true, ...restore.json(previewed) } };
+  await session.confirm(
+    `${conditionsOf(previewed)}Go on? A member that is replaced loses all writes since the snapshot.`,
+  );
+  return restore.execute(previewed);
+}
+
+type Options = PreviewOptions & Pick<SiteOptions, "unit">;
+
+export class ClusterRestore {
+  /** The hosts have its plan, and only this restore may go on. */
+  hasBegun = false;
+  /** All members are replaced, and their units were started. */
+  isReplaced = false;
+  readonly #session: Session;
+  readonly #options: Options;
+  readonly #machines: readonly Machine[];
+  readonly #checker: Checker;
+  readonly #say = (...parts: readonly Report[]): void => this.#session.say(...parts);
+  readonly #keptDirs = new Map<Target, string | undefined>();
+
+  constructor(session: Session, options: Options, { machines, checker }: Site) {
+    this.#session = session;
+    this.#options = options;
+    this.#machines = machines;
+    this.#checker = checker;
+  }
+
+  /** Copies the snapshot, and makes all checks. @param stopped the units that an earlier step or run has stopped */
+  async prepare(kept: readonly KeptPlan[], stopped = kept[0]?.units ?? []): Promise<Preview> {
+    const checker = this.#checker;
+    this.#session.atEnd(() => this.#removeCopies());
+    const hosts = this.#machines.map(({ host }) => host);
+    await copyToAll(hosts, this.#options.snapshot, this.#say);
+    this.#say(sentence("Checking the snapshot on each host"));
+    const previewed = await preview(this.#machines, this.#options, { kept, stopped, checker });
+    if (this.#session.isUnattended && !previewed.finished) await refuseRunningPatroni(previewed, checker);
+    return previewed;
+  }
+
+  describe(previewed: Preview): Report {
+    return [
+      previewReport(previewed, this.#options.snapshot, this.#checker),
+      reachReport(this.#checker, this.#machines),
+    ];
+  }
+
+  async execute(previewed: Preview) {
+    const session = this.#session;
+    const checker = this.#checker;
+    const { unchecked } = previewed.secrets;
+    session.requireLocks();
+
+    // No member is restored until all old ones have stopped, and none is started until all are restored.
+    const { plan, clients } = previewed;
+    const old = previewed.targets.filter(isOld);
+    await this.#keepPlan(previewed);
+    await stopClients(clients.hosts, this.#say);
+    const restart = await planRestart(clients.hosts);
+    const busy = await this.#stopAll(old.map(({ machine }) => machine));
+    await this.#requireStopped(previewed, old, busy);
+    await onAll(old, (target) => this.#replace(target, previewed));
+    await this.#startAll(clients.hosts);
+
+    // From here on, the same command is a new restore.
+    const stillStopped = restartReport(restart, clients, plan.anyMachine.dropsShortLeases);
+    const findings = await this.#check(previewed, checker, stillStopped);
+    return {
+      text: [
+        findingsReport(findings, checker),
+        await checkUnits(session, clients.hosts),
+        stillStopped,
+        unchecked !== undefined && sentence(unchecked),
+        verdictReport(this.#machines),
+      ],
+      json: {
+        ...this.json(previewed),
+        apiServersUnknown: [...this.#machines.filter(lacksKubectl), ...withLooseApiServer(this.#machines)].map(
+          ({ address }) => address,
+        ),
+        startFirst: restart.first.map(({ host, units }) => ({ host, units })),
+        findings: findings.map(({ step, severity, member, text }) => ({ step, severity, member, text })),
+      },
+    };
+  }
+
+  async #keepPlan({ key, since, plan, targets, clients }: Preview): Promise<void> {
+    const units = clients.hosts.map(({ machine, held, restarted }, i) => ({
+      member: targets[i]!.name,
+      host: machine.address,
+      dataDir: machine.dataDir,
+      walDir: machine.walDir,
+      // A typed unit may be the wrong one, and is typed again if it is not.
+      ...(this.#options.unit === undefined && { unit: machine.runner.unit.name }),
+      held,
+      restarted,
+    }));
+    await onAll(this.#machines, ({ host }) => keep(host, PLAN, { key, since, plan, units }));
+    this.hasBegun = true;
+    this.#session.lastWords = sentence(UNFINISHED);
+  }
+
+  /**
+   * Returns the addresses on which etcd still runs. A leader that still sees its followers tries for 7 s to hand over,
+   * and systemd waits for that. So it stops last.
+   */
+  async #stopAll(machines: readonly Machine[]): Promise<string[]> {
+    const isLast = (each: Machine): boolean =>
+      "unit" in each.runner.source && idOf(each) === this.#checker.earlierLeader;
+    const busy: Machine[] = [];
+    for (const group of [machines.filter((each) => !isLast(each)), machines.filter(isLast)]) {
+      await onAll(group, (machine) => this.#stop(machine));
+      const stopped = await onAll(group, isStopped);
+      busy.push(...group.filter((_, i) => !stopped[i]));
+    }
+    return machines.filter((each) => busy.includes(each)).map(({ address }) => address);
+  }
+
+  #stop(machine: Machine): Promise<void> {
+    const { runner, data } = machine;
+    if (runner.unit.isRunning || data.isRunning) this.#say(sentence(`Stopping ${runner.title} on ${machine.address}`));
+    return runner.stop(machine.host, { keepsData: false });
+  }
+
+  async #requireStopped(
+    { targets, clients, isResumed, replacesPlan }: Preview,
+    old: readonly Target[],
+    busy: readonly string[],
+  ): Promise<void> {
+    if (busy.length === 0) return;
+
+    // If an earlier run has restored a member, even from another snapshot, the old ones must not start beside it.
+    if (old.length === targets.length && !replacesPlan) {
+      await onAll(this.#machines, ({ host }) => forget(host.uninterrupted));
+      this.hasBegun = false;
+      const starts = clients.hosts.map(({ machine: { address, runner }, restarted, held }) => ({
+        host: address,
+        units: [...(runner.unit.isRunning || isResumed ? [runner.unit.name] : []), ...restarted, ...held],
+      }));
+      this.#session.lastWords = [
+        sentence("No member was restored. To start again what was stopped, run as root:"),
+        startLines(starts.filter(({ units }) => units.length > 0)),
+      ];
+    } else {
+      this.#session.lastWords = sentence(
+        "The restore is not finished. Do not start etcd by hand, but repeat the command with the right --unit.",
+      );
+    }
+    throw new HostError(
+      `etcd still has its database open on ${busy.join(" ")}, so the unit that was stopped is not etcd's. Name it with --unit`,
+    );
+  }
+
+  async #replace(target: Target, { plan }: Preview): Promise<void> {
+    const { address } = target.machine;
+    this.#say(sentence(`Restoring ${address}`));
+    const replaced = await replaceMember(target.machine, plan.anyMachine);
+    const keptDir = replaced.earlierKeptDir ?? replaced.keptDir;
+    this.#keptDirs.set(target, keptDir);
+
+    const dropped = replaced.droppedKeys ? `, without ${keyCountText(replaced.droppedKeys)} with short leases` : "";
+    this.#say(sentence(`Restored ${address}${dropped}.${keptDir ? ` The old data is in ${keptDir}.` : ""}`));
+  }
+
+  /** A peer that is still down costs a starting member no time, unlike one that is starting too. */
+  async #startAll(hosts: readonly Clients[]): Promise<void> {
+    const start = ({ machine: { host, runner }, restarted }: Clients): Promise<void> => {
+      const names = [runner.unit.name, ...restarted];
+      this.#say(sentence(`Starting ${names.join(", ")} on ${host.address}`));
+      return startUnits(host, names);
+    };
+    const alone = hosts.filter(({ machine }) => machine.runner.startsAlone);
+    const together = hosts.filter((each) => !alone.includes(each));
+    await onAll(together, start);
+    for (const node of alone) {
+      await start(node);
+      const awaited = (stopped: boolean) => stopped && node !== alone.at(-1) && `etcd on ${node.machine.address}`;
+      await this.#session.wait(() => isStopped(node.machine), awaited, { timeoutMs: ETCD_START_WAIT_MS });
+    }
+  }
+
+  /** The members serve already, so a failure here must not advise another run. */
+  async #forgetFinishedPlan(): Promise<void> {
+    this.isReplaced = true;
+    await onAll(this.#machines, ({ host }) =>
+      forget(host.uninterrupted).catch(() => {
+        const text = `${host.address}:${PLAN} may be left. Delete it, because this restore needs it no more.`;
+        report(this.#session.context.io.err, warning(text));
+      }),
+    );
+  }
+
+  async #removeCopies(): Promise<void> {
+    // While this run has left the cluster half restored, the next one needs them.
+    if (this.hasBegun && !this.isReplaced) return;
+    await onAll(this.#machines, async ({ host }) => {
+      if (await removeCopy(host)) return;
+      const text = `${host.address}:${COPY} may be left. Delete it, because it has all secrets of the cluster.`;
+      report(this.#session.context.io.err, warning(text));
+    });
+  }
+
+  async #check({ plan, secrets }: Preview, checker: Checker, stillStopped: Report) {
+    const session = this.#session;
+    const { restored } = plan.anyMachine;
+    const again = "Repeating this command would restore the cluster again.";
+    const marking =
+      this.#machines.some(hasApiServer) &&
+      sentence(
+        "If a node has joined since the snapshot, run `kubeadm init phase mark-control-plane` there when the API is ready.",
+      );
+    session.lastWords = [
+      stillStopped,
+      marking,
+      sentence(
+        `All members are restored, and their units were started. ${again} To repeat only the check, run ${checker.laterPlace}:`,
+      ),
+      commandLine(checker.text("doctor", "--restored", restored)),
+    ];
+    await this.#forgetFinishedPlan();
+    const findings = await awaitMembers(session, checker, plan.anyMachine);
+    this.#say(sentence("All members serve the restored data."));
+
+    session.lastWords = [stillStopped, marking, sentence(`etcd is restored. ${again}`)];
+    if (secrets.unreadable.length > 0) {
+      throw new HostError(
+        "the API servers cannot become ready while etcd has objects that they cannot read",
+        sentence(`Add their key to the encryption configuration, or delete them for good, ${checker.laterPlace}:`),
+        deletionsOf(secrets, checker.text),
+      );
+    }
+    await awaitKubernetes(session, this.#machines);
+    return findings;
+  }
+
+  json({ plan, targets, clients, secrets, isResumed }: Preview) {
+    const summary = ({ revision, currentKeys }: DataSummary) => ({ revision, currentKeys });
+    return {
+      restored: plan.anyMachine.restored,
+      isResumed,
+      snapshotData: summary(plan.snapshotData),
+      oldData: plan.oldData && summary(plan.oldData),
+      hosts: targets.map((target, i) => ({
+        host: target.machine.address,
+        member: target.name,
+        dataDir: target.machine.dataDir,
+        unit: target.machine.runner.unit.name,
+        stateBefore: target.state,
+        keptDir: this.#keptDirs.get(target),
+        restartedUnits: clients.hosts[i]?.restarted,
+        stoppedUnits: clients.hosts[i]?.held,
+      })),
+      hasUncheckedSecrets: secrets.unchecked !== undefined,
+      patroniElsewhere: clients.elsewhere.map(({ scope, name }) => ({ scope, name })),
+    };
+  }
+}

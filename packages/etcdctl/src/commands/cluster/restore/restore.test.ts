@@ -1,0 +1,332 @@
+// `cluster restore` on hosts in memory.
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { afterAll, beforeEach, expect, it } from "vitest";
+import { FakeCluster } from "../../../testing/hosts/cluster.ts";
+import { DATA_DIR } from "../../../testing/hosts/host.ts";
+import { COPY, PLAN } from "../common/state-files.ts";
+
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "cluster-restore-"));
+const [SNAPSHOT, OTHER_SNAPSHOT] = ["one", "other"].map((name) => {
+  fs.writeFileSync(path.join(folder, name), name);
+  return path.join(folder, name);
+}) as [string, string];
+afterAll(() => fs.rmSync(folder, { recursive: true }));
+
+let cluster: FakeCluster;
+beforeEach(() => {
+  cluster = new FakeCluster();
+});
+const host = (name: string) => cluster.host(name);
+const all = () => [...cluster.hosts.values()];
+const restore = (words = "a b c", options = {}) => cluster.run(["restore", SNAPSHOT, ...words.split(" ")], options);
+const onAll = (step: string, names = "abc") => [...names].map((name) => `${step} ${name}`);
+const RESTORED = [...onAll("stop etcd on"), ...onAll("write"), ...onAll("start etcd on")];
+const leftovers = () => all().flatMap(({ files }) => [COPY, PLAN].filter((file) => files.has(file)));
+const useKubeadm = () => all().map((each) => each.useKubeadm());
+const RETIRED_KEY = {
+  key: "aescbc:v1:old",
+  state: "missing key",
+  secrets: 1,
+  otherObjects: 0,
+  unreadable: ["/s"],
+} as const;
+
+async function expectRefusal(error: RegExp, words?: string, options = {}) {
+  const outcome = await restore(words, options);
+  expect(outcome.err).toMatch(error);
+  expect(outcome.err).toMatch(/This run has stopped and restored nothing.\n$/);
+  expect([outcome.exit, cluster.events, leftovers()]).toEqual([1, [], []]);
+  return outcome;
+}
+
+it("cluster restore stops all, then replaces all, then starts all, and leaves neither a copy nor a plan", async () => {
+  const { exit, err } = await restore();
+  expect([exit, cluster.events, leftovers()], err).toEqual([0, RESTORED, []]);
+});
+
+it("cluster restore stops the leader last, so that it does not wait for a successor", async () => {
+  cluster.history.leader = "a";
+  const { exit, err } = await restore();
+  expect([exit, cluster.events.slice(0, 4)], err).toEqual([0, [...onAll("stop etcd on", "bca"), "write a"]]);
+});
+
+it("cluster restore changes nothing in a dry run, after a no, or after Ctrl-C at the question", async () => {
+  expect((await restore("a b c --dry-run --yes")).exit).toBe(0);
+  expect((await restore("a b c --yes -- --dry-run")).exit).toBe(128);
+  await expectRefusal(/not yes/, "a b c", { answer: "n" });
+  cluster.after["question"] = cluster.interrupt;
+  expect([(await restore()).exit, cluster.events, leftovers()]).toEqual([130, [], []]);
+});
+
+it.each<[string, () => unknown, RegExp, string?]>([
+  ["the copy would fill a disk", () => Object.assign(host("b"), { freeKb: 100_000 }), /has 102 MB free/],
+  ["a copy differs", () => Object.assign(host("b"), { failing: /^sha256sum/ }), /the copy in b:\S+ differs/],
+  ["a host's dry run fails", () => Object.assign(host("b"), { failing: /--dry-run/ }), /the dry run has failed on b/],
+  [
+    "the tools cannot run",
+    () => Object.assign(host("b"), { system: "Linux s390x" }),
+    /missing on b.*runs Linux s390x/s,
+  ],
+  ["a voter is not listed", () => {}, /the plan has the members a b c, but the hosts have a b\n/, "a b"],
+  [
+    "a voter that is left out answers",
+    () => {},
+    /still answer: c at/,
+    "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
+  ],
+  [
+    "a voter that is left out answers only one host",
+    () => host("a").cutFrom.add("c"),
+    /still answer: c at/,
+    "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
+  ],
+  ["a host lacks the unit", () => cluster.kill("a"), /a has no unit other/, "a --unit=other"],
+  ["no host has a unit of --stop", () => {}, /no host has the unit other/, "a b c --stop=other"],
+  [
+    "etcd would start elsewhere",
+    () => cluster.kill("a", "b", "c"),
+    /starts on \/var\/lib\/etcd, and not on \/other/,
+    "/other a b c",
+  ],
+  [
+    "force-new-cluster is set",
+    () => Object.assign(host("b").flags, { "force-new-cluster": "true" }),
+    /force-new-cluster/,
+  ],
+  ["a host reaches no other", () => host("a").cutFrom.add("b").add("c"), /a cannot connect to/],
+  ["another run has a lock", () => Object.assign(host("b"), { lock: { lose() {} } }), /another cluster command/],
+  [
+    "a lock is lost during the question",
+    () => Object.assign(cluster.after, { question: () => host("b").lock?.lose() }),
+    /run's lock/,
+  ],
+  [
+    "an API server lacks a key",
+    () => [useKubeadm(), host("b").encryption.push(RETIRED_KEY)],
+    /could not read the restored Secrets/,
+    "a b c --yes",
+  ],
+  [
+    "the Secrets cannot be checked",
+    () => [useKubeadm(), Object.assign(host("b"), { failing: /check encryption/ })],
+    /cannot check the encryption/,
+  ],
+  [
+    "Patroni runs elsewhere, and nobody is asked",
+    () => cluster.memberKeys.set("/service/shop/members/db", true),
+    /Patroni still runs on other hosts: db/,
+    "a b c --yes",
+  ],
+])("cluster restore stops nothing if %s", async (_, change, error, words) => {
+  change();
+  await expectRefusal(error, words);
+});
+
+it("cluster restore only warns of what is in doubt", async () => {
+  host("a").cutFrom.add("b");
+  host("c").unitEdit = () => {};
+  const { exit, out } = await restore();
+  expect([exit, out]).toEqual([
+    0,
+    expect.stringMatching(/Warning: a cannot connect.*Warning: systemd on c needs a reload/s),
+  ]);
+});
+
+it("cluster restore refuses its own copy as the snapshot, because it would delete that", async () => {
+  const { dev, ino, size } = fs.statSync(SNAPSHOT, { bigint: true });
+  host("b").files.set(`${COPY} stat`, `${dev} ${ino} ${size}`).set(COPY, "one");
+  expect((await restore()).err).toContain("copy that file elsewhere first");
+  expect(leftovers()).toEqual([COPY]);
+});
+
+it("cluster restore refuses a plan that it cannot read", async () => {
+  host("b").files.set(PLAN, "{");
+  expect([(await restore()).err, cluster.events]).toEqual([
+    expect.stringContaining("is not the plan of a restore"),
+    [],
+  ]);
+});
+
+it("cluster restore prints the command without a lost host, but not without one that refuses the login", async () => {
+  host("c").login = "denied";
+  expect((await expectRefusal(/cannot log in to c/)).err).not.toContain("--initial-cluster");
+  host("c").login = "unreachable";
+  cluster.kill("c");
+  const { err } = await expectRefusal(/cluster join/);
+  const { exit } = await cluster.run(/^ {2}etcdctl cluster (.*)/m.exec(err)![1]!.split(" "));
+  const replaced = [...onAll("stop etcd on", "ba"), ...onAll("write", "ab"), ...onAll("start etcd on", "ab")];
+  expect([exit, cluster.events]).toEqual([0, replaced]);
+});
+
+it("cluster restore leaves out a reinstalled kubeadm node, and says how to add it", async () => {
+  useKubeadm();
+  cluster.kill("c");
+  host("c").hasManifests = false;
+  host("c").disks.clear();
+  await expectRefusal(/no member on c.* a b -- --initial-cluster a=\S+,b=\S+\n.*kubeadm token create/s);
+});
+
+it("cluster restore replaces nothing while one etcd outlives its stop, and says how to start the others", async () => {
+  host("b").stubborn = "etcd";
+  expect((await restore()).err).toMatch(/database open on b.*\n {2}on a: systemctl start etcd\n/s);
+  expect([cluster.events, leftovers()]).toEqual([onAll("stop etcd on"), []]);
+});
+
+it("cluster restore replaces nothing while a container of the control plane outlives its stop", async () => {
+  useKubeadm();
+  host("b").stubborn = "kube-apiserver";
+  expect((await restore()).err).toContain("cannot stop the control plane's containers on b");
+  expect(cluster.events).toEqual(onAll("stop kubelet on"));
+});
+
+it("cluster restore stops nothing unless each host has the plan", async () => {
+  host("c").failing = /\.new" && sync/;
+  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("cannot keep the plan on c"), []]);
+});
+
+async function restoreAllButC() {
+  host("c").lost = /--yes/;
+  expect((await restore()).err).toContain("The restore is not finished");
+  expect(cluster.events.splice(0)).toEqual([...onAll("stop etcd on"), ...onAll("write", "ab")]);
+  expect(leftovers()).toEqual([COPY, PLAN, COPY, PLAN, COPY, PLAN]);
+  host("c").lost = undefined;
+}
+
+it("cluster restore goes on with its plan, and keeps the writes that a restored majority has accepted", async () => {
+  await restoreAllButC();
+  for (const name of "ab") cluster.launch(host(name));
+  expect([(await restore()).exit, cluster.events, leftovers()]).toEqual([0, ["write c", "start etcd on c"], []]);
+  expect(new Set(all().map(({ data }) => data?.history)).size).toBe(1);
+});
+
+it.each([SNAPSHOT, OTHER_SNAPSHOT])(
+  "cluster restore keeps its plan, and advises no start, if an old member runs beside restored ones",
+  async (file) => {
+    await restoreAllButC();
+    cluster.launch(host("c"));
+    host("c").stubborn = "etcd";
+    const { err } = await cluster.run(["restore", file, "a", "b", "c"]);
+    expect(err).toMatch(/database open on c.*Do not start etcd by hand/s);
+    expect([err.includes("systemctl start"), host("a").files.has(PLAN)]).toEqual([false, true]);
+  },
+);
+
+it("cluster restore goes on in the directories that only the processes of the first run have shown", async () => {
+  for (const each of all()) each.moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
+  await restoreAllButC();
+  const { exit, err } = await restore();
+  expect([exit, cluster.events], err).toEqual([0, ["write c", ...onAll("start etcd on")]]);
+});
+
+it.each([
+  ["c", true],
+  ["c:/other", false],
+])("cluster restore of %s uses the WAL directory of the first run only with its data directory", async (c, isUsed) => {
+  for (const each of all()) each.moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
+  host("c").processFacts = { walDir: "/wal" };
+  await restoreAllButC();
+  host("c").programs.length = 0;
+  await restore(`a b ${c} --dry-run`);
+  const check = host("c").programs.find((line) => line.includes("check member"));
+  expect(check?.includes("--wal-dir=/wal")).toBe(isUsed);
+});
+
+it("cluster restore starts the units that an earlier run has stopped", async () => {
+  host("a").unit("etcd")["WantedBy"] = "api.service";
+  host("a").unit("api")["ActiveState"] = "active";
+  host("c").lost = /--yes/;
+  await restore();
+  host("c").lost = undefined;
+  expect([host("a").isActive("api"), (await restore()).exit, host("a").isActive("api")]).toEqual([false, 0, true]);
+});
+
+it("cluster restore does not take --yes for a second restore, if the first has left its plan", async () => {
+  host("a").lost = /^rm -f \S+plan.json/;
+  expect(await restore("a b c --yes")).toMatchObject({
+    exit: 0,
+    err: expect.stringContaining("plan.json may be left"),
+  });
+  cluster.events.length = 0;
+  expect([(await restore("a b c --yes")).err, cluster.events]).toEqual([
+    expect.stringContaining("a new one would discard"),
+    [],
+  ]);
+  expect((await restore()).out).toContain("is complete, so this is a new one");
+});
+
+it("cluster restore raises the revision above that of every host", async () => {
+  host("b").data!.revision = 5000;
+  await restore();
+  expect(host("a").data?.revision).toBeGreaterThan(5000);
+});
+
+it("cluster restore fails unless all members serve the restored data", async () => {
+  host("b").exitsWith = "panic";
+  const { exit, out, err } = await restore();
+  expect([exit, err]).toEqual([
+    1,
+    expect.stringMatching(/has not shown that all members serve.* doctor --restored r\d+\n$/s),
+  ]);
+  expect(out).toContain("Waiting up to 120 s for the members to serve\n");
+});
+
+it("cluster restore fails while an API server is not ready, or cannot read a Secret", async () => {
+  useKubeadm();
+  host("b").isApiServerReady = false;
+  expect(await restore()).toMatchObject({ exit: 1, err: expect.stringContaining("API server on b is not ready") });
+  host("b").encryption.push(RETIRED_KEY);
+  expect(await restore("a b c --allow-unreadable-secrets")).toMatchObject({
+    exit: 1,
+    err: expect.stringContaining(" del /s\n"),
+  });
+});
+
+it("cluster restore stops Patroni's replicas first, leaves it stopped, and names the last primary", async () => {
+  host("a").runPatroni({ timeline: 10 });
+  host("b").runPatroni({ timeline: 9, isReplica: true });
+  host("c").runPatroni({ store: "consul" });
+  const { out } = await restore();
+  expect(cluster.events).toEqual(["stop patroni on b", "stop patroni on a", ...RESTORED]);
+  expect(out).toMatch(
+    /patroni keeps running.*last primary's data.*\n {2}on a: systemctl start patroni\n.*\n {2}on b: /s,
+  );
+});
+
+it("cluster restore asks about Patroni's members on other hosts", async () => {
+  cluster.memberKeys.set("/service/shop/members/db", false);
+  await expectRefusal(/Is Patroni stopped on db\? Go on\?/, "a b c", { answer: "n" });
+});
+
+it("cluster restore does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {
+  cluster.kill("a");
+  host("a").moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
+  Object.assign(host("a").unit("etcd-nightly"), { Type: "oneshot", Flags: JSON.stringify({ "data-dir": DATA_DIR }) });
+  expect((await restore(`${DATA_DIR} a b c --dry-run -w=json`)).out).not.toContain("etcd-nightly");
+});
+
+it.each(["restore", "restart", "defrag", "join"])(
+  "a dry run of cluster %s starts only programs that are known to change nothing",
+  async (command) => {
+    const READING = [
+      /^(?:cat|stat|sha256sum|realpath|test|date|uname) /,
+      /^systemctl (?:show|list-units) /,
+      /^(?:crictl ps|kubectl (?:version|.* get)) /,
+      /^timeout 20 \/usr\/bin\/etcd --version$/,
+      /\betcdctl-ts (?:--\S+ )*(?:version|get|__agent (?:processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
+      /\betcdutl-ts (?:--\S+ )*(?:check|get|snapshot restore .*(?:--dry-run|--print-commands))\b/,
+      /^sh -c file=\$\(sed /,
+    ];
+    const OWN_FILES = /^(?:rm -r?f|sh -c .* sh) \/(?:run\/etcd-ts-cluster|var\/lib\/etcd-(?:restore|ts-tools))/s;
+    host("b").useKubeadm();
+    host("c").runPatroni();
+    if (command === "join") cluster.kill("a");
+    const operands = { restore: [SNAPSHOT, "a", "b", "c"], join: ["a"] }[command] ?? ["a", "b", "c"];
+    expect((await cluster.run([command, "--dry-run", ...operands])).exit).toBe(0);
+    const others = all().flatMap(({ programs }) =>
+      programs.filter((line) => ![...READING, OWN_FILES].some((each) => each.test(line))),
+    );
+    expect([others, cluster.events]).toEqual([[], []]);
+  },
+);

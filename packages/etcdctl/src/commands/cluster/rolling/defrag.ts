@@ -1,0 +1,64 @@
+// Defragments one stopped member at a time, so that clients move to the others instead of waiting.
+import { commandLine, type DefragAnswer, humanBytes, sentence } from "@etcd-ts/cli";
+import { awaitApiServer, hasApiServer } from "../../../hosts/api-server.ts";
+import { askEtcdutl } from "../../../hosts/machine.ts";
+import type { Outcome, Session } from "../../../hosts/session.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
+import { openSite, type Site } from "../common/connect.ts";
+import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
+import { requireReturn } from "./checks.ts";
+import { VOTERS_MIN, votersOf } from "../common/quorum.ts";
+
+function defragJob(session: Session, { machines, checker }: Site, { commandFor }: RollingOptions): Job<DefragAnswer> {
+  const otherWay = [
+    sentence(`The online defragmentation stops nothing. Run it ${checker.laterPlace}:`),
+    commandLine(checker.text("defrag", "--cluster")),
+  ];
+  return {
+    participle: "defragmented",
+    beforeStop: requireReturn,
+    afterFailure: "start",
+    otherWay,
+    commandFor,
+
+    async require(view) {
+      if (view.alarms.some(({ alarm }) => alarm === "NOSPACE")) {
+        throw new HostError(
+          "the cluster is out of space",
+          sentence(`To end that, which may delete the history, run ${checker.laterPlace}:`),
+          commandLine(checker.text("space", "recover")),
+        );
+      }
+      if (view.members.length > 0 && votersOf(view).length < VOTERS_MIN)
+        throw new HostError(`a cluster with fewer than ${VOTERS_MIN} voters loses its quorum if one stops`, otherWay);
+      const down = machines.find(({ data }) => !data.isRunning);
+      if (down) {
+        const advice = sentence("Start it first, as `etcdctl cluster restart` does.");
+        throw new HostError(`the cluster is not healthy: no member runs on ${down.dataDir} of ${down.address}`, advice);
+      }
+      await onAll(machines.filter(hasApiServer), (node) => awaitApiServer(session, node, 0));
+    },
+
+    async whileStopped(machine) {
+      const { address, dataDir } = machine;
+      session.say(sentence(`Defragmenting ${address}`));
+      const options = { failure: "the defragmentation has failed", lock: dataDir };
+      const { answer } = await askEtcdutl<DefragAnswer>(machine, ["defrag", `--data-dir=${dataDir}`], options);
+      return { work: answer, machine };
+    },
+
+    async conclude({ beforeBytes, afterBytes }, { machine }) {
+      const sizes = `from ${humanBytes(beforeBytes)} to ${humanBytes(afterBytes)}`;
+      return {
+        text: sentence(`${machine.address} is defragmented ${sizes}, and serves again.`),
+        json: { beforeBytes, afterBytes },
+      };
+    },
+  };
+}
+
+export async function defragmentCluster(session: Session, options: RollingOptions): Promise<Outcome> {
+  session.lastWords = UNCHANGED;
+  const site = await openSite(session, options);
+  return new Rolling(session, site, defragJob(session, site, options), options.pauseMs).run();
+}

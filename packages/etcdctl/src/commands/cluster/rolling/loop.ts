@@ -1,0 +1,325 @@
+// Stops one member at a time, does a job on its host, and goes on when the member is back.
+import { commandLine, type Report, sentence, warning } from "@etcd-ts/cli";
+import type { Json } from "../../../go/json.ts";
+import type { MemberView, View } from "../../../agent/view.ts";
+import { reexamine, warningsAbout } from "../../../hosts/examine.ts";
+import { isStopped, type Machine } from "../../../hosts/machine.ts";
+import type { StartWatch } from "../../../hosts/runner.ts";
+import type { Outcome, Session } from "../../../hosts/session.ts";
+import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
+import { namesOf, reloadIfChanged } from "../../../hosts/systemd.ts";
+import {
+  awaitClients,
+  awaitServing,
+  startAgain,
+  type Started,
+  startLines,
+  stopMember,
+  type Turn,
+  turnOf,
+  unitsOf,
+} from "../common/stop-start.ts";
+import type { Site, SiteOptions } from "../common/connect.ts";
+import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks.ts";
+import { requireKubectl } from "../common/preflight.ts";
+import { idOf, memberOf } from "../common/members.ts";
+import { haveUnknownLinks, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
+
+/** For the links of the last member, and for an election. */
+const SETTLE_WAIT_MS = 30_000;
+
+export const UNCHANGED = sentence("This run has stopped nothing.");
+
+export interface RollingOptions extends SiteOptions {
+  readonly pauseMs: number;
+  commandFor(machines: readonly Machine[]): string[];
+}
+
+export interface Job<Work> {
+  /** Continues "The member is". */
+  readonly participle: string;
+  /** What the job stops beyond etcd, for the plan and the question. */
+  readonly notice?: string;
+  /** How to do the job without a stop. */
+  readonly otherWay?: Report;
+  /** Returns the command line for these hosts. */
+  commandFor(machines: readonly Machine[]): string[];
+  /** Makes the job's own checks before the question. */
+  require?(view: View): Promise<void>;
+  /** Checks the next start, for all before the question, and again before each stop. Returns warnings. */
+  beforeStop(view: View, machines: readonly Machine[]): Promise<Report>;
+  /** Returns what the plan says below a host. */
+  describe?(machine: Machine, member: MemberView | undefined): Report;
+  /** Returns the machine as it is afterwards, too. @param view from before the stop */
+  whileStopped(machine: Machine, view: View): Promise<{ work: Work; machine: Machine }>;
+  /** A job that may have changed half of a host must not start its member. */
+  readonly afterFailure: "start" | "leave stopped";
+  /** Tells the result for a member that is back. */
+  conclude(
+    work: Work,
+    now: { machine: Machine; before: MemberView | undefined; after: MemberView },
+  ): Promise<{ text: Report; json: Readonly<Record<string, Json>> }>;
+  /** Returns what the last line adds. */
+  remark?(): string;
+}
+
+interface Taken<Work> extends Started {
+  readonly work: Work;
+  readonly before: MemberView | undefined;
+}
+
+const hostJson = ({ machine, dependents }: Turn) => ({
+  host: machine.address,
+  member: machine.data.member?.name,
+  dataDir: machine.dataDir,
+  unit: machine.runner.unit.name,
+  restartedUnits: namesOf(dependents),
+});
+
+export class Rolling<Work> {
+  readonly #session: Session;
+  #site: Site;
+  readonly #job: Job<Work>;
+  readonly #pauseMs: number;
+  /** By address: the state of each host that this run has touched. */
+  readonly #states = new Map<string, Report>();
+  readonly #done = new Map<string, ReturnType<typeof hostJson>>();
+  #members: readonly Pick<MemberView, "id" | "name">[] = [];
+  #hasHadLeader = false;
+
+  constructor(session: Session, site: Site, job: Job<Work>, pauseMs: number) {
+    this.#session = session;
+    this.#site = site;
+    this.#job = job;
+    this.#pauseMs = pauseMs;
+  }
+
+  async run(): Promise<Outcome> {
+    const session = this.#session;
+    const { view, turns } = await this.#plan();
+    if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, hosts: turns.map(hostJson) } };
+    const voters = votersOf(view);
+    const stopsVoter = turns.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
+    const outage = `With ${voters.length === 1 ? "one voter" : "two voters"}, the cluster serves no request while a voter is stopped. `;
+    await session.confirm(`${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Go on?`);
+
+    for (let left = turns; left.length > 0;) {
+      const next = await this.#next(left);
+      const taken: Taken<Work>[] = [];
+      for (const turn of next.group) taken.push(await this.#take(turn, next.view));
+      for (const each of taken) await this.#awaitReturn(each);
+      left = left.filter(({ machine }) => !this.#done.has(machine.address));
+      if (left.length === 0 || this.#pauseMs === 0) continue;
+      session.say(sentence(`Waiting ${this.#pauseMs / 1000} s, so that clients can reconnect`));
+      await session.network.sleep(this.#pauseMs, session.signal);
+    }
+
+    const { size } = this.#done;
+    const all = size === 1 ? "The member is" : `All ${size} members are`;
+    return {
+      text: sentence(`${all} ${this.#job.participle}.${this.#job.remark?.() ?? ""}`),
+      json: { hosts: [...this.#done.values()] },
+    };
+  }
+
+  /** Members that all run and have no leader may be in an election, which is no reason to stop them together. */
+  #firstView(): Promise<View> {
+    const { machines, checker } = this.#site;
+    const mayElect = ({ leader, members }: View): boolean =>
+      leader === undefined && members.length > 0 && machines.every(({ data }) => data.isRunning);
+    const look = () => checker.view({ withMetrics: true });
+    return this.#session.wait(look, (view) => mayElect(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
+  }
+
+  /** Makes all checks that can be made before the first stop, and prints the plan. */
+  async #plan(mayReload = !this.#session.isDryRun): Promise<{ view: View; turns: Turn[] }> {
+    const job = this.#job;
+    const { machines, checker } = this.#site;
+    requireKubectl(machines);
+    const view = await this.#firstView();
+    this.#hasHadLeader = view.leader !== undefined;
+    requireMembers(view, machines, checker);
+    this.#members = view.members;
+    const turns = inOrder(view, await onAll(machines, (machine) => turnOf(machine, job.otherWay)));
+    await job.require?.(view);
+
+    const doubts = await orHostError(job.beforeStop(view, machines));
+    if (doubts instanceof HostError) {
+      if (mayReload && (await this.#reloadRefusedUnits(view))) return this.#plan(false);
+      throw doubts;
+    }
+    const first = await nextGroup(view, turns, this.#site);
+    if (first instanceof HostError) throw first;
+
+    const describe = ({ machine, dependents }: Turn): Report => [
+      sentence(
+        `${machine.address}: member ${machine.data.member?.name} in ${machine.dataDir}${machine.data.isRunning ? "" : " is down"}`,
+      ),
+      sentence(`Stopped, and started again: ${[machine.runner.title, ...namesOf(dependents)].join(", ")}`, {
+        lead: "  ",
+      }),
+      warningsAbout(machine).map((text) => warning(text, { lead: "  " })),
+      job.describe?.(machine, memberOf(view, machine)),
+    ];
+    const ordered = [...new Set([...first, ...turns])];
+    this.#session.say(
+      sentence(
+        first.length > 1
+          ? "There is no quorum, so the members that are down start together:"
+          : "One host at a time, the leader last:",
+      ),
+      ordered.map(describe),
+      job.notice !== undefined && (this.#session.isUnattended || this.#session.isDryRun) && sentence(job.notice.trim()),
+      doubts,
+      haveUnknownLinks(view) &&
+        warning("the members' metrics cannot be read, so only the links of these hosts were tried."),
+    );
+    return { view, turns: ordered };
+  }
+
+  /**
+   * systemd shows a unit as it was last loaded, so an edit may have fixed already what the checks refuse. The edits of
+   * other hosts wait for the operator's answer. Returns whether it has reloaded any.
+   */
+  async #reloadRefusedUnits(view: View): Promise<boolean> {
+    const machines = await onAll(this.#site.machines, async (machine) => {
+      const { address, host, runner } = machine;
+      if (!runner.unit.needsReload) return machine;
+      if (!((await orHostError(this.#job.beforeStop(view, [machine]))) instanceof HostError)) return machine;
+      this.#session.say(
+        sentence(`Reloading systemd on ${address}, to check the unit ${runner.unit.name} as it is now`),
+      );
+      await reloadIfChanged(host, runner.unit.name);
+      return reexamine(machine);
+    });
+    const hasReloaded = machines.some((machine) => !this.#site.machines.includes(machine));
+    this.#site = { machines, checker: this.#site.checker };
+    return hasReloaded;
+  }
+
+  /** The question or the pause may have taken long, so it looks at the hosts and the cluster again. */
+  async #next(left: readonly Turn[]): Promise<{ view: View; group: Turn[] }> {
+    const session = this.#session;
+    session.requireLocks();
+    const turns = await onAll(left, async (turn) => {
+      await reloadIfChanged(turn.machine.host, turn.machine.runner.unit.name);
+      return { ...turn, machine: await reexamine(turn.machine) };
+    });
+    const look = async () => {
+      const view = await this.#site.checker.view({ withMetrics: true });
+      this.#requireSameMembers(view);
+      const group = await nextGroup(view, turns, this.#site);
+      // The operator has not agreed to stop several.
+      const hasLostLeader = view.leader === undefined && this.#hasHadLeader;
+      return { view, group: hasLostLeader ? new HostError("the cluster has lost its leader") : group };
+    };
+    // A member that has stopped answering is down, whereas links and elections need a moment.
+    const awaited = ({ view, group }: Awaited<ReturnType<typeof look>>): string | false => {
+      if (view.leader === undefined && this.#hasHadLeader) return "a leader";
+      return !Array.isArray(group) && votersOf(view).every(({ status }) => status) && "the cluster to settle";
+    };
+    const { view, group } = await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
+    if (group instanceof HostError) throw group;
+
+    await this.#job.beforeStop(
+      view,
+      group.map(({ machine }) => machine),
+    );
+    session.requireLocks();
+    return { view, group };
+  }
+
+  #requireSameMembers(view: View): void {
+    if (this.#members.length === 0) this.#members = view.members;
+    requireSameMembers(this.#members, view);
+  }
+
+  /** Prefers a member that has had its turn. If this fails, etcd still transfers its leadership when it is stopped. */
+  async #handOver(view: View, leader: MemberView): Promise<void> {
+    const others = votersOf(view).filter((each) => each.id !== leader.id && serves(each));
+    const isDone = ({ name }: MemberView): boolean => [...this.#done.values()].some(({ member }) => member === name);
+    const successor = others.find(isDone) ?? others[0];
+    if (!successor || !leader.status) return;
+
+    this.#session.say(sentence(`Transferring the leadership to ${titleOf(successor)}`));
+    const request = { endpoints: [leader.status.endpoint], to: successor.id };
+    const error = await orHostError(this.#site.checker.ask("moveLeader", "the transfer has failed", request));
+    if (error) this.#session.say(warning(`${error.message}, so the leader hands over when it stops.`), error.details);
+  }
+
+  /** Ctrl-C takes effect only between the steps, and never prevents the start. */
+  async #take(given: Turn, view: View): Promise<Taken<Work>> {
+    const session = this.#session;
+    const job = this.#job;
+    const before = memberOf(view, given.machine);
+    if (before && before.id === view.leader) await this.#handOver(view, before);
+    session.signal.throwIfAborted();
+
+    const machine = { ...given.machine, host: given.machine.host.uninterrupted };
+    const { address } = machine;
+    const units = unitsOf(given);
+    using _notice = session.onInterruption(`Waiting for the current step, and then starting ${address} again.`);
+    this.#setState(machine, [
+      sentence(`${address} may be stopped. To start it, run as root:`),
+      startLines([{ host: address, units }]),
+    ]);
+
+    const start = async (now: Machine): Promise<StartWatch> => {
+      session.say(sentence(`Starting ${units.join(", ")} on ${address}`));
+      const watch = await startAgain(session, now, units);
+      this.#setState(machine, sentence(`${address} was started again, but has not been seen to serve.`));
+      return watch;
+    };
+
+    let afterFailure: Job<Work>["afterFailure"] = "start";
+    const stopAndWork = async () => {
+      await stopMember(session, machine);
+      session.signal.throwIfAborted();
+      afterFailure = job.afterFailure;
+      return job.whileStopped(machine, view);
+    };
+    const { work, machine: now } = await stopAndWork().catch(async (error: unknown) => {
+      // The run's own error will name only the interruption.
+      if (session.signal.aborted && error instanceof HostError)
+        session.say(warning(`${error.message}.`), error.details);
+      await (afterFailure === "start" ? start(machine) : this.#noteLeftStopped(machine, units));
+      throw error;
+    });
+    const watch = await start(now);
+    return { ...given, machine: { ...now, host: given.machine.host }, id: idOf(machine), watch, work, before };
+  }
+
+  async #noteLeftStopped(machine: Machine, units: readonly string[]): Promise<void> {
+    const { address } = machine;
+    const isDown = await isStopped(machine).catch(() => undefined);
+    if (isDown === false) this.#setState(machine, sentence(`${address} may be half changed, and its etcd runs.`));
+    if (!isDown) return;
+    const text = `${address} is stopped, because it may be half changed. To start it by hand, fix the cause, and run as root:`;
+    this.#setState(machine, [sentence(text), startLines([{ host: address, units }])]);
+  }
+
+  async #awaitReturn(taken: Taken<Work>): Promise<void> {
+    const session = this.#session;
+    const { machine, work, before } = taken;
+    const after = await awaitServing(session, this.#site.checker, taken, (view) => this.#requireSameMembers(view));
+    await awaitClients(session, taken);
+    const { text, json } = await this.#job.conclude(work, { machine, before, after });
+    session.say(text);
+    this.#hasHadLeader = true;
+    this.#done.set(machine.address, { ...hostJson(taken), ...json });
+    this.#setState(machine, sentence(`${machine.address} is ${this.#job.participle}, and serves.`));
+  }
+
+  #setState({ address }: Machine, state: Report): void {
+    this.#states.set(address, state);
+    const { machines } = this.#site;
+    const untouched = machines.filter((each) => !this.#states.has(each.address));
+    const begun = machines.filter((each) => this.#states.has(each.address) && !this.#done.has(each.address));
+    const left = [...begun, ...untouched];
+    this.#session.lastWords = [
+      [...this.#states.values()],
+      untouched.length > 0 && sentence(`Not touched: ${untouched.map((each) => each.address).join(", ")}.`),
+      left.length > 0 && [sentence("When the cause is fixed, go on with:"), commandLine(this.#job.commandFor(left))],
+    ];
+  }
+}
