@@ -61,7 +61,7 @@ export async function admit(request: Admission, context: CommandContext): Promis
 }
 
 /** A committed entry that a member has applied, and the members at that entry. */
-export interface Mark {
+export interface RaftPosition {
   readonly memberId: string;
   readonly index: number;
   readonly term: number;
@@ -69,7 +69,7 @@ export interface Mark {
 }
 
 /** After a linearizable read, the member has applied an entry of the current term. Returns null if the term changes. */
-export async function mark(request: At, context: CommandContext): Promise<Mark | null> {
+export async function raftPosition(request: At, context: CommandContext): Promise<RaftPosition | null> {
   await using connected = await open(context, request);
   const { client, timeoutMs } = connected;
   const before = await client.call(Maintenance.methods.status, {}, { timeoutMs });

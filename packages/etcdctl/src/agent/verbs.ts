@@ -14,7 +14,7 @@ const MODULES = {
   view: () => import("./view.ts"),
   moveLeader: () => import("./changes.ts"),
   admit: () => import("./changes.ts"),
-  mark: () => import("./changes.ts"),
+  raftPosition: () => import("./changes.ts"),
   promote: () => import("./changes.ts"),
 };
 

@@ -74,14 +74,14 @@ it("view() asks a member that is down only once, and needs no leader", async () 
 it("view() finds another cluster at the URL of a silent member", async () => {
   expect(await clusterOf(["a", "b"], ["a"], { a: [1], b: [11] }).viewed).toMatchObject({
     members: [{ id: "1" }, { silence: expect.stringContaining("another cluster") }],
-    strangers: [{ endpoint: "b", id: "b" }],
+    foreignMembers: [{ endpoint: "b", id: "b" }],
   });
 });
 
 it.each([[{}], [{ local: [11] }]])("view() ignores the URL of a member that answers elsewhere: %j", async (routes) => {
   expect(await clusterOf(["local"], ["tunnel"], { tunnel: [1], ...routes }).viewed).toMatchObject({
     members: [{ status: { endpoint: "tunnel" } }],
-    strangers: [],
+    foreignMembers: [],
     failures: [],
   });
 });

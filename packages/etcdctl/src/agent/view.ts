@@ -54,14 +54,14 @@ export interface View {
   readonly leader: string | undefined;
   readonly alarms: readonly { readonly memberId: string; readonly alarm: string }[];
   /** Members of other clusters that answer. `isInUse`: it has a leader, and further voters. */
-  readonly strangers: readonly { readonly endpoint: string; readonly id: string; readonly isInUse: boolean }[];
+  readonly foreignMembers: readonly { readonly endpoint: string; readonly id: string; readonly isInUse: boolean }[];
   /** Why each of the other endpoints has not answered. */
   readonly failures: readonly string[];
   /** Some endpoint has at least refused the user. */
   readonly isReachable: boolean;
 }
 
-type Told = Pick<Answering, "endpoint" | "status">;
+type MemberReply = Pick<Answering, "endpoint" | "status">;
 
 export const recordOf = ({ id, name, isLearner, peerUrls, clientUrls }: Member): MemberRecord => ({
   id: hexId(id),
@@ -71,14 +71,14 @@ export const recordOf = ({ id, name, isLearner, peerUrls, clientUrls }: Member):
   clientUrls,
 });
 
-const idOf = ({ status }: Told): string => hexId(status.header?.memberId ?? 0n);
-const clusterOf = ({ status }: Told): string => hexId(status.header?.clusterId ?? 0n);
-const isLeader = ({ status }: Told): boolean => status.leader === status.header?.memberId;
+const idOf = ({ status }: MemberReply): string => hexId(status.header?.memberId ?? 0n);
+const clusterOf = ({ status }: MemberReply): string => hexId(status.header?.clusterId ?? 0n);
+const isLeader = ({ status }: MemberReply): boolean => status.leader === status.header?.memberId;
 
 const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: true } as const;
 
 /** Logs in only if a member demands it, because a login needs a leader. */
-class Asker implements AsyncDisposable {
+class StatusClient implements AsyncDisposable {
   /** The first call for the status of each endpoint. */
   readonly asked = new Map<string, Promise<StatusResponse>>();
   readonly #context: CommandContext;
@@ -114,7 +114,7 @@ class Asker implements AsyncDisposable {
       throw new Error(connectionErrorIn(error)?.message ?? errorText(error));
     });
 
-  async outcomes(endpoints: readonly string[]): Promise<{ told: Told[]; failures: string[] }> {
+  async outcomes(endpoints: readonly string[]): Promise<{ replies: MemberReply[]; failures: string[] }> {
     const calls = [...new Set(endpoints)].map((endpoint) =>
       this.asked.getOrInsertComputed(endpoint, this.status).then(
         (status) => ({ endpoint, status }),
@@ -123,12 +123,12 @@ class Asker implements AsyncDisposable {
     );
     const all = await Promise.all(calls);
     return {
-      told: all.filter((each) => typeof each !== "string"),
+      replies: all.filter((each) => typeof each !== "string"),
       failures: all.filter((each) => typeof each === "string"),
     };
   }
 
-  async members({ endpoint }: Told): Promise<Member[]> {
+  async members({ endpoint }: MemberReply): Promise<Member[]> {
     const { members } = await this.#call(endpoint, Cluster.methods.memberList, { linearizable: false });
     if (members.some(isProxy)) throw new Error(PROXY_PROBLEM);
     return members;
@@ -141,10 +141,10 @@ class Asker implements AsyncDisposable {
 }
 
 /** Returns the voter that knows best, in the cluster that most answers come from. */
-function witnessAmong(told: readonly Told[], apart: string | undefined): Told | undefined {
-  const others = told.filter((each) => idOf(each) !== apart);
-  const counted = others.length > 0 ? others : told;
-  const sizeOf = (one: Told): number =>
+function referenceAmong(replies: readonly MemberReply[], apart: string | undefined): MemberReply | undefined {
+  const others = replies.filter((each) => idOf(each) !== apart);
+  const counted = others.length > 0 ? others : replies;
+  const sizeOf = (one: MemberReply): number =>
     new Set(counted.filter((each) => clusterOf(each) === clusterOf(one)).map(idOf)).size;
   return counted
     .filter(({ status }) => !status.isLearner)
@@ -154,8 +154,12 @@ function witnessAmong(told: readonly Told[], apart: string | undefined): Told | 
     )[0];
 }
 
-async function metricsOf(asker: Asker, at: Answering, members: readonly Member[]): Promise<Partial<MemberStatus>> {
-  const metrics = await MemberMetrics.open(await asker.probe(at.endpoint), []);
+async function metricsOf(
+  statusClient: StatusClient,
+  at: Answering,
+  members: readonly Member[],
+): Promise<Partial<MemberStatus>> {
+  const metrics = await MemberMetrics.open(await statusClient.probe(at.endpoint), []);
   const remotes = members.filter(({ id }) => id !== at.member.id).map(({ id }) => hexId(id));
   const links = await peerLinks(metrics, at, remotes);
   const page = links?.page ?? (await metrics.read(at));
@@ -164,13 +168,18 @@ async function metricsOf(asker: Asker, at: Answering, members: readonly Member[]
 
 export async function view({ more = [], apart, withMetrics }: ViewRequest, context: CommandContext): Promise<View> {
   const endpoints = [...(await context.endpoints()).map((each) => each.trim()), ...more];
-  await using asker = new Asker(context, endpoints);
-  const witness = witnessAmong((await asker.outcomes(endpoints)).told, apart);
-  const clusterId = witness ? clusterOf(witness) : "";
-  const members = witness ? await asker.members(witness) : [];
+  await using statusClient = new StatusClient(context, endpoints);
+  const reference = referenceAmong((await statusClient.outcomes(endpoints)).replies, apart);
+  const clusterId = reference ? clusterOf(reference) : "";
+  const members = reference ? await statusClient.members(reference) : [];
 
-  const search = searchOf({ header: witness?.status.header, members }, endpoints, asker.status, asker.asked);
-  const { tls } = witness ? await asker.probe(witness.endpoint) : {};
+  const search = searchOf(
+    { header: reference?.status.header, members },
+    endpoints,
+    statusClient.status,
+    statusClient.asked,
+  );
+  const { tls } = reference ? await statusClient.probe(reference.endpoint) : {};
   const found = await Promise.all(members.map((member) => locate(member, search, { tls })));
   const answers = found.flatMap((each) => ("answer" in each ? { endpoint: each.endpoint, status: each.answer } : []));
   const committed = Math.max(...answers.map(({ status }) => status.raftIndex));
@@ -181,7 +190,7 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
     if (status && status.raftAppliedIndex >= committed) return true;
     if (!status?.leader || performance.now() > deadlineMs) return false;
     await delay(NEXT_LOOK_MS);
-    return catchesUp(endpoint, await asker.status(endpoint).catch(() => undefined));
+    return catchesUp(endpoint, await statusClient.status(endpoint).catch(() => undefined));
   };
 
   const describe = async (each: (typeof found)[number]): Promise<MemberView> => {
@@ -199,16 +208,19 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
       isCaughtUp: await catchesUp(endpoint, status),
     };
     const at = { member, endpoint, status, isLeader: status.leader === member.id };
-    return { ...recordOf(member), status: { ...facts, ...(withMetrics && (await metricsOf(asker, at, members))) } };
+    return {
+      ...recordOf(member),
+      status: { ...facts, ...(withMetrics && (await metricsOf(statusClient, at, members))) },
+    };
   };
 
-  const strangerOf = async (each: Told): Promise<View["strangers"][number]> => {
-    const isInUse = each.status.leader !== 0n && (await asker.members(each).catch(() => [])).length > 1;
+  const foreignMemberOf = async (each: MemberReply): Promise<View["foreignMembers"][number]> => {
+    const isInUse = each.status.leader !== 0n && (await statusClient.members(each).catch(() => [])).length > 1;
     return { endpoint: each.endpoint, id: idOf(each), isInUse };
   };
   // What answers at the URL of a member that was found elsewhere, such as localhost, says nothing about that member.
   const silentUrls = found.flatMap((each) => ("problem" in each ? each.member.clientUrls : []));
-  const { told, failures } = await asker.outcomes([...endpoints, ...silentUrls]);
+  const { replies, failures } = await statusClient.outcomes([...endpoints, ...silentUrls]);
   const leader = answers.filter(isLeader).sort((a, b) => b.status.raftTerm - a.status.raftTerm)[0];
   return {
     members: await Promise.all(found.map(describe)),
@@ -218,8 +230,10 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
       memberId: hexId(memberId),
       alarm,
     })),
-    strangers: await Promise.all(told.filter((each) => witness && clusterOf(each) !== clusterId).map(strangerOf)),
+    foreignMembers: await Promise.all(
+      replies.filter((each) => reference && clusterOf(each) !== clusterId).map(foreignMemberOf),
+    ),
     failures,
-    isReachable: told.length > 0 || asker.login !== undefined,
+    isReachable: replies.length > 0 || statusClient.login !== undefined,
   };
 }

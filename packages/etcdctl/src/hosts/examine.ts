@@ -11,7 +11,7 @@ import { readAhead, Settings, type SettingsReader } from "./settings.ts";
 import { HostError } from "./steps.ts";
 import { listServices, showUnit, type Unit } from "./systemd.ts";
 import { systemdRunner } from "./systemd-runner.ts";
-import type { Equipped } from "./tools.ts";
+import type { HostWithTools } from "./tools.ts";
 
 const DEFAULT_UNIT = "etcd";
 export const NO_MANIFEST = new Settings({
@@ -22,13 +22,13 @@ export const NO_MANIFEST = new Settings({
 });
 
 /** What an earlier run has found out about a host. No process shows it once etcd has stopped. */
-export interface Noted extends Partial<Pick<Machine, "dataDir" | "walDir">> {
+export interface SavedHostFacts extends Partial<Pick<Machine, "dataDir" | "walDir">> {
   /** The host, as it was typed. */
   readonly host?: string;
   readonly unit?: string;
 }
 
-interface Seen extends Equipped, Processes {
+interface HostScan extends HostWithTools, Processes {
   readonly address: string;
   /** Of etcd's static pod. */
   readonly pod: Settings | undefined;
@@ -47,32 +47,32 @@ export const dataDirIn = (runner: Runner, settings: Settings): string =>
   "";
 
 /** Returns the units whose names suggest etcd, each with the data directory that its settings name. */
-async function etcdUnits(seen: Seen): Promise<{ unit: Unit; dataDir: string }[]> {
+async function etcdUnits(scan: HostScan): Promise<{ unit: Unit; dataDir: string }[]> {
   // A backup job may name the data directory too.
-  const units = seen.etcdServices.filter(({ isJob }) => !isJob);
-  const all = await seen.read(...units.map((unit) => ({ unit })));
+  const units = scan.etcdServices.filter(({ isJob }) => !isJob);
+  const all = await scan.read(...units.map((unit) => ({ unit })));
   return units.map((unit, i) => ({ unit, dataDir: all[i]?.file("data-dir") ?? "" }));
 }
 
 /** A second etcd counts also while it is down, because that is when it is restored. */
-async function hasSeveral(seen: Seen): Promise<boolean> {
-  const { members, pod } = seen;
-  const inUse = (await etcdUnits(seen)).filter(({ unit }) => unit.isRunning || (unit.isEnabled && pod === undefined));
+async function hasSeveral(scan: HostScan): Promise<boolean> {
+  const { members, pod } = scan;
+  const inUse = (await etcdUnits(scan)).filter(({ unit }) => unit.isRunning || (unit.isEnabled && pod === undefined));
   const named = new Set([pod?.file("data-dir"), ...inUse.map(({ dataDir }) => dataDir)].filter(Boolean));
   const inUnits = members.filter((each) => serviceOf(each) !== undefined).length;
   return named.size > 1 || inUnits + Number(pod !== undefined) > 1;
 }
 
-async function findDataDir(seen: Seen): Promise<string> {
-  const { address, members, pod, unit, isNamed } = seen;
-  if (!isNamed && (await hasSeveral(seen)))
+async function findDataDir(scan: HostScan): Promise<string> {
+  const { address, members, pod, unit, isNamed } = scan;
+  if (!isNamed && (await hasSeveral(scan)))
     throw new HostError(
       `${address} has more than one etcd`,
       sentence("Name the data directory, or the unit with --unit."),
     );
 
   const isPod = pod !== undefined && (!isNamed || unit.name === "kubelet");
-  const [settings] = isPod ? [pod] : await seen.read(unit.isLoaded ? { unit } : undefined);
+  const [settings] = isPod ? [pod] : await scan.read(unit.isLoaded ? { unit } : undefined);
   const named = settings && dataDirIn(isPod ? kubeadmRunner(unit) : systemdRunner(unit), settings);
   const owned = members.filter((each) => !isNamed || [unit.name, undefined].includes(serviceOf(each)));
   // The unit etcd of a package may be unused.
@@ -81,54 +81,54 @@ async function findDataDir(seen: Seen): Promise<string> {
 }
 
 /** Returns the unit whose settings name the directory of a stopped member, if only one does. */
-async function unitByDataDir(seen: Seen, dataDir: string): Promise<Unit | undefined> {
-  const naming = (await etcdUnits(seen)).filter((each) => each.dataDir === path.posix.resolve(dataDir));
+async function unitByDataDir(scan: HostScan, dataDir: string): Promise<Unit | undefined> {
+  const naming = (await etcdUnits(scan)).filter((each) => each.dataDir === path.posix.resolve(dataDir));
   return naming.length === 1 ? naming[0]?.unit : undefined;
 }
 
-async function findUnit(seen: Seen, dataDir: string, own: MemberProcess | undefined): Promise<Unit> {
-  if (seen.isNamed) return seen.unit;
-  if (!own) return (await unitByDataDir(seen, dataDir)) ?? seen.unit;
+async function findUnit(scan: HostScan, dataDir: string, own: MemberProcess | undefined): Promise<Unit> {
+  if (scan.isNamed) return scan.unit;
+  if (!own) return (await unitByDataDir(scan, dataDir)) ?? scan.unit;
 
   const service = serviceOf(own);
-  const unit = service === undefined || service === seen.unit.name ? seen.unit : await showUnit(seen.host, service);
-  return isDedicated(unit, own) ? unit : seen.unit;
+  const unit = service === undefined || service === scan.unit.name ? scan.unit : await showUnit(scan.host, service);
+  return isDedicated(unit, own) ? unit : scan.unit;
 }
 
-async function findRunner(seen: Seen, dataDir: string, own: MemberProcess | undefined): Promise<Runner> {
-  const { address, host, pod, members, isNamed } = seen;
+async function findRunner(scan: HostScan, dataDir: string, own: MemberProcess | undefined): Promise<Runner> {
+  const { address, host, pod, members, isNamed } = scan;
   const place = { address, dataDir };
   const service = own && serviceOf(own);
-  refuseOtherManagers(place, isNamed ? seen.unit.name : (service ?? ""));
+  refuseOtherManagers(place, isNamed ? scan.unit.name : (service ?? ""));
 
   // A kubeadm node may also have an unused unit etcd, or a unit for a second etcd with another directory.
-  const isOnlyEtcd = !isNamed && (!seen.unit.isLoaded || (own?.isContained === true && !seen.unit.isRunning));
-  const isPod = pod !== undefined && (seen.unit.name === "kubelet" || isOnlyEtcd || pod.mounts(dataDir));
+  const isOnlyEtcd = !isNamed && (!scan.unit.isLoaded || (own?.isContained === true && !scan.unit.isRunning));
+  const isPod = pod !== undefined && (scan.unit.name === "kubelet" || isOnlyEtcd || pod.mounts(dataDir));
   if (isPod && service === undefined) {
     requireListed(place, own, await listEtcd(host));
     return kubeadmRunner(await showUnit(host, "kubelet"));
   }
   // Its manifests may have been moved away.
-  if (seen.unit.name === "kubelet" && service === undefined) return kubeadmRunner(seen.unit);
+  if (scan.unit.name === "kubelet" && service === undefined) return kubeadmRunner(scan.unit);
 
-  const unit = await findUnit(seen, dataDir, own);
+  const unit = await findUnit(scan, dataDir, own);
   if (unit.isLoaded || own?.cgroup || own?.isContained) requireOwner({ ...place, members, unit, isNamed });
   return systemdRunner(unit);
 }
 
 /** A manifest or a unit tells how the API server will start, and also shows one that is down. */
-async function findApiServers(seen: Seen, runner: Runner): Promise<ApiServer[]> {
-  const { host } = seen;
-  const [manifest] = await seen.read({ manifest: API_SERVER_MANIFEST });
+async function findApiServers(scan: HostScan, runner: Runner): Promise<ApiServer[]> {
+  const { host } = scan;
+  const [manifest] = await scan.read({ manifest: API_SERVER_MANIFEST });
   // The same kubelet runs it, and so it stops with etcd.
   if ("manifest" in runner.source) {
     const hasKubectl = manifest !== undefined && (await host.succeeds(["kubectl", "version", "--client"]));
     return manifest ? [{ settings: manifest, isStacked: true, kubectlHost: hasKubectl ? host : undefined }] : [];
   }
 
-  const units = seen.apiServices.map((unit) => ({ unit }));
-  const sources = seen.apiServers.length > 0 ? seen.apiServers.map((pid) => ({ pid })) : units;
-  const found = manifest?.isKnown ? [manifest] : [manifest, ...(await seen.read(...sources))];
+  const units = scan.apiServices.map((unit) => ({ unit }));
+  const sources = scan.apiServers.length > 0 ? scan.apiServers.map((pid) => ({ pid })) : units;
+  const found = manifest?.isKnown ? [manifest] : [manifest, ...(await scan.read(...sources))];
   return found.flatMap((settings) => (settings ? { settings, isStacked: false } : []));
 }
 
@@ -149,7 +149,11 @@ export function warningsAbout({ address, runner: { unit }, settings }: Machine):
 }
 
 /** Fetches ahead what the choices above usually ask for. */
-async function look({ address, dataDir }: Operand, at: Equipped, unitName: string | undefined): Promise<Seen> {
+async function scanHost(
+  { address, dataDir }: Operand,
+  at: HostWithTools,
+  unitName: string | undefined,
+): Promise<HostScan> {
   const isNamed = unitName !== undefined;
   // No more than three at once, because a hardened sshd allows few sessions, and the lock has one.
   const [processes, etcdServices, { unit, apiServices }] = await Promise.all([
@@ -170,10 +174,10 @@ async function look({ address, dataDir }: Operand, at: Equipped, unitName: strin
 }
 
 /** Only the host can tell whether another path leads to the same directory. */
-async function withHolder(seen: Seen, dataDir: string): Promise<Seen> {
-  if (seen.members.some((each) => each.dataDir !== dataDir))
-    return { ...seen, ...(await askHost(seen, "processes", { dataDir })) };
-  return { ...seen, members: seen.members.map((each) => ({ ...each, isHolder: true })) };
+async function withHolder(scan: HostScan, dataDir: string): Promise<HostScan> {
+  if (scan.members.some((each) => each.dataDir !== dataDir))
+    return { ...scan, ...(await askHost(scan, "processes", { dataDir })) };
+  return { ...scan, members: scan.members.map((each) => ({ ...each, isHolder: true })) };
 }
 
 /**
@@ -183,19 +187,19 @@ async function withHolder(seen: Seen, dataDir: string): Promise<Seen> {
  */
 export async function examine(
   operand: Operand,
-  at: Equipped,
+  at: HostWithTools,
   unitName: string | undefined,
-  noted?: Noted,
+  noted?: SavedHostFacts,
 ): Promise<Machine> {
-  const first = await look(operand, at, unitName);
+  const first = await scanHost(operand, at, unitName);
   const dataDir = operand.dataDir || (await findDataDir(first)) || (noted?.dataDir ?? "");
-  const seen = dataDir === operand.dataDir ? first : await withHolder(first, dataDir);
+  const scan = dataDir === operand.dataDir ? first : await withHolder(first, dataDir);
 
-  const own = seen.members.find(({ isHolder }) => isHolder);
-  const runner = await findRunner(seen, dataDir, own);
+  const own = scan.members.find(({ isHolder }) => isHolder);
+  const runner = await findRunner(scan, dataDir, own);
   const [[next = NO_MANIFEST, running], apiServers] = await Promise.all([
-    seen.read(runner.source, own && { pid: own.pid }),
-    findApiServers(seen, runner),
+    scan.read(runner.source, own && { pid: own.pid }),
+    findApiServers(scan, runner),
   ]);
   const settings = next.or(running);
   const notedWalDir = noted?.dataDir === dataDir ? noted.walDir : undefined;

@@ -13,7 +13,7 @@ import { errorsOf, onAll } from "./steps.ts";
 import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
 
 /** The member would remove all others from the cluster. */
-export function forcingIn(
+export function checkForceNewCluster(
   { address, settings }: Pick<Machine, "address" | "settings">,
   isOfLastStart = false,
 ): Obstacle[] {
@@ -32,11 +32,11 @@ async function forcesNewCluster(machine: Machine): Promise<Obstacle[]> {
     const isOfLastStart =
       settings.originOf("force-new-cluster") === machine.running?.originOf("force-new-cluster") &&
       !machine.settings.isKnown;
-    return forcingIn({ address: machine.address, settings }, isOfLastStart);
+    return checkForceNewCluster({ address: machine.address, settings }, isOfLastStart);
   });
 }
 
-export async function startsElsewhere(machine: Machine): Promise<Obstacle[]> {
+export async function checkDataDirSetting(machine: Machine): Promise<Obstacle[]> {
   const { address, host, runner, settings, dataDir } = machine;
   const named = dataDirIn(runner, settings);
   if (named === "" || named === dataDir) return [];
@@ -119,7 +119,7 @@ export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Ob
     const [refusal] = facts.flatMap((peer) => (peer !== own && faults.length === 0 && faultTowards(own, peer)) || []);
     const others = await Promise.all([
       peerUrls.length > 0 ? forcesNewCluster(machine) : [],
-      startsElsewhere(machine),
+      checkDataDirSetting(machine),
       machine.runner.obstaclesOn?.(machine) ?? [],
     ]);
     return [

@@ -13,12 +13,12 @@ export interface Obstacle {
   readonly weight: "certain" | "danger" | "doubt";
 }
 
-const NO_RETURN = "etcd would not return at its next start";
+const WOULD_NOT_START = "etcd would not return at its next start";
 
 /** A member that serves has most to lose. A restore has least, because its cluster is given up. */
 const SITUATIONS = {
-  running: { refuses: ["certain", "danger", "doubt"], verdict: NO_RETURN },
-  stopped: { refuses: ["certain", "danger"], verdict: NO_RETURN },
+  running: { refuses: ["certain", "danger", "doubt"], verdict: WOULD_NOT_START },
+  stopped: { refuses: ["certain", "danger"], verdict: WOULD_NOT_START },
   join: { refuses: ["certain", "danger"], verdict: "etcd could not run in this cluster" },
   promotion: { refuses: ["certain"], verdict: "the learner does not answer at its peer URL" },
   restore: { refuses: ["certain"], verdict: "the restored members would not come up" },
@@ -30,7 +30,7 @@ export const stops = ({ weight }: Obstacle, situation: Situation): boolean =>
   SITUATIONS[situation].refuses.includes(weight);
 
 /** Returns the obstacles as warnings. @throws HostError with those that stop a command in this situation */
-export function judge(obstacles: readonly Obstacle[], situation: Situation, advice?: Report): Report {
+export function checkObstacles(obstacles: readonly Obstacle[], situation: Situation, advice?: Report): Report {
   const decisive = obstacles.filter((each) => stops(each, situation));
   if (decisive.length === 0) return obstacles.map(({ text, details }) => [warning(text), details]);
 

@@ -4,7 +4,7 @@ import { answerOf, type Result } from "./execute.ts";
 import { askHost } from "../agent/ask.ts";
 import type { Host } from "./network.ts";
 import { listServices, type Unit } from "./systemd.ts";
-import type { Equipped } from "./tools.ts";
+import type { HostWithTools } from "./tools.ts";
 
 const DEFAULT_NAMESPACE = "/service/";
 /** Selects the keys that may be those of members, in any namespace. */
@@ -49,7 +49,7 @@ function etcdHostsOf(config: KubernetesJson | undefined): string[] | undefined {
   return hosts.length > 0 ? hosts : undefined;
 }
 
-async function readPatroni(at: Equipped, unit: Unit): Promise<Patroni> {
+async function readPatroni(at: HostWithTools, unit: Unit): Promise<Patroni> {
   const file = /argv\[\]=[^;]* (\/\S+\.ya?ml) /.exec(unit.execStart)?.[1];
   const config = file === undefined ? undefined : await askHost(at, "yaml", { file });
   return {
@@ -64,7 +64,7 @@ async function readPatroni(at: Equipped, unit: Unit): Promise<Patroni> {
 }
 
 /** Returns those that run, or that are set up. @param others units that may be Patroni under any name */
-export async function findPatronis(at: Equipped, others: readonly Unit[]): Promise<Patroni[]> {
+export async function findPatronis(at: HostWithTools, others: readonly Unit[]): Promise<Patroni[]> {
   const candidates = [...(await listServices(at.host, "*patroni*")), ...others].filter(isPatroni);
   const found: Patroni[] = [];
   for (const unit of new Map(candidates.map((each) => [each.name, each])).values())

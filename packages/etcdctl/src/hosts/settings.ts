@@ -3,7 +3,7 @@ import path from "node:path";
 import { askHost } from "../agent/ask.ts";
 import type { SettingsSource } from "../agent/settings.ts";
 import type { Obstacle } from "./obstacles.ts";
-import type { Equipped } from "./tools.ts";
+import type { HostWithTools } from "./tools.ts";
 
 /** Go's spellings, and those of YAML 1.1. */
 const TRUE = /^(?:1|t|true|y|yes|on)$/i;
@@ -111,7 +111,7 @@ export class Settings {
 
 /** Returns undefined for a source that is undefined, or a manifest that does not exist. */
 export async function readSettings(
-  at: Equipped,
+  at: HostWithTools,
   ...sources: readonly (SettingsSource | undefined)[]
 ): Promise<(Settings | undefined)[]> {
   const wanted = sources.filter((source) => source !== undefined);
@@ -125,7 +125,7 @@ export async function readSettings(
 export type SettingsReader = (...sources: readonly (SettingsSource | undefined)[]) => Promise<(Settings | undefined)[]>;
 
 /** Each call starts Node on the host. So this reads the likely sources at once, and its result asks only for others. */
-export async function readAhead(at: Equipped, likely: readonly SettingsSource[]): Promise<SettingsReader> {
+export async function readAhead(at: HostWithTools, likely: readonly SettingsSource[]): Promise<SettingsReader> {
   const keyOf = (source: SettingsSource | undefined): string => JSON.stringify(source);
   const known = new Map<string, Settings | undefined>();
   const read: SettingsReader = async (...sources) => {

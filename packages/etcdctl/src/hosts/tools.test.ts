@@ -5,7 +5,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { execute } from "./execute.ts";
 import { Host } from "./network.ts";
-import { BROUGHT, removeTools } from "./tools.ts";
+import { UPLOADED, removeTools } from "./tools.ts";
 
 it.runIf(process.platform === "linux")("removes the tools of earlier runs, but no folder of the operator", async () => {
   using folder = fs.mkdtempDisposableSync(path.join(os.tmpdir(), "tools-"));
@@ -17,7 +17,7 @@ it.runIf(process.platform === "linux")("removes the tools of earlier runs, but n
   }
   fs.mkdirSync(path.join(folder.path, running));
 
-  const host = new Host("a", (words) => execute(words.map((word) => word.replace(BROUGHT, brought))));
-  expect(await removeTools(host, BROUGHT)).toBe(true);
+  const host = new Host("a", (words) => execute(words.map((word) => word.replace(UPLOADED, brought))));
+  expect(await removeTools(host, UPLOADED)).toBe(true);
   expect(fs.readdirSync(folder.path).sort()).toEqual([running, "tools.bak"].sort());
 });

@@ -3,7 +3,7 @@
 import { sentence } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
 import type { MemberView } from "../agent/view.ts";
-import type { Checker } from "../hosts/checker.ts";
+import type { ClusterAccess } from "../hosts/cluster-access.ts";
 import { HostError, orHostError } from "../hosts/steps.ts";
 import { statusOf } from "./objects.ts";
 import type { EtcdPod } from "./settings.ts";
@@ -20,22 +20,22 @@ const podOf = ({ peerUrls }: MemberView, all: readonly EtcdPod[]): EtcdPod | und
   all.find(({ settings }) => settings.list("initial-advertise-peer-urls").some((url) => peerUrls.includes(url)));
 
 /** @throws HostError if the user's endpoints belong to another cluster, as those of a forgotten variable may */
-export async function reachPods(checker: Checker, tunnel: Tunnel, { all, set }: PodGroup): Promise<void> {
-  const direct = checker.hasGivenEndpoints ? await orHostError(checker.view()) : undefined;
+export async function reachPods(access: ClusterAccess, tunnel: Tunnel, { all, set }: PodGroup): Promise<void> {
+  const direct = access.hasGivenEndpoints ? await orHostError(access.view()) : undefined;
   const answering = direct instanceof HostError ? [] : (direct?.members.filter(({ status }) => status) ?? []);
-  const given = answering.length > 0 ? checker.endpoints.split(",") : [];
+  const given = answering.length > 0 ? access.endpoints.split(",") : [];
   const pods = answering.flatMap((member) => podOf(member, all) ?? []);
   const areRunning = pods.every(({ pod, container }) => statusOf(pod, container.name)?.state.running);
   if (given.length > 0 && (pods.length === 0 || !areRunning)) {
     throw new HostError(
-      `the members at ${checker.endpoints} are not those of the StatefulSet ${set.metadata.name}`,
+      `the members at ${access.endpoints} are not those of the StatefulSet ${set.metadata.name}`,
       sentence("Leave out the endpoints, and any context of etcdctl that has them."),
     );
   }
 
   // Where the members' own names work, that of the new member will too. Other addresses may not lead to it.
   const endpoints = all.map((each) => endpointOf(each, all)).filter(Boolean);
-  if (given.length > 0 && answering.every(answersAtOwnUrl)) return checker.settleAt([...given, ...endpoints]);
-  checker.settleAt(endpoints, { url: await tunnel.listen(endpoints), timeout: TUNNEL_TIMEOUT });
-  if (given.length > 0 && (await checker.view()).members.length === 0) checker.settleAt(given);
+  if (given.length > 0 && answering.every(answersAtOwnUrl)) return access.useEndpoints([...given, ...endpoints]);
+  access.useEndpoints(endpoints, { url: await tunnel.listen(endpoints), timeout: TUNNEL_TIMEOUT });
+  if (given.length > 0 && (await access.view()).members.length === 0) access.useEndpoints(given);
 }

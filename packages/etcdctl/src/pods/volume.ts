@@ -5,7 +5,7 @@ import { posix as path } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { linesOf } from "../hosts/execute.ts";
 import { type Host, shell } from "../hosts/network.ts";
-import { makeRoom } from "../hosts/room.ts";
+import { requireFreeSpace } from "../hosts/free-space.ts";
 import { errorsOf, HostError } from "../hosts/steps.ts";
 import { SEE_SINGLE_STEPS } from "./kubectl.ts";
 import type { Mount } from "./objects.ts";
@@ -166,11 +166,11 @@ export class Volume {
   }
 
   /** @throws HostError unless a database of this size fits beside the old one, once the uploads of other runs are gone */
-  requireRoom(dbBytes: number): Promise<void> {
+  requireFreeSpace(dbBytes: number): Promise<void> {
     const { data, wal } = this.#layout;
     const movedBytes = wal && wal.mount !== data.mount ? 1024 * (this.#facts.get("walKb") ?? 0) : 0;
     const bytes = Math.max(0, dbBytes + movedBytes - 1024 * (this.#facts.get("stagedKb") ?? 0));
-    return makeRoom(this.#helper, this.#path(this.#home), { title: "the new member", bytes });
+    return requireFreeSpace(this.#helper, this.#path(this.#home), { title: "the new member", bytes });
   }
 
   /** Never fails, because the helper may be gone. @param runs `all` includes what killed runs have left */

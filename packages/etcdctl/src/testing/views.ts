@@ -26,7 +26,7 @@ export function viewOf(names: string, changes: Readonly<Record<string, Change>> 
     clusterId: "1",
     leader: names[0],
     alarms: [],
-    strangers: [],
+    foreignMembers: [],
     failures: [],
     isReachable: true,
     ...more,

@@ -1,24 +1,24 @@
 // Finds out why a cluster is down, from its hosts. It changes nothing, and ends with one next step.
 import { blankLine, humanBytes, type Report, renderReport, sentence, shellCommand, warning } from "@etcd-ts/cli";
 import { programWords } from "../../contexts/apply.ts";
-import { Checker } from "../../hosts/checker.ts";
+import { ClusterAccess } from "../../hosts/cluster-access.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
 import { type Machine, requireUnit } from "../../hosts/machine.ts";
 import { editedUnit } from "../../hosts/next-start.ts";
 import { stops } from "../../hosts/obstacles.ts";
-import { freeBytesOn } from "../../hosts/room.ts";
+import { freeBytesOn } from "../../hosts/free-space.ts";
 import { lastErrorIn, type Runner } from "../../hosts/runner.ts";
 import type { Outcome, Reached, Session } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
 import { type Facts, nextStep } from "./diagnosis/next-step.ts";
-import type { SiteOptions } from "./common/connect.ts";
-import { absentText, examineOutage, isServing, type Outage, type Seen } from "./diagnosis/examine.ts";
+import type { HostOptions } from "./common/connect.ts";
+import { absentText, examineOutage, isServing, type Outage, type HostState } from "./diagnosis/examine.ts";
 import { hostsTable, type Row, rowOf, stepsReport } from "./diagnosis/report.ts";
-import { obstaclesToReturn } from "./common/preflight.ts";
-import { isPlanOf, readAllKept, readRecovery } from "./common/state-files.ts";
+import { obstaclesToRestart } from "./common/preflight.ts";
+import { isPlanOf, readPlans, readRecovery } from "./common/state-files.ts";
 
 /** etcd allocates one segment of its WAL at each start. */
 const WAL_SEGMENT_BYTES = 64_000_000;
@@ -77,7 +77,7 @@ async function withoutTools(reached: Reached, unitName: string | undefined, erro
 }
 
 /** A host without data has no start to check, because a join or a recovery does that for it. */
-async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
+async function obstaclesOf(seen: HostState, { sides }: Outage): Promise<Cause[]> {
   const { machine, status, unread } = seen;
   const side = sides.find(({ hosts }) => hosts.includes(seen));
   if (!side) {
@@ -96,7 +96,7 @@ async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
   const peers = running.map(({ name, peerURLs }) => ({ name, peerUrls: [...peerURLs] }));
   // The release cannot be judged by damaged data.
   const checked = seen.copy?.problem === "damaged" ? { ...machine, release: undefined } : machine;
-  const obstacles = await obstaclesToReturn(
+  const obstacles = await obstaclesToRestart(
     checked,
     peers,
     status?.version ?? side.hosts.find(isServing)?.status?.version,
@@ -109,7 +109,7 @@ async function obstaclesOf(seen: Seen, { sides }: Outage): Promise<Cause[]> {
   }));
 }
 
-async function withTools(seen: Seen, outage: Outage): Promise<Finding> {
+async function withTools(seen: HostState, outage: Outage): Promise<Finding> {
   const { machine } = seen;
   const { host, runner, dataDir, data } = machine;
   const [obstacles, { freeBytes, causes }] = await Promise.all([
@@ -137,7 +137,7 @@ const clusterCauses = ({ sides }: Outage): Cause[] =>
 /** A plan may also be left of a restore that has replaced all members. Only a recovery is safe to repeat then. */
 async function findUnfinished({ hosts, sides }: Outage): Promise<Facts["unfinished"]> {
   const reached = hosts.map(({ machine }) => machine.host);
-  const [kept] = await readAllKept(reached);
+  const [kept] = await readPlans(reached);
   if (!kept) return undefined;
   const [restoredId] = kept.plan.anyMachine.restored.split(":");
   const restored = sides.find(({ id }) => id === restoredId)?.hosts ?? [];
@@ -149,7 +149,7 @@ async function findUnfinished({ hosts, sides }: Outage): Promise<Facts["unfinish
   return isReplaced ? undefined : "restore";
 }
 
-export async function diagnoseCluster(session: Session, { operands, unit, commandOf }: SiteOptions): Promise<Outcome> {
+export async function diagnoseCluster(session: Session, { operands, unit, commandOf }: HostOptions): Promise<Outcome> {
   const { reached, unreached } = await session.logIn(operands);
   const examined = await onAll(reached, async (each) => {
     const look = async (): Promise<Machine> => {
@@ -161,7 +161,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
     return orHostError(look());
   });
   const machines = examined.flatMap((each) => (each instanceof HostError ? [] : each));
-  const outage = await examineOutage(session, { machines, checker: await Checker.open(session, machines) });
+  const outage = await examineOutage(session, { machines, access: await ClusterAccess.open(session, machines) });
 
   const findings = await onAll(operands, async (operand): Promise<Finding> => {
     const failure = unreached.find((each) => each.operand === operand)?.error;

@@ -58,7 +58,7 @@ function view(place: Place, { more = [], apart }: Request<"view">): View {
     clusterId: history?.id ?? "",
     leader: leader?.data?.memberId,
     alarms: history?.alarms ?? [],
-    strangers: told.flatMap(({ clientUrl = "", data }) =>
+    foreignMembers: told.flatMap(({ clientUrl = "", data }) =>
       data && data.history !== history
         ? { endpoint: clientUrl, id: data.memberId, isInUse: data.history.members.length > 1 }
         : [],
@@ -154,7 +154,7 @@ export const VERBS: Handlers = {
     return id;
   },
 
-  mark(place, request) {
+  raftPosition(place, request) {
     const { leader = "", members } = leading(place, request);
     return { memberId: leader, index: 1, term: 1, members };
   },

@@ -2,7 +2,7 @@
 import { commandLine, sentence } from "@etcd-ts/cli";
 import { OtherDirectoryError } from "../../../hosts/owner.ts";
 import { HostError } from "../../../hosts/steps.ts";
-import { Checker } from "../../../hosts/checker.ts";
+import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { type Machine, type Operand, requireUnit } from "../../../hosts/machine.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
 import type { Host } from "../../../hosts/network.ts";
@@ -11,7 +11,7 @@ import type { StoppedUnits } from "./state-files.ts";
 /** Returns the words of a cluster command for these hosts, with this run's way to the cluster. */
 export type CommandOf = (name: string, hosts: readonly Pick<Operand, "text">[], ...flags: string[]) => string[];
 
-export interface SiteOptions {
+export interface HostOptions {
   readonly operands: readonly Operand[];
   /** The value of --unit, if it is set. */
   readonly unit: string | undefined;
@@ -20,12 +20,12 @@ export interface SiteOptions {
   readonly commandOf: CommandOf;
 }
 
-export interface Site {
+export interface Inventory {
   readonly machines: readonly Machine[];
-  readonly checker: Checker;
+  readonly access: ClusterAccess;
 }
 
-export interface OpeningSteps {
+export interface ConnectHooks {
   /** Runs before anything is copied to the hosts. Returns the units that an earlier run has noted. */
   afterLogin?(hosts: readonly Host[]): Promise<readonly StoppedUnits[]>;
   /** Throws with advice for hosts that are lost. Returns those to work on. Without it, each failed login ends the command. */
@@ -34,7 +34,11 @@ export interface OpeningSteps {
   readonly isDown?: boolean;
 }
 
-export async function openSite(session: Session, options: SiteOptions, steps: OpeningSteps = {}): Promise<Site> {
+export async function connectHosts(
+  session: Session,
+  options: HostOptions,
+  steps: ConnectHooks = {},
+): Promise<Inventory> {
   const { reached, unreached } = await session.logIn(options.operands);
   if (unreached[0] && !steps.requireHosts) throw unreached[0].error;
   const noted = await steps.afterLogin?.(reached.map(({ host }) => host));
@@ -47,7 +51,7 @@ export async function openSite(session: Session, options: SiteOptions, steps: Op
   const machines = steps.requireHosts?.(examined, unreached) ?? examined;
   for (const machine of machines) requireUnit(machine);
 
-  const checker = await Checker.open(session, machines);
-  if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await checker.settle();
-  return { machines, checker };
+  const access = await ClusterAccess.open(session, machines);
+  if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await access.chooseRoute();
+  return { machines, access };
 }

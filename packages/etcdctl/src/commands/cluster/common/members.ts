@@ -9,7 +9,7 @@ export const idOf = ({ data }: Pick<Machine, "data">): string => data.member?.id
 export const memberOf = (view: View, machine: Machine): MemberView | undefined =>
   view.members.find(({ id }) => id === idOf(machine));
 
-export const silenceReport = ({ failures }: View): Report => failures.map((line) => commandLine(line));
+export const endpointErrors = ({ failures }: View): Report => failures.map((line) => commandLine(line));
 
 export interface Identity {
   readonly name: string;

@@ -17,7 +17,7 @@ export function requireKubectl(machines: readonly Machine[]): void {
 }
 
 /** @param peers the other voters that run @param version the one with which the member has run, if it is known */
-export async function obstaclesToReturn(
+export async function obstaclesToRestart(
   machine: Machine,
   peers: readonly Peer[],
   version: string | undefined,

@@ -3,9 +3,10 @@ import type { View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { viewOf } from "../../../testing/views.ts";
 import { inOrder, requireSameMembers } from "../rolling/checks.ts";
-import { groupWithoutQuorum, reasonsToKeep } from "./quorum.ts";
+import { groupWithoutQuorum, reasonsNotToStop } from "./quorum.ts";
 
-const reasons = (view: View, name: string) => reasonsToKeep(view, view.members.find(({ id }) => id === name)!).join();
+const reasons = (view: View, name: string) =>
+  reasonsNotToStop(view, view.members.find(({ id }) => id === name)!).join();
 const alarm = (name: string) => ({ alarms: [{ memberId: "b", alarm: name }] });
 const apart = { b: { peers: ["a"] }, c: { peers: ["a"] } };
 

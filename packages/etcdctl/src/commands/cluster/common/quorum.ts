@@ -30,7 +30,7 @@ function stateText(view: View, voter: MemberView): string | undefined {
 }
 
 /** Returns why the others might have no quorum without this member. Any reason counts, even if a majority is left. */
-export function reasonsToKeep(view: View, member: MemberView): string[] {
+export function reasonsNotToStop(view: View, member: MemberView): string[] {
   if (member.isLearner) return [];
   const voters = votersOf(view);
   const others = voters.filter(({ id }) => id !== member.id);

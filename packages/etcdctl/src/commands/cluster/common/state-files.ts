@@ -4,9 +4,9 @@ import fs from "node:fs";
 import { pipeline } from "node:stream/promises";
 import { ERROR, ExitError, isBucketAddress, type PlanAnswer, type Report, sentence, shellCommand } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import type { Noted } from "../../../hosts/examine.ts";
+import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { answerOf } from "../../../hosts/execute.ts";
-import { makeRoom } from "../../../hosts/room.ts";
+import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import { type Host, shell } from "../../../hosts/network.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 
@@ -22,7 +22,7 @@ export interface Snapshot {
 }
 
 /** The units of one host that a restore has stopped. */
-export interface StoppedUnits extends Noted {
+export interface StoppedUnits extends SavedHostFacts {
   readonly member: string;
   /** Started again with etcd. */
   readonly restarted: readonly string[];
@@ -31,7 +31,7 @@ export interface StoppedUnits extends Noted {
 }
 
 /** Without it, a repeated run would discard the writes that a restored majority has accepted. */
-export interface KeptPlan {
+export interface SavedPlan {
   /** A plan belongs to one snapshot and one set of flags. */
   readonly key: string;
   readonly since: string;
@@ -63,7 +63,7 @@ export interface Recovery {
 export type Salvage = NonNullable<Recovery["salvage"]>;
 
 /** Returns whether the plan is that of the recovery, and not of a `cluster restore`. */
-export const isPlanOf = ({ key }: KeptPlan, salvage: Salvage | undefined): boolean =>
+export const isPlanOf = ({ key }: SavedPlan, salvage: Salvage | undefined): boolean =>
   salvage !== undefined && key.includes(salvage.snapshot.sha256);
 
 export async function readSnapshot(file: string): Promise<Snapshot> {
@@ -102,7 +102,7 @@ async function copyTo(host: Host, snapshot: Snapshot, say: (line: Report) => voi
   if (await hasCopy(host, snapshot)) return false;
 
   await host.must(["rm", "-f", COPY], `cannot remove ${COPY}`);
-  await makeRoom(host, WORK, { title: "the snapshot's copy", bytes });
+  await requireFreeSpace(host, WORK, { title: "the snapshot's copy", bytes });
   say(sentence(`Copying ${file} to ${host.address}`));
   await host.must(shell('umask 077 && cat >"$1"', COPY), `cannot store ${file}`, fs.createReadStream(file));
   return true;
@@ -130,11 +130,11 @@ export const removeCopy = (host: Host): Promise<boolean> =>
     .succeeds(shell('rm -f "$1" && { rmdir "$2" 2>/dev/null || true; }', COPY, WORK))
     .catch(() => false);
 
-export async function readKept(host: Host): Promise<KeptPlan | undefined> {
+export async function readPlan(host: Host): Promise<SavedPlan | undefined> {
   const result = await host.run(["cat", PLAN]);
   if (result.code !== 0) return undefined;
-  const kept = answerOf<Partial<KeptPlan> | null>(result);
-  if (kept?.plan?.anyMachine && kept.units) return kept as KeptPlan;
+  const kept = answerOf<Partial<SavedPlan> | null>(result);
+  if (kept?.plan?.anyMachine && kept.units) return kept as SavedPlan;
   throw new HostError(
     `${host.address}:${PLAN} is not the plan of a restore`,
     sentence("For a new restore of all members, delete that file, and repeat this command."),
@@ -142,18 +142,18 @@ export async function readKept(host: Host): Promise<KeptPlan | undefined> {
 }
 
 /** Returns the hosts' plans, the newest first. */
-export const readAllKept = async (hosts: readonly Host[]): Promise<KeptPlan[]> =>
-  (await onAll(hosts, readKept)).flatMap((each) => each ?? []).sort((a, b) => b.since.localeCompare(a.since));
+export const readPlans = async (hosts: readonly Host[]): Promise<SavedPlan[]> =>
+  (await onAll(hosts, readPlan)).flatMap((each) => each ?? []).sort((a, b) => b.since.localeCompare(a.since));
 
 export const readRecovery = async (host: Host): Promise<Recovery | undefined> =>
   answerOf<Recovery>(await host.run(["cat", RECOVERY]));
 
 /** Neither a lost connection nor a power cut leaves half a file. */
-export async function keep(host: Host, file: string, kept: KeptPlan | Recovery): Promise<void> {
+export async function saveState(host: Host, file: string, kept: SavedPlan | Recovery): Promise<void> {
   const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
   await host.must(shell(program, file, WORK, JSON.stringify(kept)), "cannot keep the plan");
 }
 
-export async function forget(host: Host, file = PLAN): Promise<void> {
+export async function removeState(host: Host, file = PLAN): Promise<void> {
   await host.must(["rm", "-f", file, `${file}.new`], "cannot remove the plan");
 }

@@ -2,7 +2,7 @@
 import { commandLine, type Report, sentence, shellCommand, terminalText } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { awaitApiServer, hasApiServer } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
 import type { Session } from "../../../hosts/session.ts";
@@ -12,21 +12,22 @@ import { isPatroni } from "../../../hosts/patroni.ts";
 import { serves } from "./quorum.ts";
 
 /** For a member, its API server and its other units, each. */
-const RETURN_WAIT_MS = 300_000;
+const START_WAIT_MS = 300_000;
 /** For a lost connection to a host whose member is stopped. */
 const RECONNECT_WAIT_MS = 60_000;
 
 /** A member that is stopped and started again. */
-export interface Turn {
+export interface RestartTarget {
   readonly machine: Machine;
   /** systemd stops these together with etcd. */
   readonly dependents: readonly Unit[];
 }
 
-export const unitsOf = ({ machine, dependents }: Turn): string[] => namesOf([machine.runner.unit, ...dependents]);
+export const unitsOf = ({ machine, dependents }: RestartTarget): string[] =>
+  namesOf([machine.runner.unit, ...dependents]);
 
 /** @param otherWay how to do the job without a stop @throws HostError if Patroni would stop too */
-export async function turnOf(machine: Machine, otherWay?: Report): Promise<Turn> {
+export async function restartTargetOf(machine: Machine, otherWay?: Report): Promise<RestartTarget> {
   const { address, host, runner } = machine;
   const dependents = await dependentsOf(host, [runner.unit], "stopped");
   const patroni = dependents.find(isPatroni);
@@ -76,7 +77,7 @@ export interface Watched {
   readonly watch: StartWatch;
 }
 
-export type Started = Turn & Watched;
+export type Started = RestartTarget & Watched;
 
 /**
  * Waits until `look` returns no reason to go on waiting.
@@ -94,29 +95,29 @@ export async function awaitWhileRunning(
   const { reason, hasExited } = await session.wait(
     attempt,
     (last) => last.reason !== undefined && !last.hasExited && `etcd on ${machine.address}, which ${last.reason}`,
-    { timeoutMs: RETURN_WAIT_MS },
+    { timeoutMs: START_WAIT_MS },
   );
   if (reason === undefined) return;
 
-  const text = hasExited ? "has exited" : `${reason} after ${RETURN_WAIT_MS / 60_000} minutes`;
+  const text = hasExited ? "has exited" : `${reason} after ${START_WAIT_MS / 60_000} minutes`;
   throw new HostError(`etcd on ${machine.address} ${text}`, await watch.log());
 }
 
 /** The old process was seen to end, so any answer of that member comes from a new one. */
 export async function awaitServing(
   session: Session,
-  checker: Checker,
+  access: ClusterAccess,
   started: Watched,
   onView: (view: View) => void = () => {},
 ): Promise<MemberView> {
   let member: MemberView | undefined;
   await awaitWhileRunning(session, started, async () => {
-    if (!checker.isSettled) await checker.settle();
-    const view = await orHostError(checker.view());
+    if (!access.hasRoute) await access.chooseRoute();
+    const view = await orHostError(access.view());
     if (view instanceof HostError) return `is not seen, because this command ${view.message}`;
     onView(view);
     member = view.members.find(({ id }) => id === started.id);
-    if (!member?.status) return member?.silence ?? `does not answer ${checker.place}`;
+    if (!member?.status) return member?.silence ?? `does not answer ${access.location}`;
     if (!serves(member) || member.status.leader !== view.leader) return "has no leader";
     return member.status.isCaughtUp ? undefined : "has not caught up";
   });
@@ -132,11 +133,11 @@ export const awaitUnits = (session: Session, { host }: Machine, names: readonly 
   );
 
 /** Waits for the API server, and for the units that were active before the stop. */
-export async function awaitClients(session: Session, { machine, dependents }: Turn): Promise<void> {
-  if (hasApiServer(machine)) await awaitApiServer(session, machine, RETURN_WAIT_MS);
+export async function awaitDependents(session: Session, { machine, dependents }: RestartTarget): Promise<void> {
+  if (hasApiServer(machine)) await awaitApiServer(session, machine, START_WAIT_MS);
 
   const awaited = namesOf(dependents.filter(({ isActive }) => isActive));
-  const inactive = await awaitUnits(session, machine, awaited, RETURN_WAIT_MS);
+  const inactive = await awaitUnits(session, machine, awaited, START_WAIT_MS);
   if (inactive.length > 0) throw new HostError(`started on ${machine.address}, but not active: ${inactive.join(", ")}`);
 }
 

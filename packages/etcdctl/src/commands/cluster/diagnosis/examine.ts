@@ -6,12 +6,12 @@ import { answerOf } from "../../../hosts/execute.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll, orHostError } from "../../../hosts/steps.ts";
-import type { Site } from "../common/connect.ts";
+import type { Inventory } from "../common/connect.ts";
 import { idOf, memberOf } from "../common/members.ts";
 
 type Copy = ComparedCluster["copies"][number];
 
-export interface Seen {
+export interface HostState {
   readonly machine: Machine;
   /** What its own member answers. */
   readonly view: View | undefined;
@@ -22,7 +22,7 @@ export interface Seen {
 }
 
 /** A member that none of the hosts has. */
-export interface Absent {
+export interface MissingMember {
   readonly member: ComparedCluster["members"][number];
   /** Its peer URL or its client URL answers a host, or this machine. */
   readonly answers: boolean;
@@ -30,36 +30,39 @@ export interface Absent {
 }
 
 /** The hosts that have one history. Their IDs do not tell, because members on empty disks get the old ones again. */
-export interface Side extends Pick<ComparedCluster, "id" | "hasKeys" | "hasQuorum" | "members"> {
-  readonly hosts: readonly Seen[];
+export interface FoundCluster extends Pick<ComparedCluster, "id" | "hasKeys" | "hasQuorum" | "members"> {
+  readonly hosts: readonly HostState[];
   /** The one with the newest data. */
-  readonly source: Seen;
+  readonly source: HostState;
   /** An intact database that the WAL of a damaged source continues. */
   readonly base: { readonly machine: Machine; readonly database: string } | undefined;
-  readonly absent: readonly Absent[];
+  readonly absent: readonly MissingMember[];
   readonly hasLeader: boolean;
   readonly alarms: readonly string[];
 }
 
 export interface Outage {
-  readonly hosts: readonly Seen[];
+  readonly hosts: readonly HostState[];
   /** Those that have never had a key count only if there is no other. */
-  readonly sides: readonly Side[];
+  readonly sides: readonly FoundCluster[];
 }
 
-export const isServing = ({ status }: Pick<Seen, "status">): boolean => status?.leader !== undefined;
-export const revisionOf = ({ status, machine }: Seen): number | undefined => status?.revision ?? machine.data.revision;
-export const addressesOf = (hosts: readonly Seen[]): string => hosts.map(({ machine }) => machine.address).join(", ");
-export const votersLeftOut = ({ absent }: Side): Absent[] => absent.filter(({ member }) => !member.isLearner);
-export const absentText = (absent: readonly Absent[]): string =>
+export const isServing = ({ status }: Pick<HostState, "status">): boolean => status?.leader !== undefined;
+export const revisionOf = ({ status, machine }: HostState): number | undefined =>
+  status?.revision ?? machine.data.revision;
+export const addressesOf = (hosts: readonly HostState[]): string =>
+  hosts.map(({ machine }) => machine.address).join(", ");
+export const votersLeftOut = ({ absent }: FoundCluster): MissingMember[] =>
+  absent.filter(({ member }) => !member.isLearner);
+export const absentText = (absent: readonly MissingMember[]): string =>
   absent.map(({ member }) => `${member.name || member.id} (${member.peerURLs.join()})`).join(", ");
 
-type Told = Pick<Seen, "machine" | "view" | "status">;
+type MemberReply = Pick<HostState, "machine" | "view" | "status">;
 
 /** Members that all serve one revision need no comparison, which would read their whole WALs. */
-function asOneCluster(told: readonly Told[]): ComparedCluster | undefined {
+function asOneCluster(told: readonly MemberReply[]): ComparedCluster | undefined {
   const [first] = told;
-  const isAlike = ({ view, status }: Told): boolean =>
+  const isAlike = ({ view, status }: MemberReply): boolean =>
     status?.leader !== undefined &&
     view?.clusterId === first?.view?.clusterId &&
     status.revision === first?.status?.revision;
@@ -82,7 +85,7 @@ async function traceOf({ address, host, tools, dataDir, walDir = "" }: Machine):
   return result.stdout;
 }
 
-async function compare(session: Session, told: readonly Told[]) {
+async function compare(session: Session, told: readonly MemberReply[]) {
   const one = asOneCluster(told);
   if (one) return { traced: told, clusters: [one], traces: [] };
 
@@ -98,7 +101,7 @@ async function compare(session: Session, told: readonly Told[]) {
 }
 
 /** A host stands for a member if it has its data, or would start in its place. */
-function standsFor({ data, settings }: Machine, { id, name, peerURLs }: Absent["member"]): boolean {
+function standsFor({ data, settings }: Machine, { id, name, peerURLs }: MissingMember["member"]): boolean {
   const own = settings.list("initial-advertise-peer-urls");
   return (
     data.member?.id === id ||
@@ -108,60 +111,67 @@ function standsFor({ data, settings }: Machine, { id, name, peerURLs }: Absent["
 }
 
 /** Unreachable is not lost, so each host and this machine ask for the members that none of the hosts has. */
-async function findAbsent({ machines, checker }: Site, { id, members }: ComparedCluster, own: readonly Seen[]) {
+async function findAbsent(
+  { machines, access }: Inventory,
+  { id, members }: ComparedCluster,
+  own: readonly HostState[],
+) {
   const missing = members.filter((member) => !machines.some((machine) => standsFor(machine, member)));
   if (missing.length === 0) return [];
   const urls = missing.flatMap(({ peerURLs }) => peerURLs);
   const [dialled, fromHere, far] = await Promise.all([
     onAll(machines, (machine) => askHost(machine, "dial", { urls })),
-    checker.dialFromHere(urls),
-    checker.viewFromHere(missing.flatMap(({ clientURLs }) => clientURLs)),
+    access.dialFromHere(urls),
+    access.viewFromHere(missing.flatMap(({ clientURLs }) => clientURLs)),
   ]);
   const open = [...fromHere, ...urls.filter((_, i) => dialled.some((errors) => errors[i] === null))];
   const views = [far, ...own.map(({ view }) => view)].filter((view) => view?.clusterId === id);
-  return missing.map((member): Absent => {
+  return missing.map((member): MissingMember => {
     const status = views.flatMap((view) => view?.members.find((each) => each.id === member.id)?.status ?? [])[0];
     return { member, status, answers: status !== undefined || member.peerURLs.some((url) => open.includes(url)) };
   });
 }
 
 /** Changes nothing. It verifies the data of each stopped member, and compares all as `etcdutl inspect` does. */
-export async function examineOutage(session: Session, site: Site): Promise<Outage> {
-  const told = await onAll(site.machines, async (machine): Promise<Told> => {
-    const view = machine.data.isRunning ? await site.checker.viewOf(machine) : undefined;
+export async function examineOutage(session: Session, inventory: Inventory): Promise<Outage> {
+  const told = await onAll(inventory.machines, async (machine): Promise<MemberReply> => {
+    const view = machine.data.isRunning ? await inventory.access.viewOf(machine) : undefined;
     return { machine, view, status: view && memberOf(view, machine)?.status };
   });
   const { traced, clusters, traces } = await compare(session, told);
-  const hosts = told.map((each, i): Seen => {
+  const hosts = told.map((each, i): HostState => {
     const copy = clusters.flatMap(({ copies }) => copies).find(({ at }) => traced[at] === each);
     return { ...each, copy, unread: traces[i] instanceof HostError ? traces[i] : undefined };
   });
 
-  const hostAt = (position: number): Seen => hosts.find(({ copy }) => copy?.at === position) as Seen;
+  const hostAt = (position: number): HostState => hosts.find(({ copy }) => copy?.at === position) as HostState;
   const withKeys = clusters.filter(({ hasKeys }) => hasKeys);
-  const sides = await onAll(withKeys.length > 0 ? withKeys : clusters.slice(0, 1), async (cluster): Promise<Side> => {
-    const { id, hasKeys, hasQuorum, members, base } = cluster;
-    const own = cluster.copies.map(({ at }) => hostAt(at));
-    const absent = await findAbsent(site, cluster, own);
-    // A member may follow the leader of another history that has the same IDs.
-    const foreignIds = hosts
-      .filter((each) => !own.includes(each) && each.machine.data.isRunning)
-      .map(({ machine }) => idOf(machine));
-    const leaders = [...own, ...absent].flatMap(({ status }) => status?.leader ?? []);
-    return {
-      id,
-      hasKeys,
-      hasQuorum,
-      members,
-      hosts: hosts.filter((each) => own.includes(each)),
-      source: hostAt(cluster.source),
-      base: base && { machine: hostAt(base.copy).machine, database: base.database },
-      absent,
-      hasLeader: leaders.some(
-        (leader) => !foreignIds.includes(leader) || own.some(({ machine }) => idOf(machine) === leader),
-      ),
-      alarms: [...new Set(own.flatMap(({ view }) => view?.alarms.map(({ alarm }) => alarm) ?? []))],
-    };
-  });
+  const sides = await onAll(
+    withKeys.length > 0 ? withKeys : clusters.slice(0, 1),
+    async (cluster): Promise<FoundCluster> => {
+      const { id, hasKeys, hasQuorum, members, base } = cluster;
+      const own = cluster.copies.map(({ at }) => hostAt(at));
+      const absent = await findAbsent(inventory, cluster, own);
+      // A member may follow the leader of another history that has the same IDs.
+      const foreignIds = hosts
+        .filter((each) => !own.includes(each) && each.machine.data.isRunning)
+        .map(({ machine }) => idOf(machine));
+      const leaders = [...own, ...absent].flatMap(({ status }) => status?.leader ?? []);
+      return {
+        id,
+        hasKeys,
+        hasQuorum,
+        members,
+        hosts: hosts.filter((each) => own.includes(each)),
+        source: hostAt(cluster.source),
+        base: base && { machine: hostAt(base.copy).machine, database: base.database },
+        absent,
+        hasLeader: leaders.some(
+          (leader) => !foreignIds.includes(leader) || own.some(({ machine }) => idOf(machine) === leader),
+        ),
+        alarms: [...new Set(own.flatMap(({ view }) => view?.alarms.map(({ alarm }) => alarm) ?? []))],
+      };
+    },
+  );
   return { hosts, sides };
 }

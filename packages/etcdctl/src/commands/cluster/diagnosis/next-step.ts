@@ -2,7 +2,15 @@
 import type { Report } from "@etcd-ts/cli";
 import type { Operand } from "../../../hosts/machine.ts";
 import { hostOf } from "../../../hosts/patroni.ts";
-import { absentText, addressesOf, isServing, type Outage, type Seen, type Side, votersLeftOut } from "./examine.ts";
+import {
+  absentText,
+  addressesOf,
+  isServing,
+  type Outage,
+  type HostState,
+  type FoundCluster,
+  votersLeftOut,
+} from "./examine.ts";
 import { CHOOSE, choicesOf } from "./report.ts";
 import type { CommandOf } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
@@ -46,14 +54,14 @@ export interface Facts extends Outage {
   etcdctl(...args: string[]): string[];
 }
 
-const machinesOf = (hosts: readonly Seen[]) => hosts.map(({ machine }) => machine);
+const machinesOf = (hosts: readonly HostState[]) => hosts.map(({ machine }) => machine);
 const step = (kind: Step["kind"], text: string, command: readonly string[]): Step => ({
   kind,
   parts: [{ text, command }],
 });
 
 /** Returns whether a host has its member's data, so that a start is all that it needs. */
-function canStart(seen: Seen, { hosts, hasLeader, members }: Side, { rolledBack }: Facts): boolean {
+function canStart(seen: HostState, { hosts, hasLeader, members }: FoundCluster, { rolledBack }: Facts): boolean {
   const { machine, copy } = seen;
   if (!hosts.includes(seen) || rolledBack.includes(machine.address)) return false;
   if (isServing(seen)) return true;
@@ -63,7 +71,7 @@ function canStart(seen: Seen, { hosts, hasLeader, members }: Side, { rolledBack 
   return !isRemoved && (copy?.problem === undefined || copy.problem === "learner");
 }
 
-function withLeader(side: Side, facts: Facts): Step {
+function withLeader(side: FoundCluster, facts: Facts): Step {
   const { commandOf, operands, unreached, notLoaded, etcdctl } = facts;
   const lost = facts.hosts.find((seen) => !canStart(seen, side, facts));
   if (lost) {
@@ -109,12 +117,12 @@ function withLeader(side: Side, facts: Facts): Step {
 }
 
 /** Hosts that were not reached are presumably those of the absent members. Otherwise their peer URLs name them. */
-const withAbsent = ({ absent }: Side, { operands, unreached }: Facts): Pick<Operand, "text">[] => [
+const withAbsent = ({ absent }: FoundCluster, { operands, unreached }: Facts): Pick<Operand, "text">[] => [
   ...operands,
   ...(unreached.length > 0 ? [] : absent.map(({ member }) => ({ text: hostOf(member.peerURLs[0] ?? member.name) }))),
 ];
 
-function withoutLeader(side: Side, facts: Facts): Step {
+function withoutLeader(side: FoundCluster, facts: Facts): Step {
   const { commandOf, hosts } = facts;
   const leftOut = votersLeftOut(side);
   const answering = leftOut.filter(({ answers }) => answers);
@@ -146,7 +154,7 @@ function finishingStep(name: "recover" | "restore", { commandOf, operands }: Fac
 }
 
 /** Hosts that were not examined may have founded another cluster with the old IDs, on empty disks. */
-function servesLess({ absent, hosts, source }: Side): boolean {
+function peersMayHaveLostData({ absent, hosts, source }: FoundCluster): boolean {
   const revisions = absent.filter(isServing).map(({ status }) => status?.revision ?? 0);
   return revisions.length > 0 && !hosts.some(isServing) && Math.max(...revisions) < (source.machine.data.revision ?? 0);
 }
@@ -165,7 +173,7 @@ export function nextStep(facts: Facts): Step {
   const stopped = idle.filter(({ machine }) => !machine.data.isRunning);
   const toStart = stopped.length > 0 ? stopped : idle;
   const restart = commandOf("restart", machinesOf(toStart));
-  const isDoubtful = side !== undefined && servesLess(side);
+  const isDoubtful = side !== undefined && peersMayHaveLostData(side);
   const then = startHelps && !unfinished && !isDoubtful ? restart : commandOf("doctor", operands);
 
   if (full.length > 0)

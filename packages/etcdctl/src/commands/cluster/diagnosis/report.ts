@@ -1,6 +1,6 @@
 // The table of hosts, and the choice between clusters, as `cluster doctor` and `cluster recover` print them.
 import { commandLine, humanBytes, type Report, sentence, table, terminalText } from "@etcd-ts/cli";
-import { addressesOf, isServing, revisionOf, type Seen, type Side } from "./examine.ts";
+import { addressesOf, isServing, revisionOf, type HostState, type FoundCluster } from "./examine.ts";
 import { idOf } from "../common/members.ts";
 import type { CommandOf } from "../common/connect.ts";
 
@@ -16,14 +16,14 @@ export interface Row {
   readonly freeBytes?: number | undefined;
 }
 
-function stateOf(seen: Seen): Row["state"] {
+function stateOf(seen: HostState): Row["state"] {
   const { machine, status } = seen;
   if (isServing(seen)) return status?.leader === idOf(machine) ? "leads" : "serves";
   if (status) return "no leader";
   return machine.data.isRunning ? "silent" : "stopped";
 }
 
-function dataOf(seen: Seen, sides: readonly Side[]): string | undefined {
+function dataOf(seen: HostState, sides: readonly FoundCluster[]): string | undefined {
   const { machine, copy, unread } = seen;
   const at = sides.findIndex(({ hosts }) => hosts.includes(seen));
   if (unread) return undefined;
@@ -33,7 +33,7 @@ function dataOf(seen: Seen, sides: readonly Side[]): string | undefined {
   return sides.length > 1 ? `${state}, cluster ${at + 1}` : state;
 }
 
-export function rowOf(seen: Seen, sides: readonly Side[]): Row {
+export function rowOf(seen: HostState, sides: readonly FoundCluster[]): Row {
   const { address, data, settings, release } = seen.machine;
   return {
     host: address,
@@ -67,7 +67,7 @@ export function hostsTable(rows: readonly Row[]): Report {
 export const CHOOSE =
   "Each may have writes that another lacks, and a revision does not tell which one your clients need. The data of all is kept.";
 
-export const choicesOf = (sides: readonly Side[], hosts: readonly Seen[], commandOf: CommandOf) =>
+export const choicesOf = (sides: readonly FoundCluster[], hosts: readonly HostState[], commandOf: CommandOf) =>
   sides.map(({ hosts: own, source, hasLeader }, i) => ({
     text: `To go on with cluster ${i + 1}, on ${addressesOf(own)}, at revision ${revisionOf(source) ?? "?"}${hasLeader ? ", which has a leader" : ""}:`,
     command: commandOf(

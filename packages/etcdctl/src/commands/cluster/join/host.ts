@@ -4,72 +4,72 @@ import { peersIn } from "../../../members/etcd-flags.ts";
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberView } from "../../../agent/view.ts";
 import { etcdUrlsInKubernetes } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { warningsAbout } from "../../../hosts/examine.ts";
 import { answerOf, type Result } from "../../../hosts/execute.ts";
-import { giveNewDisks, type Machine } from "../../../hosts/machine.ts";
+import { chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
 import { editedUnit, failedHandshakes, obstaclesInFiles } from "../../../hosts/next-start.ts";
-import { judge, type Obstacle } from "../../../hosts/obstacles.ts";
-import { makeRoom } from "../../../hosts/room.ts";
+import { checkObstacles, type Obstacle } from "../../../hosts/obstacles.ts";
+import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
 import { namesOf, startUnits } from "../../../hosts/systemd.ts";
 import { peerTlsOf } from "../../../hosts/tls-check.ts";
 import type { JoinPlan } from "./plan.ts";
-import type { Examined, Joiner, NewMember, Wording } from "./target.ts";
-import { openSite, type SiteOptions } from "../common/connect.ts";
-import { awaitClients, stopMember, type Turn, turnOf, unitsOf } from "../common/stop-start.ts";
+import type { Examined, JoinTarget, NewMember, StepTexts } from "./target.ts";
+import { connectHosts, type HostOptions } from "../common/connect.ts";
+import { awaitDependents, stopMember, type RestartTarget, restartTargetOf, unitsOf } from "../common/stop-start.ts";
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf } from "../common/members.ts";
-import { COPY, readKept, removeCopy, WORK } from "../common/state-files.ts";
+import { COPY, readPlan, removeCopy, WORK } from "../common/state-files.ts";
 
-export class HostJoiner implements Joiner {
-  readonly checker: Checker;
-  readonly place: Joiner["place"];
+export class HostTarget implements JoinTarget {
+  readonly access: ClusterAccess;
+  readonly place: JoinTarget["place"];
   readonly #session: Session;
   readonly #machine: Machine;
-  #turn: Turn;
+  #target: RestartTarget;
 
-  private constructor(session: Session, machine: Machine, checker: Checker) {
+  private constructor(session: Session, machine: Machine, access: ClusterAccess) {
     this.#session = session;
     this.#machine = machine;
-    this.#turn = { machine, dependents: [] };
-    this.checker = checker;
+    this.#target = { machine, dependents: [] };
+    this.access = access;
     this.place = { host: machine.address, dataDir: machine.dataDir, unit: machine.runner.unit.name };
   }
 
-  static async open(session: Session, options: SiteOptions): Promise<HostJoiner> {
-    const { machines, checker } = await openSite(session, options);
-    return new HostJoiner(session, machines[0] as Machine, checker);
+  static async open(session: Session, options: HostOptions): Promise<HostTarget> {
+    const { machines, access } = await connectHosts(session, options);
+    return new HostTarget(session, machines[0] as Machine, access);
   }
 
   /** Without endpoints, the others are those that the host's data, its peers or Kubernetes know. */
   async examine(): Promise<Examined> {
-    const { checker } = this;
+    const { access } = this;
     const machine = this.#machine;
     const { data, settings } = machine;
-    if (!checker.hasGivenEndpoints) {
+    if (!access.hasGivenEndpoints) {
       const peerUrls = peersIn(settings.flag("initial-cluster")).map(({ url }) => url);
       const as = peerTlsOf(settings);
-      checker.addEndpoints(data.members.flatMap(({ clientURLs }) => clientURLs));
-      checker.addEndpoints(await askHost(machine, "clientUrls", { urls: peerUrls, as }));
-      if (new Set(peerUrls).size <= 1) checker.addEndpoints(await etcdUrlsInKubernetes(this.#session, machine));
+      access.addEndpoints(data.members.flatMap(({ clientURLs }) => clientURLs));
+      access.addEndpoints(await askHost(machine, "clientUrls", { urls: peerUrls, as }));
+      if (new Set(peerUrls).size <= 1) access.addEndpoints(await etcdUrlsInKubernetes(this.#session, machine));
     }
     const apart = data.isRunning ? idOf(machine) : undefined;
-    await checker.settle({ apart });
-    const view = await checker.view({ apart, withMetrics: true });
-    return { view, candidate: machine, isNamed: checker.hasGivenEndpoints };
+    await access.chooseRoute({ apart });
+    const view = await access.view({ apart, withMetrics: true });
+    return { view, candidate: machine, isNamed: access.hasGivenEndpoints };
   }
 
-  async prepare(): Promise<Wording> {
+  async prepare(): Promise<StepTexts> {
     const machine = this.#machine;
     const { unit, title } = machine.runner;
-    judge(editedUnit(machine), "join");
+    checkObstacles(editedUnit(machine), "join");
     requireKubectl([machine]);
-    this.#turn = await turnOf(machine);
+    this.#target = await restartTargetOf(machine);
     return {
-      stop: `stop ${[title, ...namesOf(this.#turn.dependents)].join(", ")} on ${machine.address}`,
+      stop: `stop ${[title, ...namesOf(this.#target.dependents)].join(", ")} on ${machine.address}`,
       start: `start ${unit.name}`,
       beforePromotion: unit.isEnabled ? [] : [`enable ${unit.name}`],
       warnings: warningsAbout(machine).filter((text) => !text.includes("is not enabled")),
@@ -78,17 +78,17 @@ export class HostJoiner implements Joiner {
 
   async obstacles({ peerUrls }: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]> {
     const machine = this.#machine;
-    if (await readKept(machine.host))
+    if (await readPlan(machine.host))
       throw new HostError(`a restore has left its plan on ${machine.address}`, sentence("Finish that restore first."));
 
     const inFiles = await obstaclesInFiles([{ machine, peerUrls }]);
     return inFiles.length > 0 ? inFiles : failedHandshakes(machine, peers);
   }
 
-  async requireRoom(bytes: number): Promise<void> {
+  async requireFreeSpace(bytes: number): Promise<void> {
     const { host } = this.#machine;
     this.#session.atEnd(() => removeCopy(host));
-    await makeRoom(host, WORK, { title: "the snapshot's copy", bytes });
+    await requireFreeSpace(host, WORK, { title: "the snapshot's copy", bytes });
   }
 
   async requireExclusive(): Promise<void> {
@@ -100,13 +100,13 @@ export class HostJoiner implements Joiner {
   }
 
   saveSnapshot(endpoint: string): Promise<Result> {
-    return this.checker.store(["snapshot", "save", "-", `--endpoints=${endpoint}`], this.#machine, COPY);
+    return this.access.store(["snapshot", "save", "-", `--endpoints=${endpoint}`], this.#machine, COPY);
   }
 
   async write(member: NewMember): Promise<string | undefined> {
     const { address, host, tools, dataDir, walDir = "" } = this.#machine;
     const request: JoinRequest = { ...member, snapshot: COPY, dataDir, walDir };
-    await giveNewDisks(this.#machine, walDir);
+    await chownNewDirectories(this.#machine, walDir);
     const result = await host.run(["flock", WORK, ...tools.etcdutl, JOIN_ARGUMENT, JSON.stringify(request)]);
     const answer = result.code === 0 ? answerOf<ReplacedAnswer>(result) : undefined;
     if (!answer) throw new HostError(`cannot write the member on ${address}`, errorsOf(result));
@@ -116,7 +116,7 @@ export class HostJoiner implements Joiner {
 
   async start(isStopped: boolean): Promise<StartWatch> {
     const { address, host, runner } = this.#machine;
-    const units = unitsOf(this.#turn);
+    const units = unitsOf(this.#target);
     const watch = await runner.watchStart(host);
     this.#session.say(isStopped && sentence(`Starting ${units.join(", ")} on ${address}`));
     await startUnits(host, units);
@@ -127,13 +127,13 @@ export class HostJoiner implements Joiner {
     const { host, runner, settings } = this.#machine;
     // It gets the log over its own connections, and so catches up even if no member can dial it.
     const advice = `Correct ${settings.originOf("initial-advertise-peer-urls")}, and stop etcd there.`;
-    judge(await failedHandshakes(this.#machine, [learner]), "promotion", sentence(advice));
+    checkObstacles(await failedHandshakes(this.#machine, [learner]), "promotion", sentence(advice));
 
     if (!runner.unit.isEnabled)
       await host.must(["systemctl", "enable", "--", runner.unit.name], `cannot enable ${runner.unit.name}`);
   }
 
-  awaitClients(): Promise<void> {
-    return awaitClients(this.#session, this.#turn);
+  awaitDependents(): Promise<void> {
+    return awaitDependents(this.#session, this.#target);
   }
 }

@@ -3,7 +3,7 @@ import type { View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { Settings } from "../../../hosts/settings.ts";
 import { viewOf } from "../../../testing/views.ts";
-import { foundsCluster, hasOwnWrites, obstaclesToJoin, planJoin, sourcesOf } from "./plan.ts";
+import { wouldBootstrapAlone, hasOwnWrites, obstaclesToJoin, planJoin, sourcesOf } from "./plan.ts";
 
 function host(data: object = {}, flags: Record<string, string> = {}): Machine {
   const all = { name: "c", "initial-advertise-peer-urls": "http://c:2380", ...flags };
@@ -16,7 +16,7 @@ function host(data: object = {}, flags: Record<string, string> = {}): Machine {
 
 const running = (id: string, revision = 100) => ({ isRunning: true, member: { id }, revision });
 const lost = viewOf("abc", { c: "down" });
-const beside = (id: string, isInUse = false): View => ({ ...lost, strangers: [{ endpoint: "e", id, isInUse }] });
+const beside = (id: string, isInUse = false): View => ({ ...lost, foreignMembers: [{ endpoint: "e", id, isInUse }] });
 const empty = viewOf("abc", { a: { revision: 1 }, b: { revision: 1 }, c: "down" });
 const corrupt = viewOf("abc", {}, { alarms: [{ memberId: "c", alarm: "CORRUPT" }] });
 const packaged = host({ ...running("a", 1), members: [{}] });
@@ -85,7 +85,7 @@ it("settings that list only their own member found a cluster, unless the state i
     { "initial-cluster": "a=1,c=2" },
     { "initial-cluster-state": "existing" },
   ];
-  expect(all.map((flags) => foundsCluster(host({}, flags as Record<string, string>)))).toEqual([
+  expect(all.map((flags) => wouldBootstrapAlone(host({}, flags as Record<string, string>)))).toEqual([
     true,
     true,
     false,

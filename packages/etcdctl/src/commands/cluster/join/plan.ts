@@ -6,7 +6,7 @@ import type { MemberView, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
 import { HostError } from "../../../hosts/steps.ts";
-import { type Identity, identityOf, idOf, silenceReport } from "../common/members.ts";
+import { type Identity, identityOf, idOf, endpointErrors } from "../common/members.ts";
 import { isConnected, serves, titleOf, votersOf } from "../common/quorum.ts";
 
 const HOST_ADVICE = {
@@ -50,25 +50,25 @@ export function sourcesOf(view: View, old: MemberView | undefined): MemberView[]
 function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): void {
   const { address } = machine;
   const isOwn = ({ id }: { id: string }): boolean => id === idOf(machine) && machine.data.isRunning;
-  const strangers = view.strangers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
-  if (strangers.length > 0) {
+  const foreignMembers = view.foreignMembers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
+  if (foreignMembers.length > 0) {
     throw new HostError(
-      `the endpoints belong to two clusters: ${strangers.join(", ")} to one, and the others to another`,
+      `the endpoints belong to two clusters: ${foreignMembers.join(", ")} to one, and the others to another`,
       sentence("Run `etcdctl doctor`, and name only the members that have your data in --endpoints."),
     );
   }
-  if (view.strangers.some((each) => isOwn(each) && each.isInUse))
+  if (view.foreignMembers.some((each) => isOwn(each) && each.isInUse))
     throw new HostError(`the etcd on ${address} serves in another cluster, which has further members`);
 
   // A member that has lost its data may have founded a cluster of its own.
   const isAlone = view.members.every(isOwn);
   if (view.members.length === 0 || (isAlone && (!isNamed || view.failures.length > 0))) {
     const advice = (machine.advice ?? HOST_ADVICE).withoutAnswer;
-    throw new HostError(`no other member than that of ${address} answers`, silenceReport(view), advice);
+    throw new HostError(`no other member than that of ${address} answers`, endpointErrors(view), advice);
   }
   if (view.leader === undefined) {
     const advice = (machine.advice ?? HOST_ADVICE).withoutLeader;
-    throw new HostError("the cluster has no leader, so it cannot take a member", silenceReport(view), advice);
+    throw new HostError("the cluster has no leader, so it cannot take a member", endpointErrors(view), advice);
   }
 }
 
@@ -112,7 +112,7 @@ export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPl
     view.members.find((member) => member.name === name && (name !== "default" || member.id === idOf(machine)));
   const plan = { name, peerUrls, old };
 
-  const isOwn = old?.id === idOf(machine) && data.isRunning && !view.strangers.some(({ id }) => id === old.id);
+  const isOwn = old?.id === idOf(machine) && data.isRunning && !view.foreignMembers.some(({ id }) => id === old.id);
   const isCorrupt = hasCorruptAlarm(view, old);
   if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
   if (isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt) return { ...plan, step: "nothing" };
@@ -174,7 +174,7 @@ export function hasOwnWrites({ data }: Candidate, peers: readonly MemberView[]):
 }
 
 /** With these settings, a member that has lost its disk starts as an empty cluster of its own. */
-export function foundsCluster({ settings }: Candidate): boolean {
+export function wouldBootstrapAlone({ settings }: Candidate): boolean {
   const names = new Set(peersIn(settings.flag("initial-cluster")).map(({ name }) => name));
   const isDiscovered = ["discovery", "discovery-srv", "discovery-token"].some((name) => settings.flag(name) !== "");
   return settings.isKnown && !isDiscovered && names.size <= 1 && settings.flag("initial-cluster-state") !== "existing";

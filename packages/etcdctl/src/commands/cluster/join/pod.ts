@@ -4,12 +4,12 @@ import os from "node:os";
 import path from "node:path";
 import { JOIN_ARGUMENT, type JoinRequest, type MemberAnswer, type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View, ViewRequest } from "../../../agent/view.ts";
-import { Checker } from "../../../hosts/checker.ts";
+import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { answerOf, type Result } from "../../../hosts/execute.ts";
 import { Host } from "../../../hosts/network.ts";
-import { faultsOfSettings, forcingIn } from "../../../hosts/next-start.ts";
+import { faultsOfSettings, checkForceNewCluster } from "../../../hosts/next-start.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
-import { makeRoom } from "../../../hosts/room.ts";
+import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
@@ -22,7 +22,7 @@ import { findGroup, findPod, type PodGroup, requireRights, requireSteadySet } fr
 import { endpointOf, Tunnel } from "../../../pods/tunnel.ts";
 import { layoutOf, Volume } from "../../../pods/volume.ts";
 import type { Candidate } from "./plan.ts";
-import type { Examined, Joiner, NewMember, Wording } from "./target.ts";
+import type { Examined, JoinTarget, NewMember, StepTexts } from "./target.ts";
 import { isConnected, titleOf, votersOf } from "../common/quorum.ts";
 
 /** For an election, or for a member that starts to answer. */
@@ -48,9 +48,9 @@ function adviceFor(view: View): NonNullable<Candidate["advice"]> {
   };
 }
 
-export class PodJoiner implements Joiner {
-  readonly checker: Checker;
-  readonly place: Joiner["place"];
+export class PodTarget implements JoinTarget {
+  readonly access: ClusterAccess;
+  readonly place: JoinTarget["place"];
   readonly #session: Session;
   readonly #kubectl: Kubectl;
   readonly #group: PodGroup;
@@ -67,10 +67,10 @@ export class PodJoiner implements Joiner {
   private constructor(
     session: Session,
     options: PodOptions,
-    found: { kubectl: Kubectl; group: PodGroup; checker: Checker },
+    found: { kubectl: Kubectl; group: PodGroup; access: ClusterAccess },
   ) {
     const { kubectl, group } = found;
-    this.checker = found.checker;
+    this.access = found.access;
     this.#session = session;
     this.#kubectl = kubectl;
     this.#group = group;
@@ -88,11 +88,11 @@ export class PodJoiner implements Joiner {
     session.atEnd(async () => {
       await this.#tunnel[Symbol.asyncDispose]();
       fs.rmSync(this.#folder, { recursive: true, force: true });
-      session.lastWords = [session.lastWords, await this.leftBehind()];
+      session.stateOnFailure = [session.stateOnFailure, await this.leftBehind()];
     });
   }
 
-  static async open(session: Session, options: PodOptions): Promise<PodJoiner> {
+  static async open(session: Session, options: PodOptions): Promise<PodTarget> {
     const given = await Kubectl.open(session, options.scope);
     const pod = await findPod(session, given, options.name);
     const kubectl = given.with({ namespace: pod.metadata.namespace });
@@ -100,9 +100,9 @@ export class PodJoiner implements Joiner {
     session.say(sentence(`Using ${context && `kubectl's context ${context} and `}the namespace ${namespace}.`));
 
     const group = await findGroup(kubectl, pod);
-    const joiner = new PodJoiner(session, options, { kubectl, group, checker: await Checker.open(session, []) });
-    await reachPods(joiner.checker, joiner.#tunnel, group);
-    return joiner;
+    const target = new PodTarget(session, options, { kubectl, group, access: await ClusterAccess.open(session, []) });
+    await reachPods(target.access, target.#tunnel, group);
+    return target;
   }
 
   #isOwn({ peerUrls }: MemberView): boolean {
@@ -110,19 +110,19 @@ export class PodJoiner implements Joiner {
   }
 
   /** Returns the ID of the member that answers in this pod. */
-  #idIn({ members, strangers }: View): string | undefined {
+  #idIn({ members, foreignMembers }: View): string | undefined {
     const { own, all } = this.#group;
     const endpoint = endpointOf(own, all);
     const member = members.find((each) => each.status && (each.status.endpoint === endpoint || this.#isOwn(each)));
-    return (strangers.find((each) => each.endpoint === endpoint) ?? member)?.id;
+    return (foreignMembers.find((each) => each.endpoint === endpoint) ?? member)?.id;
   }
 
   async #look(request: ViewRequest = {}): Promise<Examined> {
     const { own, all, set } = this.#group;
     const { settings, container } = own;
-    const first = await this.checker.view(request);
+    const first = await this.access.view(request);
     const id = this.#idIn(first);
-    const view = id && first.strangers.length > 0 ? await this.checker.view({ ...request, apart: id }) : first;
+    const view = id && first.foreignMembers.length > 0 ? await this.access.view({ ...request, apart: id }) : first;
 
     const name = settings.flag("name");
     const member = id ? { id, name, peerURLs: settings.list("initial-advertise-peer-urls") } : undefined;
@@ -176,7 +176,7 @@ export class PodJoiner implements Joiner {
     if (!database) return;
     const dataDir = path.join(this.#folder, "old");
     const copy = path.join(dataDir, "member/snap", database.name);
-    await makeRoom(this.#here, this.#folder, { title: "the copy of the old database", bytes: database.bytes });
+    await requireFreeSpace(this.#here, this.#folder, { title: "the copy of the old database", bytes: database.bytes });
     fs.mkdirSync(path.dirname(copy), { recursive: true });
     await volume.downloadDatabase(copy);
 
@@ -197,7 +197,7 @@ export class PodJoiner implements Joiner {
     return this.#volume;
   }
 
-  async prepare(): Promise<Wording> {
+  async prepare(): Promise<StepTexts> {
     return {
       stop: `hold ${this.#address}: give it an invalid image, so that the kubelet stops its etcd`,
       start: "delete the pod, so that its StatefulSet starts it again",
@@ -208,12 +208,12 @@ export class PodJoiner implements Joiner {
 
   async obstacles(): Promise<Obstacle[]> {
     const at = { address: this.#address, settings: this.#group.own.settings, release: undefined };
-    return [...faultsOfSettings(at), ...forcingIn(at)];
+    return [...faultsOfSettings(at), ...checkForceNewCluster(at)];
   }
 
-  async requireRoom(bytes: number): Promise<void> {
-    await this.#examined.requireRoom(bytes);
-    await makeRoom(this.#here, this.#folder, { title: "a snapshot with the new member", bytes: 2 * bytes });
+  async requireFreeSpace(bytes: number): Promise<void> {
+    await this.#examined.requireFreeSpace(bytes);
+    await requireFreeSpace(this.#here, this.#folder, { title: "a snapshot with the new member", bytes: 2 * bytes });
   }
 
   requireExclusive(): Promise<void> {
@@ -244,7 +244,7 @@ export class PodJoiner implements Joiner {
 
   saveSnapshot(endpoint: string): Promise<Result> {
     fs.rmSync(this.#snapshot, { force: true });
-    return this.checker.run("snapshot", "save", this.#snapshot, `--endpoints=${endpoint}`);
+    return this.access.run("snapshot", "save", this.#snapshot, `--endpoints=${endpoint}`);
   }
 
   async write(member: NewMember): Promise<string | undefined> {

@@ -1,7 +1,7 @@
 // All that differs between the join of a host and that of a pod. join.ts has the order, and join-checks.ts the decisions.
 import type { JoinRequest, Report } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Result } from "../../../hosts/execute.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
@@ -15,7 +15,7 @@ export interface Examined {
 }
 
 /** Parts of the list of steps, and the warnings below it. */
-export interface Wording {
+export interface StepTexts {
   readonly stop: string;
   readonly start: string;
   readonly beforePromotion: readonly string[];
@@ -24,8 +24,8 @@ export interface Wording {
 
 export type NewMember = Omit<JoinRequest, "snapshot" | "dataDir" | "walDir">;
 
-export interface Joiner {
-  readonly checker: Checker;
+export interface JoinTarget {
+  readonly access: ClusterAccess;
   /** Fields of the JSON result that say where the member is. */
   readonly place: Readonly<Record<string, string>>;
   examine(): Promise<Examined>;
@@ -34,11 +34,11 @@ export interface Joiner {
   /** For a member whose stop runs a hook, which may change the members. */
   examineStopped?(): Promise<Examined>;
   /** @throws HostError if the member could not be stopped and started */
-  prepare(): Promise<Wording>;
+  prepare(): Promise<StepTexts>;
   /** Returns what its own files and connections hold against a start beside these members. */
   obstacles(plan: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]>;
   /** @throws HostError unless a database of this size can be written */
-  requireRoom(bytes: number): Promise<void>;
+  requireFreeSpace(bytes: number): Promise<void>;
   /** @throws HostError if another run may have begun */
   requireExclusive(): Promise<void>;
   stop(): Promise<void>;
@@ -51,7 +51,7 @@ export interface Joiner {
   /** A repeated run changes nothing for a voter, so all that must last is done here. */
   beforePromotion?(learner: MemberView): Promise<void>;
   /** Waits for the programs that have stopped with etcd. */
-  awaitClients?(): Promise<void>;
+  awaitDependents?(): Promise<void>;
   /** Says what a dry run leaves behind from an earlier run. */
   leftBehind?(): Promise<Report>;
 }

@@ -2,7 +2,14 @@
 import { commandLine, type Report, type SalvageAnswer, sentence } from "@etcd-ts/cli";
 import { HostError } from "../../../hosts/steps.ts";
 import { isOld, plannedFlag } from "../restore/member.ts";
-import { absentText, addressesOf, isServing, type Outage, type Side, votersLeftOut } from "../diagnosis/examine.ts";
+import {
+  absentText,
+  addressesOf,
+  isServing,
+  type Outage,
+  type FoundCluster,
+  votersLeftOut,
+} from "../diagnosis/examine.ts";
 import { CHOOSE, choicesOf, stepsReport } from "../diagnosis/report.ts";
 import type { CommandOf } from "../common/connect.ts";
 import type { Preview } from "../restore/plan.ts";
@@ -17,7 +24,7 @@ export interface Objection {
 }
 
 /** @param from the value of --from, or empty @throws HostError unless the data to go on with is known */
-export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: CommandOf): Side {
+export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: CommandOf): FoundCluster {
   const machines = hosts.map(({ machine }) => machine);
   const unread = hosts.find((each) => each.unread);
   if (unread?.unread) {
@@ -54,7 +61,7 @@ export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: Co
 }
 
 /** @throws HostError if the cluster could go on beside the recovered one */
-export function requireLost(side: Side, { hosts, sides }: Outage, commandOf: CommandOf): void {
+export function requireLost(side: FoundCluster, { hosts, sides }: Outage, commandOf: CommandOf): void {
   if (side.hasLeader) {
     const rivals = sides.filter((other) => other !== side).flatMap((other) => other.hosts);
     const [out] = hosts.filter((each) => !side.hosts.includes(each) || !isServing(each));
@@ -89,7 +96,7 @@ export function requireLost(side: Side, { hosts, sides }: Outage, commandOf: Com
   );
 }
 
-export function objectionToQuorum({ hasQuorum, hosts }: Side, commandOf: CommandOf): Objection | undefined {
+export function objectionToQuorum({ hasQuorum, hosts }: FoundCluster, commandOf: CommandOf): Objection | undefined {
   if (!hasQuorum) return undefined;
   const intact = hosts.filter(({ copy }) => copy?.problem === undefined);
   return {
@@ -108,7 +115,7 @@ export function objectionToQuorum({ hasQuorum, hosts }: Side, commandOf: Command
 }
 
 /** Returns whether the hosts have accepted writes since an interruption, which its snapshot would now discard. */
-export function hasGoneOn({ plan, targets }: Preview, salvage: Salvage): boolean {
+export function hasAcceptedWrites({ plan, targets }: Preview, salvage: Salvage): boolean {
   const old = targets.filter(isOld);
   // A start applies the end of the WAL, so an old member may reach the snapshot's revision without a new write.
   const hasOldWrites = old.some(
@@ -124,7 +131,7 @@ export function hasGoneOn({ plan, targets }: Preview, salvage: Salvage): boolean
 /** That a killed member's last entries may not have been committed loses nothing, because the snapshot keeps them. */
 export function objectionToLoss(
   salvaged: SalvageAnswer,
-  { source, hosts }: Side,
+  { source, hosts }: FoundCluster,
   file: string,
   commandOf: CommandOf,
 ): Objection | undefined {

@@ -6,11 +6,11 @@ import type { Machine } from "../../../hosts/machine.ts";
 import type { Outcome, Session, Unreached } from "../../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import { dependentsOf, namesOf, startUnits } from "../../../hosts/systemd.ts";
-import { findClients, withEarlier } from "../restore/dependents.ts";
+import { findDependents, withEarlier } from "../restore/dependents.ts";
 import { startLines, stopMember } from "../common/stop-start.ts";
 import { identityOf } from "../common/members.ts";
 import { isReinstalled } from "../restore/missing-hosts.ts";
-import { openSite, type Site, type SiteOptions } from "../common/connect.ts";
+import { connectHosts, type Inventory, type HostOptions } from "../common/connect.ts";
 import {
   absentText,
   addressesOf,
@@ -18,23 +18,30 @@ import {
   isServing,
   type Outage,
   revisionOf,
-  type Side,
+  type FoundCluster,
   votersLeftOut,
 } from "../diagnosis/examine.ts";
 import { hostsTable, rowOf } from "../diagnosis/report.ts";
-import { chooseSide, hasGoneOn, type Objection, objectionToLoss, objectionToQuorum, requireLost } from "./checks.ts";
+import {
+  chooseSide,
+  hasAcceptedWrites,
+  type Objection,
+  objectionToLoss,
+  objectionToQuorum,
+  requireLost,
+} from "./checks.ts";
 import { download, requireWritable, salvageNewest } from "./snapshot.ts";
 import { ClusterRestore, conditionsOf } from "../restore/index.ts";
 import type { Preview, PreviewOptions } from "../restore/plan.ts";
 import { requireDirectories, requireStart } from "../restore/preflight.ts";
 import {
-  forget,
+  removeState,
   hasCopy,
   isPlanOf,
-  type KeptPlan,
-  keep,
+  type SavedPlan,
+  saveState,
   PLAN,
-  readAllKept,
+  readPlans,
   readRecovery,
   readSnapshot,
   RECOVERY,
@@ -46,7 +53,7 @@ import {
 
 const UNCHANGED = sentence("This run has stopped and restored nothing.");
 
-export interface RecoverOptions extends SiteOptions, Pick<PreviewOptions, "stopUnits" | "allowsUnreadableSecrets"> {
+export interface RecoverOptions extends HostOptions, Pick<PreviewOptions, "stopUnits" | "allowsUnreadableSecrets"> {
   /** The host whose cluster goes on; empty if the user has not chosen. */
   readonly from: string;
 }
@@ -61,7 +68,7 @@ interface Prepared {
 }
 
 /** Learners join afterwards, unless no other host is left. The source comes first, because it makes the plan. */
-function votersAmong(machines: readonly Machine[], side: Side): Machine[] {
+function votersAmong(machines: readonly Machine[], side: FoundCluster): Machine[] {
   const learners = side.hosts.filter(({ copy }) => copy?.problem === "learner").map(({ machine }) => machine);
   const voters = machines.filter((machine) => !learners.includes(machine));
   const chosen = voters.length > 0 ? voters : machines;
@@ -77,10 +84,10 @@ const initialClusterOf = (machines: readonly Machine[]): string =>
 export class ClusterRecovery {
   readonly #session: Session;
   readonly #options: RecoverOptions;
-  #site!: Site;
+  #inventory!: Inventory;
   /** Reinstalled nodes of kubeadm, which cannot start a restored member. */
   #reinstalled: readonly Machine[] = [];
-  #kept: readonly KeptPlan[] = [];
+  #kept: readonly SavedPlan[] = [];
   #note: Recovery | undefined;
   #restore: ClusterRestore | undefined;
   /** The last comparison of the stopped members. */
@@ -93,12 +100,12 @@ export class ClusterRecovery {
 
   async run(): Promise<Outcome> {
     const session = this.#session;
-    session.lastWords = UNCHANGED;
+    session.stateOnFailure = UNCHANGED;
     await this.#open();
     const resumed = await this.#resume();
     if (resumed) return resumed;
 
-    const outage = await examineOutage(session, this.#site);
+    const outage = await examineOutage(session, this.#inventory);
     session.say(hostsTable(outage.hosts.map((seen) => rowOf(seen, outage.sides))), blankLine);
     const [only, second] = outage.sides;
     if (only?.hasLeader && !second && outage.hosts.every((each) => only.hosts.includes(each) && isServing(each)))
@@ -143,29 +150,29 @@ export class ClusterRecovery {
         ],
       );
     };
-    this.#site = await openSite(this.#session, this.#options, {
+    this.#inventory = await connectHosts(this.#session, this.#options, {
       requireHosts,
       isDown: true,
       afterLogin: async (hosts) => {
-        this.#kept = await readAllKept(hosts);
+        this.#kept = await readPlans(hosts);
         const notes = (await onAll(hosts, readRecovery)).flatMap((each) => each ?? []);
         this.#note = notes.find(({ salvage }) => salvage) ?? notes[0];
         return this.#note?.units ?? [];
       },
     });
-    await requireDirectories(this.#site.machines);
+    await requireDirectories(this.#inventory.machines);
   }
 
-  #choose(outage: Outage): Side {
+  #choose(outage: Outage): FoundCluster {
     const side = chooseSide(outage, this.#options.from, this.#options.commandOf);
     requireLost(side, outage, this.#options.commandOf);
     return side;
   }
 
   async #examineAgain(): Promise<Outage> {
-    const machines = await onAll(this.#site.machines, reexamine);
-    this.#site = { machines, checker: this.#site.checker };
-    return examineOutage(this.#session, this.#site);
+    const machines = await onAll(this.#inventory.machines, reexamine);
+    this.#inventory = { machines, access: this.#inventory.access };
+    return examineOutage(this.#session, this.#inventory);
   }
 
   /** Says what only a person may accept. @throws HostError with --yes */
@@ -176,8 +183,8 @@ export class ClusterRecovery {
   }
 
   /** Makes the checks that need no stop, and prints the plan. Returns the hosts to restore. */
-  async #plan(side: Side, objection: Objection | undefined): Promise<Machine[]> {
-    const { machines } = this.#site;
+  async #plan(side: FoundCluster, objection: Objection | undefined): Promise<Machine[]> {
+    const { machines } = this.#inventory;
     const voters = votersAmong(machines, side);
     if (objection) this.#object(objection);
     requireWritable();
@@ -198,7 +205,7 @@ export class ClusterRecovery {
     return voters;
   }
 
-  #facts(side: Side, voters: readonly Machine[]) {
+  #facts(side: FoundCluster, voters: readonly Machine[]) {
     return {
       source: side.source.machine.address,
       revision: revisionOf(side.source),
@@ -208,14 +215,14 @@ export class ClusterRecovery {
   }
 
   async #keepNote(note: Recovery): Promise<void> {
-    await onAll(this.#site.machines, ({ host }) => keep(host, RECOVERY, note));
+    await onAll(this.#inventory.machines, ({ host }) => saveState(host, RECOVERY, note));
     this.#note = note;
   }
 
   /** A repeated run would find the units stopped, and take that for their usual state. So each host gets a note first. */
   async #stop(): Promise<void> {
-    const { machines, checker } = this.#site;
-    const clients = await findClients(machines, this.#options.stopUnits, checker);
+    const { machines, access } = this.#inventory;
+    const clients = await findDependents(machines, this.#options.stopUnits, access);
     const units = await onAll(clients.hosts, async (found) => {
       const { address, host, runner, data, dataDir, walDir } = found.machine;
       const earlier = this.#note?.units.find((each) => each.host === address);
@@ -257,7 +264,7 @@ export class ClusterRecovery {
     session.say(sentence(`Saved revision ${salvaged.revision} in ${snapshot.file}`));
     await confirm(objectionToLoss(salvaged, side, snapshot.file, this.#options.commandOf));
 
-    const voters = votersAmong(this.#site.machines, side);
+    const voters = votersAmong(this.#inventory.machines, side);
     // The lost majority may have gone on, so old leader keys must go even if this is the newest data that is left.
     const flags = [`--initial-cluster=${initialClusterOf(voters)}`, "--drop-short-leases"];
     const { source, leftOut } = this.#facts(side, voters);
@@ -274,12 +281,15 @@ export class ClusterRecovery {
   async #resume(): Promise<Outcome | undefined> {
     const salvage = this.#note?.salvage;
     const isOwn = salvage && this.#kept.some((plan) => isPlanOf(plan, salvage));
-    if (this.#kept.length > 0) this.#session.lastWords = [UNCHANGED, sentence("The cluster may be half restored.")];
+    if (this.#kept.length > 0)
+      this.#session.stateOnFailure = [UNCHANGED, sentence("The cluster may be half restored.")];
     if (isOwn) {
       const found = { ...salvage, snapshot: await this.#findSnapshot(salvage.snapshot) };
       const prepared = await this.#prepare(found);
       const { previewed } = prepared;
-      return previewed.finished || hasGoneOn(previewed, found) ? this.#dropPlan() : this.#recover(prepared, true);
+      return previewed.finished || hasAcceptedWrites(previewed, found)
+        ? this.#dropPlan()
+        : this.#recover(prepared, true);
     }
     if (this.#kept.length === 0) return undefined;
     throw new HostError(
@@ -293,7 +303,7 @@ export class ClusterRecovery {
   /** The run may go on from another machine. */
   async #findSnapshot(noted: Snapshot): Promise<Snapshot> {
     if (fs.existsSync(noted.file) && (await readSnapshot(noted.file)).sha256 === noted.sha256) return noted;
-    for (const { host } of this.#site.machines) if (await hasCopy(host, noted)) return download(host);
+    for (const { host } of this.#inventory.machines) if (await hasCopy(host, noted)) return download(host);
     throw new HostError(
       `the unfinished recovery needs ${noted.file}, which no host has a copy of`,
       sentence(`Put that file back. To begin anew, delete ${PLAN} on each host, and repeat this command.`),
@@ -303,7 +313,7 @@ export class ClusterRecovery {
   async #prepare(salvage: Salvage): Promise<Prepared> {
     const { snapshot, flags, names } = salvage;
     const { stopUnits, allowsUnreadableSecrets, unit } = this.#options;
-    const named = this.#site.machines.map((machine) => ({ ...machine, name: identityOf(machine).name }));
+    const named = this.#inventory.machines.map((machine) => ({ ...machine, name: identityOf(machine).name }));
     const machines = names.flatMap((name) => named.find((machine) => machine.name === name) ?? []);
     const later = named.filter((machine) => !machines.includes(machine));
     if (machines.length < names.length) {
@@ -313,9 +323,9 @@ export class ClusterRecovery {
       throw new HostError(`the unfinished recovery has the members ${names.join(", ")}`, sentence(advice));
     }
 
-    const site = { machines, checker: this.#site.checker.for(machines) };
+    const inventory = { machines, access: this.#inventory.access.for(machines) };
     const options = { snapshot, flags, stopUnits, allowsUnreadableSecrets, unit };
-    const restore = new ClusterRestore(this.#session, options, site);
+    const restore = new ClusterRestore(this.#session, options, inventory);
     this.#restore = restore;
     return { salvage, restore, previewed: await restore.prepare(this.#kept, this.#note?.units), machines, later };
   }
@@ -352,16 +362,16 @@ export class ClusterRecovery {
 
   /** The snapshot of an interrupted run would now discard writes, so the hosts are judged as they are. */
   async #dropPlan(): Promise<undefined> {
-    if (!this.#session.isDryRun) await onAll(this.#site.machines, ({ host }) => forget(host));
+    if (!this.#session.isDryRun) await onAll(this.#inventory.machines, ({ host }) => removeState(host));
     this.#kept = [];
     this.#restore = undefined;
-    this.#session.lastWords = UNCHANGED;
+    this.#session.stateOnFailure = UNCHANGED;
   }
 
   /** A run that was interrupted after the start has neither printed its result, nor removed its files. */
-  async #confirmServing({ id }: Side): Promise<Outcome> {
+  async #confirmServing({ id }: FoundCluster): Promise<Outcome> {
     const { salvage, units = [] } = this.#note ?? {};
-    const { machines } = this.#site;
+    const { machines } = this.#inventory;
     if (!this.#session.isDryRun) await this.#forgetNote();
 
     const held = units.flatMap(({ host = "", held }) => (held.length > 0 ? { host, units: held } : []));
@@ -378,8 +388,8 @@ export class ClusterRecovery {
   }
 
   async #forgetNote(): Promise<void> {
-    await onAll(this.#site.machines, async ({ host }) => {
-      await orHostError(forget(host.uninterrupted, RECOVERY));
+    await onAll(this.#inventory.machines, async ({ host }) => {
+      await orHostError(removeState(host.uninterrupted, RECOVERY));
       await removeCopy(host);
     });
   }
@@ -387,8 +397,8 @@ export class ClusterRecovery {
   /** A damaged member stays stopped, because a start can remove its last writes. So does one that was not verified. */
   async #startAgain(): Promise<void> {
     // Some hosts may have got the plan before another has failed.
-    await onAll(this.#site.machines, ({ host }) => orHostError(forget(host.uninterrupted)));
-    const stopped = this.#site.machines.flatMap(({ address, host }) => {
+    await onAll(this.#inventory.machines, ({ host }) => orHostError(removeState(host.uninterrupted)));
+    const stopped = this.#inventory.machines.flatMap(({ address, host }) => {
       const units = this.#note?.units.find((each) => each.host === address)?.ran ?? [];
       const seen = this.#compared?.hosts.find(({ machine }) => machine.address === address);
       const isIntact = seen !== undefined && !seen.unread && seen.copy?.problem !== "damaged";
@@ -400,10 +410,10 @@ export class ClusterRecovery {
       return isStarted ? [] : [each];
     }).then((all) => all.flat());
     if (left.length === 0) await this.#forgetNote();
-    else await onAll(this.#site.machines, ({ host }) => removeCopy(host));
+    else await onAll(this.#inventory.machines, ({ host }) => removeCopy(host));
 
     const started = stopped.filter((each) => !left.includes(each)).map(({ host }) => host);
-    this.#session.lastWords = [
+    this.#session.stateOnFailure = [
       sentence(
         `No member was restored.${started.length > 0 ? ` etcd was started again on ${started.join(", ")}.` : ""}`,
       ),

@@ -6,10 +6,10 @@ import { type SalvageAnswer, sentence } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { askEtcdutl, directoryFlags } from "../../../hosts/machine.ts";
 import { type Host, shell } from "../../../hosts/network.ts";
-import { makeRoom } from "../../../hosts/room.ts";
+import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
-import type { Side } from "../diagnosis/examine.ts";
+import type { FoundCluster } from "../diagnosis/examine.ts";
 import { COPY, hasCopy, readSnapshot, type Snapshot, WORK } from "../common/state-files.ts";
 
 const BASE = `${WORK}/base.db`;
@@ -48,14 +48,14 @@ export async function download(host: Host): Promise<Snapshot> {
   }
 }
 
-export async function salvageNewest(session: Session, { source, base, hosts }: Side): Promise<SalvageAnswer> {
+export async function salvageNewest(session: Session, { source, base, hosts }: FoundCluster): Promise<SalvageAnswer> {
   const { machine } = source;
   const { address, host } = machine;
   session.say(sentence(`Writing a snapshot of the newest data, on ${address}`));
   // The lock waits for a salvage that has outlived a lost connection.
   await host.must(shell('mkdir -pm 700 "$1" && flock "$1" rm -f "$2" "$3"', WORK, COPY, BASE), `cannot remove ${COPY}`);
   const bytes = Math.max(...hosts.map(({ copy }) => copy?.sizeBytes ?? 0));
-  await makeRoom(host, WORK, { title: "the snapshot", bytes: base ? 2 * bytes : bytes });
+  await requireFreeSpace(host, WORK, { title: "the snapshot", bytes: base ? 2 * bytes : bytes });
 
   try {
     if (base) {

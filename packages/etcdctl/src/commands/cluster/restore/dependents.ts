@@ -1,6 +1,6 @@
 // The other units that a restore must stop: those that depend on etcd, Patroni, and those of --stop.
 import { type Report, sentence, warning } from "@etcd-ts/cli";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import {
   findPatronis,
@@ -20,7 +20,7 @@ import { COPY, type StoppedUnits } from "../common/state-files.ts";
 import { type Start, startLines } from "../common/stop-start.ts";
 
 /** Those of one host. */
-export interface Clients extends Pick<StoppedUnits, "restarted" | "held"> {
+export interface Dependents extends Pick<StoppedUnits, "restarted" | "held"> {
   readonly machine: Machine;
   /** Those that use this cluster. They are among the held units. */
   readonly patronis: readonly Patroni[];
@@ -28,8 +28,8 @@ export interface Clients extends Pick<StoppedUnits, "restarted" | "held"> {
   readonly unrelated: readonly string[];
 }
 
-export interface AllClients {
-  readonly hosts: readonly Clients[];
+export interface AllDependents {
+  readonly hosts: readonly Dependents[];
   /** The members of Patroni that the data names, and that none of the hosts has. */
   readonly elsewhere: readonly PatroniMember[];
 }
@@ -44,21 +44,21 @@ async function unitsNamed({ host }: Machine, name: string): Promise<Unit[]> {
 }
 
 /** Reads the snapshot, and also the cluster if it still answers. */
-async function patroniMembers({ host, tools }: Machine, checker: Checker): Promise<PatroniMember[]> {
+async function patroniMembers({ host, tools }: Machine, access: ClusterAccess): Promise<PatroniMember[]> {
   const flags = [`--match=${MEMBER_KEYS}`, "--write-out=json"];
   const results = await Promise.all([
     host.run([...tools.etcdutl, "get", COPY, ...flags]),
-    checker.run("get", ...flags, "--consistency=s", "--command-timeout=2s"),
+    access.run("get", ...flags, "--consistency=s", "--command-timeout=2s"),
   ]);
   return results.flatMap(membersIn);
 }
 
 /** Changes nothing. @param stopNames the values of --stop */
-export async function findClients(
+export async function findDependents(
   machines: readonly Machine[],
   stopNames: readonly string[],
-  checker: Checker,
-): Promise<AllClients> {
+  access: ClusterAccess,
+): Promise<AllDependents> {
   const surveys = await onAll(machines, async (machine) => {
     const named = new Map<string, Unit[]>();
     for (const name of stopNames) named.set(name, await unitsNamed(machine, name));
@@ -70,14 +70,14 @@ export async function findClients(
   if (unknown !== undefined) throw new HostError(`no host has the unit ${unknown}`);
 
   const local = surveys.flatMap(({ patronis }) => patronis);
-  const members = await patroniMembers(machines[0]!, checker);
+  const members = await patroniMembers(machines[0]!, access);
   const addresses = machines.flatMap(({ address, data }) => [
     address,
     ...data.members.flatMap(({ peerURLs, clientURLs }) => [...peerURLs, ...clientURLs]),
   ]);
-  const clusterHosts = [...addresses, ...checker.endpoints.split(",")].map(hostOf);
+  const clusterHosts = [...addresses, ...access.endpoints.split(",")].map(hostOf);
 
-  const hosts = await onAll(surveys, async ({ machine, named, dependents, patronis }): Promise<Clients> => {
+  const hosts = await onAll(surveys, async ({ machine, named, dependents, patronis }): Promise<Dependents> => {
     const using = patronis.filter((patroni) => mayUseCluster(patroni, clusterHosts, members));
     const roots = [...using.map(({ unit }) => unit), ...[...named.values()].flat()];
     // The start of a unit that needs a held one would start that too.
@@ -95,13 +95,13 @@ export async function findClients(
 }
 
 /** Adds the units that an unfinished restore has stopped. */
-export function withEarlier(clients: Clients, earlier: StoppedUnits | undefined): Clients {
+export function withEarlier(clients: Dependents, earlier: StoppedUnits | undefined): Dependents {
   const held = unique([...clients.held, ...(earlier?.held ?? [])]);
   const restarted = unique([...clients.restarted, ...(earlier?.restarted ?? [])]);
   return { ...clients, held, restarted: restarted.filter((name) => !held.includes(name)) };
 }
 
-export const clientsReport = ({ restarted, held, unrelated }: Clients): Report => [
+export const dependentsReport = ({ restarted, held, unrelated }: Dependents): Report => [
   restarted.length > 0 && sentence(`Stopped with etcd, and started again: ${restarted.join(", ")}`, { lead: "  " }),
   held.length > 0 && sentence(`Stopped first, and left stopped: ${held.join(", ")}`, { lead: "  " }),
   unrelated.map((name) =>
@@ -111,7 +111,7 @@ export const clientsReport = ({ restarted, held, unrelated }: Clients): Report =
   ),
 ];
 
-export const elsewhereReport = ({ elsewhere }: AllClients): Report =>
+export const elsewhereReport = ({ elsewhere }: AllDependents): Report =>
   elsewhere.length > 0 &&
   warning(
     `the data names members of Patroni that were not found on these hosts: ${elsewhere.map(({ scope, name }) => `${name} (${scope})`).join(", ")}. ` +
@@ -119,7 +119,7 @@ export const elsewhereReport = ({ elsewhere }: AllClients): Report =>
   );
 
 /** Stops Patroni's replicas before its primaries, so that none takes over, and then all else at once. */
-export async function stopClients(hosts: readonly Clients[], say: (line: Report) => void): Promise<void> {
+export async function stopDependents(hosts: readonly Dependents[], say: (line: Report) => void): Promise<void> {
   const stop = ({ host }: Machine, names: readonly string[]): Promise<void> => {
     if (names.length > 0) say(sentence(`Stopping ${names.join(", ")} on ${host.address}`));
     return stopUnits(host, names);
@@ -143,7 +143,7 @@ export interface Restart {
 }
 
 /** Call it when Patroni has stopped. Without etcd, even the primary runs as a replica, so the roles alone do not tell. */
-export async function planRestart(hosts: readonly Clients[]): Promise<Restart> {
+export async function planRestart(hosts: readonly Dependents[]): Promise<Restart> {
   const all = hosts.flatMap(({ machine, patronis }) => patronis.map((patroni) => ({ machine, patroni })));
   const ranked = await onAll(all, async (each) => ({
     ...each,
@@ -170,7 +170,7 @@ const FIND_PRIMARY =
 
 export function restartReport(
   { first, later, hasPatroni }: Restart,
-  { elsewhere }: AllClients,
+  { elsewhere }: AllDependents,
   dropsLeases: boolean,
 ): Report {
   const keys = !dropsLeases && sentence("If the snapshot has old leader keys of theirs, delete those first.");

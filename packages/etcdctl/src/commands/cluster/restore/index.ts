@@ -10,17 +10,17 @@ import {
   warning,
 } from "@etcd-ts/cli";
 import { hasApiServer, lacksKubectl, withLooseApiServer } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { startUnits } from "../../../hosts/systemd.ts";
-import { type Clients, planRestart, restartReport, stopClients } from "./dependents.ts";
+import { type Dependents, planRestart, restartReport, stopDependents } from "./dependents.ts";
 import { startLines } from "../common/stop-start.ts";
 import { isOld, replaceMember, type Target } from "./member.ts";
 import { type CommandFor, requireAllHosts } from "./missing-hosts.ts";
 import { awaitKubernetes, awaitMembers, checkUnits, findingsReport, reachReport, verdictReport } from "./verify.ts";
-import { openSite, type Site, type SiteOptions } from "../common/connect.ts";
+import { connectHosts, type Inventory, type HostOptions } from "../common/connect.ts";
 import { requireDirectories } from "./preflight.ts";
 import { type Preview, type PreviewOptions, preview, previewReport } from "./plan.ts";
 import { idOf } from "../common/members.ts";
@@ -29,12 +29,12 @@ import { refuseRepetition, refuseRunningPatroni } from "./unattended.ts";
 import {
   COPY,
   copyToAll,
-  forget,
-  keep,
+  removeState,
+  saveState,
   PLAN,
-  readAllKept,
+  readPlans,
   refuseOwnCopy,
-  type KeptPlan,
+  type SavedPlan,
   removeCopy,
 } from "../common/state-files.ts";
 
@@ -43,7 +43,7 @@ const UNFINISHED = "The restore is not finished. Do not start etcd by hand, but 
 /** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
 const ETCD_START_WAIT_MS = 7_000;
 
-export interface RestoreOptions extends PreviewOptions, SiteOptions {
+export interface RestoreOptions extends PreviewOptions, HostOptions {
   readonly commandFor: CommandFor;
 }
 
@@ -55,27 +55,27 @@ export function conditionsOf({ clients, secrets: { unchecked } }: Preview): stri
 
 export async function restoreCluster(session: Session, options: RestoreOptions): Promise<Outcome> {
   const { snapshot, commandFor } = options;
-  session.lastWords = sentence(UNCHANGED);
-  let kept: KeptPlan[] = [];
-  const site = await openSite(session, options, {
+  session.stateOnFailure = sentence(UNCHANGED);
+  let kept: SavedPlan[] = [];
+  const inventory = await connectHosts(session, options, {
     async afterLogin(hosts) {
       await onAll(hosts, (host) => refuseOwnCopy(host, snapshot));
-      kept = await readAllKept(hosts);
+      kept = await readPlans(hosts);
       if (kept.length > 0)
-        session.lastWords = sentence(
+        session.stateOnFailure = sentence(
           `${UNCHANGED} An earlier restore has left its plan, so the cluster may be half restored.`,
         );
       return kept.find(({ key }) => key.includes(snapshot.sha256))?.units ?? [];
     },
     requireHosts: (examined, unreached) =>
-      requireAllHosts(examined, unreached, { commandFor, hasKeptPlan: kept.length > 0 }),
+      requireAllHosts(examined, unreached, { commandFor, hasSavedPlan: kept.length > 0 }),
   });
-  await requireDirectories(site.machines);
+  await requireDirectories(inventory.machines);
 
-  const restore = new ClusterRestore(session, options, site);
+  const restore = new ClusterRestore(session, options, inventory);
   const previewed = await restore.prepare(kept);
-  if (previewed.finished) session.lastWords = sentence(UNCHANGED);
-  if (session.isUnattended) refuseRepetition(previewed, site.checker);
+  if (previewed.finished) session.stateOnFailure = sentence(UNCHANGED);
+  if (session.isUnattended) refuseRepetition(previewed, inventory.access);
   session.say(restore.describe(previewed));
   if (session.isDryRun) return { text: sentence(UNCHANGED), json: { dryRun: true, ...restore.json(previewed) } };
   await session.confirm(
@@ -84,7 +84,7 @@ export async function restoreCluster(session: Session, options: RestoreOptions):
   return restore.execute(previewed);
 }
 
-type Options = PreviewOptions & Pick<SiteOptions, "unit">;
+type Options = PreviewOptions & Pick<HostOptions, "unit">;
 
 export class ClusterRestore {
   /** The hosts have its plan, and only this restore may go on. */
@@ -94,47 +94,44 @@ export class ClusterRestore {
   readonly #session: Session;
   readonly #options: Options;
   readonly #machines: readonly Machine[];
-  readonly #checker: Checker;
+  readonly #access: ClusterAccess;
   readonly #say = (...parts: readonly Report[]): void => this.#session.say(...parts);
   readonly #keptDirs = new Map<Target, string | undefined>();
 
-  constructor(session: Session, options: Options, { machines, checker }: Site) {
+  constructor(session: Session, options: Options, { machines, access }: Inventory) {
     this.#session = session;
     this.#options = options;
     this.#machines = machines;
-    this.#checker = checker;
+    this.#access = access;
   }
 
   /** Copies the snapshot, and makes all checks. @param stopped the units that an earlier step or run has stopped */
-  async prepare(kept: readonly KeptPlan[], stopped = kept[0]?.units ?? []): Promise<Preview> {
-    const checker = this.#checker;
+  async prepare(kept: readonly SavedPlan[], stopped = kept[0]?.units ?? []): Promise<Preview> {
+    const access = this.#access;
     this.#session.atEnd(() => this.#removeCopies());
     const hosts = this.#machines.map(({ host }) => host);
     await copyToAll(hosts, this.#options.snapshot, this.#say);
     this.#say(sentence("Checking the snapshot on each host"));
-    const previewed = await preview(this.#machines, this.#options, { kept, stopped, checker });
-    if (this.#session.isUnattended && !previewed.finished) await refuseRunningPatroni(previewed, checker);
+    const previewed = await preview(this.#machines, this.#options, { kept, stopped, access });
+    if (this.#session.isUnattended && !previewed.finished) await refuseRunningPatroni(previewed, access);
     return previewed;
   }
 
   describe(previewed: Preview): Report {
-    return [
-      previewReport(previewed, this.#options.snapshot, this.#checker),
-      reachReport(this.#checker, this.#machines),
-    ];
+    return [previewReport(previewed, this.#options.snapshot, this.#access), reachReport(this.#access, this.#machines)];
   }
 
   async execute(previewed: Preview) {
     const session = this.#session;
-    const checker = this.#checker;
+    const access = this.#access;
     const { unchecked } = previewed.secrets;
     session.requireLocks();
 
     // No member is restored until all old ones have stopped, and none is started until all are restored.
     const { plan, clients } = previewed;
     const old = previewed.targets.filter(isOld);
-    await this.#keepPlan(previewed);
-    await stopClients(clients.hosts, this.#say);
+    await this.#savePlan(previewed);
+    await stopDependents(clients.hosts, this.#say);
     const restart = await planRestart(clients.hosts);
     const busy = await this.#stopAll(old.map(({ machine }) => machine));
     await this.#requireStopped(previewed, old, busy);
@@ -143,10 +140,10 @@ export class ClusterRestore {
 
     // From here on, the same command is a new restore.
     const stillStopped = restartReport(restart, clients, plan.anyMachine.dropsShortLeases);
-    const findings = await this.#check(previewed, checker, stillStopped);
+    const findings = await this.#check(previewed, access, stillStopped);
     return {
       text: [
-        findingsReport(findings, checker),
+        findingsReport(findings, access),
         await checkUnits(session, clients.hosts),
         stillStopped,
         unchecked !== undefined && sentence(unchecked),
@@ -163,7 +160,7 @@ export class ClusterRestore {
     };
   }
 
-  async #keepPlan({ key, since, plan, targets, clients }: Preview): Promise<void> {
+  async #savePlan({ key, since, plan, targets, clients }: Preview): Promise<void> {
     const units = clients.hosts.map(({ machine, held, restarted }, i) => ({
       member: targets[i]!.name,
       host: machine.address,
@@ -174,9 +171,9 @@ export class ClusterRestore {
       held,
       restarted,
     }));
-    await onAll(this.#machines, ({ host }) => keep(host, PLAN, { key, since, plan, units }));
+    await onAll(this.#machines, ({ host }) => saveState(host, PLAN, { key, since, plan, units }));
     this.hasBegun = true;
-    this.#session.lastWords = sentence(UNFINISHED);
+    this.#session.stateOnFailure = sentence(UNFINISHED);
   }
 
   /**
@@ -185,7 +182,7 @@ export class ClusterRestore {
    */
   async #stopAll(machines: readonly Machine[]): Promise<string[]> {
     const isLast = (each: Machine): boolean =>
-      "unit" in each.runner.source && idOf(each) === this.#checker.earlierLeader;
+      "unit" in each.runner.source && idOf(each) === this.#access.earlierLeader;
     const busy: Machine[] = [];
     for (const group of [machines.filter((each) => !isLast(each)), machines.filter(isLast)]) {
       await onAll(group, (machine) => this.#stop(machine));
@@ -210,18 +207,18 @@ export class ClusterRestore {
 
     // If an earlier run has restored a member, even from another snapshot, the old ones must not start beside it.
     if (old.length === targets.length && !replacesPlan) {
-      await onAll(this.#machines, ({ host }) => forget(host.uninterrupted));
+      await onAll(this.#machines, ({ host }) => removeState(host.uninterrupted));
       this.hasBegun = false;
       const starts = clients.hosts.map(({ machine: { address, runner }, restarted, held }) => ({
         host: address,
         units: [...(runner.unit.isRunning || isResumed ? [runner.unit.name] : []), ...restarted, ...held],
       }));
-      this.#session.lastWords = [
+      this.#session.stateOnFailure = [
         sentence("No member was restored. To start again what was stopped, run as root:"),
         startLines(starts.filter(({ units }) => units.length > 0)),
       ];
     } else {
-      this.#session.lastWords = sentence(
+      this.#session.stateOnFailure = sentence(
         "The restore is not finished. Do not start etcd by hand, but repeat the command with the right --unit.",
       );
     }
@@ -242,8 +239,8 @@ export class ClusterRestore {
   }
 
   /** A peer that is still down costs a starting member no time, unlike one that is starting too. */
-  async #startAll(hosts: readonly Clients[]): Promise<void> {
-    const start = ({ machine: { host, runner }, restarted }: Clients): Promise<void> => {
+  async #startAll(hosts: readonly Dependents[]): Promise<void> {
+    const start = ({ machine: { host, runner }, restarted }: Dependents): Promise<void> => {
       const names = [runner.unit.name, ...restarted];
       this.#say(sentence(`Starting ${names.join(", ")} on ${host.address}`));
       return startUnits(host, names);
@@ -259,10 +256,10 @@ export class ClusterRestore {
   }
 
   /** The members serve already, so a failure here must not advise another run. */
-  async #forgetFinishedPlan(): Promise<void> {
+  async #removeFinishedPlan(): Promise<void> {
     this.isReplaced = true;
     await onAll(this.#machines, ({ host }) =>
-      forget(host.uninterrupted).catch(() => {
+      removeState(host.uninterrupted).catch(() => {
         const text = `${host.address}:${PLAN} may be left. Delete it, because this restore needs it no more.`;
         report(this.#session.context.io.err, warning(text));
       }),
@@ -279,7 +276,7 @@ export class ClusterRestore {
     });
   }
 
-  async #check({ plan, secrets }: Preview, checker: Checker, stillStopped: Report) {
+  async #check({ plan, secrets }: Preview, access: ClusterAccess, stillStopped: Report) {
     const session = this.#session;
     const { restored } = plan.anyMachine;
     const again = "Repeating this command would restore the cluster again.";
@@ -288,24 +285,24 @@ export class ClusterRestore {
       sentence(
         "If a node has joined since the snapshot, run `kubeadm init phase mark-control-plane` there when the API is ready.",
       );
-    session.lastWords = [
+    session.stateOnFailure = [
       stillStopped,
       marking,
       sentence(
-        `All members are restored, and their units were started. ${again} To repeat only the check, run ${checker.laterPlace}:`,
+        `All members are restored, and their units were started. ${again} To repeat only the check, run ${access.laterLocation}:`,
       ),
-      commandLine(checker.text("doctor", "--restored", restored)),
+      commandLine(access.text("doctor", "--restored", restored)),
     ];
-    await this.#forgetFinishedPlan();
-    const findings = await awaitMembers(session, checker, plan.anyMachine);
+    await this.#removeFinishedPlan();
+    const findings = await awaitMembers(session, access, plan.anyMachine);
     this.#say(sentence("All members serve the restored data."));
 
-    session.lastWords = [stillStopped, marking, sentence(`etcd is restored. ${again}`)];
+    session.stateOnFailure = [stillStopped, marking, sentence(`etcd is restored. ${again}`)];
     if (secrets.unreadable.length > 0) {
       throw new HostError(
         "the API servers cannot become ready while etcd has objects that they cannot read",
-        sentence(`Add their key to the encryption configuration, or delete them for good, ${checker.laterPlace}:`),
-        deletionsOf(secrets, checker.text),
+        sentence(`Add their key to the encryption configuration, or delete them for good, ${access.laterLocation}:`),
+        deletionsOf(secrets, access.text),
       );
     }
     await awaitKubernetes(session, this.#machines);

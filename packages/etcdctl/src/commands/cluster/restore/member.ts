@@ -9,7 +9,7 @@ import {
 } from "@etcd-ts/cli";
 import { flagsOf } from "../../../members/etcd-flags.ts";
 import { linesOf } from "../../../hosts/execute.ts";
-import { askEtcdutl, giveNewDisks, type Machine } from "../../../hosts/machine.ts";
+import { askEtcdutl, chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
 import { COPY, WORK } from "../common/state-files.ts";
 
@@ -81,7 +81,7 @@ export async function targetOf(machine: Machine, plan: AnyMachinePlan): Promise<
 }
 
 export async function replaceMember(machine: Machine, plan: AnyMachinePlan): Promise<ReplacedAnswer> {
-  await giveNewDisks(machine, machine.walDir ?? plan.walDir ?? "");
+  await chownNewDirectories(machine, machine.walDir ?? plan.walDir ?? "");
   return (await restore<ReplacedAnswer>(machine, [...hostFlags(plan, machine), "--yes"], "the restore has failed"))
     .answer;
 }

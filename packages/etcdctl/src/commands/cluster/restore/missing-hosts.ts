@@ -43,7 +43,7 @@ export const isReinstalled = ({ settings, data, runner }: Machine, machines: rea
 export function requireAllHosts(
   machines: readonly Machine[],
   unreached: readonly Unreached[],
-  { commandFor, hasKeptPlan }: { readonly commandFor: CommandFor; readonly hasKeptPlan: boolean },
+  { commandFor, hasSavedPlan }: { readonly commandFor: CommandFor; readonly hasSavedPlan: boolean },
 ): readonly Machine[] {
   const others = machines.filter((machine) => !isReinstalled(machine, machines));
 
@@ -54,7 +54,7 @@ export function requireAllHosts(
       sentence("Repeat this command when the login works."),
       others.length > 0 &&
         unreached.every(({ error }) => error instanceof UnreachableHostError) && [
-          hasKeptPlan && sentence(MAY_SERVE),
+          hasSavedPlan && sentence(MAY_SERVE),
           sentence("If a host is lost, keep etcd from starting there, and restore the others:"),
           stepsWithout(others, commandFor),
         ],
@@ -65,7 +65,7 @@ export function requireAllHosts(
   if (reinstalled.length === 0) return machines;
   throw new HostError(
     `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
-    hasKeptPlan && sentence(MAY_SERVE),
+    hasSavedPlan && sentence(MAY_SERVE),
     sentence("A reinstalled node cannot start a restored member, so restore the others:"),
     stepsWithout(others, commandFor),
   );

@@ -11,17 +11,17 @@ import {
   warning,
 } from "@etcd-ts/cli";
 import { lacksKubectl } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { warningsAbout } from "../../../hosts/examine.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { type AllClients, clientsReport, elsewhereReport, findClients, withEarlier } from "./dependents.ts";
+import { type AllDependents, dependentsReport, elsewhereReport, findDependents, withEarlier } from "./dependents.ts";
 import { requireLeftOutStopped } from "./left-out.ts";
 import { isOld, makePlan, OTHER_MEMBERS, plannedFlag, type Target, targetOf } from "./member.ts";
 import { raisedBump } from "./bump.ts";
 import { requireStart } from "./preflight.ts";
 import { checkSecrets, type Secrets } from "./encryption.ts";
-import { type KeptPlan, PLAN, type Snapshot } from "../common/state-files.ts";
+import { type SavedPlan, PLAN, type Snapshot } from "../common/state-files.ts";
 
 export interface PreviewOptions {
   readonly snapshot: Snapshot;
@@ -32,16 +32,16 @@ export interface PreviewOptions {
   readonly flags: readonly string[];
 }
 
-interface Planned extends Omit<KeptPlan, "units"> {
+interface Planned extends Omit<SavedPlan, "units"> {
   readonly targets: readonly Target[];
   readonly warnings: readonly string[];
   readonly isResumed: boolean;
   /** A kept plan that is outdated, because etcd has run on its result on all hosts, as after their reboot. */
-  readonly finished?: KeptPlan | undefined;
+  readonly finished?: SavedPlan | undefined;
 }
 
 export interface Preview extends Planned {
-  readonly clients: AllClients;
+  readonly clients: AllDependents;
   readonly secrets: Secrets;
   /** About the members' next start. */
   readonly doubts: Report;
@@ -60,7 +60,7 @@ function plannerAmong(machines: readonly Machine[]): Machine {
 async function choosePlan(
   machines: readonly Machine[],
   options: PreviewOptions,
-  kept: readonly KeptPlan[],
+  kept: readonly SavedPlan[],
 ): Promise<Planned> {
   const key = JSON.stringify([options.snapshot.sha256, ...options.flags]);
   const same = kept.find((each) => each.key === key);
@@ -90,11 +90,11 @@ export async function preview(
   {
     kept,
     stopped,
-    checker,
-  }: { readonly kept: readonly KeptPlan[]; readonly stopped: KeptPlan["units"]; readonly checker: Checker },
+    access,
+  }: { readonly kept: readonly SavedPlan[]; readonly stopped: SavedPlan["units"]; readonly access: ClusterAccess },
 ): Promise<Preview> {
   const planning = choosePlan(machines, options, kept);
-  const finding = findClients(machines, options.stopUnits, checker);
+  const finding = findDependents(machines, options.stopUnits, access);
   const checking = checkSecrets(machines, options.allowsUnreadableSecrets);
   // The dry run comes first, because it explains a damaged snapshot best.
   await onAll<Promise<unknown>, unknown>([planning, finding, checking], (step) => step);
@@ -118,7 +118,7 @@ export async function preview(
   return { ...planned, clients: { ...clients, hosts }, secrets: await checking, doubts, replacesPlan };
 }
 
-export function previewReport(previewed: Preview, { file }: Snapshot, checker: Checker): Report {
+export function previewReport(previewed: Preview, { file }: Snapshot, access: ClusterAccess): Report {
   const { plan, targets, warnings, clients, secrets, since, isResumed, finished } = previewed;
   const first = plannerAmong(targets.map(({ machine }) => machine));
   const row = (data: DataSummary | undefined, title: string): string[] =>
@@ -137,7 +137,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
       warning("root cannot run kubectl there, so this run will not know whether its API server is ready.", {
         lead: "  ",
       }),
-    clientsReport(clients.hosts[i]!),
+    dependentsReport(clients.hosts[i]!),
   ];
 
   return [
@@ -151,8 +151,8 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
     elsewhereReport(clients),
     finished && [
       sentence(`The restore of ${finished.since} is complete, so this is a new one.`),
-      sentence(`To only check the earlier one, answer no, and run ${checker.laterPlace}:`),
-      commandLine(checker.text("doctor", "--restored", finished.plan.anyMachine.restored)),
+      sentence(`To only check the earlier one, answer no, and run ${access.laterLocation}:`),
+      commandLine(access.text("doctor", "--restored", finished.plan.anyMachine.restored)),
     ],
     isResumed && [
       sentence(
@@ -160,6 +160,6 @@ export function previewReport(previewed: Preview, { file }: Snapshot, checker: C
       ),
       sentence(`For a new restore of all members, answer no, and delete ${PLAN} on each host.`),
     ],
-    sentence(`The final check runs ${checker.place}. Its endpoints: ${checker.endpoints}`),
+    sentence(`The final check runs ${access.location}. Its endpoints: ${access.endpoints}`),
   ];
 }

@@ -3,14 +3,14 @@ import { type Report, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import { askHost } from "../../../agent/ask.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { editedUnit, obstaclesInFiles, type Starter, startsElsewhere } from "../../../hosts/next-start.ts";
-import { judge, type Obstacle } from "../../../hosts/obstacles.ts";
+import { editedUnit, obstaclesInFiles, type Starter, checkDataDirSetting } from "../../../hosts/next-start.ts";
+import { checkObstacles, type Obstacle } from "../../../hosts/obstacles.ts";
 import { onAll } from "../../../hosts/steps.ts";
 import type { Target } from "./member.ts";
 
 /** Comes before the dry runs, which would look at the wrong directory. @throws HostError */
 export async function requireDirectories(machines: readonly Machine[]): Promise<void> {
-  judge((await onAll(machines, startsElsewhere)).flat(), "restore");
+  checkObstacles((await onAll(machines, checkDataDirSetting)).flat(), "restore");
 }
 
 /** Only a member that runs at its planned URL can be tried. Its TLS may still differ from that of its next start. */
@@ -44,5 +44,9 @@ export async function requireStart(
   const advice = isDown
     ? "Fix that, and repeat this command. If it is the reason why the cluster is down, `etcdctl cluster restart` is enough then, and loses no write."
     : "Fix that, and repeat this command.";
-  return judge([...obstacles, ...targets.flatMap(({ machine }) => editedUnit(machine))], "restore", sentence(advice));
+  return checkObstacles(
+    [...obstacles, ...targets.flatMap(({ machine }) => editedUnit(machine))],
+    "restore",
+    sentence(advice),
+  );
 }

@@ -1,27 +1,27 @@
 // What --yes does not agree to, because only a person can judge it.
 import { commandLine, sentence } from "@etcd-ts/cli";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isSameMember, membersIn } from "../../../hosts/patroni.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import type { Preview } from "./plan.ts";
 import { PLAN } from "../common/state-files.ts";
 
 /** An interrupted run advises repeating it, and cannot know that all members have started. */
-export function refuseRepetition({ finished }: Preview, checker: Checker): void {
+export function refuseRepetition({ finished }: Preview, access: ClusterAccess): void {
   if (!finished) return;
   throw new HostError(
     `the restore of ${finished.since} is complete, and a new one would discard all writes since then`,
-    sentence(`To only check it, run ${checker.laterPlace}:`),
-    commandLine(checker.text("doctor", "--restored", finished.plan.anyMachine.restored)),
+    sentence(`To only check it, run ${access.laterLocation}:`),
+    commandLine(access.text("doctor", "--restored", finished.plan.anyMachine.restored)),
     sentence(`For a new restore, repeat this command without --yes, or delete ${PLAN} on each host first.`),
   );
 }
 
 /** Without a quorum, no lease ends, and the keys say nothing. The read then fails, so that the restore can go on. */
-export async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, checker: Checker): Promise<void> {
+export async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, access: ClusterAccess): Promise<void> {
   const scopes = [...new Set(elsewhere.map(({ namespace, scope }) => `${namespace}${scope}/`))];
   const live = await onAll(scopes, async (prefix) =>
-    membersIn(await checker.run("get", prefix, "--prefix", "--write-out=json")),
+    membersIn(await access.run("get", prefix, "--prefix", "--write-out=json")),
   );
   const running = live
     .flat()

@@ -7,14 +7,14 @@ import {
   markControlPlane,
   withLooseApiServer,
 } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { answerOf, linesOf } from "../../../hosts/execute.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll } from "../../../hosts/steps.ts";
 import type { restoreVerdict } from "../../doctor/checks/restored-data.ts";
 import type { Finding } from "../../doctor/finding.ts";
-import type { Clients } from "./dependents.ts";
+import type { Dependents } from "./dependents.ts";
 import { awaitUnits } from "../common/stop-start.ts";
 
 const MEMBERS_WAIT_MS = 120_000;
@@ -41,8 +41,8 @@ function areRestored({ restoreVerdict, members, clusters }: DoctorAnswer, names:
 }
 
 /** Warns before the question if the final check is likely to fail for a reason other than the restore. */
-export const reachReport = (checker: Checker, machines: readonly Machine[]): Report =>
-  !checker.isSettled &&
+export const reachReport = (access: ClusterAccess, machines: readonly Machine[]): Report =>
+  !access.hasRoute &&
   machines.every(({ data }) => data.isRunning) &&
   warning(
     "the members run, but none answers there, so that check may fail. Check the endpoints, certificates and login.",
@@ -51,28 +51,28 @@ export const reachReport = (checker: Checker, machines: readonly Machine[]): Rep
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
 export async function awaitMembers(
   session: Session,
-  checker: Checker,
+  access: ClusterAccess,
   { restored, members }: Pick<AnyMachinePlan, "restored" | "members">,
 ): Promise<readonly Finding[]> {
   // The restored members may have other URLs, or be the first that answer at all.
   const findWay = async (): Promise<boolean> => {
-    const isPublished = await checker.readEndpoints();
-    if (isPublished) await checker.settle();
+    const isPublished = await access.readEndpoints();
+    if (isPublished) await access.chooseRoute();
     return isPublished;
   };
-  if (!checker.isSettled || !checker.isOnGivenEndpoints)
+  if (!access.hasRoute || !access.isOnGivenEndpoints)
     await session.wait(findWay, (isFound) => !isFound && "the members to form a quorum", {
       timeoutMs: PUBLISH_WAIT_MS,
     });
 
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
-  const ask = async () => answerOf<DoctorAnswer>(await checker.run(...doctor, "--write-out=json"));
+  const ask = async () => answerOf<DoctorAnswer>(await access.run(...doctor, "--write-out=json"));
   const awaited = (each: DoctorAnswer | undefined) =>
     each?.restoreVerdict === "not known yet" && !areRestored(each, members) && "the members to serve";
   const answer = await session.wait(ask, awaited, { timeoutMs: MEMBERS_WAIT_MS });
   if (answer && areRestored(answer, members)) return answer.findings.filter(({ step }) => step !== "restore");
 
-  const page = await checker.run(...doctor, "--write-out=simple");
+  const page = await access.run(...doctor, "--write-out=simple");
   throw new HostError(
     "the check has not shown that all members serve the restored data",
     table(linesOf(page.stdout)),
@@ -81,12 +81,12 @@ export async function awaitMembers(
 }
 
 /** The clients are loading their caches, so the speed of the members says little. */
-export function findingsReport(findings: readonly Finding[], checker: Checker): Report {
+export function findingsReport(findings: readonly Finding[], access: ClusterAccess): Report {
   const firsts = findings.filter((finding) => finding === findings.find(({ step }) => step === finding.step));
   return (
     firsts.length > 0 && [
-      sentence(`doctor has other findings. When the clients have settled, run it ${checker.laterPlace}:`),
-      commandLine(checker.text("doctor")),
+      sentence(`doctor has other findings. When the clients have settled, run it ${access.laterLocation}:`),
+      commandLine(access.text("doctor")),
       firsts.map(({ step, member, text }) =>
         sentence(`${step}${member ? ` (${member})` : ""}: ${text.split("\n")[0]}`, { lead: "- " }),
       ),
@@ -128,7 +128,7 @@ export function verdictReport(machines: readonly Machine[]): Report {
 }
 
 /** Returns a warning for each host on which a unit has not come back. */
-export function checkUnits(session: Session, hosts: readonly Clients[]): Promise<Report> {
+export function checkUnits(session: Session, hosts: readonly Dependents[]): Promise<Report> {
   return onAll(hosts, async ({ machine, restarted }) => {
     const inactive = await awaitUnits(session, machine, restarted, UNITS_WAIT_MS);
     return inactive.length > 0 && warning(`started on ${machine.address}, but not active yet: ${inactive.join(", ")}`);

@@ -2,18 +2,18 @@
 import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { isApiServerReady } from "../../../hosts/api-server.ts";
-import type { Checker } from "../../../hosts/checker.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { dataDirIn, reexamine } from "../../../hosts/examine.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { editedUnit, obstaclesInFiles, startsElsewhere } from "../../../hosts/next-start.ts";
-import { judge, type Obstacle } from "../../../hosts/obstacles.ts";
+import { editedUnit, obstaclesInFiles, checkDataDirSetting } from "../../../hosts/next-start.ts";
+import { checkObstacles, type Obstacle } from "../../../hosts/obstacles.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { groupWithoutQuorum, reasonsToKeep, serves, votersOf } from "../common/quorum.ts";
-import { idOf, memberOf, silenceReport } from "../common/members.ts";
-import { obstaclesToReturn } from "../common/preflight.ts";
+import { groupWithoutQuorum, reasonsNotToStop, serves, votersOf } from "../common/quorum.ts";
+import { idOf, memberOf, endpointErrors } from "../common/members.ts";
+import { obstaclesToRestart } from "../common/preflight.ts";
 
 /** @throws HostError unless each host has another member of the cluster */
-export function requireMembers(view: View, machines: readonly Machine[], checker: Checker): void {
+export function requireMembers(view: View, machines: readonly Machine[], access: ClusterAccess): void {
   for (const machine of machines) {
     const { address, dataDir, data } = machine;
     if (!data.member) {
@@ -28,7 +28,7 @@ export function requireMembers(view: View, machines: readonly Machine[], checker
     if (machines.find((each) => idOf(each) === idOf(machine)) !== machine)
       throw new HostError(`${title} is listed twice`);
     if (view.members.length > 0 && !memberOf(view, machine))
-      throw new HostError(`${title} is not a member of the cluster at ${checker.endpoints}`);
+      throw new HostError(`${title} is not a member of the cluster at ${access.endpoints}`);
   }
 }
 
@@ -55,7 +55,7 @@ export function requireSameMembers(before: readonly Pick<MemberView, "id" | "nam
  */
 export async function findMemberAgain(before: Machine): Promise<Machine> {
   const inPlace = await reexamine(before);
-  const isMoved = (await startsElsewhere(inPlace)).length > 0;
+  const isMoved = (await checkDataDirSetting(inPlace)).length > 0;
   const now = isMoved ? await reexamine({ ...inPlace, dataDir: dataDirIn(inPlace.runner, inPlace.settings) }) : inPlace;
   const start = `etcd on ${now.address} would start on ${now.dataDir}`;
   const advice = sentence("Put the member's data there, or correct the settings.");
@@ -66,26 +66,30 @@ export async function findMemberAgain(before: Machine): Promise<Machine> {
   return now;
 }
 
-/** Like {@link obstaclesToReturn}, beside the voters that serve. @param view from before its stop */
+/** Like {@link obstaclesToRestart}, beside the voters that serve. @param view from before its stop */
 export function obstaclesBeside(view: View, machine: Machine): Promise<Obstacle[]> {
   const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
   const [oldest] = peers.map(({ status }) => status?.version).sort();
-  return obstaclesToReturn(machine, peers, memberOf(view, machine)?.status?.version ?? oldest);
+  return obstaclesToRestart(machine, peers, memberOf(view, machine)?.status?.version ?? oldest);
 }
 
 /** For a job that leaves the hosts as they are. Returns warnings. @throws HostError unless each can stop and return */
-export async function requireReturn(view: View, machines: readonly Machine[]): Promise<Report> {
+export async function requireRestartable(view: View, machines: readonly Machine[]): Promise<Report> {
   const found = await onAll(machines, (each) => obstaclesBeside(view, each));
   const ofThose = (isRunning: boolean) => found.filter((_, i) => machines[i]?.data.isRunning === isRunning).flat();
   // An edit that systemd has not loaded may be the fix already.
   const advice = machines.flatMap(editedUnit).map(({ text, details }) => [sentence(text), details]);
-  const warnings = [judge(ofThose(true), "running", advice), judge(ofThose(false), "stopped", advice)];
+  const warnings = [
+    checkObstacles(ofThose(true), "running", advice),
+    checkObstacles(ofThose(false), "stopped", advice),
+  ];
 
   // The return of a member that is down may yet remove a reason.
   const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(serves);
   for (const machine of isWhole ? machines : []) {
     const reasons = await reasonsToWait(view, machine, machines);
-    if (reasons.length > 0) throw new HostError("the cluster could lose its quorum", cannotSpare(machine, reasons));
+    if (reasons.length > 0)
+      throw new HostError("the cluster could lose its quorum", quorumRiskReport(machine, reasons));
   }
   return warnings;
 }
@@ -104,7 +108,7 @@ export function inOrder<Each extends { readonly machine: Machine }>(view: View, 
 async function reasonsToWait(view: View, machine: Machine, machines: readonly Machine[]): Promise<string[]> {
   const member = memberOf(view, machine);
   if (!member || (!machine.data.isRunning && !member.status)) return [];
-  const reasons = reasonsToKeep(view, member);
+  const reasons = reasonsNotToStop(view, member);
   if (reasons.length > 0) return reasons;
 
   const readiness = await onAll(machines, isApiServerReady);
@@ -114,7 +118,7 @@ async function reasonsToWait(view: View, machine: Machine, machines: readonly Ma
 }
 
 /** A member that has started without a quorum answers no client, so only its files may show the cause. */
-async function silenceCauses(view: View, machines: readonly Machine[]): Promise<Report> {
+async function unreachableReport(view: View, machines: readonly Machine[]): Promise<Report> {
   const obstacles = await obstaclesInFiles(
     machines.map((machine) => ({ machine, peerUrls: machine.data.member?.peerURLs ?? [] })),
   );
@@ -122,7 +126,7 @@ async function silenceCauses(view: View, machines: readonly Machine[]): Promise<
   return [
     obstacles.length > 0
       ? obstacles.map(({ text, details }) => [sentence(text, { lead: "- " }), details])
-      : silenceReport(view),
+      : endpointErrors(view),
     sentence(
       "The members run, and may serve clients that this command cannot see. `etcdctl cluster doctor` tells more.",
     ),
@@ -137,9 +141,9 @@ async function silenceCauses(view: View, machines: readonly Machine[]): Promise<
 export async function nextGroup<Each extends { readonly machine: Machine }>(
   view: View,
   left: readonly Each[],
-  { machines, checker }: { readonly machines: readonly Machine[]; readonly checker: Checker },
+  { machines, access }: { readonly machines: readonly Machine[]; readonly access: ClusterAccess },
 ): Promise<Each[] | HostError> {
-  const unhealthy = `the cluster at ${checker.endpoints} is not healthy, as seen ${checker.place}`;
+  const unhealthy = `the cluster at ${access.endpoints} is not healthy, as seen ${access.location}`;
   if (!view.members.some(serves)) {
     const known = view.members.length > 0 ? view.members : (machines[0]?.data.members ?? []);
     const listed = left.map((each) => {
@@ -154,19 +158,19 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
     const group = groupWithoutQuorum(view, listed, known.filter(({ isLearner }) => !isLearner).length);
     return group.length > 0
       ? group.map(({ each }) => each)
-      : new HostError(unhealthy, await silenceCauses(view, machines));
+      : new HostError(unhealthy, await unreachableReport(view, machines));
   }
 
   const refusals: Report[] = [];
   for (const each of inOrder(view, left)) {
     const reasons = await reasonsToWait(view, each.machine, machines);
     if (reasons.length === 0) return [each];
-    refusals.push(refusals.length === 0 && cannotSpare(each.machine, reasons));
+    refusals.push(refusals.length === 0 && quorumRiskReport(each.machine, reasons));
   }
   return new HostError(unhealthy, refusals, sentence("`etcdctl cluster doctor` finds the cause on the hosts."));
 }
 
-const cannotSpare = ({ address }: Machine, reasons: readonly string[]): Report => [
+const quorumRiskReport = ({ address }: Machine, reasons: readonly string[]): Report => [
   sentence(`It cannot spare ${address}:`),
   reasons.map((reason) => sentence(`${reason}.`, { lead: "- " })),
 ];

@@ -4,19 +4,23 @@ import { awaitApiServer, hasApiServer } from "../../../hosts/api-server.ts";
 import { askEtcdutl } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { openSite, type Site } from "../common/connect.ts";
+import { connectHosts, type Inventory } from "../common/connect.ts";
 import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
-import { requireReturn } from "./checks.ts";
+import { requireRestartable } from "./checks.ts";
 import { VOTERS_MIN, votersOf } from "../common/quorum.ts";
 
-function defragJob(session: Session, { machines, checker }: Site, { commandFor }: RollingOptions): Job<DefragAnswer> {
+function defragJob(
+  session: Session,
+  { machines, access }: Inventory,
+  { commandFor }: RollingOptions,
+): Job<DefragAnswer> {
   const otherWay = [
-    sentence(`The online defragmentation stops nothing. Run it ${checker.laterPlace}:`),
-    commandLine(checker.text("defrag", "--cluster")),
+    sentence(`The online defragmentation stops nothing. Run it ${access.laterLocation}:`),
+    commandLine(access.text("defrag", "--cluster")),
   ];
   return {
     participle: "defragmented",
-    beforeStop: requireReturn,
+    beforeStop: requireRestartable,
     afterFailure: "start",
     otherWay,
     commandFor,
@@ -25,8 +29,8 @@ function defragJob(session: Session, { machines, checker }: Site, { commandFor }
       if (view.alarms.some(({ alarm }) => alarm === "NOSPACE")) {
         throw new HostError(
           "the cluster is out of space",
-          sentence(`To end that, which may delete the history, run ${checker.laterPlace}:`),
-          commandLine(checker.text("space", "recover")),
+          sentence(`To end that, which may delete the history, run ${access.laterLocation}:`),
+          commandLine(access.text("space", "recover")),
         );
       }
       if (view.members.length > 0 && votersOf(view).length < VOTERS_MIN)
@@ -58,7 +62,7 @@ function defragJob(session: Session, { machines, checker }: Site, { commandFor }
 }
 
 export async function defragmentCluster(session: Session, options: RollingOptions): Promise<Outcome> {
-  session.lastWords = UNCHANGED;
-  const site = await openSite(session, options);
-  return new Rolling(session, site, defragJob(session, site, options), options.pauseMs).run();
+  session.stateOnFailure = UNCHANGED;
+  const inventory = await connectHosts(session, options);
+  return new Rolling(session, inventory, defragJob(session, inventory, options), options.pauseMs).run();
 }

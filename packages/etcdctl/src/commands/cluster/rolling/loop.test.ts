@@ -9,7 +9,7 @@ beforeEach(() => {
   cluster = new FakeCluster();
 });
 const host = (name: string) => cluster.host(name);
-const turn = (name: string, ...work: string[]) => [`stop etcd on ${name}`, ...work, `start etcd on ${name}`];
+const target = (name: string, ...work: string[]) => [`stop etcd on ${name}`, ...work, `start etcd on ${name}`];
 const edit = (name: string, flags: Record<string, string>) => Object.assign(host(name).flags, flags);
 const useKubeadm = () => ["a", "b", "c"].map((name) => host(name).useKubeadm());
 const FORCE = { "force-new-cluster": "true" };
@@ -30,10 +30,10 @@ async function expectSuccess(line: string | string[], events?: string[]) {
 
 describe.each(["restart", "defrag"])("cluster %s", (command) => {
   const line = `${command} c a b`;
-  const take = (name: string) => turn(name, ...(command === "defrag" ? [`defragment ${name}`] : []));
+  const restart = (name: string) => target(name, ...(command === "defrag" ? [`defragment ${name}`] : []));
 
   it("takes one member at a time, and the leader last, after it has handed over", async () => {
-    const { out } = await expectSuccess(line, [...take("a"), ...take("b"), "hand over to a", ...take("c")]);
+    const { out } = await expectSuccess(line, [...restart("a"), ...restart("b"), "hand over to a", ...restart("c")]);
     expect(out).toMatch(/Waiting \d+ s, so that clients can reconnect.*All 3 members are \w+\.\n$/s);
   });
 
@@ -87,7 +87,7 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
 
   it.each(OBSTACLES)("goes no further if, during the first turn, the next host %s", async (_, change, error) => {
     cluster.after["start etcd on a"] = () => change("b");
-    await expectEnd(line, error, take("a"));
+    await expectEnd(line, error, restart("a"));
   });
 
   it("reloads an edited unit, and does not stop its member if systemd rejects it", async () => {
@@ -195,7 +195,7 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
     ["the lock of a host is lost", "start etcd on a", () => host("b").lock?.lose(), /with it this run's lock/],
   ])("goes no further after the first turn if %s", async (_, moment, change, error) => {
     cluster.after[moment] = change;
-    const { err } = await expectEnd(`${command} a b`, error, take("a"));
+    const { err } = await expectEnd(`${command} a b`, error, restart("a"));
     expect(err).toMatch(/Not touched: b.\nWhen the cause is fixed, go on with:\n {2}etcdctl cluster \w+ (a )?b\n$/);
   });
 
@@ -211,19 +211,23 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
 
   it("starts the member after Ctrl-C, and goes no further", async () => {
     cluster.after["stop etcd on a"] = cluster.interrupt;
-    await expectEnd(line, /interrupted/, turn("a"), 130);
+    await expectEnd(line, /interrupted/, target("a"), 130);
   });
 
   it("keeps trying to start a member after a lost connection", async () => {
     cluster.after["stop etcd on a"] = () => Object.assign(host("a"), { lost: /systemctl start/ });
-    const { out } = await expectEnd(line, /a may be stopped.*\n {2}on a: systemctl start etcd/, take("a").slice(0, -1));
+    const { out } = await expectEnd(
+      line,
+      /a may be stopped.*\n {2}on a: systemctl start etcd/,
+      restart("a").slice(0, -1),
+    );
     expect(out).toContain("Waiting up to 60 s for a start on a to succeed\n");
   });
 
   it("starts the units again that systemd has stopped with etcd", async () => {
     host("a").unit("etcd")["RequiredBy"] = "flannel";
     host("a").unit("flannel")["ActiveState"] = "active";
-    await expectSuccess(`${command} a`, ["stop flannel on a", ...take("a"), "start flannel on a"]);
+    await expectSuccess(`${command} a`, ["stop flannel on a", ...restart("a"), "start flannel on a"]);
   });
 
   it("refuses if systemd would stop Patroni", async () => {
@@ -262,7 +266,7 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
   it("under kubeadm, takes the next node only when the last API server is ready", async () => {
     useKubeadm();
     cluster.after["stop kubelet on a"] = () => Object.assign(host("a"), { isApiServerReady: false });
-    const events = take("a").map((event) => event.replace("etcd", "kubelet"));
+    const events = restart("a").map((event) => event.replace("etcd", "kubelet"));
     const { out } = await expectEnd(line, /API server on a is not ready/, events);
     expect(out).toContain("Waiting up to 300 s for the API server on a\n");
   });
@@ -275,7 +279,7 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
 
   it("asks from a host if this machine cannot reach the cluster", async () => {
     cluster.isOutOfReach = true;
-    await expectSuccess(`${command} a`, take("a"));
+    await expectSuccess(`${command} a`, restart("a"));
   });
 });
 
@@ -296,7 +300,7 @@ describe("cluster defrag", () => {
 
   it("starts the member after a failure, and goes no further", async () => {
     host("a").failing = / defrag /;
-    await expectEnd("defrag a b", /the defragmentation has failed on a/, turn("a"));
+    await expectEnd("defrag a b", /the defragmentation has failed on a/, target("a"));
   });
 });
 
@@ -306,7 +310,7 @@ describe("cluster restart", () => {
 
   it("takes a member that is down first, and starts all together if there is no quorum", async () => {
     cluster.kill("b");
-    await expectSuccess("restart a b", ["start etcd on b", ...turn("a")]);
+    await expectSuccess("restart a b", ["start etcd on b", ...target("a")]);
     cluster = new FakeCluster();
     cluster.kill("a", "b", "c");
     await expectSuccess("restart a b c", ["start etcd on a", "start etcd on b", "start etcd on c"]);
@@ -330,7 +334,7 @@ describe("cluster restart", () => {
 
   it("names the outage of a small cluster in its question", async () => {
     cluster = new FakeCluster("a");
-    expect((await expectSuccess("restart a", turn("a"))).err).toContain(
+    expect((await expectSuccess("restart a", target("a"))).err).toContain(
       "With one voter, the cluster serves no request",
     );
   });
@@ -351,7 +355,7 @@ describe("cluster restart", () => {
   it("lets the command be the fix for the next start", async () => {
     edit("a", MISSING_CERTIFICATE);
     cluster.after["fix on a"] = () => delete host("a").flags["peer-cert-file"];
-    await expectSuccess("restart --run=fix a", turn("a", "fix on a"));
+    await expectSuccess("restart --run=fix a", target("a", "fix on a"));
   });
 
   it.each<[string, () => unknown, RegExp]>([
@@ -411,7 +415,7 @@ describe("cluster restart", () => {
 
   it("restarts a member again that the command has started before its last edit", async () => {
     cluster.after["fix on a"] = () => [cluster.launch(host("a")), edit("a", { "snapshot-count": "7" })];
-    await expectSuccess("restart --run=fix a", turn("a", "fix on a", "stop etcd on a"));
+    await expectSuccess("restart --run=fix a", target("a", "fix on a", "stop etcd on a"));
   });
 
   it("finds the members at the client URLs that the command has given them", async () => {
@@ -448,7 +452,10 @@ describe("cluster restart", () => {
   });
 
   it("names a reboot in its question, and under kubeadm that the node is not drained", async () => {
-    const { err } = await expectSuccess("restart --reboot a b", [...turn("a", "reboot a"), ...turn("b", "reboot b")]);
+    const { err } = await expectSuccess("restart --reboot a b", [
+      ...target("a", "reboot a"),
+      ...target("b", "reboot b"),
+    ]);
     expect(err).toContain("Each host reboots, which stops all its programs, and not only etcd. Go on?");
     useKubeadm();
     expect((await expectSuccess("restart --reboot a")).err).toContain("The node is not drained. Go on?");
@@ -457,14 +464,14 @@ describe("cluster restart", () => {
 
   it("does not start a member, or go on, before its host has a new boot ID", async () => {
     cluster.after["reboot a"] = () => Object.assign(host("a"), { bootId: "first" });
-    await expectEnd("restart --reboot a b", /has not come back from its reboot/, turn("a", "reboot a"));
+    await expectEnd("restart --reboot a b", /has not come back from its reboot/, target("a", "reboot a"));
   });
 
   it("reboots only one host at a time if Patroni runs on one, and begins with a replica's", async () => {
     host("a").runPatroni();
     host("b").runPatroni({ isReplica: true });
     const { err } = await expectEnd("restart --reboot a b", /Patroni runs on a, b.*patronictl list/s);
-    await expectSuccess(/etcdctl cluster (.*)/.exec(err)![1]!, turn("b", "reboot b"));
+    await expectSuccess(/etcdctl cluster (.*)/.exec(err)![1]!, target("b", "reboot b"));
     for (const name of "ab") host(name).unit("patroni")["ActiveState"] = "inactive";
     await expectSuccess("restart --reboot a b");
   });

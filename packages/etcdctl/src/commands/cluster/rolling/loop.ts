@@ -9,17 +9,17 @@ import type { Outcome, Session } from "../../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import { namesOf, reloadIfChanged } from "../../../hosts/systemd.ts";
 import {
-  awaitClients,
+  awaitDependents,
   awaitServing,
   startAgain,
   type Started,
   startLines,
   stopMember,
-  type Turn,
-  turnOf,
+  type RestartTarget,
+  restartTargetOf,
   unitsOf,
 } from "../common/stop-start.ts";
-import type { Site, SiteOptions } from "../common/connect.ts";
+import type { Inventory, HostOptions } from "../common/connect.ts";
 import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks.ts";
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf, memberOf } from "../common/members.ts";
@@ -30,7 +30,7 @@ const SETTLE_WAIT_MS = 30_000;
 
 export const UNCHANGED = sentence("This run has stopped nothing.");
 
-export interface RollingOptions extends SiteOptions {
+export interface RollingOptions extends HostOptions {
   readonly pauseMs: number;
   commandFor(machines: readonly Machine[]): string[];
 }
@@ -63,12 +63,12 @@ export interface Job<Work> {
   remark?(): string;
 }
 
-interface Taken<Work> extends Started {
+interface Restarted<Work> extends Started {
   readonly work: Work;
   readonly before: MemberView | undefined;
 }
 
-const hostJson = ({ machine, dependents }: Turn) => ({
+const hostJson = ({ machine, dependents }: RestartTarget) => ({
   host: machine.address,
   member: machine.data.member?.name,
   dataDir: machine.dataDir,
@@ -78,7 +78,7 @@ const hostJson = ({ machine, dependents }: Turn) => ({
 
 export class Rolling<Work> {
   readonly #session: Session;
-  #site: Site;
+  #inventory: Inventory;
   readonly #job: Job<Work>;
   readonly #pauseMs: number;
   /** By address: the state of each host that this run has touched. */
@@ -87,27 +87,27 @@ export class Rolling<Work> {
   #members: readonly Pick<MemberView, "id" | "name">[] = [];
   #hasHadLeader = false;
 
-  constructor(session: Session, site: Site, job: Job<Work>, pauseMs: number) {
+  constructor(session: Session, inventory: Inventory, job: Job<Work>, pauseMs: number) {
     this.#session = session;
-    this.#site = site;
+    this.#inventory = inventory;
     this.#job = job;
     this.#pauseMs = pauseMs;
   }
 
   async run(): Promise<Outcome> {
     const session = this.#session;
-    const { view, turns } = await this.#plan();
-    if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, hosts: turns.map(hostJson) } };
+    const { view, targets } = await this.#plan();
+    if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, hosts: targets.map(hostJson) } };
     const voters = votersOf(view);
-    const stopsVoter = turns.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
+    const stopsVoter = targets.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
     const outage = `With ${voters.length === 1 ? "one voter" : "two voters"}, the cluster serves no request while a voter is stopped. `;
     await session.confirm(`${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Go on?`);
 
-    for (let left = turns; left.length > 0;) {
+    for (let left = targets; left.length > 0;) {
       const next = await this.#next(left);
-      const taken: Taken<Work>[] = [];
-      for (const turn of next.group) taken.push(await this.#take(turn, next.view));
-      for (const each of taken) await this.#awaitReturn(each);
+      const restarted: Restarted<Work>[] = [];
+      for (const target of next.group) restarted.push(await this.#restart(target, next.view));
+      for (const each of restarted) await this.#awaitHealthy(each);
       left = left.filter(({ machine }) => !this.#done.has(machine.address));
       if (left.length === 0 || this.#pauseMs === 0) continue;
       session.say(sentence(`Waiting ${this.#pauseMs / 1000} s, so that clients can reconnect`));
@@ -124,23 +124,23 @@ export class Rolling<Work> {
 
   /** Members that all run and have no leader may be in an election, which is no reason to stop them together. */
   #firstView(): Promise<View> {
-    const { machines, checker } = this.#site;
+    const { machines, access } = this.#inventory;
     const mayElect = ({ leader, members }: View): boolean =>
       leader === undefined && members.length > 0 && machines.every(({ data }) => data.isRunning);
-    const look = () => checker.view({ withMetrics: true });
+    const look = () => access.view({ withMetrics: true });
     return this.#session.wait(look, (view) => mayElect(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
   }
 
   /** Makes all checks that can be made before the first stop, and prints the plan. */
-  async #plan(mayReload = !this.#session.isDryRun): Promise<{ view: View; turns: Turn[] }> {
+  async #plan(mayReload = !this.#session.isDryRun): Promise<{ view: View; targets: RestartTarget[] }> {
     const job = this.#job;
-    const { machines, checker } = this.#site;
+    const { machines, access } = this.#inventory;
     requireKubectl(machines);
     const view = await this.#firstView();
     this.#hasHadLeader = view.leader !== undefined;
-    requireMembers(view, machines, checker);
+    requireMembers(view, machines, access);
     this.#members = view.members;
-    const turns = inOrder(view, await onAll(machines, (machine) => turnOf(machine, job.otherWay)));
+    const targets = inOrder(view, await onAll(machines, (machine) => restartTargetOf(machine, job.otherWay)));
     await job.require?.(view);
 
     const doubts = await orHostError(job.beforeStop(view, machines));
@@ -148,10 +148,10 @@ export class Rolling<Work> {
       if (mayReload && (await this.#reloadRefusedUnits(view))) return this.#plan(false);
       throw doubts;
     }
-    const first = await nextGroup(view, turns, this.#site);
+    const first = await nextGroup(view, targets, this.#inventory);
     if (first instanceof HostError) throw first;
 
-    const describe = ({ machine, dependents }: Turn): Report => [
+    const describe = ({ machine, dependents }: RestartTarget): Report => [
       sentence(
         `${machine.address}: member ${machine.data.member?.name} in ${machine.dataDir}${machine.data.isRunning ? "" : " is down"}`,
       ),
@@ -161,7 +161,7 @@ export class Rolling<Work> {
       warningsAbout(machine).map((text) => warning(text, { lead: "  " })),
       job.describe?.(machine, memberOf(view, machine)),
     ];
-    const ordered = [...new Set([...first, ...turns])];
+    const ordered = [...new Set([...first, ...targets])];
     this.#session.say(
       sentence(
         first.length > 1
@@ -174,7 +174,7 @@ export class Rolling<Work> {
       haveUnknownLinks(view) &&
         warning("the members' metrics cannot be read, so only the links of these hosts were tried."),
     );
-    return { view, turns: ordered };
+    return { view, targets: ordered };
   }
 
   /**
@@ -182,7 +182,7 @@ export class Rolling<Work> {
    * other hosts wait for the operator's answer. Returns whether it has reloaded any.
    */
   async #reloadRefusedUnits(view: View): Promise<boolean> {
-    const machines = await onAll(this.#site.machines, async (machine) => {
+    const machines = await onAll(this.#inventory.machines, async (machine) => {
       const { address, host, runner } = machine;
       if (!runner.unit.needsReload) return machine;
       if (!((await orHostError(this.#job.beforeStop(view, [machine]))) instanceof HostError)) return machine;
@@ -192,23 +192,23 @@ export class Rolling<Work> {
       await reloadIfChanged(host, runner.unit.name);
       return reexamine(machine);
     });
-    const hasReloaded = machines.some((machine) => !this.#site.machines.includes(machine));
-    this.#site = { machines, checker: this.#site.checker };
+    const hasReloaded = machines.some((machine) => !this.#inventory.machines.includes(machine));
+    this.#inventory = { machines, access: this.#inventory.access };
     return hasReloaded;
   }
 
   /** The question or the pause may have taken long, so it looks at the hosts and the cluster again. */
-  async #next(left: readonly Turn[]): Promise<{ view: View; group: Turn[] }> {
+  async #next(left: readonly RestartTarget[]): Promise<{ view: View; group: RestartTarget[] }> {
     const session = this.#session;
     session.requireLocks();
-    const turns = await onAll(left, async (turn) => {
-      await reloadIfChanged(turn.machine.host, turn.machine.runner.unit.name);
-      return { ...turn, machine: await reexamine(turn.machine) };
+    const targets = await onAll(left, async (target) => {
+      await reloadIfChanged(target.machine.host, target.machine.runner.unit.name);
+      return { ...target, machine: await reexamine(target.machine) };
     });
     const look = async () => {
-      const view = await this.#site.checker.view({ withMetrics: true });
+      const view = await this.#inventory.access.view({ withMetrics: true });
       this.#requireSameMembers(view);
-      const group = await nextGroup(view, turns, this.#site);
+      const group = await nextGroup(view, targets, this.#inventory);
       // The operator has not agreed to stop several.
       const hasLostLeader = view.leader === undefined && this.#hasHadLeader;
       return { view, group: hasLostLeader ? new HostError("the cluster has lost its leader") : group };
@@ -235,7 +235,7 @@ export class Rolling<Work> {
   }
 
   /** Prefers a member that has had its turn. If this fails, etcd still transfers its leadership when it is stopped. */
-  async #handOver(view: View, leader: MemberView): Promise<void> {
+  async #transferLeadership(view: View, leader: MemberView): Promise<void> {
     const others = votersOf(view).filter((each) => each.id !== leader.id && serves(each));
     const isDone = ({ name }: MemberView): boolean => [...this.#done.values()].some(({ member }) => member === name);
     const successor = others.find(isDone) ?? others[0];
@@ -243,16 +243,16 @@ export class Rolling<Work> {
 
     this.#session.say(sentence(`Transferring the leadership to ${titleOf(successor)}`));
     const request = { endpoints: [leader.status.endpoint], to: successor.id };
-    const error = await orHostError(this.#site.checker.ask("moveLeader", "the transfer has failed", request));
+    const error = await orHostError(this.#inventory.access.ask("moveLeader", "the transfer has failed", request));
     if (error) this.#session.say(warning(`${error.message}, so the leader hands over when it stops.`), error.details);
   }
 
   /** Ctrl-C takes effect only between the steps, and never prevents the start. */
-  async #take(given: Turn, view: View): Promise<Taken<Work>> {
+  async #restart(given: RestartTarget, view: View): Promise<Restarted<Work>> {
     const session = this.#session;
     const job = this.#job;
     const before = memberOf(view, given.machine);
-    if (before && before.id === view.leader) await this.#handOver(view, before);
+    if (before && before.id === view.leader) await this.#transferLeadership(view, before);
     session.signal.throwIfAborted();
 
     const machine = { ...given.machine, host: given.machine.host.uninterrupted };
@@ -298,25 +298,27 @@ export class Rolling<Work> {
     this.#setState(machine, [sentence(text), startLines([{ host: address, units }])]);
   }
 
-  async #awaitReturn(taken: Taken<Work>): Promise<void> {
+  async #awaitHealthy(restarted: Restarted<Work>): Promise<void> {
     const session = this.#session;
-    const { machine, work, before } = taken;
-    const after = await awaitServing(session, this.#site.checker, taken, (view) => this.#requireSameMembers(view));
-    await awaitClients(session, taken);
+    const { machine, work, before } = restarted;
+    const after = await awaitServing(session, this.#inventory.access, restarted, (view) =>
+      this.#requireSameMembers(view),
+    );
+    await awaitDependents(session, restarted);
     const { text, json } = await this.#job.conclude(work, { machine, before, after });
     session.say(text);
     this.#hasHadLeader = true;
-    this.#done.set(machine.address, { ...hostJson(taken), ...json });
+    this.#done.set(machine.address, { ...hostJson(restarted), ...json });
     this.#setState(machine, sentence(`${machine.address} is ${this.#job.participle}, and serves.`));
   }
 
   #setState({ address }: Machine, state: Report): void {
     this.#states.set(address, state);
-    const { machines } = this.#site;
+    const { machines } = this.#inventory;
     const untouched = machines.filter((each) => !this.#states.has(each.address));
     const begun = machines.filter((each) => this.#states.has(each.address) && !this.#done.has(each.address));
     const left = [...begun, ...untouched];
-    this.#session.lastWords = [
+    this.#session.stateOnFailure = [
       [...this.#states.values()],
       untouched.length > 0 && sentence(`Not touched: ${untouched.map((each) => each.address).join(", ")}.`),
       left.length > 0 && [sentence("When the cause is fixed, go on with:"), commandLine(this.#job.commandFor(left))],

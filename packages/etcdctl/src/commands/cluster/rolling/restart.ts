@@ -5,7 +5,7 @@ import { reexamine, warningsAbout } from "../../../hosts/examine.ts";
 import { linesOf } from "../../../hosts/execute.ts";
 import { LOCK } from "../../../hosts/lock.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { judge } from "../../../hosts/obstacles.ts";
+import { checkObstacles } from "../../../hosts/obstacles.ts";
 import { reboot, requireSafeReboot } from "../../../hosts/reboot.ts";
 import type { Release } from "../../../hosts/runner.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
@@ -13,10 +13,10 @@ import type { Change } from "../../../hosts/settings.ts";
 import { shell } from "../../../hosts/network.ts";
 import { HostError } from "../../../hosts/steps.ts";
 import { reloadIfChanged } from "../../../hosts/systemd.ts";
-import { openSite, type Site } from "../common/connect.ts";
+import { connectHosts, type Inventory } from "../common/connect.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
-import { findMemberAgain, obstaclesBeside, requireReturn } from "./checks.ts";
+import { findMemberAgain, obstaclesBeside, requireRestartable } from "./checks.ts";
 import { memberOf } from "../common/members.ts";
 
 const INDENT = { lead: "  " };
@@ -102,7 +102,7 @@ async function unknownAmong({ host, settings }: Machine, changes: readonly Chang
   return listed.includes("data-dir") ? added.filter((name) => !listed.includes(name)) : [];
 }
 
-function restartJob(session: Session, { machines, checker }: Site, options: RestartOptions): Job<Machine> {
+function restartJob(session: Session, { machines, access }: Inventory, options: RestartOptions): Job<Machine> {
   const { run, reboots, commandFor } = options;
   const note = machines.find(({ runner }) => runner.notes)?.runner.notes?.reboot;
   let mayHaveChanges = false;
@@ -113,11 +113,10 @@ function restartJob(session: Session, { machines, checker }: Site, options: Rest
     await reloadIfChanged(before.host, before.runner.unit.name);
     const machine = await findMemberAgain(before);
     const member = memberOf(view, before);
-    session.say(judge(await obstaclesBeside(view, machine), "stopped"));
+    session.say(checkObstacles(await obstaclesBeside(view, machine), "stopped"));
 
     const known = member?.clientUrls ?? before.settings.list("advertise-client-urls");
-    for (const url of machine.settings.list("advertise-client-urls"))
-      if (!known.includes(url)) checker.newUrls.add(url);
+    for (const url of machine.settings.list("advertise-client-urls")) if (!known.includes(url)) access.newUrls.add(url);
     // The command may have started etcd, and made further changes afterwards.
     const isOutdated =
       pendingSettings(machine).length > 0 || isConfigEdited(machine) || machine.running?.found.isReplaced;
@@ -133,7 +132,7 @@ function restartJob(session: Session, { machines, checker }: Site, options: Rest
     commandFor,
     describe: pendingReport,
     require: async () => (reboots ? requireSafeReboot(machines, commandFor) : undefined),
-    beforeStop: run === "" ? requireReturn : async () => undefined,
+    beforeStop: run === "" ? requireRestartable : async () => undefined,
     afterFailure: run === "" ? "start" : "leave stopped",
     remark: () =>
       run === "" || mayHaveChanges ? "" : " The command has changed neither a release nor a setting of etcd.",
@@ -180,7 +179,7 @@ function restartJob(session: Session, { machines, checker }: Site, options: Rest
 }
 
 export async function restartCluster(session: Session, options: RestartOptions): Promise<Outcome> {
-  session.lastWords = UNCHANGED;
-  const site = await openSite(session, options);
-  return new Rolling(session, site, restartJob(session, site, options), options.pauseMs).run();
+  session.stateOnFailure = UNCHANGED;
+  const inventory = await connectHosts(session, options);
+  return new Rolling(session, inventory, restartJob(session, inventory, options), options.pauseMs).run();
 }

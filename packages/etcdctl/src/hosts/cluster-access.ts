@@ -41,9 +41,9 @@ interface ProxyRoute {
   readonly timeout: string;
 }
 
-interface Place {
+interface Route {
   readonly name: string;
-  readonly laterName: string;
+  readonly laterLocation: string;
   readonly endpoints: string;
   /** Further addresses of the members. */
   readonly more: readonly string[];
@@ -123,7 +123,7 @@ function certificatesOn({ settings, runner }: Machine, { flags }: CommandContext
   return distinct.length > 0 ? distinct : [{ caFile, certFile: "", keyFile: "" }];
 }
 
-export class Checker {
+export class ClusterAccess {
   readonly #session: Session;
   readonly #machines: readonly Machine[];
   readonly #login: Variables;
@@ -131,11 +131,11 @@ export class Checker {
   readonly #given: readonly string[];
   /** Those of the members, as far as the hosts know them. */
   #known: readonly string[];
-  #place: Place;
+  #route: Route;
   /** Client URLs that members have got during this run. They are asked from any place. */
   readonly newUrls = new Set<string>();
   /** Whether any member has answered at the place. */
-  isSettled = false;
+  hasRoute = false;
   /** The ID of the leader when this checker has settled. */
   earlierLeader: string | undefined;
 
@@ -145,27 +145,27 @@ export class Checker {
     this.#login = login;
     this.#given = given;
     this.#known = clientUrlsOf(machines.map(({ data }) => data));
-    this.#place = this.#places()[0] as Place;
+    this.#route = this.#routes()[0] as Route;
   }
 
-  static async open(session: Session, machines: readonly Machine[]): Promise<Checker> {
+  static async open(session: Session, machines: readonly Machine[]): Promise<ClusterAccess> {
     const { context, signal } = session;
     const isGiven = context.flags.changed("endpoints") || context.flags.string("discovery-srv") !== "";
     const given = isGiven ? await context.endpoints() : [];
-    return new Checker(session, machines, await loginOf(context, signal), given);
+    return new ClusterAccess(session, machines, await loginOf(context, signal), given);
   }
 
-  get place(): string {
-    return this.#place.name;
+  get location(): string {
+    return this.#route.name;
   }
 
-  /** Like `place`, for a command that the operator runs after this one has removed its tools. */
-  get laterPlace(): string {
-    return this.#place.laterName;
+  /** Like `location`, for a command that the operator runs after this one has removed its tools. */
+  get laterLocation(): string {
+    return this.#route.laterLocation;
   }
 
   get endpoints(): string {
-    return this.#place.endpoints;
+    return this.#route.endpoints;
   }
 
   get hasGivenEndpoints(): boolean {
@@ -177,34 +177,34 @@ export class Checker {
   }
 
   /** Returns the command as the operator would type it in that place. */
-  readonly text = (...args: string[]): string => this.#place.text(args);
+  readonly text = (...args: string[]): string => this.#route.text(args);
 
   /** @param args flags have the form `--NAME=VALUE` */
-  readonly run = (...args: string[]): Promise<Result> => this.#place.run(args);
+  readonly run = (...args: string[]): Promise<Result> => this.#route.run(args);
 
   /** @param machine must be the only one of this checker */
   store(args: readonly string[], machine: Machine, file: string): Promise<Result> {
-    return this.#place.store(args, machine, file);
+    return this.#route.store(args, machine, file);
   }
 
   ask<Verb extends keyof Verbs>(verb: Verb, failure: string, request: Request<Verb>): Promise<Answer<Verb>> {
     return askAgent(this.run, { verb, failure }, request);
   }
 
-  view(request: ViewRequest = {}, place = this.#place): Promise<View> {
-    const run = (...args: string[]): Promise<Result> => place.run(args);
-    const failure = `cannot ask the cluster ${place.name}`;
-    return askAgent(run, { verb: "view", failure }, { ...request, more: [...place.more, ...this.newUrls] });
+  view(request: ViewRequest = {}, route = this.#route): Promise<View> {
+    const run = (...args: string[]): Promise<Result> => route.run(args);
+    const failure = `cannot ask the cluster ${route.name}`;
+    return askAgent(run, { verb: "view", failure }, { ...request, more: [...route.more, ...this.newUrls] });
   }
 
   /** Returns a checker with the same login for other hosts. */
-  for(machines: readonly Machine[]): Checker {
-    return new Checker(this.#session, machines, this.#login, this.#given);
+  for(machines: readonly Machine[]): ClusterAccess {
+    return new ClusterAccess(this.#session, machines, this.#login, this.#given);
   }
 
   /** Returns undefined if the question itself fails there. */
-  async #viewAt(place: Place, urls: readonly string[]): Promise<View | undefined> {
-    const run = (...args: string[]): Promise<Result> => place.run([`--endpoints=${urls}`, ...args]);
+  async #viewAt(route: Route, urls: readonly string[]): Promise<View | undefined> {
+    const run = (...args: string[]): Promise<Result> => route.run([`--endpoints=${urls}`, ...args]);
     const view = urls.length > 0 ? await orHostError(askAgent(run, { verb: "view", failure: "" }, {})) : undefined;
     return view instanceof HostError ? undefined : view;
   }
@@ -242,26 +242,26 @@ export class Checker {
   }
 
   /** Moves to the first place at which all members answer, or else to the one at which most do. */
-  async settle(request: ViewRequest = {}): Promise<void> {
+  async chooseRoute(request: ViewRequest = {}): Promise<void> {
     const stopped = this.#machines.filter(({ data }) => !data.isRunning).length;
     let best = 0;
-    for (const place of this.#places()) {
-      const view = await orHostError(this.view(request, place));
+    for (const route of this.#routes()) {
+      const view = await orHostError(this.view(request, route));
       if (view instanceof HostError || !view.isReachable) continue;
 
       const answering = view.members.filter(({ status }) => status).length;
       if (1 + answering > best) {
-        this.#place = place;
+        this.#route = route;
         this.earlierLeader = view.leader;
       }
       best = Math.max(best, 1 + answering);
       if (answering > 0 && answering + stopped >= view.members.length) break;
     }
-    this.isSettled = best > 0;
+    this.hasRoute = best > 0;
   }
 
   /** Stays on this machine, with these endpoints in the place of the user's. */
-  settleAt(endpoints: readonly string[], proxy?: ProxyRoute): void {
+  useEndpoints(endpoints: readonly string[], proxy?: ProxyRoute): void {
     const { flags } = this.#session.context;
     const timeout = (name: string): string[] => (proxy && !flags.changed(name) ? [`--${name}=${proxy.timeout}`] : []);
     // For `snapshot save`, --command-timeout would limit the whole download.
@@ -271,8 +271,8 @@ export class Checker {
       ...(args.includes(AGENT) ? timeout("command-timeout") : []),
     ];
     const here = this.#here(proxy && { HTTPS_PROXY: proxy.url, NO_PROXY: "", no_proxy: "" });
-    this.#place = { ...here, endpoints: endpoints.join(), run: (args) => here.run(overruled(flagsFor(args), args)) };
-    this.isSettled = true;
+    this.#route = { ...here, endpoints: endpoints.join(), run: (args) => here.run(overruled(flagsFor(args), args)) };
+    this.hasRoute = true;
   }
 
   /** Adds addresses of members, which count where the user has given none, or where those do not answer. */
@@ -287,16 +287,16 @@ export class Checker {
     return urls.length === this.#machines.length;
   }
 
-  #places(): Place[] {
+  #routes(): Route[] {
     // Its commands are printed, and must still work when the tools that were brought along are gone.
-    const rank = ({ tools, settings }: Machine): number => 2 * Number(!settings.isKnown) + Number(tools.isBrought);
+    const rank = ({ tools, settings }: Machine): number => 2 * Number(!settings.isKnown) + Number(tools.isUploaded);
     const [machine] = this.#machines.toSorted((a, b) => rank(a) - rank(b));
     if (!machine) return [this.#here()];
     const onHost = certificatesOn(machine, this.#session.context).map((files) => this.#onHost(machine, files));
     return machine.runner.clientFiles ? [...onHost, this.#here()] : [this.#here(), ...onHost];
   }
 
-  #here(variables: Variables = {}): Place {
+  #here(variables: Variables = {}): Route {
     const { context, network, signal } = this.#session;
     const { io, flags } = context;
     const isGiven = this.hasGivenEndpoints;
@@ -327,7 +327,7 @@ export class Checker {
 
     return {
       name: "on this machine",
-      laterName: "on this machine",
+      laterLocation: "on this machine",
       endpoints,
       more: [],
       text: (args) => shellCommand([...programWords(context).map(withEndpoints), ...args]),
@@ -343,7 +343,7 @@ export class Checker {
     };
   }
 
-  #onHost(machine: Machine, { caFile, certFile, keyFile }: TlsPaths): Place {
+  #onHost(machine: Machine, { caFile, certFile, keyFile }: TlsPaths): Route {
     const { host, tools, settings } = machine;
     const own = settings.flag("advertise-client-urls");
     const endpoints =
@@ -364,10 +364,11 @@ export class Checker {
     const input = login === undefined ? [] : [login];
     return {
       name: `as root on ${host.address}`,
-      laterName: `as root on ${host.address}${tools.isBrought ? ", after you have installed etcd-ts-tools there" : ""}`,
+      laterLocation: `as root on ${host.address}${tools.isUploaded ? ", after you have installed etcd-ts-tools there" : ""}`,
       endpoints,
       more: [...this.#known, ...this.#given.filter((url) => this.#machines.length === 1 && url !== "")],
-      text: (args) => shellCommand([...(tools.isBrought ? ["etcdctl-ts"] : tools.etcdctl), ...flags, ...user, ...args]),
+      text: (args) =>
+        shellCommand([...(tools.isUploaded ? ["etcdctl-ts"] : tools.etcdctl), ...flags, ...user, ...args]),
       run: (args) => host.run(wordsOf(args), input),
       store: (args, _, file) => host.run(shell(STORE, file, ...wordsOf(args)), input),
     };

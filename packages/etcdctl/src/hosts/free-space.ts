@@ -4,7 +4,7 @@ import { type Host, shell } from "./network.ts";
 import { HostError } from "./steps.ts";
 
 /** A running etcd on the same disk needs this for its WAL. */
-const SPARE_BYTES = 128 * 2 ** 20;
+const RESERVED_BYTES = 128 * 2 ** 20;
 
 const freeBytesIn = (df: string): number => 1024 * Number(linesOf(df).at(-1)?.split(/ +/)[3]);
 
@@ -17,15 +17,19 @@ export async function freeBytesOn(host: Host, directory: string): Promise<number
 }
 
 /** Creates a directory that only root can read. @throws HostError if a copy into it would fill the disk */
-export async function makeRoom(host: Host, directory: string, copy: { title: string; bytes: number }): Promise<void> {
+export async function requireFreeSpace(
+  host: Host,
+  directory: string,
+  copy: { title: string; bytes: number },
+): Promise<void> {
   const words = shell('mkdir -pm 700 "$1" && df -Pk "$1"', directory);
   const { stdout } = await host.must(words, `cannot create ${directory}`);
   const freeBytes = freeBytesIn(stdout);
-  if (freeBytes >= copy.bytes + SPARE_BYTES) return;
+  if (freeBytes >= copy.bytes + RESERVED_BYTES) return;
 
   throw new HostError(
     `${host.address}:${directory} has ${humanBytes(freeBytes)} free, but ${copy.title} takes ${humanBytes(copy.bytes)}, ` +
-      `and must leave ${humanBytes(SPARE_BYTES)} for a running etcd`,
+      `and must leave ${humanBytes(RESERVED_BYTES)} for a running etcd`,
     sentence("Make room there, or mount another disk on that directory."),
   );
 }

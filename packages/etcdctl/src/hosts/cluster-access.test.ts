@@ -1,6 +1,6 @@
 import { expect, it } from "vitest";
 import type { CommandContext } from "../context.ts";
-import { Checker } from "./checker.ts";
+import { ClusterAccess } from "./cluster-access.ts";
 import type { Machine } from "./machine.ts";
 import type { Session } from "./session.ts";
 import { Settings } from "./settings.ts";
@@ -22,7 +22,7 @@ const settings = new Settings({ program: "", entries: {}, ofEtcdctl: {} });
 const machineOf = (more: object) =>
   ({
     host: { address: "a" },
-    tools: { isBrought: true },
+    tools: { isUploaded: true },
     runner: {},
     settings,
     data: { members: [] },
@@ -32,15 +32,15 @@ const machineOf = (more: object) =>
 it("a Checker takes the client URLs of the hosts' members, unless the user has given endpoints", async () => {
   const members = ["a", "b", "lost"].map((name) => ({ name, clientURLs: ["http://localhost:1", `http://${name}:1`] }));
   const machines = ["a", "b"].map((name) => machineOf({ data: { member: { name }, members } }));
-  const found = await Checker.open({ context: contextOf(false), signal } as Session, machines);
+  const found = await ClusterAccess.open({ context: contextOf(false), signal } as Session, machines);
   expect(found.text("doctor")).toBe("etcdctl --endpoints=http://a:1,http://b:1 doctor");
-  expect((await Checker.open({ context: contextOf(true), signal } as Session, machines)).endpoints).toBe(
+  expect((await ClusterAccess.open({ context: contextOf(true), signal } as Session, machines)).endpoints).toBe(
     "127.0.0.1:2379",
   );
 });
 
 it("a Checker says to install the tools on a node from which the run removes them", async () => {
   const node = machineOf({ runner: { clientFiles: () => ({ caFile: "", certFile: "c", keyFile: "k" }) } });
-  const { laterPlace } = await Checker.open({ context: contextOf(false), signal } as Session, [node]);
-  expect(laterPlace).toBe("as root on a, after you have installed etcd-ts-tools there");
+  const { laterLocation } = await ClusterAccess.open({ context: contextOf(false), signal } as Session, [node]);
+  expect(laterLocation).toBe("as root on a, after you have installed etcd-ts-tools there");
 });
