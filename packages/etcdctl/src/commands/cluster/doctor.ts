@@ -149,7 +149,7 @@ async function findUnfinished({ hosts, sides }: Outage): Promise<Facts["unfinish
   return isReplaced ? undefined : "restore";
 }
 
-export async function diagnoseCluster(session: Session, { operands, unit, commandOf }: HostOptions): Promise<Outcome> {
+export async function diagnoseCluster(session: Session, { operands, unit, invocation }: HostOptions): Promise<Outcome> {
   const { reached, unreached } = await session.logIn(operands);
   const examined = await onAll(reached, async (each) => {
     const look = async (): Promise<Machine> => {
@@ -187,7 +187,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, comman
     rolledBack: having("rolled back"),
     notLoaded: having("not loaded"),
     unfinished: unfinished instanceof HostError ? undefined : unfinished,
-    commandOf,
+    invocation,
     etcdctl: (...args) => [...programWords(session.context), ...args],
   });
 

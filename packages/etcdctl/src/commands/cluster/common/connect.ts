@@ -6,18 +6,14 @@ import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { type Machine, type Operand, requireUnit } from "../../../hosts/machine.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
 import type { Host } from "../../../hosts/network.ts";
+import type { Invocation } from "./invocation.ts";
 import type { StoppedUnits } from "./state-files.ts";
-
-/** Returns the words of a cluster command for these hosts, with this run's way to the cluster. */
-export type CommandOf = (name: string, hosts: readonly Pick<Operand, "text">[], ...flags: string[]) => string[];
 
 export interface HostOptions {
   readonly operands: readonly Operand[];
   /** The value of --unit, if it is set. */
   readonly unit: string | undefined;
-  /** Returns the command line of this run with another DATA_DIR. */
-  commandWith(dataDir: string): string[];
-  readonly commandOf: CommandOf;
+  readonly invocation: Invocation;
 }
 
 export interface Inventory {
@@ -45,7 +41,7 @@ export async function connectHosts(
 
   const examined = await session.examine(reached, options.unit, noted ?? []).catch((error: unknown) => {
     if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
-    const command = commandLine(options.commandWith(error.dataDir));
+    const command = commandLine(options.invocation.with({ dataDir: error.dataDir }));
     throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
   });
   const machines = steps.requireHosts?.(examined, unreached) ?? examined;

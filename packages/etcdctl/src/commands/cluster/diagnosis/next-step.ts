@@ -12,9 +12,9 @@ import {
   votersLeftOut,
 } from "./examine.ts";
 import { CHOOSE, choicesOf } from "./report.ts";
-import type { CommandOf } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
 import { PLAN } from "../common/state-files.ts";
+import type { Invocation } from "../common/invocation.ts";
 
 export interface Step {
   readonly kind:
@@ -49,7 +49,7 @@ export interface Facts extends Outage {
   readonly notLoaded: readonly string[];
   /** The command that was interrupted, or still runs, after it has kept its plan. */
   readonly unfinished: "recover" | "restore" | undefined;
-  readonly commandOf: CommandOf;
+  readonly invocation: Invocation;
   /** Returns a command for a cluster that serves. */
   etcdctl(...args: string[]): string[];
 }
@@ -72,7 +72,7 @@ function canStart(seen: HostState, { hosts, hasLeader, members }: FoundCluster, 
 }
 
 function withLeader(side: FoundCluster, facts: Facts): Step {
-  const { commandOf, operands, unreached, notLoaded, etcdctl } = facts;
+  const { invocation, operands, unreached, notLoaded, etcdctl } = facts;
   const lost = facts.hosts.find((seen) => !canStart(seen, side, facts));
   if (lost) {
     const { address, runner } = lost.machine;
@@ -86,7 +86,7 @@ function withLeader(side: FoundCluster, facts: Facts): Step {
     return step(
       "join",
       `Give ${address} the cluster's data. That loses nothing, and keeps what it has:`,
-      commandOf("join", [lost.machine]),
+      invocation.with({ command: "join", hosts: [lost.machine] }),
     );
   }
   if (side.alarms.includes("NOSPACE")) return step("alarm", "End the alarm NOSPACE:", etcdctl("space", "recover"));
@@ -96,19 +96,19 @@ function withLeader(side: FoundCluster, facts: Facts): Step {
   const down = side.absent.filter((each) => !isServing(each));
   if (down.length > 0) {
     const text = `The cluster serves without ${absentText(down)}. Bring that host back, and look again. If it is gone for good, give its successor to \`etcdctl cluster join\`:`;
-    return step("reach", text, commandOf("doctor", withAbsent(side, facts)));
+    return step("reach", text, invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }));
   }
   if (unreached.length > 0 || side.absent.length > 0)
     return step(
       "reach",
       "All members serve. To see whether all would start again, make the login work on each, and run:",
-      commandOf("doctor", withAbsent(side, facts)),
+      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
     );
   if (notLoaded.length > 0)
     return step(
       "fix",
       `All members serve. To see whether all would start again, reload systemd on ${notLoaded.join(", ")}, and run:`,
-      commandOf("doctor", operands),
+      invocation.with({ command: "doctor", hosts: operands }),
     );
   return {
     kind: "none",
@@ -117,23 +117,25 @@ function withLeader(side: FoundCluster, facts: Facts): Step {
 }
 
 /** Hosts that were not reached are presumably those of the absent members. Otherwise their peer URLs name them. */
-const withAbsent = ({ absent }: FoundCluster, { operands, unreached }: Facts): Pick<Operand, "text">[] => [
+const withAbsent = ({ absent }: FoundCluster, { operands, unreached }: Facts): Pick<Operand, "text" | "address">[] => [
   ...operands,
-  ...(unreached.length > 0 ? [] : absent.map(({ member }) => ({ text: hostOf(member.peerURLs[0] ?? member.name) }))),
+  ...(unreached.length > 0
+    ? []
+    : absent.map(({ member }) => hostOf(member.peerURLs[0] ?? member.name)).map((text) => ({ text, address: text }))),
 ];
 
 function withoutLeader(side: FoundCluster, facts: Facts): Step {
-  const { commandOf, hosts } = facts;
+  const { invocation, hosts } = facts;
   const leftOut = votersLeftOut(side);
   const answering = leftOut.filter(({ answers }) => answers);
   if (answering.length > 0)
     return step(
       "reach",
       `${absentText(answering)} still runs. Make the login and the links work there, and look again:`,
-      commandOf("doctor", withAbsent(side, facts)),
+      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
     );
 
-  const recover = commandOf("recover", machinesOf(hosts));
+  const recover = invocation.with({ command: "recover", hosts: machinesOf(hosts) });
   const source = `the newest data, which is on ${side.source.machine.address}`;
   if (leftOut.length === 0)
     return step("recover", `Too few members have their data. Recover the cluster from ${source}:`, recover);
@@ -143,13 +145,14 @@ function withoutLeader(side: FoundCluster, facts: Facts): Step {
   return step("recover", text, recover);
 }
 
-function finishingStep(name: "recover" | "restore", { commandOf, operands }: Facts): Step {
+function finishingStep(name: "recover" | "restore", { invocation, operands }: Facts): Step {
   const text = `A \`cluster ${name}\` is not finished, so do not start etcd by hand.`;
-  if (name === "recover") return step(name, `${text} Unless it still runs, repeat it:`, commandOf(name, operands));
+  if (name === "recover")
+    return step(name, `${text} Unless it still runs, repeat it:`, invocation.with({ command: name, hosts: operands }));
   return step(
     name,
     `${text} If it is long past, delete ${PLAN} on each host, and look again. Otherwise, unless it still runs, repeat it with the same snapshot and flags:`,
-    commandOf(name, operands, "SNAPSHOT"),
+    invocation.with({ command: name, hosts: operands }),
   );
 }
 
@@ -160,7 +163,7 @@ function peersMayHaveLostData({ absent, hosts, source }: FoundCluster): boolean 
 }
 
 export function nextStep(facts: Facts): Step {
-  const { hosts, sides, full, blocked, operands, unreached, unfinished, commandOf } = facts;
+  const { hosts, sides, full, blocked, operands, unreached, unfinished, invocation } = facts;
   const [side] = sides;
   const idle =
     side && sides.length === 1 ? hosts.filter((seen) => !isServing(seen) && canStart(seen, side, facts)) : [];
@@ -172,9 +175,10 @@ export function nextStep(facts: Facts): Step {
   // Those that run may only be waiting for the others, and the cluster could not spare them afterwards.
   const stopped = idle.filter(({ machine }) => !machine.data.isRunning);
   const toStart = stopped.length > 0 ? stopped : idle;
-  const restart = commandOf("restart", machinesOf(toStart));
+  const restart = invocation.with({ command: "restart", hosts: machinesOf(toStart) });
   const isDoubtful = side !== undefined && peersMayHaveLostData(side);
-  const then = startHelps && !unfinished && !isDoubtful ? restart : commandOf("doctor", operands);
+  const then =
+    startHelps && !unfinished && !isDoubtful ? restart : invocation.with({ command: "doctor", hosts: operands });
 
   if (full.length > 0)
     return step("make room", `Make room on ${full.join(", ")}, but delete nothing below \`member\`. Then run:`, then);
@@ -184,12 +188,12 @@ export function nextStep(facts: Facts): Step {
     return step(
       "reach",
       `${absentText(side.absent.filter(isServing))} serve a lower revision than ${side.source.machine.address} has, so they may have lost their data. Make the login work there, and look at all hosts:`,
-      commandOf("doctor", withAbsent(side, facts)),
+      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
     );
   if (sides.length > 1)
     return {
       kind: "choose",
-      parts: [{ text: `${sides.length} clusters have keys. ${CHOOSE}` }, ...choicesOf(sides, hosts, commandOf)],
+      parts: [{ text: `${sides.length} clusters have keys. ${CHOOSE}` }, ...choicesOf(sides, hosts, invocation)],
     };
 
   // An empty cluster must not pass for the one that the missing hosts may have.
@@ -198,13 +202,13 @@ export function nextStep(facts: Facts): Step {
     return step(
       "reach",
       `No keys were found. Make the login work on ${unreached.map(({ address }) => address).join(", ")}, and look again. If those are gone for good, restore a backup with \`etcdctl cluster restore\`:`,
-      commandOf("doctor", operands),
+      invocation.with({ command: "doctor", hosts: operands }),
     );
   if (!side || isEmpty)
     return step(
       "restore",
       "None of these hosts has keys. If no disk is left to mount, restore your latest snapshot:",
-      commandOf("restore", operands, "SNAPSHOT"),
+      invocation.with({ command: "restore", hosts: operands }),
     );
 
   if (startHelps) {

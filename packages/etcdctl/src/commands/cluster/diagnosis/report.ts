@@ -2,7 +2,7 @@
 import { commandLine, humanBytes, type Report, sentence, table, terminalText } from "@etcd-ts/cli";
 import { addressesOf, isServing, revisionOf, type HostState, type FoundCluster } from "./examine.ts";
 import { idOf } from "../common/members.ts";
-import type { CommandOf } from "../common/connect.ts";
+import type { Invocation } from "../common/invocation.ts";
 
 /** Undefined is unknown. */
 export interface Row {
@@ -67,14 +67,14 @@ export function hostsTable(rows: readonly Row[]): Report {
 export const CHOOSE =
   "Each may have writes that another lacks, and a revision does not tell which one your clients need. The data of all is kept.";
 
-export const choicesOf = (sides: readonly FoundCluster[], hosts: readonly HostState[], commandOf: CommandOf) =>
+export const choicesOf = (sides: readonly FoundCluster[], hosts: readonly HostState[], invocation: Invocation) =>
   sides.map(({ hosts: own, source, hasLeader }, i) => ({
     text: `To go on with cluster ${i + 1}, on ${addressesOf(own)}, at revision ${revisionOf(source) ?? "?"}${hasLeader ? ", which has a leader" : ""}:`,
-    command: commandOf(
-      "recover",
-      hosts.map(({ machine }) => machine),
-      `--from=${source.machine.address}`,
-    ),
+    command: invocation.with({
+      command: "recover",
+      hosts: hosts.map(({ machine }) => machine),
+      flags: [`--from=${source.machine.address}`],
+    }),
   }));
 
 export const stepsReport = (

@@ -60,7 +60,7 @@ it.each<[string, () => unknown, RegExp]>([
   [
     "the quorum is lost during the question",
     () => Object.assign(cluster.after, { question: () => cluster.kill("b") }),
-    /cannot restart/,
+    /cannot take/,
   ],
   [
     "its lock is lost during the question",

@@ -11,9 +11,9 @@ import {
   votersLeftOut,
 } from "../diagnosis/examine.ts";
 import { CHOOSE, choicesOf, stepsReport } from "../diagnosis/report.ts";
-import type { CommandOf } from "../common/connect.ts";
 import type { Preview } from "../restore/plan.ts";
 import type { Salvage } from "../common/state-files.ts";
+import type { Invocation } from "../common/invocation.ts";
 
 /** Something that a person may accept, and --yes may not. */
 export interface Objection {
@@ -24,14 +24,14 @@ export interface Objection {
 }
 
 /** @param from the value of --from, or empty @throws HostError unless the data to go on with is known */
-export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: CommandOf): FoundCluster {
+export function chooseSide({ hosts, sides }: Outage, from: string, invocation: Invocation): FoundCluster {
   const machines = hosts.map(({ machine }) => machine);
   const unread = hosts.find((each) => each.unread);
   if (unread?.unread) {
     const others = machines.filter((each) => each !== unread.machine);
     const without = others.length > 0 && [
       sentence("Or give up its data, stop etcd there for good, and run:"),
-      commandLine(commandOf("recover", others)),
+      commandLine(invocation.with({ command: "recover", hosts: others })),
     ];
     throw new HostError(
       unread.unread.message,
@@ -43,7 +43,7 @@ export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: Co
 
   const [first] = sides;
   if (!first || !(first.hasKeys || first.hasLeader || first.hasQuorum || from !== "")) {
-    const restore = commandLine(commandOf("restore", machines, "SNAPSHOT"));
+    const restore = commandLine(invocation.with({ command: "restore", hosts: machines }));
     throw new HostError(
       "none of these hosts has keys",
       sentence("If no other host has any, restore your latest snapshot:"),
@@ -56,12 +56,12 @@ export function chooseSide({ hosts, sides }: Outage, from: string, commandOf: Co
   throw new HostError(
     from === "" ? `${sides.length} clusters have keys` : `${from} is not among the hosts that have keys`,
     sides.length > 1 && sentence(CHOOSE),
-    stepsReport(choicesOf(sides, hosts, commandOf)),
+    stepsReport(choicesOf(sides, hosts, invocation)),
   );
 }
 
 /** @throws HostError if the cluster could go on beside the recovered one */
-export function requireLost(side: FoundCluster, { hosts, sides }: Outage, commandOf: CommandOf): void {
+export function requireLost(side: FoundCluster, { hosts, sides }: Outage, invocation: Invocation): void {
   if (side.hasLeader) {
     const rivals = sides.filter((other) => other !== side).flatMap((other) => other.hosts);
     const [out] = hosts.filter((each) => !side.hosts.includes(each) || !isServing(each));
@@ -77,11 +77,8 @@ export function requireLost(side: FoundCluster, { hosts, sides }: Outage, comman
       ),
       commandLine(
         needsJoin
-          ? commandOf("join", [out.machine])
-          : commandOf(
-              "doctor",
-              hosts.map(({ machine }) => machine),
-            ),
+          ? invocation.with({ command: "join", hosts: [out.machine] })
+          : invocation.with({ command: "doctor", hosts: hosts.map(({ machine }) => machine) }),
       ),
     );
   }
@@ -96,19 +93,14 @@ export function requireLost(side: FoundCluster, { hosts, sides }: Outage, comman
   );
 }
 
-export function objectionToQuorum({ hasQuorum, hosts }: FoundCluster, commandOf: CommandOf): Objection | undefined {
+export function objectionToQuorum({ hasQuorum, hosts }: FoundCluster, invocation: Invocation): Objection | undefined {
   if (!hasQuorum) return undefined;
   const intact = hosts.filter(({ copy }) => copy?.problem === undefined);
   return {
     fact: `${addressesOf(intact)} ${intact.length === 1 ? "has" : "have"} the intact data of a quorum`,
     betterWay: [
       sentence("A start loses nothing, and keeps the members' IDs, the history and the leases:"),
-      commandLine(
-        commandOf(
-          "restart",
-          intact.map(({ machine }) => machine),
-        ),
-      ),
+      commandLine(invocation.with({ command: "restart", hosts: intact.map(({ machine }) => machine) })),
     ],
     condition: "Recover only if those members cannot start, as after a change of all addresses.",
   };
@@ -133,7 +125,7 @@ export function objectionToLoss(
   salvaged: SalvageAnswer,
   { source, hosts }: FoundCluster,
   file: string,
-  commandOf: CommandOf,
+  invocation: Invocation,
 ): Objection | undefined {
   const { address } = source.machine;
   const { verdict, isOnlyUncommitted, v2Keys, loss, doubts } = salvaged;
@@ -153,7 +145,7 @@ export function objectionToLoss(
         sentence(
           `The other hosts may have those keys, but lack the last writes of ${address}. To use their data, run:`,
         ),
-        commandLine(commandOf("recover", others)),
+        commandLine(invocation.with({ command: "recover", hosts: others })),
       ],
     ],
     condition: "Keys may be missing or outdated afterwards.",

@@ -112,7 +112,7 @@ export class ClusterRecovery {
       return this.#confirmServing(only);
 
     const side = this.#choose(outage);
-    const objection = objectionToQuorum(side, this.#options.commandOf);
+    const objection = objectionToQuorum(side, this.#options.invocation);
     const voters = await this.#plan(side, objection);
     if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, ...this.#facts(side, voters) } };
     const leftOut =
@@ -134,7 +134,7 @@ export class ClusterRecovery {
   }
 
   async #open(): Promise<void> {
-    const { commandOf } = this.#options;
+    const { invocation } = this.#options;
     const requireHosts = (machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[] => {
       if (unreached.length === 0) {
         this.#reinstalled = machines.filter((machine) => isReinstalled(machine, machines));
@@ -146,7 +146,7 @@ export class ClusterRecovery {
         sentence("Repeat this command when the login works, because such a host may have newer data."),
         machines.length > 0 && [
           sentence("Only if it is gone for good, and etcd cannot start there, run:"),
-          commandLine(commandOf("recover", machines)),
+          commandLine(invocation.with({ command: "recover", hosts: machines })),
         ],
       );
     };
@@ -164,8 +164,8 @@ export class ClusterRecovery {
   }
 
   #choose(outage: Outage): FoundCluster {
-    const side = chooseSide(outage, this.#options.from, this.#options.commandOf);
-    requireLost(side, outage, this.#options.commandOf);
+    const side = chooseSide(outage, this.#options.from, this.#options.invocation);
+    requireLost(side, outage, this.#options.invocation);
     return side;
   }
 
@@ -257,12 +257,12 @@ export class ClusterRecovery {
       this.#object(objection);
       await session.confirm(`${objection.condition} Go on?`);
     };
-    if (!hasAcceptedQuorum) await confirm(objectionToQuorum(side, this.#options.commandOf));
+    if (!hasAcceptedQuorum) await confirm(objectionToQuorum(side, this.#options.invocation));
 
     const salvaged = await salvageNewest(session, side);
     const snapshot = await download(host);
     session.say(sentence(`Saved revision ${salvaged.revision} in ${snapshot.file}`));
-    await confirm(objectionToLoss(salvaged, side, snapshot.file, this.#options.commandOf));
+    await confirm(objectionToLoss(salvaged, side, snapshot.file, this.#options.invocation));
 
     const voters = votersAmong(this.#inventory.machines, side);
     // The lost majority may have gone on, so old leader keys must go even if this is the newest data that is left.
@@ -446,7 +446,7 @@ export class ClusterRecovery {
         ),
       later.map((machine) => [
         sentence(`${machine.address} is stopped. To make it a voter, run:`),
-        commandLine(this.#options.commandOf("join", [machine])),
+        commandLine(this.#options.invocation.with({ command: "join", hosts: [machine] })),
       ]),
       this.#reinstalled.map(({ address }) => sentence(`${address} is no node of Kubernetes any more.`)),
       (leftOut.length > 0 || this.#reinstalled.length > 0) && first.runner.stepsToAdd?.(first.address),

@@ -18,7 +18,7 @@ import { startUnits } from "../../../hosts/systemd.ts";
 import { type Dependents, planRestart, restartReport, stopDependents } from "./dependents.ts";
 import { startLines } from "../common/stop-start.ts";
 import { isOld, replaceMember, type Target } from "./member.ts";
-import { type CommandFor, requireAllHosts } from "./missing-hosts.ts";
+import { requireAllHosts } from "./missing-hosts.ts";
 import { awaitKubernetes, awaitMembers, checkUnits, findingsReport, reachReport, verdictReport } from "./verify.ts";
 import { connectHosts, type Inventory, type HostOptions } from "../common/connect.ts";
 import { requireDirectories } from "./preflight.ts";
@@ -43,9 +43,7 @@ const UNFINISHED = "The restore is not finished. Do not start etcd by hand, but 
 /** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
 const ETCD_START_WAIT_MS = 7_000;
 
-export interface RestoreOptions extends PreviewOptions, HostOptions {
-  readonly commandFor: CommandFor;
-}
+export type RestoreOptions = PreviewOptions & HostOptions;
 
 /** Returns what a person must confirm, apart from the loss of writes. */
 export function conditionsOf({ clients, secrets: { unchecked } }: Preview): string {
@@ -54,7 +52,7 @@ export function conditionsOf({ clients, secrets: { unchecked } }: Preview): stri
 }
 
 export async function restoreCluster(session: Session, options: RestoreOptions): Promise<Outcome> {
-  const { snapshot, commandFor } = options;
+  const { snapshot, invocation } = options;
   session.stateOnFailure = sentence(UNCHANGED);
   let kept: SavedPlan[] = [];
   const inventory = await connectHosts(session, options, {
@@ -68,7 +66,7 @@ export async function restoreCluster(session: Session, options: RestoreOptions):
       return kept.find(({ key }) => key.includes(snapshot.sha256))?.units ?? [];
     },
     requireHosts: (examined, unreached) =>
-      requireAllHosts(examined, unreached, { commandFor, hasSavedPlan: kept.length > 0 }),
+      requireAllHosts(examined, unreached, { invocation, hasSavedPlan: kept.length > 0 }),
   });
   await requireDirectories(inventory.machines);
 

@@ -1,14 +1,12 @@
 // What to do about a host that is lost, or a kubeadm node that was reinstalled: restore the others, and add it afterwards.
-import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import { NO_MANIFEST } from "../../../hosts/examine.ts";
 import { ETCD_MANIFEST } from "../../../hosts/kubeadm.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Unreached } from "../../../hosts/session.ts";
 import { UnreachableHostError } from "../../../hosts/network.ts";
 import { HostError } from "../../../hosts/steps.ts";
-
-/** Returns the command line of this run for other hosts, and with more flags for etcdutl. */
-export type CommandFor = (machines: readonly Machine[], flags: readonly string[]) => string[];
+import type { Invocation } from "../common/invocation.ts";
 
 const MAY_SERVE =
   "If the others already serve the data of the earlier restore, a new one discards their writes. " +
@@ -21,9 +19,9 @@ function entriesOf({ data, settings, name: given }: Machine): string[] {
   return urls.map((url) => `${name}=${url}`);
 }
 
-function stepsWithout(others: readonly Machine[], commandFor: CommandFor): Report {
+function stepsWithout(others: readonly Machine[], invocation: Invocation): Report {
   const restore = commandLine(
-    shellCommand(commandFor(others, ["--initial-cluster", others.flatMap(entriesOf).join()])),
+    invocation.with({ hosts: others, restoreFlags: ["--initial-cluster", others.flatMap(entriesOf).join()] }),
   );
   const node = others.find(({ runner }) => runner.stepsToAdd);
   const join = sentence(
@@ -43,7 +41,7 @@ export const isReinstalled = ({ settings, data, runner }: Machine, machines: rea
 export function requireAllHosts(
   machines: readonly Machine[],
   unreached: readonly Unreached[],
-  { commandFor, hasSavedPlan }: { readonly commandFor: CommandFor; readonly hasSavedPlan: boolean },
+  { invocation, hasSavedPlan }: { readonly invocation: Invocation; readonly hasSavedPlan: boolean },
 ): readonly Machine[] {
   const others = machines.filter((machine) => !isReinstalled(machine, machines));
 
@@ -56,7 +54,7 @@ export function requireAllHosts(
         unreached.every(({ error }) => error instanceof UnreachableHostError) && [
           hasSavedPlan && sentence(MAY_SERVE),
           sentence("If a host is lost, keep etcd from starting there, and restore the others:"),
-          stepsWithout(others, commandFor),
+          stepsWithout(others, invocation),
         ],
     );
   }
@@ -67,6 +65,6 @@ export function requireAllHosts(
     `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
     hasSavedPlan && sentence(MAY_SERVE),
     sentence("A reinstalled node cannot start a restored member, so restore the others:"),
-    stepsWithout(others, commandFor),
+    stepsWithout(others, invocation),
   );
 }

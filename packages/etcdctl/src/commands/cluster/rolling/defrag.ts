@@ -9,11 +9,7 @@ import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
 import { requireRestartable } from "./checks.ts";
 import { VOTERS_MIN, votersOf } from "../common/quorum.ts";
 
-function defragJob(
-  session: Session,
-  { machines, access }: Inventory,
-  { commandFor }: RollingOptions,
-): Job<DefragAnswer> {
+function defragJob(session: Session, { machines, access }: Inventory): Job<DefragAnswer> {
   const otherWay = [
     sentence(`The online defragmentation stops nothing. Run it ${access.laterLocation}:`),
     commandLine(access.text("defrag", "--cluster")),
@@ -23,7 +19,6 @@ function defragJob(
     beforeStop: requireRestartable,
     afterFailure: "start",
     otherWay,
-    commandFor,
 
     async require(view) {
       if (view.alarms.some(({ alarm }) => alarm === "NOSPACE")) {
@@ -64,5 +59,5 @@ function defragJob(
 export async function defragmentCluster(session: Session, options: RollingOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const inventory = await connectHosts(session, options);
-  return new Rolling(session, inventory, defragJob(session, inventory, options), options.pauseMs).run();
+  return new Rolling(session, inventory, defragJob(session, inventory), options).run();
 }

@@ -24,6 +24,7 @@ import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf, memberOf } from "../common/members.ts";
 import { haveUnknownLinks, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
+import type { Invocation } from "../common/invocation.ts";
 
 /** For the links of the last member, and for an election. */
 const SETTLE_WAIT_MS = 30_000;
@@ -32,7 +33,6 @@ export const UNCHANGED = sentence("This run has stopped nothing.");
 
 export interface RollingOptions extends HostOptions {
   readonly pauseMs: number;
-  commandFor(machines: readonly Machine[]): string[];
 }
 
 export interface Job<Work> {
@@ -42,8 +42,6 @@ export interface Job<Work> {
   readonly notice?: string;
   /** How to do the job without a stop. */
   readonly otherWay?: Report;
-  /** Returns the command line for these hosts. */
-  commandFor(machines: readonly Machine[]): string[];
   /** Makes the job's own checks before the question. */
   require?(view: View): Promise<void>;
   /** Checks the next start, for all before the question, and again before each stop. Returns warnings. */
@@ -81,13 +79,15 @@ export class Rolling<Work> {
   #inventory: Inventory;
   readonly #job: Job<Work>;
   readonly #pauseMs: number;
+  readonly #invocation: Invocation;
   /** By address: the state of each host that this run has touched. */
   readonly #states = new Map<string, Report>();
   readonly #done = new Map<string, ReturnType<typeof hostJson>>();
   #members: readonly Pick<MemberView, "id" | "name">[] = [];
   #hasHadLeader = false;
 
-  constructor(session: Session, inventory: Inventory, job: Job<Work>, pauseMs: number) {
+  constructor(session: Session, inventory: Inventory, job: Job<Work>, { pauseMs, invocation }: RollingOptions) {
+    this.#invocation = invocation;
     this.#session = session;
     this.#inventory = inventory;
     this.#job = job;
@@ -321,7 +321,10 @@ export class Rolling<Work> {
     this.#session.stateOnFailure = [
       [...this.#states.values()],
       untouched.length > 0 && sentence(`Not touched: ${untouched.map((each) => each.address).join(", ")}.`),
-      left.length > 0 && [sentence("When the cause is fixed, go on with:"), commandLine(this.#job.commandFor(left))],
+      left.length > 0 && [
+        sentence("When the cause is fixed, go on with:"),
+        commandLine(this.#invocation.with({ hosts: left })),
+      ],
     ];
   }
 }

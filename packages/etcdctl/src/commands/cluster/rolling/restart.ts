@@ -103,7 +103,7 @@ async function unknownAmong({ host, settings }: Machine, changes: readonly Chang
 }
 
 function restartJob(session: Session, { machines, access }: Inventory, options: RestartOptions): Job<Machine> {
-  const { run, reboots, commandFor } = options;
+  const { run, reboots, invocation } = options;
   const note = machines.find(({ runner }) => runner.notes)?.runner.notes?.reboot;
   let mayHaveChanges = false;
 
@@ -129,9 +129,8 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
     ...(reboots && {
       notice: `Each host reboots, which stops all its programs, and not only etcd. ${note ? `${note} ` : ""}`,
     }),
-    commandFor,
     describe: pendingReport,
-    require: async () => (reboots ? requireSafeReboot(machines, commandFor) : undefined),
+    require: async () => (reboots ? requireSafeReboot(machines, (hosts) => invocation.with({ hosts })) : undefined),
     beforeStop: run === "" ? requireRestartable : async () => undefined,
     afterFailure: run === "" ? "start" : "leave stopped",
     remark: () =>
@@ -181,5 +180,5 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
 export async function restartCluster(session: Session, options: RestartOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const inventory = await connectHosts(session, options);
-  return new Rolling(session, inventory, restartJob(session, inventory, options), options.pauseMs).run();
+  return new Rolling(session, inventory, restartJob(session, inventory, options), options).run();
 }
