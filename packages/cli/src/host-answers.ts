@@ -76,7 +76,7 @@ export interface MemberState {
 /** Each continues a sentence that names the member. */
 export const MEMBER_STATES = {
   old: "will be replaced, and its old data is kept",
-  none: "HAS NO MEMBER: go on only if this disk is new, and etcd uses this directory",
+  none: "HAS NO MEMBER: continue only if this disk is new, and etcd uses this directory",
   restored: "is restored already",
   served: "is restored already",
 } as const;

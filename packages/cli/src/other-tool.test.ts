@@ -15,5 +15,10 @@ test.each([
   ["ctl", "gte k", undefined],
 ] as const)("etcd%s %s is corrected to %s", (tool, line, expected) => {
   const argv = line.split(" ");
-  expect(otherToolAdvice(tool, argv, argv[0])).toBe(expected ? `Run this instead: ${expected}\n` : "");
+  expect(otherToolAdvice(tool, argv, argv[0]).split("\n")[0]).toBe(expected ? `Run this instead: ${expected}` : "");
+});
+
+test("etcdctl restore FILE also names the restore of all members", () => {
+  expect(otherToolAdvice("ctl", ["restore", "a.db"], "restore")).toContain("etcdctl cluster restore");
+  expect(otherToolAdvice("utl", ["restore", "a.db"], "restore")).not.toContain("cluster");
 });

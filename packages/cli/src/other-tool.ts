@@ -74,5 +74,9 @@ export function otherToolAdvice(tool: "ctl" | "utl", argv: readonly string[], na
   const at = argv.indexOf(name ?? "");
   if (name === undefined || at < 0) return "";
   const words = (tool === "ctl" ? forEtcdctl : forEtcdutl)(argv.slice(0, at), name, argv.slice(at + 1));
-  return words ? `Run this instead: ${shellCommand(withoutPasswords(words))}\n` : "";
+  if (!words) return "";
+  const isFileRestore = tool === "ctl" && name === "restore" && words[0] === "etcdutl";
+  const allMembers =
+    "That restores one data directory. To restore all members over SSH, see `etcdctl cluster restore --help`.\n";
+  return `Run this instead: ${shellCommand(withoutPasswords(words))}\n${isFileRestore ? allMembers : ""}`;
 }

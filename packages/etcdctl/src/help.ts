@@ -22,6 +22,8 @@ export const ending = {
     "etcdctl snapshot save backup.db",
     "etcdctl defrag --cluster --when='free > 30%'",
     "etcdctl doctor",
+    "etcdctl cluster doctor 10.0.0.1 10.0.0.2 10.0.0.3",
+    "etcdctl cluster restore backup.db 10.0.0.1 10.0.0.2 10.0.0.3",
     "etcdctl ls /",
     "etcdctl deletions --from=backup.db",
     "etcdctl backup run /backup/etcd",
@@ -30,7 +32,7 @@ export const ending = {
     "etcdctl user add alice",
     "etcdctl lock nightly -- ./job.sh",
   ],
-  hint: "For snapshots and the files of a stopped member: etcdutl help",
+  hint: "For snapshot files and the data directory of a stopped member: etcdutl help",
 };
 
 export async function printHelp(io: Io, command: EtcdctlCommand): Promise<void> {

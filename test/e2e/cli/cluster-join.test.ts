@@ -38,7 +38,7 @@ describe.runIf(process.platform === "linux")("cluster join", () => {
     const { code, stdout, stderr } = await join();
     expect([code, stdout], stderr).toEqual([
       0,
-      expect.stringMatching(/1. enable etcd\n2. promote m3.*is a voter, and serves/s),
+      expect.stringMatching(/1. enable etcd\n2. promote m3.*is a healthy voter/s),
     ]);
 
     const [kept, ...more] = fs.readdirSync(dataDir).filter((name) => name.startsWith("member.replaced-"));
@@ -81,7 +81,7 @@ describe.runIf(process.platform === "linux")("cluster join", () => {
     // The missing file moves the requests to the host, whose etcdctl fails a promotion that names the follower.
     hosts.write("m3/no-etcdctl", `promote .*${slots[1]!.endpoint}`);
     const { code, stdout, stderr } = await hosts.etcdctl(["cluster", "join", "--cacert=missing.crt", "m3"]);
-    expect([code, stdout], stderr).toEqual([0, expect.stringContaining("is a voter, and serves")]);
+    expect([code, stdout], stderr).toEqual([0, expect.stringContaining("is a healthy voter")]);
   });
 
   it("leaves a learner unpromoted that does not answer at its peer URL", SLOW, async () => {

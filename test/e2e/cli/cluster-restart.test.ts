@@ -13,7 +13,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
   let followers: Slot[];
   const restart = (words: readonly string[], options?: RunOptions): Promise<Ended> =>
     hosts.etcdctl(["cluster", "restart", "--pause=0s", ...words], options);
-  const advised = ({ stderr }: Ended): string => /go on with:\n {2}(.*)/.exec(stderr)?.[1] ?? "";
+  const advised = ({ stderr }: Ended): string => /resume with:\n {2}(.*)/.exec(stderr)?.[1] ?? "";
 
   beforeAll(async () => {
     hosts = await StandInHosts.start(3);
@@ -30,7 +30,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     const command = `echo "it's $STAND_IN_STATE"; test -e ${hosts.path("fixed")} || exit 255`;
     const failed = await restart(["--run", command, first!, second!]);
     expect(failed.stdout).toContain(`  it's ${hosts.path(first!)}\n`);
-    expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not touched: ${second}`, "s"));
+    expect(failed.stderr).toMatch(new RegExp(`exit code 255\n${first} is stopped.*Not restarted yet: ${second}`, "s"));
     expect([failed.code, hosts.events()]).toEqual([1, [`${first} stop etcd`]]);
 
     hosts.write("fixed", "");
@@ -39,7 +39,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
       0,
       [`${first} start etcd`, `${second} stop etcd`, `${second} start etcd`],
     ]);
-    expect(stdout).toContain(`${second} serves again. Its release and its settings are as before.`);
+    expect(stdout).toContain(`${second} is healthy again. Its release and its settings are as before.`);
   });
 
   it("does not start a member whose command has set force-new-cluster", async () => {
@@ -133,13 +133,13 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
       0,
       ["m4", "m4", leader.name, leader.name],
     ]);
-    expect(stdout).toContain("Transferring the leadership");
+    expect(stdout).toContain("Transferring leadership");
   });
 });
 
 it.runIf(process.platform === "linux")("cluster restart names the outage of a cluster of one", async () => {
   await using hosts = await StandInHosts.start(1);
   const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "m1"]);
-  expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Go on?");
+  expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Continue?");
   expect([code, hosts.events()]).toEqual([0, ["m1 stop etcd", "m1 start etcd"]]);
 });

@@ -61,7 +61,7 @@ function useHosts(count: number) {
     put: (key: string, value: string) => etcdctl(["put", key, value]),
     expectRefusal({ code, stderr }: Ended, error: RegExp): void {
       expect(stderr).toMatch(error);
-      expect(stderr).toMatch(/This run has stopped and restored nothing.\n$/);
+      expect(stderr).toMatch(/No member was stopped or restored.\n$/);
       expect([code, hosts.events(), leftovers()]).toEqual([1, [], []]);
     },
   };
@@ -79,7 +79,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
 
   it("stops nothing, and leaves no copy, after Ctrl-C at the question", async () => {
     const line = `exec 3<>${hosts().path("silent")}; exec etcdctl-ts cluster restore s.db ${hosts().operands().join(" ")} <&3`;
-    const options = { env: hosts().env, cwd: hosts().cluster.folder.path, interruptAt: /Go on\?.* \[y.N\] $/ };
+    const options = { env: hosts().env, cwd: hosts().cluster.folder.path, interruptAt: /Continue\?.* \[y.N\] $/ };
     const { code, stderr } = await runFile("sh", ["-c", `mkfifo ${hosts().path("silent")}; ${line}`], options);
     expect([code, hosts().events(), leftovers()], stderr).toEqual([130, [], []]);
   });
@@ -90,7 +90,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     const screen = new Terminal(words, hosts().env);
     try {
       await screen.answer("Password: ", "\x03");
-      await screen.waitFor("This run has stopped and restored nothing.");
+      await screen.waitFor("No member was stopped or restored.");
     } catch (error) {
       await screen.hangUp();
       throw error;
@@ -167,7 +167,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     expect(failed.stderr).toContain("The restore is not finished.");
     expect(hosts().events()).toEqual(["m1 stop flannel", "m1 stop api", "m1 stop etcd"]);
     fs.rmSync(hosts().path("m1/failing"));
-    expect((await restore(["--dry-run"])).stdout).toContain("goes on with the unfinished restore");
+    expect((await restore(["--dry-run"])).stdout).toContain("resumes the unfinished restore");
 
     await hosts().cluster.restart(hosts().cluster.slots[0]!);
     await put("color", "after the reboot");
@@ -208,7 +208,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       first.stderr.on("data", (piece) => {
         asked += piece;
       });
-      await until("the first run asks", async () => asked.includes("Go on?"));
+      await until("the first run asks", async () => asked.includes("Continue?"));
       const others = [restore(["--dry-run"]), hosts().etcdctl(["cluster", "defrag", ...hosts().operands()])];
       for (const { code, stderr } of await Promise.all(others))
         expect([code, stderr]).toEqual([1, expect.stringContaining("another cluster command is running on m1")]);
@@ -397,7 +397,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     expect(words.slice(0, 3)).toEqual([`--endpoints=${endpoint}`, "--user=root", "cluster"]);
 
     const printed = () => hosts().etcdctl(words, { env, stdin: "secret\n" });
-    expectRefusal(await printed(), /old voters that still answer: m2 at http/);
+    expectRefusal(await printed(), /old voters that are still running: m2 at http/);
     await hosts().cluster.slots[1]!.member!.stop();
     expect(await printed()).toMatchObject({ code: 0 });
   });
@@ -456,6 +456,6 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     runPatroni("m1", { timeline: 1, store: "consul" });
     const result = await restore([], { stdin: "" });
     expect(result.stdout).toContain("patroni@17-main keeps running");
-    expectRefusal(result, /Is Patroni stopped on m2\? Go on\?/);
+    expectRefusal(result, /Is Patroni stopped on m2\? Continue\?/);
   });
 });

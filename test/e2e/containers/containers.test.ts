@@ -150,7 +150,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
       await eventually("kubectl get pod etcd-2 -o 'jsonpath={..waiting.reason}' | grep InvalidImageName");
       expect(await sh("pgrep -fc '^etcd --name=etcd-2' || true")).toBe("0\n");
 
-      expect(await sh(command)).toContain("is a voter, and serves");
+      expect(await sh(command)).toContain("is a healthy voter");
       expect(await valueAt("127.0.1.12:2379")).toBe("joined");
       await sh("kubectl delete statefulset etcd --cascade=foreground");
     });

@@ -143,7 +143,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     await on("b", "systemctl stop etcd");
     const result = await sh(indentedScript(PAGE, /cluster restore/), "y\n");
     expect(result.stdout).toMatch(/10.0.0.1: member a in \/var\/lib\/etcd HAS NO MEMBER/);
-    expect(indentedScript(PAGE, /Go on\?/)).toContain(result.stderr.trim());
+    expect(indentedScript(PAGE, /Continue\?/)).toContain(result.stderr.trim());
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
 
@@ -203,7 +203,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     const defrag = `etcdctl-ts cluster defrag /var/lib/etcd ${ALL}`;
     await sh(`mkfifo answer; (${defrag} <>answer & echo $! >pid; wait $!; echo "exit $?") &>first.log &`);
     const log = (): string => fs.readFileSync(`${site.folder}/first.log`, "utf8");
-    await until("the first run asks", async () => log().includes("Go on?"));
+    await until("the first run asks", async () => log().includes("Continue?"));
     expect((await sh(`${defrag} --dry-run`)).stderr).toContain("another cluster command is running on 10.0.0.1");
 
     await sh("kill -STOP $(cat pid)");
@@ -244,7 +244,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
 
     const declined = await restore(words, `${SUDO_PASSWORD}\nn\n`);
     expect(declined.stdout).toMatch(/unfinished restore of \d{4}-\S+, and /);
-    expect(declined.stderr).toMatch(/may be half restored.\n$/);
+    expect(declined.stderr).toMatch(/may be partly restored.\n$/);
     await expectRestored(await restore(words, answers));
     expect(site.events().slice(2)).toEqual(["b start etcd", "c start etcd"]);
     expect(await colors()).toEqual(["newest", "newest", "newest"]);

@@ -16,7 +16,7 @@ const NEXT_LOOK_MS = 200;
 export interface ViewRequest {
   /** Asked in addition to the endpoints. */
   readonly more?: readonly string[] | undefined;
-  /** The ID of a member that has no say in which cluster is meant, unless no other answers. */
+  /** The ID of a member to ignore when choosing the cluster, unless no other answers. */
   readonly apart?: string | undefined;
   /** Also reads the links and the quotas, which takes up to four seconds. */
   readonly withMetrics?: boolean | undefined;
@@ -43,7 +43,7 @@ export interface MemberRecord extends Pick<Member, "name" | "isLearner" | "peerU
 
 export interface MemberView extends MemberRecord {
   readonly status?: MemberStatus | undefined;
-  /** Why it has no status. */
+  /** Why it has not reported its status. */
   readonly silence?: string | undefined;
 }
 
@@ -140,7 +140,7 @@ class StatusClient implements AsyncDisposable {
   }
 }
 
-/** Returns the voter that knows best, in the cluster that most answers come from. */
+/** Returns the voter with the most current member list, in the cluster that most answers come from. */
 function referenceAmong(replies: readonly MemberReply[], apart: string | undefined): MemberReply | undefined {
   const others = replies.filter((each) => idOf(each) !== apart);
   const counted = others.length > 0 ? others : replies;

@@ -140,5 +140,7 @@ export async function markControlPlane(session: Session, machine: Machine): Prom
     const result = await admin(...step, "--overwrite");
     if (result.code !== 0) return byHand(result);
   }
-  return sentence(`The snapshot lacks the node ${name}, so it has got its role${needsTaint ? " and taint" : ""} back.`);
+  return sentence(
+    `The snapshot lacks the node ${name}, so its role${needsTaint ? " and taint were" : " was"} set again.`,
+  );
 }

@@ -103,7 +103,7 @@ async function loginOf({ flags, io }: CommandContext, signal: AbortSignal): Prom
   return login ? { ETCDCTL_USER: `${login.username}:${login.password}` } : {};
 }
 
-/** Returns the files with which root on the host may get in, the most fitting first. */
+/** Returns the files with which root on the host may connect, the most likely first. */
 function certificatesOn({ settings, runner }: Machine, { flags }: CommandContext): TlsPaths[] {
   const each = (fileOf: (flag: string) => string): TlsPaths => ({
     caFile: fileOf("cacert"),
@@ -132,11 +132,11 @@ export class ClusterAccess {
   /** Those of the members, as far as the hosts know them. */
   #known: readonly string[];
   #route: Route;
-  /** Client URLs that members have got during this run. They are asked from any place. */
+  /** Client URLs that members have got during this run. They are asked by any route. */
   readonly newUrls = new Set<string>();
-  /** Whether any member has answered at the place. */
+  /** Whether any member has answered by the route. */
   hasRoute = false;
-  /** The ID of the leader when this checker has settled. */
+  /** The ID of the leader when the route was chosen. */
   earlierLeader: string | undefined;
 
   private constructor(session: Session, machines: readonly Machine[], login: Variables, given: readonly string[]) {
@@ -176,13 +176,13 @@ export class ClusterAccess {
     return this.endpoints === this.#given.join();
   }
 
-  /** Returns the command as the operator would type it in that place. */
+  /** Returns the command as the operator would type it at that location. */
   readonly text = (...args: string[]): string => this.#route.text(args);
 
   /** @param args flags have the form `--NAME=VALUE` */
   readonly run = (...args: string[]): Promise<Result> => this.#route.run(args);
 
-  /** @param machine must be the only one of this checker */
+  /** @param machine must be the only one of this object */
   store(args: readonly string[], machine: Machine, file: string): Promise<Result> {
     return this.#route.store(args, machine, file);
   }
@@ -197,12 +197,12 @@ export class ClusterAccess {
     return askAgent(run, { verb: "view", failure }, { ...request, more: [...route.more, ...this.newUrls] });
   }
 
-  /** Returns a checker with the same login for other hosts. */
+  /** Returns the access for other hosts, with the same login. */
   for(machines: readonly Machine[]): ClusterAccess {
     return new ClusterAccess(this.#session, machines, this.#login, this.#given);
   }
 
-  /** Returns undefined if the question itself fails there. */
+  /** Returns undefined if the call itself fails by that route. */
   async #viewAt(route: Route, urls: readonly string[]): Promise<View | undefined> {
     const run = (...args: string[]): Promise<Result> => route.run([`--endpoints=${urls}`, ...args]);
     const view = urls.length > 0 ? await orHostError(askAgent(run, { verb: "view", failure: "" }, {})) : undefined;
@@ -222,7 +222,7 @@ export class ClusterAccess {
     return urls.filter((_, i) => errors[i] === null);
   }
 
-  /** Returns the cluster as one member sees it. All places ask at once, because a silent member costs each a timeout. */
+  /** Returns the cluster as one member sees it. All routes are tried at once, because a member that does not answer costs each a timeout. */
   async viewOf(machine: Machine): Promise<View | undefined> {
     const { data, running } = machine;
     const member = data.members.find(({ id }) => id === data.member?.id);
@@ -241,7 +241,7 @@ export class ClusterAccess {
     return views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ?? views[0];
   }
 
-  /** Moves to the first place at which all members answer, or else to the one at which most do. */
+  /** Chooses the first route by which all members answer, or else the one by which most do. */
   async chooseRoute(request: ViewRequest = {}): Promise<void> {
     const stopped = this.#machines.filter(({ data }) => !data.isRunning).length;
     let best = 0;
@@ -288,7 +288,7 @@ export class ClusterAccess {
   }
 
   #routes(): Route[] {
-    // Its commands are printed, and must still work when the tools that were brought along are gone.
+    // Its commands are printed, and must still work when the uploaded tools are gone.
     const rank = ({ tools, settings }: Machine): number => 2 * Number(!settings.isKnown) + Number(tools.isUploaded);
     const [machine] = this.#machines.toSorted((a, b) => rank(a) - rank(b));
     if (!machine) return [this.#here()];

@@ -19,6 +19,7 @@ export const NO_MANIFEST = new Settings({
   entries: {},
   ofEtcdctl: {},
   doubt: `${ETCD_MANIFEST} is missing`,
+  isMissing: true,
 });
 
 /** What an earlier run has found out about a host. No process shows it once etcd has stopped. */
@@ -132,23 +133,26 @@ async function findApiServers(scan: HostScan, runner: Runner): Promise<ApiServer
   return found.flatMap((settings) => (settings ? { settings, isStacked: false } : []));
 }
 
-export function warningsAbout({ address, runner: { unit }, settings }: Machine): string[] {
+/** Returns the warnings about etcd's settings, for a command that enables the unit itself. */
+export function settingsWarnings({ address, settings }: Machine): string[] {
   const warnings: string[] = [];
-  if (settings.doubt === NO_MANIFEST.doubt)
+  if (settings.found.isMissing)
     warnings.push(`${address} has no ${ETCD_MANIFEST}. Put it back, or etcd will not start.`);
   else if (settings.doubt) warnings.push(`the settings of etcd's next start are unknown, because ${settings.doubt}.`);
   for (const file of settings.found.rivals ?? [])
     warnings.push(
       `${file} describes the same pod as etcd.yaml, and the kubelet may start either. Move it out of that directory.`,
     );
-  if (!unit.isEnabled)
-    warnings.push(
-      `${unit.name} is not enabled. Run systemctl enable ${unit.name} afterwards, or a reboot loses this member.`,
-    );
   return warnings;
 }
 
-/** Fetches ahead what the choices above usually ask for. */
+export function warningsAbout(machine: Machine): string[] {
+  const { name, isEnabled } = machine.runner.unit;
+  const disabled = `${name} is not enabled. Run systemctl enable ${name} afterwards, or a reboot loses this member.`;
+  return [...settingsWarnings(machine), ...(isEnabled ? [] : [disabled])];
+}
+
+/** Reads, in a few calls, the facts that the functions above usually need. */
 async function scanHost(
   { address, dataDir }: Operand,
   at: HostWithTools,
@@ -173,7 +177,7 @@ async function scanHost(
   return { ...at, ...processes, address, pod, unit, isNamed, etcdServices, apiServices, read };
 }
 
-/** Only the host can tell whether another path leads to the same directory. */
+/** Marks the process that has the data directory open. Only the host can tell whether two paths are one directory. */
 async function withHolder(scan: HostScan, dataDir: string): Promise<HostScan> {
   if (scan.members.some((each) => each.dataDir !== dataDir))
     return { ...scan, ...(await askHost(scan, "processes", { dataDir })) };

@@ -30,6 +30,6 @@ export async function requireFreeSpace(
   throw new HostError(
     `${host.address}:${directory} has ${humanBytes(freeBytes)} free, but ${copy.title} takes ${humanBytes(copy.bytes)}, ` +
       `and must leave ${humanBytes(RESERVED_BYTES)} for a running etcd`,
-    sentence("Make room there, or mount another disk on that directory."),
+    sentence("Free disk space there, or mount another disk on that directory."),
   );
 }

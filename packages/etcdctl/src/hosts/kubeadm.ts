@@ -25,7 +25,9 @@ const listing = (names: readonly string[]): string[] => [
 export async function listEtcd(host: Host): Promise<string[]> {
   const listed = await host.run(listing(["etcd"]));
   if (listed.code === 0) return linesOf(listed.stdout);
-  const advice = sentence("It stops the control plane's containers. If it is missing, install the package cri-tools.");
+  const advice = sentence(
+    "This command needs it to stop the control plane's containers. If it is missing, install the package cri-tools.",
+  );
   throw new HostError(`root cannot run crictl on ${host.address}`, errorsOf(listed), advice);
 }
 
@@ -78,7 +80,7 @@ export const kubeadmRunner = (kubelet: Unit): Runner => ({
       'kubeadm token create --print-join-command --certificate-key "$(kubeadm init phase upload-certs --upload-certs | tail -n 1)"',
     ),
     sentence(
-      "Run the printed `kubeadm join` on the new node. First give it the API server's other files, such as its encryption configuration, " +
+      "Run the printed `kubeadm join` on the new node. First copy the API server's other files to it, such as its encryption configuration, " +
         "and put any flags that were added to the manifests by hand into the ConfigMap kubeadm-config.",
     ),
   ],

@@ -1,4 +1,4 @@
-// Will a member start again? "It runs" does not tell: etcd keeps its connections, and reads its settings only once.
+// Checks that a member would start again. A running one may not: etcd keeps its connections, and reads its settings once.
 import { commandLine, type Report, shellCommand } from "@etcd-ts/cli";
 import { minorOf } from "../members/members.ts";
 import { askHost } from "../agent/ask.ts";
@@ -12,7 +12,7 @@ import { readSettings } from "./settings.ts";
 import { errorsOf, onAll } from "./steps.ts";
 import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
 
-/** The member would remove all others from the cluster. */
+/** Reports force-new-cluster, with which the member would remove all others from the cluster. */
 export function checkForceNewCluster(
   { address, settings }: Pick<Machine, "address" | "settings">,
   isOfLastStart = false,
@@ -108,7 +108,7 @@ export interface Starter {
 }
 
 /**
- * Returns what the hosts' own files hold against their start.
+ * Returns the problems in the hosts' settings and certificates that would prevent their start.
  * @param starters those that start together, so that each meets the others with the files that they have now
  */
 export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Obstacle[]> {

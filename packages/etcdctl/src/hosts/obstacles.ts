@@ -13,9 +13,9 @@ export interface Obstacle {
   readonly weight: "certain" | "danger" | "doubt";
 }
 
-const WOULD_NOT_START = "etcd would not return at its next start";
+const WOULD_NOT_START = "etcd would fail at its next start";
 
-/** A member that serves has most to lose. A restore has least, because its cluster is given up. */
+/** The checks are strictest for a running member, and most lenient for a restore, whose cluster is replaced anyway. */
 const SITUATIONS = {
   running: { refuses: ["certain", "danger", "doubt"], verdict: WOULD_NOT_START },
   stopped: { refuses: ["certain", "danger"], verdict: WOULD_NOT_START },

@@ -30,6 +30,8 @@ export interface SettingsAnswer {
   readonly doubt?: string | undefined;
   /** The doubt is a file that the program could not read either. */
   readonly isUnreadable?: boolean | undefined;
+  /** The doubt is a manifest that does not exist. */
+  readonly isMissing?: boolean | undefined;
   readonly configChangedMs?: number | undefined;
   /** Of a pod: the directories of the host that it mounts, and the other manifests of its name. */
   readonly hostPaths?: readonly string[] | undefined;

@@ -76,7 +76,7 @@ function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" |
   if (closed)
     return {
       text: `etcd's user cannot read ${address}:${closed}.`,
-      fix: "Give it to that user with chown.",
+      fix: "Make that user its owner with chown.",
       isOfAccess: true,
     };
 

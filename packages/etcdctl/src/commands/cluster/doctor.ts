@@ -37,7 +37,11 @@ interface Finding {
   readonly causes: readonly Cause[];
 }
 
-const causeOf = ({ message, details }: HostError): Cause => ({ text: `${message}.`, details, effect: "blocked" });
+const causeOf = ({ message, details }: HostError): Cause => ({
+  text: `Error: ${message}.`,
+  details,
+  effect: "blocked",
+});
 
 /** Needs nothing on the host but its shell. */
 async function diskAndLog(
@@ -168,7 +172,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, invoca
     if (failure)
       return {
         row: { host: operand.address, state: "unreachable" },
-        causes: [{ text: `${failure.message}.`, details: failure.details }],
+        causes: [{ text: `Error: ${failure.message}.`, details: failure.details }],
       };
     const at = reached.findIndex((each) => each.operand === operand);
     const seen = outage.hosts.find(({ machine }) => machine === examined[at]);
@@ -210,7 +214,7 @@ export async function diagnoseCluster(session: Session, { operands, unit, invoca
     text: [
       hostsTable(rows),
       causes.length + notes.length > 0 && blankLine,
-      causes.map(({ text, details }) => [sentence(text.replace(/^cannot /, "Cannot "), { lead: "- " }), details]),
+      causes.map(({ text, details }) => [sentence(text, { lead: "- " }), details]),
       notes.map((text) => warning(text)),
       blankLine,
       stepsReport(next.parts),

@@ -31,6 +31,8 @@ export const defrag = () =>
       "With these flags, an etcd leader transfers leadership before a long turn, so",
       "that leases can be renewed. It stays the leader if a lease has a TTL of over",
       "5 minutes, because a new leader restarts every TTL.",
+      "This command needs only endpoints. If clients must not wait for a member, use",
+      "`etcdctl cluster defrag`, which stops each member in turn over SSH.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )

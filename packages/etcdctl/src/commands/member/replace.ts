@@ -28,13 +28,14 @@ export const memberReplace = () =>
   command("replace", "<memberID or name> [options]")
     .prints("report")
     .longJob()
-    .summary("Replace a failed member")
+    .summary("Replace a failed member in the member list")
     .descriptionLines(
       "Removes the member and adds a new one, by default with the same name and",
       "peer URLs. Refuses if the other members would have no quorum, or if etcd",
       "would refuse the new member. Start the new member with the printed",
       "settings and an empty data directory. Without a terminal, a healthy voter",
-      "is replaced only with --yes.",
+      "is replaced only with --yes. This command needs only endpoints. With SSH or",
+      "kubectl, use `etcdctl cluster join`, which also sets up and starts the member.",
     )
     .examples(
       "etcdctl member list",

@@ -1,4 +1,4 @@
-// How each cluster command begins: it logs in, locks and examines the hosts, and finds a way to the cluster.
+// The first steps of each cluster command: it logs in, locks and examines the hosts, and finds a route to the cluster.
 import { commandLine, sentence } from "@etcd-ts/cli";
 import { OtherDirectoryError } from "../../../hosts/owner.ts";
 import { HostError } from "../../../hosts/steps.ts";
@@ -22,11 +22,11 @@ export interface Inventory {
 }
 
 export interface ConnectHooks {
-  /** Runs before anything is copied to the hosts. Returns the units that an earlier run has noted. */
+  /** Runs before anything is copied to the hosts. Returns the units that an earlier run has recorded. */
   afterLogin?(hosts: readonly Host[]): Promise<readonly StoppedUnits[]>;
   /** Throws with advice for hosts that are lost. Returns those to work on. Without it, each failed login ends the command. */
   requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
-  /** The cluster is not expected to answer, so no time is spent on finding a way to it. */
+  /** The cluster is not expected to answer, so no time is spent on finding a route to it. */
   readonly isDown?: boolean;
 }
 

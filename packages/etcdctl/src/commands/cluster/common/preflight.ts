@@ -12,7 +12,9 @@ export function requireKubectl(machines: readonly Machine[]): void {
   if (!unasked) return;
   throw new HostError(
     `root cannot run kubectl on ${unasked.address}`,
-    sentence("It tells when the next API server may stop. If it is missing, install the package kubectl."),
+    sentence(
+      "This command needs it to check that each API server is ready before it stops the next one. If it is missing, install the package kubectl.",
+    ),
   );
 }
 

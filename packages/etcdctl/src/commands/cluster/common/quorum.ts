@@ -1,4 +1,4 @@
-// Can the cluster spare a member? And which go first, if it has no quorum to keep?
+// Whether the cluster keeps its quorum without a member, and which members to start if it has no quorum.
 import { quorumOf } from "../../../members/members.ts";
 import type { MemberView, View } from "../../../agent/view.ts";
 
@@ -10,7 +10,7 @@ export const votersOf = ({ members }: Pick<View, "members">): MemberView[] =>
   members.filter(({ isLearner }) => !isLearner);
 export const serves = ({ status }: MemberView): boolean => status?.leader !== undefined;
 
-/** Returns undefined if the metrics of neither tell. */
+/** Returns undefined if the metrics of neither member show its connections. */
 function areLinked(a: MemberView, b: MemberView): boolean | undefined {
   const told = [a.status?.peers?.includes(b.id), b.status?.peers?.includes(a.id)];
   return told.includes(true) || (told.includes(false) ? false : undefined);
@@ -22,7 +22,9 @@ export const isConnected = (view: View, member: MemberView): boolean =>
 function stateText(view: View, voter: MemberView): string | undefined {
   const title = `voter ${titleOf(voter)}`;
   if (!voter.status) {
-    const advice = isConnected(view, voter) ? ". It runs, so add its own address to --endpoints" : "";
+    const advice = isConnected(view, voter)
+      ? ". Its peers are connected to it, so add its own client URL to --endpoints"
+      : "";
     return `${title} ${voter.silence}${advice}`;
   }
   if (!serves(voter)) return `${title} has no leader`;
@@ -35,7 +37,7 @@ export function reasonsNotToStop(view: View, member: MemberView): string[] {
   const voters = votersOf(view);
   const others = voters.filter(({ id }) => id !== member.id);
   const sound = others.filter((voter) => stateText(view, voter) === undefined);
-  // A member that is out already is missed by nobody, if the sound ones are a quorum by themselves.
+  // Stopping a member that is already down is safe if the healthy voters form a quorum.
   const isOut = !serves(member) && sound.length >= quorumOf(voters.length);
   const states = isOut ? [] : others.flatMap((voter) => stateText(view, voter) ?? []);
 
@@ -67,7 +69,7 @@ export interface Listed {
 }
 
 /**
- * Returns the listed members to start together, when no member that answers has a leader. A silent process may be part of
+ * Returns the listed members to start together, when no member that answers has a leader. A process that does not answer may be part of
  * a quorum that is only out of reach, so it is among them only if the others leave too few for one.
  */
 export function groupWithoutQuorum<Each extends Listed>(

@@ -30,7 +30,7 @@ export interface StoppedUnits extends SavedHostFacts {
   readonly held: readonly string[];
 }
 
-/** Without it, a repeated run would discard the writes that a restored majority has accepted. */
+/** The plan of an unfinished restore. Without it, a repeated run would discard the writes that a restored majority has accepted. */
 export interface SavedPlan {
   /** A plan belongs to one snapshot and one set of flags. */
   readonly key: string;
@@ -151,7 +151,7 @@ export const readRecovery = async (host: Host): Promise<Recovery | undefined> =>
 /** Neither a lost connection nor a power cut leaves half a file. */
 export async function saveState(host: Host, file: string, kept: SavedPlan | Recovery): Promise<void> {
   const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
-  await host.must(shell(program, file, WORK, JSON.stringify(kept)), "cannot keep the plan");
+  await host.must(shell(program, file, WORK, JSON.stringify(kept)), "cannot save the plan");
 }
 
 export async function removeState(host: Host, file = PLAN): Promise<void> {

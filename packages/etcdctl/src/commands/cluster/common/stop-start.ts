@@ -1,4 +1,4 @@
-// Starts a member, and waits until it is back.
+// Stops and starts a member, and waits until it is healthy.
 import { commandLine, type Report, sentence, shellCommand, terminalText } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { awaitApiServer, hasApiServer } from "../../../hosts/api-server.ts";
@@ -114,7 +114,7 @@ export async function awaitServing(
   await awaitWhileRunning(session, started, async () => {
     if (!access.hasRoute) await access.chooseRoute();
     const view = await orHostError(access.view());
-    if (view instanceof HostError) return `is not seen, because this command ${view.message}`;
+    if (view instanceof HostError) return `cannot be checked, because this command ${view.message}`;
     onView(view);
     member = view.members.find(({ id }) => id === started.id);
     if (!member?.status) return member?.silence ?? `does not answer ${access.location}`;

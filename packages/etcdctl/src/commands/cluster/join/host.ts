@@ -5,7 +5,7 @@ import { askHost } from "../../../agent/ask.ts";
 import type { MemberView } from "../../../agent/view.ts";
 import { etcdUrlsInKubernetes } from "../../../hosts/api-server.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
-import { warningsAbout } from "../../../hosts/examine.ts";
+import { settingsWarnings } from "../../../hosts/examine.ts";
 import { answerOf, type Result } from "../../../hosts/execute.ts";
 import { chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
 import { editedUnit, failedHandshakes, obstaclesInFiles } from "../../../hosts/next-start.ts";
@@ -72,14 +72,14 @@ export class HostTarget implements JoinTarget {
       stop: `stop ${[title, ...namesOf(this.#target.dependents)].join(", ")} on ${machine.address}`,
       start: `start ${unit.name}`,
       beforePromotion: unit.isEnabled ? [] : [`enable ${unit.name}`],
-      warnings: warningsAbout(machine).filter((text) => !text.includes("is not enabled")),
+      warnings: settingsWarnings(machine),
     };
   }
 
   async obstacles({ peerUrls }: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]> {
     const machine = this.#machine;
     if (await readPlan(machine.host))
-      throw new HostError(`a restore has left its plan on ${machine.address}`, sentence("Finish that restore first."));
+      throw new HostError(`a restore is unfinished on ${machine.address}`, sentence("Finish that restore first."));
 
     const inFiles = await obstaclesInFiles([{ machine, peerUrls }]);
     return inFiles.length > 0 ? inFiles : failedHandshakes(machine, peers);

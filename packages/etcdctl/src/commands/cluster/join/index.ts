@@ -21,7 +21,7 @@ import type { Examined, JoinTarget, StepTexts } from "./target.ts";
 import { awaitServing, awaitWhileRunning, type Watched } from "../common/stop-start.ts";
 import { titleOf } from "../common/quorum.ts";
 
-const UNCHANGED = sentence("This run has changed nothing.");
+const UNCHANGED = sentence("Nothing was changed.");
 /** A snapshot is of no use if the leader or the members change while it is taken. */
 const SNAPSHOT_ATTEMPTS_MAX = 3;
 
@@ -65,7 +65,7 @@ class Join {
     const request = { endpoints, oldId: old?.id, name, urls: peerUrls.join(), upTo };
     return this.#target.access.ask(
       "admit",
-      `the cluster ${upTo === "addition" ? "has not taken" : "cannot take"} the member ${name}`,
+      `the cluster ${upTo === "addition" ? "has not added" : "cannot add"} the member ${name}`,
       request,
     );
   }
@@ -114,7 +114,7 @@ class Join {
   }
 
   #setState(text: string): void {
-    this.#session.stateOnFailure = sentence(`${text} To go on, run the same command again.`);
+    this.#session.stateOnFailure = sentence(`${text} To resume, run the same command again.`);
   }
 
   /** Stops the member, and puts a learner in its place. */
@@ -122,7 +122,7 @@ class Join {
     const session = this.#session;
     const target = this.#target;
     const { address } = this.#decision.candidate;
-    // While the question waited, this member may have returned, and another may have failed.
+    // While the prompt waited, this member may have returned, and another may have failed.
     if (!session.isUnattended) await this.#admit("checks");
     const change = this.#decision.plan.old ? "its old member may be removed" : "a learner may be added";
     this.#setState(`etcd on ${address} may be stopped, and ${change}.`);
@@ -205,7 +205,7 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
   const { address } = candidate;
   const facts = { ...target.place, member: plan.name };
   if (plan.step === "nothing") {
-    const text = sentence(`${plan.name} on ${address} is a voter of the cluster already, and serves.`);
+    const text = sentence(`${plan.name} on ${address} is a healthy voter already.`);
     return { text, json: { ...facts, id: plan.old?.id, isChanged: false } };
   }
 
@@ -230,14 +230,14 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
   );
   if (session.isDryRun)
     return { text: [UNCHANGED, await target.leftBehind?.()], json: { dryRun: true, ...facts, steps } };
-  await session.confirm("Go on?");
+  await session.confirm("Continue?");
   await target.requireExclusive();
 
   const { id, removedId, keptDir } = await join.run();
   const alarms = [...new Set(view.alarms.map(({ alarm }) => alarm))];
   return {
     text: [
-      sentence(`${plan.name} on ${address} is a voter, and serves.`),
+      sentence(`${plan.name} on ${address} is a healthy voter.`),
       alarms.map((alarm) =>
         sentence(`The alarm ${alarm} is still raised. \`etcdctl doctor --hashes\` says whether to disarm it.`),
       ),

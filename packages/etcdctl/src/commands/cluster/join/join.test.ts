@@ -46,7 +46,7 @@ it.each<[string, () => unknown, RegExp]>([
   ["its quota is smaller", () => Object.assign(host.flags, { "quota-backend-bytes": "10" }), /has a quota of/],
   ["its release is older", () => Object.assign(host, { version: "3.4.16" }), /Install that version/],
   ["it cannot reach a peer", () => host.cutFrom.add("b"), /a cannot connect to b/],
-  ["the copy would fill its disk", () => Object.assign(host, { freeKb: 1000 }), /Make room/],
+  ["the copy would fill its disk", () => Object.assign(host, { freeKb: 1000 }), /Free disk space/],
   [
     "a restore is unfinished",
     () => host.files.set(PLAN, '{"plan":{"anyMachine":{}},"units":[]}'),
@@ -60,7 +60,7 @@ it.each<[string, () => unknown, RegExp]>([
   [
     "the quorum is lost during the question",
     () => Object.assign(cluster.after, { question: () => cluster.kill("b") }),
-    /cannot take/,
+    /cannot add/,
   ],
   [
     "its lock is lost during the question",

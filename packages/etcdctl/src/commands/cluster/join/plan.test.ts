@@ -59,7 +59,7 @@ it.each([
     "still runs",
   ],
   ["it would stop one of two voters", viewOf("ac", {}, { alarms: corrupt.alarms }), host(running("c")), "its quorum"],
-  ["only the host answers", viewOf("c", {}, { failures: ["a"] }), host(running("c")), "no other member"],
+  ["only the host answers", viewOf("c", {}, { failures: ["a"] }), host(running("c")), "no member answers"],
   ["its settings lack a peer URL", lost, host({}, { "initial-advertise-peer-urls": "" }), "is unknown"],
 ])("join refuses if %s", (_, view, machine, error) => {
   expect(() => planJoin(view, machine, true)).toThrow(error);

@@ -11,12 +11,12 @@ import { isConnected, serves, titleOf, votersOf } from "../common/quorum.ts";
 
 const HOST_ADVICE = {
   newerData: sentence(
-    "It may have the only copy of some writes. If the others have lost their data, give all hosts to `etcdctl cluster recover`. " +
+    "It may have the only copy of some writes. If the others have lost their data, run `etcdctl cluster recover` on all hosts. " +
       "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
   ),
   withoutAnswer: sentence("Name the cluster's other members with --endpoints."),
   withoutLeader: sentence(
-    "Give all its hosts to `etcdctl cluster doctor`, which says whether to start them, or to recover the cluster.",
+    "Run `etcdctl cluster doctor` on all its hosts. It says whether to start them, or to recover the cluster.",
   ),
 };
 
@@ -38,7 +38,7 @@ export interface JoinPlan extends Identity {
 const hasCorruptAlarm = ({ alarms }: View, member: MemberView | undefined): boolean =>
   alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === member?.id);
 
-/** Returns the other voters that serve. The first is the best one to copy: its data is sound, and it does not lead. */
+/** Returns the other voters that serve. The first is the best one to copy: it has no CORRUPT alarm, and it does not lead. */
 export function sourcesOf(view: View, old: MemberView | undefined): MemberView[] {
   const rankOf = (member: MemberView): number =>
     2 * Number(hasCorruptAlarm(view, member)) + Number(member.id === view.leader);
@@ -64,11 +64,11 @@ function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): vo
   const isAlone = view.members.every(isOwn);
   if (view.members.length === 0 || (isAlone && (!isNamed || view.failures.length > 0))) {
     const advice = (machine.advice ?? HOST_ADVICE).withoutAnswer;
-    throw new HostError(`no other member than that of ${address} answers`, endpointErrors(view), advice);
+    throw new HostError(`no member answers, apart from that of ${address}`, endpointErrors(view), advice);
   }
   if (view.leader === undefined) {
     const advice = (machine.advice ?? HOST_ADVICE).withoutLeader;
-    throw new HostError("the cluster has no leader, so it cannot take a member", endpointErrors(view), advice);
+    throw new HostError("the cluster has no leader, so it cannot add a member", endpointErrors(view), advice);
   }
 }
 
@@ -160,7 +160,7 @@ export function obstaclesToJoin(view: View, { address, settings, release }: Cand
   if (settings.isOn("enable-v2")) {
     texts.push(
       `enable-v2 is set in ${settings.originOf("enable-v2")} on ${address}, and this command copies no keys of the v2 API. ` +
-        "Remove that setting, or take the single steps in docs/operating/replace-member.md of etcd-ts.",
+        "Remove that setting, or follow the manual procedure in docs/operating/replace-member.md of etcd-ts.",
     );
   }
   return texts.map((text) => ({ text, weight: settings.weight }));

@@ -108,7 +108,7 @@ it.each<[string, () => unknown, RegExp]>([
   ["its release is older", () => set(container(), { image: "bitnami/etcd:3.4.16-r0" }), /Install that version/],
   ["the volume is too small", () => set(pods.freeKb, { volume: 1000 }), /pod\/etcd-2:\/var\/lib has .* free/],
   ["this machine's disk is too small", () => set(pods.freeKb, { here: 1000 }), /this machine:.* free/],
-  ["the quorum is lost during the question", () => at("question", () => cluster.kill("b")), /cannot take/],
+  ["the quorum is lost during the question", () => at("question", () => cluster.kill("b")), /cannot add/],
   [
     "the pod is replaced during the question",
     () => at("question", () => set(pod().metadata, { uid: "next" })),
@@ -119,7 +119,7 @@ it.each<[string, () => unknown, RegExp]>([
   const { exit, err } = await pods.run(JOIN);
   expect(err).toMatch(error);
   expect([exit, cluster.events]).toEqual([1, []]);
-  expect(err).toMatch(/This run has changed nothing\.\n$/);
+  expect(err).toMatch(/Nothing was changed\.\n$/);
 });
 
 it.each<[string, () => unknown]>([
@@ -177,7 +177,7 @@ it("cluster join waits for a member that is connected to its peers, but does not
 
   const { sleep } = pods;
   pods.sleep = (ms) => sleep.call(pods, ms).then(() => void set(pods.host, { login: "works" }));
-  expect([(await pods.run(JOIN)).out, cluster.events]).toEqual([expect.stringContaining("already, and serves"), []]);
+  expect([(await pods.run(JOIN)).out, cluster.events]).toEqual([expect.stringContaining("healthy voter already"), []]);
 });
 
 it("cluster join reads the members again after the hold, whose hook may have changed them", async () => {
@@ -230,10 +230,10 @@ it("cluster join only promotes the learner of a pod that an interrupted run has 
 it("cluster join removes the uploads of other runs only when it holds the pod, and counts them as room", async () => {
   const removals = () => pods.api.calls.filter((call) => call.endsWith("/var/lib/.etcd-join-"));
   pods.freeKb.volume = 128 * 1024;
-  expect((await pods.run(`${JOIN} --dry-run`)).err).toContain("Make room");
+  expect((await pods.run(`${JOIN} --dry-run`)).err).toContain("Free disk space");
 
   pods.stagedKb = 1_000_000;
-  expect((await pods.run(JOIN, { answer: "n" })).err).toContain("the answer was not yes");
+  expect((await pods.run(JOIN, { answer: "n" })).err).toContain("aborted");
   expect(removals()).toEqual([]);
   expect([(await pods.run(JOIN)).exit, removals().length]).toEqual([0, 1]);
 });

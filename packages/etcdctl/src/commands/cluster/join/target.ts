@@ -1,4 +1,4 @@
-// All that differs between the join of a host and that of a pod. join.ts has the order, and join-checks.ts the decisions.
+// All that differs between the join of a host and that of a pod. index.ts has the steps, and plan.ts the decisions.
 import type { JoinRequest, Report } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
@@ -35,7 +35,7 @@ export interface JoinTarget {
   examineStopped?(): Promise<Examined>;
   /** @throws HostError if the member could not be stopped and started */
   prepare(): Promise<StepTexts>;
-  /** Returns what its own files and connections hold against a start beside these members. */
+  /** Returns the configuration and connectivity problems that would prevent a start beside these members. */
   obstacles(plan: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]>;
   /** @throws HostError unless a database of this size can be written */
   requireFreeSpace(bytes: number): Promise<void>;

@@ -51,7 +51,7 @@ import {
   type Snapshot,
 } from "../common/state-files.ts";
 
-const UNCHANGED = sentence("This run has stopped and restored nothing.");
+const UNCHANGED = sentence("No member was stopped or restored.");
 
 export interface RecoverOptions extends HostOptions, Pick<PreviewOptions, "stopUnits" | "allowsUnreadableSecrets"> {
   /** The host whose cluster goes on; empty if the user has not chosen. */
@@ -119,7 +119,7 @@ export class ClusterRecovery {
       votersLeftOut(side).length > 0
         ? "Are the voters that are left out gone for good, and can etcd not start there? "
         : "";
-    await session.confirm(`${objection ? `${objection.condition} ` : ""}${leftOut}Go on?`);
+    await session.confirm(`${objection ? `${objection.condition} ` : ""}${leftOut}Continue?`);
     // The majority may have returned while the question waited.
     if (!session.isUnattended) this.#choose(await this.#examineAgain());
     session.requireLocks();
@@ -255,7 +255,7 @@ export class ClusterRecovery {
     const confirm = async (objection: Objection | undefined): Promise<void> => {
       if (!objection) return;
       this.#object(objection);
-      await session.confirm(`${objection.condition} Go on?`);
+      await session.confirm(`${objection.condition} Continue?`);
     };
     if (!hasAcceptedQuorum) await confirm(objectionToQuorum(side, this.#options.invocation));
 
@@ -282,7 +282,7 @@ export class ClusterRecovery {
     const salvage = this.#note?.salvage;
     const isOwn = salvage && this.#kept.some((plan) => isPlanOf(plan, salvage));
     if (this.#kept.length > 0)
-      this.#session.stateOnFailure = [UNCHANGED, sentence("The cluster may be half restored.")];
+      this.#session.stateOnFailure = [UNCHANGED, sentence("The cluster may be partly restored.")];
     if (isOwn) {
       const found = { ...salvage, snapshot: await this.#findSnapshot(salvage.snapshot) };
       const prepared = await this.#prepare(found);
@@ -341,7 +341,7 @@ export class ClusterRecovery {
     const conditions = conditionsOf(previewed);
     if (isResumed || conditions !== "") {
       session.say(restore.describe(previewed));
-      await session.confirm(`${conditions}Go on?`);
+      await session.confirm(`${conditions}Continue?`);
     } else session.say(previewed.secrets.warnings);
     session.atEnd(async () => (restore.isReplaced ? this.#forgetNote() : undefined));
     const { text, json } = await restore.execute(previewed);

@@ -283,7 +283,7 @@ describe("cluster recover", () => {
     setData("b", { revision: 120, defect: "killed" });
     const { out, err } = await recover("recover c a b");
     expectRecovered("abc", "revision 120 of b");
-    expect(err).toMatch(/^Are the voters that are left out gone for good.*Go on\? .y.N. \n$/);
+    expect(err).toMatch(/^Are the voters that are left out gone for good.*Continue\? .y.N. \n$/);
     expect(out).toMatch(/data of b, up to its revision 120. Any later write.*Left out: d, e. Keep etcd from starting/s);
     expect(each("ab", (name) => host(name).disks.size)).toEqual([2, 2]);
 
@@ -316,7 +316,7 @@ describe("cluster recover", () => {
     await recover("recover a b c --yes");
     wipe("bc");
     await recover("recover a b c --dry-run --yes");
-    await expectRefusal("recover a b c", /not yes/, { answer: "n" });
+    await expectRefusal("recover a b c", /Error: aborted/, { answer: "n" });
     expect(fs.readdirSync(".")).toEqual([]);
   });
 
@@ -450,7 +450,7 @@ describe("cluster recover", () => {
     host("a").unit("etcd")["RequiredBy"] = "flannel";
     host("a").unit("flannel")["ActiveState"] = "active";
     host("c").freeKb = 1000;
-    expect((await cluster.run("recover a b c")).err).toMatch(/Make room.*started again on a/s);
+    expect((await cluster.run("recover a b c")).err).toMatch(/Free disk space.*started again on a/s);
     expect([writes(), leftovers(), host("a").isActive("etcd"), host("a").isActive("flannel")]).toEqual([
       [],
       [],

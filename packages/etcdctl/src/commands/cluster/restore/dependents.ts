@@ -115,7 +115,7 @@ export const elsewhereReport = ({ elsewhere }: AllDependents): Report =>
   elsewhere.length > 0 &&
   warning(
     `the data names members of Patroni that were not found on these hosts: ${elsewhere.map(({ scope, name }) => `${name} (${scope})`).join(", ")}. ` +
-      "Stop Patroni there by hand before you go on, replicas first, or PostgreSQL can lose committed rows.",
+      "Stop Patroni there by hand before you continue, replicas first, or PostgreSQL can lose committed rows.",
   );
 
 /** Stops Patroni's replicas before its primaries, so that none takes over, and then all else at once. */

@@ -38,7 +38,7 @@ import {
   removeCopy,
 } from "../common/state-files.ts";
 
-const UNCHANGED = "This run has stopped and restored nothing.";
+const UNCHANGED = "No member was stopped or restored.";
 const UNFINISHED = "The restore is not finished. Do not start etcd by hand, but run the same command again.";
 /** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
 const ETCD_START_WAIT_MS = 7_000;
@@ -61,7 +61,7 @@ export async function restoreCluster(session: Session, options: RestoreOptions):
       kept = await readPlans(hosts);
       if (kept.length > 0)
         session.stateOnFailure = sentence(
-          `${UNCHANGED} An earlier restore has left its plan, so the cluster may be half restored.`,
+          `${UNCHANGED} An earlier restore is unfinished, so the cluster may be partly restored.`,
         );
       return kept.find(({ key }) => key.includes(snapshot.sha256))?.units ?? [];
     },
@@ -77,7 +77,7 @@ export async function restoreCluster(session: Session, options: RestoreOptions):
   session.say(restore.describe(previewed));
   if (session.isDryRun) return { text: sentence(UNCHANGED), json: { dryRun: true, ...restore.json(previewed) } };
   await session.confirm(
-    `${conditionsOf(previewed)}Go on? A member that is replaced loses all writes since the snapshot.`,
+    `${conditionsOf(previewed)}Continue? Each restored member loses all writes since the snapshot.`,
   );
   return restore.execute(previewed);
 }

@@ -1,4 +1,4 @@
-// Old voters that a restore leaves out could go on as a second cluster, which also accepts writes.
+// Old voters that a restore leaves out could keep serving as a second cluster, which is a split brain.
 import { type AnyMachinePlan, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import type { Machine } from "../../../hosts/machine.ts";
@@ -23,7 +23,9 @@ export async function requireLeftOutStopped(machines: readonly Machine[], plan: 
   if (running.length === 0) return;
 
   throw new HostError(
-    `the restore leaves out old voters that still answer: ${running.map((url) => `${names.get(url)} at ${url}`).join(", ")}`,
-    sentence("The old cluster could go on beside the restored one. List their hosts too, or stop etcd there for good."),
+    `the restore leaves out old voters that are still running: ${running.map((url) => `${names.get(url)} at ${url}`).join(", ")}`,
+    sentence(
+      "The old cluster could keep serving beside the restored one, which is a split brain. List their hosts too, or stop etcd there for good.",
+    ),
   );
 }

@@ -1,12 +1,5 @@
 // The calls of `etcdutl snapshot restore` on a host.
-import {
-  type AnyMachinePlan,
-  type MemberState,
-  type PlanAnswer,
-  type ReplacedAnswer,
-  renderReport,
-  sentence,
-} from "@etcd-ts/cli";
+import { type AnyMachinePlan, type MemberState, type PlanAnswer, type ReplacedAnswer, sentence } from "@etcd-ts/cli";
 import { flagsOf } from "../../../members/etcd-flags.ts";
 import { linesOf } from "../../../hosts/execute.ts";
 import { askEtcdutl, chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
@@ -17,7 +10,9 @@ export const OTHER_MEMBERS = sentence(
   "List one host for each member, and a reinstalled host last. For other members, add: -- --initial-cluster NAME=PEER_URL,...",
 );
 const OWN_ARGUMENTS = sentence("Fix the cause above, and repeat this command. Do not restore a member by hand.");
-const ONLY_A_COPY = sentence(`${COPY} is only this run's copy. In any command above, name your own file instead.`);
+const ONLY_A_COPY = sentence(
+  `${COPY} is only this run's copy of the snapshot. If a command above names it, use your own file instead.`,
+);
 
 export interface Target extends Pick<MemberState, "name" | "state"> {
   readonly machine: Machine;
@@ -39,8 +34,7 @@ async function restore<T>(machine: Machine, flags: readonly string[], failure: s
     return { answer, warnings: linesOf(result.stderr) };
   } catch (error) {
     if (!(error instanceof HostError)) throw error;
-    const namesCopy = renderReport({}, error.details).includes(COPY);
-    throw new HostError(error.message, error.details, namesCopy && ONLY_A_COPY, OWN_ARGUMENTS);
+    throw new HostError(error.message, error.details, ONLY_A_COPY, OWN_ARGUMENTS);
   }
 }
 
@@ -75,7 +69,9 @@ export async function targetOf(machine: Machine, plan: AnyMachinePlan): Promise<
     return { machine, name: answer.name, state: answer.state, warnings };
   } catch (error) {
     if (!(error instanceof HostError)) throw error;
-    const members = sentence(`In case it concerns the members: the plan has the members ${plan.members.join(" ")}.`);
+    const members = sentence(
+      `If the error is about a member's name: the restore has the members ${plan.members.join(" ")}.`,
+    );
     throw new HostError(error.message, error.details, members, OTHER_MEMBERS);
   }
 }

@@ -1,4 +1,4 @@
-// What to do about a host that is lost, or a kubeadm node that was reinstalled: restore the others, and add it afterwards.
+// The advice for a host that is lost, or a kubeadm node that was reinstalled: restore the others, and add it afterwards.
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import { NO_MANIFEST } from "../../../hosts/examine.ts";
 import { ETCD_MANIFEST } from "../../../hosts/kubeadm.ts";
@@ -49,7 +49,7 @@ export function requireAllHosts(
     throw new HostError(
       `cannot log in to ${unreached.map(({ operand }) => operand.address).join(", ")}`,
       unreached.map(({ error }) => error.details),
-      sentence("Repeat this command when the login works."),
+      sentence("Fix SSH access, and repeat this command."),
       others.length > 0 &&
         unreached.every(({ error }) => error instanceof UnreachableHostError) && [
           hasSavedPlan && sentence(MAY_SERVE),

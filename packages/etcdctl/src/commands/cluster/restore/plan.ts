@@ -1,4 +1,4 @@
-// All that a restore does before its question. The cluster keeps running, and only the copies are written.
+// All that a restore does before its confirmation prompt. The cluster keeps running, and only the copies are written.
 import {
   alignColumns,
   blankLine,
@@ -155,9 +155,7 @@ export function previewReport(previewed: Preview, { file }: Snapshot, access: Cl
       commandLine(access.text("doctor", "--restored", finished.plan.anyMachine.restored)),
     ],
     isResumed && [
-      sentence(
-        `This run goes on with the unfinished restore of ${since}, and leaves the restored members as they are.`,
-      ),
+      sentence(`This run resumes the unfinished restore of ${since}, and leaves the restored members as they are.`),
       sentence(`For a new restore of all members, answer no, and delete ${PLAN} on each host.`),
     ],
     sentence(`The final check runs ${access.location}. Its endpoints: ${access.endpoints}`),

@@ -1,4 +1,4 @@
-// Will the restored members start, and find each other? Only what is certain may hold up a restore.
+// Checks that the restored members will start, and can connect to each other. Only a certain failure stops a restore.
 import { type Report, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import { askHost } from "../../../agent/ask.ts";

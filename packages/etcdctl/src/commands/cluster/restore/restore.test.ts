@@ -36,7 +36,7 @@ const RETIRED_KEY = {
 async function expectRefusal(error: RegExp, words?: string, options = {}) {
   const outcome = await restore(words, options);
   expect(outcome.err).toMatch(error);
-  expect(outcome.err).toMatch(/This run has stopped and restored nothing.\n$/);
+  expect(outcome.err).toMatch(/No member was stopped or restored.\n$/);
   expect([outcome.exit, cluster.events, leftovers()]).toEqual([1, [], []]);
   return outcome;
 }
@@ -55,7 +55,7 @@ it("cluster restore stops the leader last, so that it does not wait for a succes
 it("cluster restore changes nothing in a dry run, after a no, or after Ctrl-C at the question", async () => {
   expect((await restore("a b c --dry-run --yes")).exit).toBe(0);
   expect((await restore("a b c --yes -- --dry-run")).exit).toBe(128);
-  await expectRefusal(/not yes/, "a b c", { answer: "n" });
+  await expectRefusal(/Error: aborted/, "a b c", { answer: "n" });
   cluster.after["question"] = cluster.interrupt;
   expect([(await restore()).exit, cluster.events, leftovers()]).toEqual([130, [], []]);
 });
@@ -73,13 +73,13 @@ it.each<[string, () => unknown, RegExp, string?]>([
   [
     "a voter that is left out answers",
     () => {},
-    /still answer: c at/,
+    /are still running: c at/,
     "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
   ],
   [
     "a voter that is left out answers only one host",
     () => host("a").cutFrom.add("c"),
-    /still answer: c at/,
+    /are still running: c at/,
     "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
   ],
   ["a host lacks the unit", () => cluster.kill("a"), /a has no unit other/, "a --unit=other"],
@@ -183,7 +183,7 @@ it("cluster restore replaces nothing while a container of the control plane outl
 
 it("cluster restore stops nothing unless each host has the plan", async () => {
   host("c").failing = /\.new" && sync/;
-  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("cannot keep the plan on c"), []]);
+  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("cannot save the plan on c"), []]);
 });
 
 async function restoreAllButC() {
@@ -296,7 +296,7 @@ it("cluster restore stops Patroni's replicas first, leaves it stopped, and names
 
 it("cluster restore asks about Patroni's members on other hosts", async () => {
   cluster.memberKeys.set("/service/shop/members/db", false);
-  await expectRefusal(/Is Patroni stopped on db\? Go on\?/, "a b c", { answer: "n" });
+  await expectRefusal(/Is Patroni stopped on db\? Continue\?/, "a b c", { answer: "n" });
 });
 
 it("cluster restore does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {

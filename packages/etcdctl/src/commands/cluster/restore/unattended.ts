@@ -1,4 +1,4 @@
-// What --yes does not agree to, because only a person can judge it.
+// The refusals of a restore with --yes, where a person would have to decide.
 import { commandLine, sentence } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isSameMember, membersIn } from "../../../hosts/patroni.ts";
@@ -17,7 +17,7 @@ export function refuseRepetition({ finished }: Preview, access: ClusterAccess): 
   );
 }
 
-/** Without a quorum, no lease ends, and the keys say nothing. The read then fails, so that the restore can go on. */
+/** Without a quorum, no lease ends, so the keys do not show whether Patroni runs. The read then fails, so that the restore can go on. */
 export async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, access: ClusterAccess): Promise<void> {
   const scopes = [...new Set(elsewhere.map(({ namespace, scope }) => `${namespace}${scope}/`))];
   const live = await onAll(scopes, async (prefix) =>

@@ -45,7 +45,7 @@ export const reachReport = (access: ClusterAccess, machines: readonly Machine[])
   !access.hasRoute &&
   machines.every(({ data }) => data.isRunning) &&
   warning(
-    "the members run, but none answers there, so that check may fail. Check the endpoints, certificates and login.",
+    "the members are running, but none answers at those endpoints, so the final check may fail. Check the endpoints, certificates and login.",
   );
 
 /** Returns the other findings of `doctor`. @throws HostError unless all members serve the restored data */
@@ -85,7 +85,7 @@ export function findingsReport(findings: readonly Finding[], access: ClusterAcce
   const firsts = findings.filter((finding) => finding === findings.find(({ step }) => step === finding.step));
   return (
     firsts.length > 0 && [
-      sentence(`doctor has other findings. When the clients have settled, run it ${access.laterLocation}:`),
+      sentence(`doctor has other findings. When the clients have reconnected, run it ${access.laterLocation}:`),
       commandLine(access.text("doctor")),
       firsts.map(({ step, member, text }) =>
         sentence(`${step}${member ? ` (${member})` : ""}: ${text.split("\n")[0]}`, { lead: "- " }),

@@ -1,4 +1,4 @@
-// The one question before a member stops: can it be spared, and will it start again?
+// The checks before a member stops: the cluster must keep its quorum, and the member must be able to start again.
 import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { isApiServerReady } from "../../../hosts/api-server.ts";
@@ -73,7 +73,7 @@ export function obstaclesBeside(view: View, machine: Machine): Promise<Obstacle[
   return obstaclesToRestart(machine, peers, memberOf(view, machine)?.status?.version ?? oldest);
 }
 
-/** For a job that leaves the hosts as they are. Returns warnings. @throws HostError unless each can stop and return */
+/** For a job that leaves the hosts as they are. Returns warnings. @throws HostError unless each can stop and start again */
 export async function requireRestartable(view: View, machines: readonly Machine[]): Promise<Report> {
   const found = await onAll(machines, (each) => obstaclesBeside(view, each));
   const ofThose = (isRunning: boolean) => found.filter((_, i) => machines[i]?.data.isRunning === isRunning).flat();
@@ -84,7 +84,7 @@ export async function requireRestartable(view: View, machines: readonly Machine[
     checkObstacles(ofThose(false), "stopped", advice),
   ];
 
-  // The return of a member that is down may yet remove a reason.
+  // While a member is down, these checks wait until it has been started, because that may satisfy them.
   const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(serves);
   for (const machine of isWhole ? machines : []) {
     const reasons = await reasonsToWait(view, machine, machines);
@@ -94,7 +94,7 @@ export async function requireRestartable(view: View, machines: readonly Machine[
   return warnings;
 }
 
-/** Returns the machines in the order of their turns: those that are down first, and the leader last. */
+/** Returns the machines in the order of their restarts: those that are down first, and the leader last. */
 export function inOrder<Each extends { readonly machine: Machine }>(view: View, all: readonly Each[]): Each[] {
   const rankOf = ({ machine }: Each): number => {
     const member = memberOf(view, machine);
@@ -128,9 +128,9 @@ async function unreachableReport(view: View, machines: readonly Machine[]): Prom
       ? obstacles.map(({ text, details }) => [sentence(text, { lead: "- " }), details])
       : endpointErrors(view),
     sentence(
-      "The members run, and may serve clients that this command cannot see. `etcdctl cluster doctor` tells more.",
+      "The members are running, and may be serving clients although this command cannot reach them. `etcdctl cluster doctor` finds the cause.",
     ),
-    units.length > 0 && sentence("If they serve nobody, stop them as root, and repeat this command:"),
+    units.length > 0 && sentence("If no client can reach them either, stop them as root, and repeat this command:"),
     units.map(({ address, runner }) =>
       commandLine(["systemctl", "stop", runner.unit.name], `  on ${terminalText(address)}: `),
     ),
@@ -171,6 +171,6 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
 }
 
 const quorumRiskReport = ({ address }: Machine, reasons: readonly string[]): Report => [
-  sentence(`It cannot spare ${address}:`),
+  sentence(`Stopping ${address} could cost the quorum:`),
   reasons.map((reason) => sentence(`${reason}.`, { lead: "- " })),
 ];

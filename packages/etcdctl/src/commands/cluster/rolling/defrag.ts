@@ -24,7 +24,7 @@ function defragJob(session: Session, { machines, access }: Inventory): Job<Defra
       if (view.alarms.some(({ alarm }) => alarm === "NOSPACE")) {
         throw new HostError(
           "the cluster is out of space",
-          sentence(`To end that, which may delete the history, run ${access.laterLocation}:`),
+          sentence(`To clear the NOSPACE alarm, which may compact the history, run ${access.laterLocation}:`),
           commandLine(access.text("space", "recover")),
         );
       }
@@ -49,7 +49,7 @@ function defragJob(session: Session, { machines, access }: Inventory): Job<Defra
     async conclude({ beforeBytes, afterBytes }, { machine }) {
       const sizes = `from ${humanBytes(beforeBytes)} to ${humanBytes(afterBytes)}`;
       return {
-        text: sentence(`${machine.address} is defragmented ${sizes}, and serves again.`),
+        text: sentence(`${machine.address} is defragmented ${sizes}, and is healthy again.`),
         json: { beforeBytes, afterBytes },
       };
     },

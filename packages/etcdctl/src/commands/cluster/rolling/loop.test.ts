@@ -158,7 +158,7 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
 
   it("begins nothing if a later member could not be spared", async () => {
     host("a").isLagging = true;
-    await expectEnd(line, /cannot spare c:\n- voter a has not caught up/);
+    await expectEnd(line, /Stopping c could cost the quorum:\n- voter a has not caught up/);
   });
 
   it("does not stop a member that reaches only some of its peers", async () => {
@@ -196,7 +196,9 @@ describe.each(["restart", "defrag"])("cluster %s", (command) => {
   ])("goes no further after the first turn if %s", async (_, moment, change, error) => {
     cluster.after[moment] = change;
     const { err } = await expectEnd(`${command} a b`, error, restart("a"));
-    expect(err).toMatch(/Not touched: b.\nWhen the cause is fixed, go on with:\n {2}etcdctl cluster \w+ (a )?b\n$/);
+    expect(err).toMatch(
+      /Not restarted yet: b.\nWhen the cause is fixed, resume with:\n {2}etcdctl cluster \w+ (a )?b\n$/,
+    );
   });
 
   it("does not restart several members together if the quorum is lost after the question", async () => {
@@ -340,7 +342,7 @@ describe("cluster restart", () => {
   });
 
   it("leaves a member stopped after a failed command", async () => {
-    await expectEnd("restart --run=false a b", /exit code 1\na is stopped, because it may be half changed/, [
+    await expectEnd("restart --run=false a b", /exit code 1\na is stopped, because it may be partly changed/, [
       "stop etcd on a",
       "false on a",
     ]);
@@ -436,7 +438,7 @@ describe("cluster restart", () => {
   it("does not call a release unchanged that a script hides, as the unit of etcd-ts does", async () => {
     host("a").moreSettings = { doubt: "the unit etcd starts /bin/sh", isEtcd: false };
     const { out } = await expectSuccess("restart --run=fix a");
-    expect(out).toContain("a serves again. Its version of etcd and its settings are as before.");
+    expect(out).toContain("a is healthy again. Its version of etcd and its settings are as before.");
     expect(out).not.toContain("neither a release");
   });
 
@@ -456,9 +458,9 @@ describe("cluster restart", () => {
       ...target("a", "reboot a"),
       ...target("b", "reboot b"),
     ]);
-    expect(err).toContain("Each host reboots, which stops all its programs, and not only etcd. Go on?");
+    expect(err).toContain("Each host reboots, which stops all its programs, and not only etcd. Continue?");
     useKubeadm();
-    expect((await expectSuccess("restart --reboot a")).err).toContain("The node is not drained. Go on?");
+    expect((await expectSuccess("restart --reboot a")).err).toContain("The node is not drained. Continue?");
     expect((await expectSuccess("restart --reboot --yes a")).out).toContain("The node is not drained.\n");
   });
 

@@ -1,4 +1,4 @@
-// Stops one member at a time, does a job on its host, and goes on when the member is back.
+// A rolling restart: stops one member at a time, does a job on its host, and continues when the member is healthy.
 import { commandLine, type Report, sentence, warning } from "@etcd-ts/cli";
 import type { Json } from "../../../go/json.ts";
 import type { MemberView, View } from "../../../agent/view.ts";
@@ -26,10 +26,10 @@ import { idOf, memberOf } from "../common/members.ts";
 import { haveUnknownLinks, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
 import type { Invocation } from "../common/invocation.ts";
 
-/** For the links of the last member, and for an election. */
+/** Time for the last member's peer connections, and for an election. */
 const SETTLE_WAIT_MS = 30_000;
 
-export const UNCHANGED = sentence("This run has stopped nothing.");
+export const UNCHANGED = sentence("No member was stopped.");
 
 export interface RollingOptions extends HostOptions {
   readonly pauseMs: number;
@@ -52,7 +52,7 @@ export interface Job<Work> {
   whileStopped(machine: Machine, view: View): Promise<{ work: Work; machine: Machine }>;
   /** A job that may have changed half of a host must not start its member. */
   readonly afterFailure: "start" | "leave stopped";
-  /** Tells the result for a member that is back. */
+  /** Returns the result for a member that is healthy again. */
   conclude(
     work: Work,
     now: { machine: Machine; before: MemberView | undefined; after: MemberView },
@@ -101,7 +101,9 @@ export class Rolling<Work> {
     const voters = votersOf(view);
     const stopsVoter = targets.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
     const outage = `With ${voters.length === 1 ? "one voter" : "two voters"}, the cluster serves no request while a voter is stopped. `;
-    await session.confirm(`${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Go on?`);
+    await session.confirm(
+      `${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Continue?`,
+    );
 
     for (let left = targets; left.length > 0;) {
       const next = await this.#next(left);
@@ -165,14 +167,14 @@ export class Rolling<Work> {
     this.#session.say(
       sentence(
         first.length > 1
-          ? "There is no quorum, so the members that are down start together:"
-          : "One host at a time, the leader last:",
+          ? "The cluster has no quorum, so the members that are down start together:"
+          : "Rolling restart, one host at a time, with the leader last:",
       ),
       ordered.map(describe),
       job.notice !== undefined && (this.#session.isUnattended || this.#session.isDryRun) && sentence(job.notice.trim()),
       doubts,
       haveUnknownLinks(view) &&
-        warning("the members' metrics cannot be read, so only the links of these hosts were tried."),
+        warning("the members' metrics cannot be read, so peer connectivity was checked only from these hosts."),
     );
     return { view, targets: ordered };
   }
@@ -197,7 +199,7 @@ export class Rolling<Work> {
     return hasReloaded;
   }
 
-  /** The question or the pause may have taken long, so it looks at the hosts and the cluster again. */
+  /** The prompt or the pause may have taken long, so this examines the hosts and the cluster again. */
   async #next(left: readonly RestartTarget[]): Promise<{ view: View; group: RestartTarget[] }> {
     const session = this.#session;
     session.requireLocks();
@@ -216,7 +218,11 @@ export class Rolling<Work> {
     // A member that has stopped answering is down, whereas links and elections need a moment.
     const awaited = ({ view, group }: Awaited<ReturnType<typeof look>>): string | false => {
       if (view.leader === undefined && this.#hasHadLeader) return "a leader";
-      return !Array.isArray(group) && votersOf(view).every(({ status }) => status) && "the cluster to settle";
+      return (
+        !Array.isArray(group) &&
+        votersOf(view).every(({ status }) => status) &&
+        "all voters to be healthy and connected"
+      );
     };
     const { view, group } = await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
     if (group instanceof HostError) throw group;
@@ -234,17 +240,18 @@ export class Rolling<Work> {
     requireSameMembers(this.#members, view);
   }
 
-  /** Prefers a member that has had its turn. If this fails, etcd still transfers its leadership when it is stopped. */
+  /** Prefers a member that was restarted already. If this fails, etcd still transfers its leadership when it is stopped. */
   async #transferLeadership(view: View, leader: MemberView): Promise<void> {
     const others = votersOf(view).filter((each) => each.id !== leader.id && serves(each));
     const isDone = ({ name }: MemberView): boolean => [...this.#done.values()].some(({ member }) => member === name);
     const successor = others.find(isDone) ?? others[0];
     if (!successor || !leader.status) return;
 
-    this.#session.say(sentence(`Transferring the leadership to ${titleOf(successor)}`));
+    this.#session.say(sentence(`Transferring leadership to ${titleOf(successor)}`));
     const request = { endpoints: [leader.status.endpoint], to: successor.id };
     const error = await orHostError(this.#inventory.access.ask("moveLeader", "the transfer has failed", request));
-    if (error) this.#session.say(warning(`${error.message}, so the leader hands over when it stops.`), error.details);
+    if (error)
+      this.#session.say(warning(`${error.message}, so etcd will transfer leadership when it stops.`), error.details);
   }
 
   /** Ctrl-C takes effect only between the steps, and never prevents the start. */
@@ -267,7 +274,7 @@ export class Rolling<Work> {
     const start = async (now: Machine): Promise<StartWatch> => {
       session.say(sentence(`Starting ${units.join(", ")} on ${address}`));
       const watch = await startAgain(session, now, units);
-      this.#setState(machine, sentence(`${address} was started again, but has not been seen to serve.`));
+      this.#setState(machine, sentence(`${address} was started again, but is not healthy yet.`));
       return watch;
     };
 
@@ -292,9 +299,10 @@ export class Rolling<Work> {
   async #noteLeftStopped(machine: Machine, units: readonly string[]): Promise<void> {
     const { address } = machine;
     const isDown = await isStopped(machine).catch(() => undefined);
-    if (isDown === false) this.#setState(machine, sentence(`${address} may be half changed, and its etcd runs.`));
+    if (isDown === false)
+      this.#setState(machine, sentence(`${address} may be partly changed, and its etcd is running.`));
     if (!isDown) return;
-    const text = `${address} is stopped, because it may be half changed. To start it by hand, fix the cause, and run as root:`;
+    const text = `${address} is stopped, because it may be partly changed. To start it by hand, fix the cause, and run as root:`;
     this.#setState(machine, [sentence(text), startLines([{ host: address, units }])]);
   }
 
@@ -309,7 +317,7 @@ export class Rolling<Work> {
     session.say(text);
     this.#hasHadLeader = true;
     this.#done.set(machine.address, { ...hostJson(restarted), ...json });
-    this.#setState(machine, sentence(`${machine.address} is ${this.#job.participle}, and serves.`));
+    this.#setState(machine, sentence(`${machine.address} is ${this.#job.participle}, and is healthy.`));
   }
 
   #setState({ address }: Machine, state: Report): void {
@@ -320,9 +328,9 @@ export class Rolling<Work> {
     const left = [...begun, ...untouched];
     this.#session.stateOnFailure = [
       [...this.#states.values()],
-      untouched.length > 0 && sentence(`Not touched: ${untouched.map((each) => each.address).join(", ")}.`),
+      untouched.length > 0 && sentence(`Not restarted yet: ${untouched.map((each) => each.address).join(", ")}.`),
       left.length > 0 && [
-        sentence("When the cause is fixed, go on with:"),
+        sentence("When the cause is fixed, resume with:"),
         commandLine(this.#invocation.with({ hosts: left })),
       ],
     ];

@@ -25,7 +25,7 @@ it.runIf(process.platform === "linux")(
     await once(earlier.stdout, "data");
 
     const child = spawn("sh", ["-c", RUN, "sh", "lock", "echo done", ""], { cwd: folder.path });
-    expect(String(await once(child.stdout, "data"))).toMatch(/^Waiting for the command of an earlier run.*\n$/);
+    expect(String(await once(child.stdout, "data"))).toMatch(/^Waiting for the --run command of an earlier run.*\n$/);
     earlier.stdin.end();
     expect(await text(child.stdout)).toMatch(/^done\n/);
   },

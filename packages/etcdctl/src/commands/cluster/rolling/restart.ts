@@ -27,7 +27,7 @@ const EXIT = "etcd-ts-exit-code";
  * starting during the command.
  */
 export const RUN = `{ [ -z "$3" ] || { mkdir -p "\${3%/*}" && printf '[Unit]\\nConditionPathExists=!/\\n' >"$3" && systemctl daemon-reload; }
-flock -n "$1" true || echo 'Waiting for the command of an earlier run, which has outlived its connection'
+flock -n "$1" true || echo 'Waiting for the --run command of an earlier run, which is still running'
 flock -o "$1" sh -c "$2" </dev/null 2>&1
 code=$?
 [ -z "$3" ] || { rm -f "$3"; systemctl daemon-reload; }
@@ -68,7 +68,7 @@ function pendingReport(machine: Machine, member: MemberView | undefined): Report
       : []),
     ...pendingSettings(machine).map((change) => changeLine(change)),
   ];
-  return lines.length > 0 && [sentence("Since its start, and so with this restart:", INDENT), lines];
+  return lines.length > 0 && [sentence("Changes that this restart will apply:", INDENT), lines];
 }
 
 async function runCommand(
@@ -163,10 +163,10 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
       const isKnown = earlier.running !== undefined && !isConfigEdited(earlier);
       const verdict =
         changes.length > 0
-          ? "These have changed:"
+          ? "Changes:"
           : `Its ${isReleaseKnown ? "release" : "version of etcd"} and its settings are as ${isKnown ? "before" : "on its disk before the stop"}.`;
       const text = [
-        sentence(`${machine.address} serves again. ${verdict}`),
+        sentence(`${machine.address} is healthy again. ${verdict}`),
         changes.map((change) =>
           changeLine(change, unknown.includes(change.setting) ? ", but etcd --help lists no such setting" : ""),
         ),

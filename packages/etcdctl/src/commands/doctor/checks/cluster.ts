@@ -136,6 +136,8 @@ export function checkConnections(examination: Examination): readonly Finding[] {
           : `${quorum}. If you expect more keys, keep its data. Its log says why it does not join them`;
     else if (outage.silence === "not serving" && !members.some(answers))
       advice += `. If they run, \`etcdctl cluster doctor HOST...\` checks whether the peer certificates have expired. ${IF_LOST}`;
+    else if (isUnreachable && !members.some(answers))
+      advice += `${advice.endsWith("?") ? "" : "."} With SSH, \`etcdctl cluster doctor HOST...\` finds the cause on the hosts`;
     else if (isUnreachable && id !== undefined && members.some(isLeader))
       advice += `${advice.endsWith("?") ? "" : "."} If its data is lost, run ${JOIN}, or without SSH see \`etcdctl member replace --help\``;
     const text = `no answer: ${outage.step}: ${outage.problem}; ${advice}`;
