@@ -12,9 +12,6 @@ const STEP_SECONDS = 1000;
 /** More than a test takes. */
 const SLACK_SECONDS = 290;
 
-/** etcd, and the programs of an earlier release of etcd-ts if they are given. */
-const otherBins = [realBin, process.env["ETCD_TS_PREVIOUS_BIN"]].filter((bin) => bin !== undefined);
-
 const ctl = ({ endpoint }: Slot, ...args: string[]) => must("etcdctl", ["--endpoints", endpoint, ...args]);
 
 /** Starts one member with a lease that is never renewed. */
@@ -73,10 +70,10 @@ test.each([
   240_000,
 );
 
-for (const bin of otherBins) {
-  const other = bin === realBin ? "etcd" : "an earlier release";
+if (realBin !== undefined) {
+  const bin = realBin;
 
-  test(`${other} renews a lease in full on our data directory, and the renewal holds after the way back`, async () => {
+  test("etcd renews a lease in full on our data directory, and the renewal holds after the way back", async () => {
     const { cluster, expectFullRenewal, first, pass, secondsLeft, switchTo } = await setUp();
     await using _cluster = cluster;
     await pass();
@@ -86,7 +83,7 @@ for (const bin of otherBins) {
     expect(await secondsLeft(first)).toBeGreaterThan(TTL - SLACK_SECONDS);
   }, 240_000);
 
-  test(`${other} that joins later renews a lease in full, and the renewal holds under our next leader`, async () => {
+  test("etcd that joins later renews a lease in full, and the renewal holds under our next leader", async () => {
     const { cluster, expectFullRenewal, first, pass, secondsLeft } = await setUp();
     await using _cluster = cluster;
     await pass();
@@ -98,7 +95,7 @@ for (const bin of otherBins) {
     expect(await secondsLeft(first)).toBeGreaterThan(TTL - SLACK_SECONDS);
   }, 240_000);
 
-  test(`${other} renews a lease in full after a restore of our snapshot`, async () => {
+  test("etcd renews a lease in full after a restore of our snapshot", async () => {
     const { cluster, expectFullRenewal, first, pass } = await setUp();
     await using _cluster = cluster;
     await pass();

@@ -3,7 +3,7 @@
  * gets the later ones from the log. A file of another snapshot is ignored, because it may lack a renewal.
  *
  *   index 50 term 6
- *   crc32c 1234567890      of all other lines. 0.14.0 skips this line, and its own files lack it.
+ *   crc32c 1234567890      of all other lines. A stored file may lack this line.
  *   ID SECONDS TERM        for each lease
  */
 import fs from "node:fs";

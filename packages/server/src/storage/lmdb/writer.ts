@@ -38,10 +38,7 @@ import {
 } from "./format.ts";
 
 const PAGE_BYTES = 4096;
-/**
- * Transaction number of all pages. It must be 1, because the tree of free pages is empty: with a higher number,
- * lmdb 3 in our earlier releases crashes when it adds a first record of more than about 250 pages to that tree.
- */
+/** Transaction number of all pages. It is that of a first commit, because the tree of free pages is empty. */
 const PAGE_TRANSACTION = 1;
 const MAP_SIZE = 2n ** 38n;
 /** Flags of the tree of free pages, whose record also holds the file's settings: a single file, integer keys. */
