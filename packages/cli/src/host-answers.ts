@@ -112,6 +112,11 @@ export interface JoinRequest {
   }[];
 }
 
+/** With this argument and a path, etcdutl writes its input to that file. The input is compressed with zstd. */
+export const RECEIVE_ARGUMENT = "__receive";
+/** With this argument and a path, etcdutl prints the SHA-256 of that file in hexadecimal. */
+export const SHA256_ARGUMENT = "__sha256";
+
 /** `defrag` */
 export interface DefragAnswer {
   readonly beforeBytes: number;

@@ -20,7 +20,9 @@ import {
   openColors,
   otherToolAdvice,
   plainText,
+  RECEIVE_ARGUMENT,
   renderReport,
+  SHA256_ARGUMENT,
   sentenceEndingIn,
   shortUsage,
   stackText,
@@ -62,6 +64,8 @@ export async function runCli(io: ToolIo): Promise<number> {
   }
   if (io.argv[0] === TRACE_ARGUMENT || io.argv[0] === COMPARE_ARGUMENT)
     return await (await import("./compare.ts")).answerComparison(io);
+  if (io.argv[0] === RECEIVE_ARGUMENT || io.argv[0] === SHA256_ARGUMENT)
+    return await (await import("./snapshot-copy.ts")).answerAboutCopy(io);
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {
     const found = completing(program, io.argv.slice(1, -1), io.argv.at(-1) ?? "");

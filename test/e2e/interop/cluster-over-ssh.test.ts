@@ -225,7 +225,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       expect([code === 0, fs.existsSync(`${site.folder}/cut`)], stderr).toEqual([false, false]);
     };
 
-    for (const step of ["2 .*cat >", "--print-commands", "1 .*sync .*plan"]) await cutAfter(step);
+    for (const step of ["2 .*__receive", "--print-commands", "1 .*sync .*plan"]) await cutAfter(step);
     expect(site.events()).toEqual([]);
     for (const step of ["1 .*stop -- patroni", "2 .*stop -- etcd"]) await cutAfter(step);
     await cutBefore("0[.][23] .*--yes", words, answers);

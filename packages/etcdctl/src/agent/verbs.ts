@@ -11,6 +11,7 @@ const MODULES = {
   tlsFiles: () => import("./tls.ts"),
   dial: () => import("./tls.ts"),
   clientUrls: () => import("./tls.ts"),
+  patroniMembers: () => import("./patroni.ts"),
   view: () => import("./view.ts"),
   moveLeader: () => import("./changes.ts"),
   admit: () => import("./changes.ts"),

@@ -136,8 +136,8 @@ export class ClusterAccess {
   readonly newUrls = new Set<string>();
   /** Whether any member has answered by the route. */
   hasRoute = false;
-  /** The ID of the leader when the route was chosen. */
-  earlierLeader: string | undefined;
+  /** The cluster as it was when the route was chosen. */
+  earlierView: View | undefined;
 
   private constructor(session: Session, machines: readonly Machine[], login: Variables, given: readonly string[]) {
     this.#session = session;
@@ -252,7 +252,7 @@ export class ClusterAccess {
       const answering = view.members.filter(({ status }) => status).length;
       if (1 + answering > best) {
         this.#route = route;
-        this.earlierLeader = view.leader;
+        this.earlierView = view;
       }
       best = Math.max(best, 1 + answering);
       if (answering > 0 && answering + stopped >= view.members.length) break;

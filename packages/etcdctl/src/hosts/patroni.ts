@@ -1,6 +1,5 @@
 // Finds Patroni. If it runs through a restore, a former primary can win the next election, and PostgreSQL loses rows.
 import { fieldAt, type KubernetesJson, textAt } from "@etcd-ts/kubernetes";
-import { answerOf, type Result } from "./execute.ts";
 import { askHost } from "../agent/ask.ts";
 import type { Host } from "./network.ts";
 import { listServices, type Unit } from "./systemd.ts";
@@ -9,6 +8,7 @@ import type { HostWithTools } from "./tools.ts";
 const DEFAULT_NAMESPACE = "/service/";
 /** Selects the keys that may be those of members, in any namespace. */
 export const MEMBER_KEYS = "/*/members/*";
+export const MEMBER_VALUE = /"(?:conn|api)_url"/;
 const OTHER_STORES = ["consul", "zookeeper", "exhibitor", "kubernetes", "raft"];
 
 /** The texts are empty if its configuration does not tell. */
@@ -72,28 +72,22 @@ export async function findPatronis(at: HostWithTools, others: readonly Unit[]): 
   return found.filter(({ unit, scope }) => unit.isRunning || scope !== "");
 }
 
-/** Returns the members in the JSON of a `get`. */
-export function membersIn(result: Result): PatroniMember[] {
-  const decoded = (base64 = ""): string => Buffer.from(base64, "base64").toString();
-  const kvs = answerOf<{ kvs?: { key: string; value?: string; lease?: number }[] }>(result)?.kvs ?? [];
-  return kvs.flatMap(({ key, value, lease }) => {
-    // Citus has a group between the scope and the members.
-    const [, namespace, scope, name] =
-      /^(\/(?:[^/]+\/)*?)([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(decoded(key)) ?? [];
-    return namespace && scope && name && /"(?:conn|api)_url"/.test(decoded(value))
-      ? { namespace, scope, name, hasLease: Boolean(lease) }
-      : [];
-  });
+type MemberName = Omit<PatroniMember, "hasLease">;
+
+/** Returns undefined unless the key has the form of a member's. Citus has a group between the scope and the members. */
+export function parseMemberKey(key: string): MemberName | undefined {
+  const [, namespace, scope, name] = /^(\/(?:[^/]+\/)*?)([^/]+)\/(?:\d+\/)?members\/([^/]+)$/.exec(key) ?? [];
+  return namespace && scope && name ? { namespace, scope, name } : undefined;
 }
+
+export const parseMember = ({ key, value }: Readonly<Record<"key" | "value", string>>): MemberName | undefined =>
+  MEMBER_VALUE.test(value) ? parseMemberKey(key) : undefined;
 
 /** A key does not show where its namespace ends, and where its scope begins. */
 export const isOfScope = (
   patroni: Patroni,
   { namespace, scope }: Pick<PatroniMember, "namespace" | "scope">,
 ): boolean => patroni.namespace + patroni.scope === namespace + scope;
-
-export const isSameMember = (a: PatroniMember, b: PatroniMember): boolean =>
-  a.namespace === b.namespace && a.scope === b.scope && a.name === b.name;
 
 /** Without a sign that it uses another store, it counts as a client. A load balancer may hide the members' addresses. */
 export function mayUseCluster(

@@ -4,6 +4,7 @@ import type { SettingsSource } from "../../agent/settings.ts";
 import type { Verbs } from "../../agent/verbs.ts";
 import type { MemberRecord, MemberView, View } from "../../agent/view.ts";
 import { ETCD_MANIFEST } from "../../hosts/kubeadm.ts";
+import { parseMemberKey } from "../../hosts/patroni.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";
 import type { FakeCluster } from "./cluster.ts";
 import { type FakeHost, type History, recordOf } from "./host.ts";
@@ -98,6 +99,12 @@ export const VERBS: Handlers = {
   settings: ({ host }, sources) => sources.map((source) => settingsOf(host, source)),
   yaml: ({ host }, { file }) => JSON.parse(host.files.get(file) ?? "null"),
   clientUrls: () => [],
+
+  patroniMembers({ cluster: { memberKeys, patroniSearch } }) {
+    if (patroniSearch === "times out") throw new Error("context deadline exceeded");
+    if (patroniSearch === "refused") return null;
+    return [...memberKeys].map(([key, hasLease]) => ({ ...parseMemberKey(key)!, hasLease }));
+  },
 
   processes({ host: { process, processFacts } }, { dataDir }) {
     const facts = {

@@ -1,5 +1,5 @@
 // The hosts of `etcdctl cluster` in memory. The real commands run on them, while no process starts and no time passes.
-import { text } from "node:stream/consumers";
+import { buffer, text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
 import { COMPARE_ARGUMENT } from "@etcd-ts/cli";
@@ -21,6 +21,8 @@ export class FakeCluster implements Network {
   readonly after: Record<string, () => unknown> = {};
   /** Keys of Patroni's members, with whether they have a lease. */
   readonly memberKeys = new Map<string, boolean>();
+  /** The search of the running cluster for those keys times out, or is refused. */
+  patroniSearch: "works" | "times out" | "refused" = "works";
   /** Answers of this machine fail, so that the commands must ask from a host. */
   isOutOfReach = false;
   nowMs = 0;
@@ -134,7 +136,7 @@ export class FakeCluster implements Network {
     host.programs.push(line);
     if (host.lost?.test(line)) throw new HostError(`the connection to ${host.address} is lost`);
     if (host.failing?.test(line)) return { code: 1, stdout: "", stderr: "it fails" };
-    const read = () => text(Readable.from(options.input ?? []));
+    const read = () => buffer(Readable.from(options.input ?? []));
     const { sessions } = host;
     sessions.max = Math.max(sessions.max, ++sessions.open);
     using _ = { [Symbol.dispose]: () => void sessions.open-- };

@@ -1,6 +1,8 @@
 // The programs of a host in memory. Any other one fails the test, so nothing can run on a host unnoticed.
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import os from "node:os";
+import { zstdDecompressSync } from "node:zlib";
+import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli";
 import type { Result } from "../../hosts/execute.ts";
 import type { FakeCluster } from "./cluster.ts";
 import type { FakeHost } from "./host.ts";
@@ -10,7 +12,7 @@ export interface Call {
   readonly cluster: FakeCluster;
   readonly host: FakeHost;
   /** Returns the whole input. */
-  read(): Promise<string>;
+  read(): Promise<Buffer>;
   readonly write: ((stdout: string) => void) | undefined;
 }
 
@@ -122,7 +124,7 @@ const SCRIPTS: Readonly<Record<string, Program>> = {
   "etcd-ts-lock-held": holdLock,
   "etcd-ts-exit-code": runOperatorCommand,
   "df -Pk": ({ host }) => success(`disk 0 0 ${host.freeKb}`),
-  'cat >"$1"': async (call, [file = ""]) => store(call, file, await call.read()),
+  'cat >"$1"': async (call, [file = ""]) => store(call, file, String(await call.read())),
   '"$@" >"$file"': (call, [file = ""]) => store(call, file, "snapshot"),
   '>"$1.new"': (call, [file = "", , content = ""]) => store(call, file, content),
   'rm -f "$1"': (call, [file = ""]) => remove(call, [file]),
@@ -138,7 +140,13 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   crictl,
   kubectl,
   "etcdctl-ts": ({ cluster, host }, args) => runEtcdctl(cluster, host, args),
-  "etcdutl-ts": ({ cluster, host }, args) => (host.system ? failure() : runEtcdutl(cluster, host, args)),
+  async "etcdutl-ts"(call, args) {
+    const { cluster, host } = call;
+    const [command, file = ""] = args;
+    if (command === RECEIVE_ARGUMENT) return store(call, file, String(zstdDecompressSync(await call.read())));
+    if (command === SHA256_ARGUMENT) return success(hash("sha256", host.files.get(file) ?? ""));
+    return host.system ? failure() : runEtcdutl(cluster, host, args);
+  },
   etcdutl: () => failure(),
   "/usr/bin/etcd": ({ host }) => success(`etcd Version: ${host.version}\n`),
   sh(call, [, script = "", , ...args]) {
@@ -154,12 +162,6 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     const content = file.endsWith("/boot_id") ? host.bootId : host.files.get(file);
     return content === undefined ? failure() : success(content);
   },
-  sha256sum: ({ host }, [file = ""]) =>
-    success(
-      createHash("sha256")
-        .update(host.files.get(file) ?? "")
-        .digest("hex"),
-    ),
   stat: ({ host }, args) => success(host.files.get(`${args.at(-1)} stat`)),
   rm: remove,
   realpath: (_, args) => success(args.slice(2).join("\n")),

@@ -34,7 +34,7 @@ function flagIn(args: readonly string[], name: string): string {
 function memberKeys({ memberKeys: keys }: FakeCluster): Result {
   const encoded = (plain: string): string => Buffer.from(plain).toString("base64");
   const value = encoded('{"conn_url":""}');
-  return answer({ kvs: [...keys].map(([key, hasLease]) => ({ key: encoded(key), value, lease: Number(hasLease) })) });
+  return answer({ kvs: [...keys.keys()].map((key) => ({ key: encoded(key), value })) });
 }
 
 function doctor(place: Place, restored: string): Result {
@@ -48,7 +48,6 @@ export function runEtcdctl(cluster: FakeCluster, host: FakeHost | undefined, arg
   const [command, verb = "", request = ""] = args.filter((word) => !word.startsWith("--"));
   const place = { cluster, host, endpoints: flagIn(args, "endpoints").split(",") };
   if (command === "version") return success(`etcd-ts ${OWN_VERSION}, Node`);
-  if (command === "get") return memberKeys(cluster);
   if (command === "doctor") return doctor(place, flagIn(args, "restored"));
   if (command === "snapshot") return success();
   if (command !== AGENT) throw new Error(`etcdctl has no command ${command}`);

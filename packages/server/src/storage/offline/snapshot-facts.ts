@@ -4,7 +4,7 @@ import type { KeyValue } from "@etcd-ts/client/wire";
 import type { Job, JobOptions } from "../convert/job.ts";
 import { currentRevision, type Store } from "../convert/store.ts";
 import { CurrentRows, type SearchOptions } from "./current-rows.ts";
-import { type SnapshotFile, startHashCheck } from "./database-file.ts";
+import { hashSnapshot, type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { LeasedRows, shortLeasesOf } from "./leased-rows.ts";
 
 /** Changes when the file is written or replaced, even if its size and its modification time are kept. */
@@ -21,6 +21,8 @@ interface Leased {
 interface Known {
   readonly version: string;
   isHashRight?: boolean;
+  /** Of the whole file. */
+  sha256?: string;
   rows?: CurrentRows;
   /** What the last search has noted, and its result. */
   leased?: Leased;
@@ -34,13 +36,28 @@ export class SnapshotFacts {
     return this.#known?.version === versionOf(file) ? this.#known : undefined;
   }
 
+  #open(file: string): Known {
+    this.#known = this.#about(file) ?? { version: versionOf(file) };
+    return this.#known;
+  }
+
+  /** Returns the sha256 of the whole file. The same pass checks the hash that a snapshot ends with. */
+  sha256(file: string): string {
+    const known = this.#open(file);
+    return known.sha256 ?? Object.assign(known, hashSnapshot(file)).sha256;
+  }
+
+  /** Returns whether this version of the file is known to end with the right hash. */
+  isVerified(file: string): boolean {
+    return this.#about(file)?.isHashRight === true;
+  }
+
   /**
    * Like {@link startHashCheck}, but does not read a file again that has passed. Call it before opening the file: the
    * other methods share only what they read from the version that this one has seen.
    */
   startHashCheck(file: string, options: { readonly isRequired: boolean; readonly job: Job }): SnapshotFile {
-    const known = this.#about(file) ?? { version: versionOf(file) };
-    this.#known = known;
+    const known = this.#open(file);
     if (!options.isRequired) return startHashCheck(file, options);
     // Without a thread, the hash is computed only if its result is requested.
     const job = known.isHashRight ? { ...options.job, hasThreads: false } : options.job;

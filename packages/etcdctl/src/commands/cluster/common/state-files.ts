@@ -1,19 +1,33 @@
 // Each host gets a copy of the snapshot. While the cluster is half restored, each also keeps the plan.
 import { createHash } from "node:crypto";
 import fs from "node:fs";
+import { PassThrough } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { ERROR, ExitError, isBucketAddress, type PlanAnswer, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { constants, createZstdCompress } from "node:zlib";
+import {
+  ERROR,
+  ExitError,
+  isBucketAddress,
+  type PlanAnswer,
+  RECEIVE_ARGUMENT,
+  type Report,
+  SHA256_ARGUMENT,
+  sentence,
+  shellCommand,
+} from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { answerOf } from "../../../hosts/execute.ts";
 import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import { type Host, shell } from "../../../hosts/network.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
+import type { HostWithTools } from "../../../hosts/tools.ts";
 
 export const WORK = "/var/lib/etcd-restore";
 export const COPY = `${WORK}/snapshot`;
 export const PLAN = `${WORK}/plan.json`;
 export const RECOVERY = `${WORK}/recovery.json`;
+const PIECE_BYTES = 2 ** 20;
 
 export interface Snapshot {
   readonly file: string;
@@ -78,7 +92,7 @@ export async function readSnapshot(file: string): Promise<Snapshot> {
       const text = `${file} is not a snapshot file. If it is a backup repository or in a bucket, write a file from it first`;
       throw new ExitError(ERROR, text, { advice });
     }
-    await pipeline(fs.createReadStream(file), hash);
+    await pipeline(fs.createReadStream(file, { highWaterMark: PIECE_BYTES }), hash);
     return { file, bytes: stats.size, sha256: hash.digest("hex") };
   } catch (error) {
     throw error instanceof ExitError ? error : new ExitError(ERROR, `cannot read ${file}: ${errnoText(error)}`);
@@ -93,35 +107,54 @@ export async function refuseOwnCopy(host: Host, { file }: Snapshot): Promise<voi
     throw new HostError(`this command deletes ${COPY} when it ends: copy that file elsewhere first`);
 }
 
-export const hasCopy = async (host: Host, { sha256 }: Snapshot): Promise<boolean> =>
-  (await host.run(["sha256sum", COPY])).stdout.startsWith(sha256);
+/** Returns undefined if the host has no copy. Its tools remember the result, and do not hash that file again. */
+export async function sha256OfCopy({ host, tools }: HostWithTools): Promise<string | undefined> {
+  const { code, stdout } = await host.run([...tools.etcdutl, SHA256_ARGUMENT, COPY]);
+  return code === 0 ? stdout : undefined;
+}
 
-/** Returns whether the host has needed a copy. */
-async function copyTo(host: Host, snapshot: Snapshot, say: (line: Report) => void): Promise<boolean> {
-  const { file, bytes } = snapshot;
-  if (await hasCopy(host, snapshot)) return false;
+export const hasCopy = async (at: HostWithTools, { sha256 }: Snapshot): Promise<boolean> =>
+  (await sha256OfCopy(at)) === sha256;
 
-  await host.must(["rm", "-f", COPY], `cannot remove ${COPY}`);
-  await requireFreeSpace(host, WORK, { title: "the snapshot's copy", bytes });
-  say(sentence(`Copying ${file} to ${host.address}`));
-  await host.must(shell('umask 077 && cat >"$1"', COPY), `cannot store ${file}`, fs.createReadStream(file));
-  return true;
+/** Reads and compresses the file once for all hosts, so the slowest one sets the pace. */
+async function send(all: readonly HostWithTools[], { file }: Snapshot): Promise<void> {
+  const compressed = createZstdCompress({ chunkSize: PIECE_BYTES, params: { [constants.ZSTD_c_compressionLevel]: 1 } });
+  const inputs = new Map(all.map((at) => [at, compressed.setMaxListeners(0).pipe(new PassThrough())]));
+  let readError: unknown;
+  pipeline(fs.createReadStream(file, { highWaterMark: PIECE_BYTES }), compressed).catch((error: unknown) => {
+    readError = error;
+    for (const input of inputs.values()) input.end();
+  });
+
+  await onAll([...inputs], ([{ host, tools }, input]) =>
+    host.must([...tools.etcdutl, RECEIVE_ARGUMENT, COPY], `cannot store ${file}`, input).finally(() => input.destroy()),
+  ).finally(() => {
+    if (readError) throw new HostError(`cannot read ${file}: ${errnoText(readError)}`);
+    compressed.destroy();
+  });
 }
 
 /** Two addresses may lead to one machine, and so to one file. So no copy is verified before all are written. */
 export async function copyToAll(
-  hosts: readonly Host[],
+  all: readonly HostWithTools[],
   snapshot: Snapshot,
   say: (line: Report) => void,
 ): Promise<void> {
-  const areNew = await onAll(hosts, (host) => copyTo(host, snapshot, say));
-  await onAll(
-    hosts.filter((_, i) => areNew[i]),
-    async (host) => {
-      if (await hasCopy(host, snapshot)) return;
-      throw new HostError(`the copy in ${host.address}:${WORK} differs from ${snapshot.file}`);
-    },
-  );
+  const { file, bytes } = snapshot;
+  const haveCopies = await onAll(all, (at) => hasCopy(at, snapshot));
+  const lacking = all.filter((_, i) => !haveCopies[i]);
+  if (lacking.length === 0) return;
+
+  await onAll(lacking, async ({ host }) => {
+    await host.must(["rm", "-f", COPY], `cannot remove ${COPY}`);
+    await requireFreeSpace(host, WORK, { title: "the snapshot's copy", bytes });
+  });
+  for (const { host } of lacking) say(sentence(`Copying ${file} to ${host.address}`));
+  await send(lacking, snapshot);
+  await onAll(lacking, async (at) => {
+    if (await hasCopy(at, snapshot)) return;
+    throw new HostError(`the copy in ${at.host.address}:${WORK} differs from ${file}`);
+  });
 }
 
 /** A copy has all secrets of the cluster. Returns whether it is gone. */

@@ -251,7 +251,6 @@ export class ClusterRecovery {
     session.say(sentence("Comparing the data directories"));
     this.#compared = await this.#examineAgain();
     const side = this.#choose(this.#compared);
-    const { host } = side.source.machine;
     const confirm = async (objection: Objection | undefined): Promise<void> => {
       if (!objection) return;
       this.#object(objection);
@@ -260,7 +259,7 @@ export class ClusterRecovery {
     if (!hasAcceptedQuorum) await confirm(objectionToQuorum(side, this.#options.invocation));
 
     const salvaged = await salvageNewest(session, side);
-    const snapshot = await download(host);
+    const snapshot = await download(side.source.machine);
     session.say(sentence(`Saved revision ${salvaged.revision} in ${snapshot.file}`));
     await confirm(objectionToLoss(salvaged, side, snapshot.file, this.#options.invocation));
 
@@ -303,7 +302,7 @@ export class ClusterRecovery {
   /** The run may go on from another machine. */
   async #findSnapshot(noted: Snapshot): Promise<Snapshot> {
     if (fs.existsSync(noted.file) && (await readSnapshot(noted.file)).sha256 === noted.sha256) return noted;
-    for (const { host } of this.#inventory.machines) if (await hasCopy(host, noted)) return download(host);
+    for (const machine of this.#inventory.machines) if (await hasCopy(machine, noted)) return download(machine);
     throw new HostError(
       `the unfinished recovery needs ${noted.file}, which no host has a copy of`,
       sentence(`Put that file back. To begin anew, delete ${PLAN} on each host, and repeat this command.`),

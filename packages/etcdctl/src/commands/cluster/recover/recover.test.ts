@@ -463,7 +463,7 @@ describe("cluster recover", () => {
     wipe("bc");
     host("a").stubborn = "etcd";
     expect((await cluster.run("recover a b c")).err).toContain("etcd still runs on a");
-    Object.assign(host("a"), { stubborn: undefined, failing: /^sha256sum/ });
+    Object.assign(host("a"), { stubborn: undefined, failing: /__sha256/ });
     expect((await cluster.run("recover a b c")).err).toContain("to this machine");
     expect([writes(), fs.readdirSync(".")]).toEqual([[], []]);
   });

@@ -4,8 +4,8 @@ import path from "node:path";
 import { PassThrough } from "node:stream";
 import { type SalvageAnswer, sentence } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { askEtcdutl, directoryFlags } from "../../../hosts/machine.ts";
-import { type Host, shell } from "../../../hosts/network.ts";
+import { askEtcdutl, directoryFlags, type Machine } from "../../../hosts/machine.ts";
+import { shell } from "../../../hosts/network.ts";
 import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
@@ -27,7 +27,8 @@ export function requireWritable(): void {
 }
 
 /** Copies the host's copy of the snapshot to a new file in the working directory. */
-export async function download(host: Host): Promise<Snapshot> {
+export async function download(machine: Machine): Promise<Snapshot> {
+  const { host } = machine;
   const stem = `recovered-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
   let file = path.resolve(`${stem}.db`);
   for (let n = 2; fs.existsSync(file); n++) file = path.resolve(`${stem}-${n}.db`);
@@ -39,7 +40,7 @@ export async function download(host: Host): Promise<Snapshot> {
     const result = await host.readFile(COPY, output);
     if (output.errored) throw new HostError(`cannot write ${partial}: ${errnoText(output.errored)}`);
     const snapshot = await readSnapshot(partial);
-    if (!(await hasCopy(host, snapshot)))
+    if (!(await hasCopy(machine, snapshot)))
       throw new HostError(`cannot copy ${host.address}:${COPY} to this machine`, errorsOf(result));
     fs.renameSync(partial, file);
     return { ...snapshot, file };

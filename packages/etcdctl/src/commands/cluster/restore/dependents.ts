@@ -7,16 +7,15 @@ import {
   hostOf,
   isOfScope,
   isReplica,
-  MEMBER_KEYS,
   mayUseCluster,
-  membersIn,
   type Patroni,
   type PatroniMember,
   progressOf,
 } from "../../../hosts/patroni.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { dependentsOf, listServices, namesOf, showUnit, stopUnits, type Unit } from "../../../hosts/systemd.ts";
-import { COPY, type StoppedUnits } from "../common/state-files.ts";
+import type { StoppedUnits } from "../common/state-files.ts";
+import { type FoundMembers, findMembers } from "./patroni-search.ts";
 import { type Start, startLines } from "../common/stop-start.ts";
 
 /** Those of one host. */
@@ -32,6 +31,7 @@ export interface AllDependents {
   readonly hosts: readonly Dependents[];
   /** The members of Patroni that the data names, and that none of the hosts has. */
   readonly elsewhere: readonly PatroniMember[];
+  readonly search: FoundMembers;
 }
 
 const unique = <T>(all: readonly T[]): T[] => [...new Set(all)];
@@ -41,16 +41,6 @@ async function unitsNamed({ host }: Machine, name: string): Promise<Unit[]> {
   const unit = await showUnit(host, name);
   const instances = name.includes("@") ? [] : await listServices(host, `${unit.name}@*`);
   return [...(unit.isLoaded ? [unit] : []), ...instances.filter(({ isRunning }) => isRunning)];
-}
-
-/** Reads the snapshot, and also the cluster if it still answers. */
-async function patroniMembers({ host, tools }: Machine, access: ClusterAccess): Promise<PatroniMember[]> {
-  const flags = [`--match=${MEMBER_KEYS}`, "--write-out=json"];
-  const results = await Promise.all([
-    host.run([...tools.etcdutl, "get", COPY, ...flags]),
-    access.run("get", ...flags, "--consistency=s", "--command-timeout=2s"),
-  ]);
-  return results.flatMap(membersIn);
 }
 
 /** Changes nothing. @param stopNames the values of --stop */
@@ -70,7 +60,8 @@ export async function findDependents(
   if (unknown !== undefined) throw new HostError(`no host has the unit ${unknown}`);
 
   const local = surveys.flatMap(({ patronis }) => patronis);
-  const members = await patroniMembers(machines[0]!, access);
+  const search = await findMembers(machines, access);
+  const { members } = search;
   const addresses = machines.flatMap(({ address, data }) => [
     address,
     ...data.members.flatMap(({ peerURLs, clientURLs }) => [...peerURLs, ...clientURLs]),
@@ -91,7 +82,7 @@ export async function findDependents(
   const isLocal = (member: PatroniMember): boolean =>
     local.some((each) => isOfScope(each, member) && each.name === member.name);
   const byKey = new Map(members.map((member) => [`${member.namespace}${member.scope}/${member.name}`, member]));
-  return { hosts, elsewhere: [...byKey.values()].filter((member) => !isLocal(member)) };
+  return { hosts, search, elsewhere: [...byKey.values()].filter((member) => !isLocal(member)) };
 }
 
 /** Adds the units that an unfinished restore has stopped. */
@@ -111,12 +102,14 @@ export const dependentsReport = ({ restarted, held, unrelated }: Dependents): Re
   ),
 ];
 
-export const elsewhereReport = ({ elsewhere }: AllDependents): Report =>
+export const elsewhereReport = ({ elsewhere, search }: AllDependents): Report => [
+  search.failures.map(({ message, details }) => [warning(`${message}.`), details]),
   elsewhere.length > 0 &&
-  warning(
-    `the data names members of Patroni that were not found on these hosts: ${elsewhere.map(({ scope, name }) => `${name} (${scope})`).join(", ")}. ` +
-      "Stop Patroni there by hand before you continue, replicas first, or PostgreSQL can lose committed rows.",
-  );
+    warning(
+      `the data names members of Patroni that were not found on these hosts: ${elsewhere.map(({ scope, name }) => `${name} (${scope})`).join(", ")}. ` +
+        "Stop Patroni there by hand before you continue, replicas first, or PostgreSQL can lose committed rows.",
+    ),
+];
 
 /** Stops Patroni's replicas before its primaries, so that none takes over, and then all else at once. */
 export async function stopDependents(hosts: readonly Dependents[], say: (line: Report) => void): Promise<void> {

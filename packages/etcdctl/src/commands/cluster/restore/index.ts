@@ -48,7 +48,8 @@ export type RestoreOptions = PreviewOptions & HostOptions;
 /** Returns what a person must confirm, apart from the loss of writes. */
 export function conditionsOf({ clients, secrets: { unchecked } }: Preview): string {
   const byHand = terminalText(clients.elsewhere.map(({ name }) => name).join(", "));
-  return `${unchecked ? `${unchecked} ` : ""}${byHand ? `Is Patroni stopped on ${byHand}? ` : ""}`;
+  const where = clients.search.isIncomplete ? "all other hosts" : byHand;
+  return `${unchecked ? `${unchecked} ` : ""}${where ? `Is Patroni stopped on ${where}? ` : ""}`;
 }
 
 export async function restoreCluster(session: Session, options: RestoreOptions): Promise<Outcome> {
@@ -107,11 +108,10 @@ export class ClusterRestore {
   async prepare(kept: readonly SavedPlan[], stopped = kept[0]?.units ?? []): Promise<Preview> {
     const access = this.#access;
     this.#session.atEnd(() => this.#removeCopies());
-    const hosts = this.#machines.map(({ host }) => host);
-    await copyToAll(hosts, this.#options.snapshot, this.#say);
+    await copyToAll(this.#machines, this.#options.snapshot, this.#say);
     this.#say(sentence("Checking the snapshot on each host"));
     const previewed = await preview(this.#machines, this.#options, { kept, stopped, access });
-    if (this.#session.isUnattended && !previewed.finished) await refuseRunningPatroni(previewed, access);
+    if (this.#session.isUnattended && !previewed.finished) refuseRunningPatroni(previewed);
     return previewed;
   }
 
@@ -180,7 +180,7 @@ export class ClusterRestore {
    */
   async #stopAll(machines: readonly Machine[]): Promise<string[]> {
     const isLast = (each: Machine): boolean =>
-      "unit" in each.runner.source && idOf(each) === this.#access.earlierLeader;
+      "unit" in each.runner.source && idOf(each) === this.#access.earlierView?.leader;
     const busy: Machine[] = [];
     for (const group of [machines.filter((each) => !isLast(each)), machines.filter(isLast)]) {
       await onAll(group, (machine) => this.#stop(machine));

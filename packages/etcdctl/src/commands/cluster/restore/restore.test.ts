@@ -62,7 +62,7 @@ it("cluster restore changes nothing in a dry run, after a no, or after Ctrl-C at
 
 it.each<[string, () => unknown, RegExp, string?]>([
   ["the copy would fill a disk", () => Object.assign(host("b"), { freeKb: 100_000 }), /has 102 MB free/],
-  ["a copy differs", () => Object.assign(host("b"), { failing: /^sha256sum/ }), /the copy in b:\S+ differs/],
+  ["a copy differs", () => Object.assign(host("b"), { failing: /__sha256/ }), /the copy in b:\S+ differs/],
   ["a host's dry run fails", () => Object.assign(host("b"), { failing: /--dry-run/ }), /the dry run has failed on b/],
   [
     "the tools cannot run",
@@ -117,6 +117,12 @@ it.each<[string, () => unknown, RegExp, string?]>([
     "Patroni runs elsewhere, and nobody is asked",
     () => cluster.memberKeys.set("/service/shop/members/db", true),
     /Patroni still runs on other hosts: db/,
+    "a b c --yes",
+  ],
+  [
+    "the search for Patroni times out, and nobody is asked",
+    () => Object.assign(cluster, { patroniSearch: "times out" }),
+    /unknown whether Patroni runs on other hosts.*deadline exceeded/s,
     "a b c --yes",
   ],
 ])("cluster restore stops nothing if %s", async (_, change, error, words) => {
@@ -299,6 +305,24 @@ it("cluster restore asks about Patroni's members on other hosts", async () => {
   await expectRefusal(/Is Patroni stopped on db\? Continue\?/, "a b c", { answer: "n" });
 });
 
+it("cluster restore asks about Patroni if the search of a serving cluster times out", async () => {
+  cluster.patroniSearch = "times out";
+  const { out } = await expectRefusal(/Is Patroni stopped on all other hosts\?/, "a b c", { answer: "n" });
+  expect(out).toContain("Warning: cannot search the running cluster for Patroni");
+});
+
+it.each<[string, () => unknown]>([
+  ["is down", () => cluster.kill("a", "b", "c")],
+  ["has no leader, so that no lease ends", () => cluster.kill("b", "c")],
+  ["has no leader, and times out", () => Object.assign(cluster, { patroniSearch: "times out" }).kill("b", "c")],
+  ["refuses the user", () => Object.assign(cluster, { patroniSearch: "refused" })],
+])("cluster restore --yes goes by the snapshot's keys of Patroni if the cluster %s", async (_, change) => {
+  cluster.memberKeys.set("/service/shop/members/db", true);
+  change();
+  const { exit, out, err } = await restore("a b c --yes");
+  expect([exit, out], err).toEqual([0, expect.stringMatching(/Warning: .* Patroni .*: db \(shop\)/)]);
+});
+
 it("cluster restore does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {
   cluster.kill("a");
   host("a").moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
@@ -310,15 +334,16 @@ it.each(["restore", "restart", "defrag", "join"])(
   "a dry run of cluster %s starts only programs that are known to change nothing",
   async (command) => {
     const READING = [
-      /^(?:cat|stat|sha256sum|realpath|test|date|uname) /,
+      /^(?:cat|stat|realpath|test|date|uname) /,
       /^systemctl (?:show|list-units) /,
       /^(?:crictl ps|kubectl (?:version|.* get)) /,
       /^timeout 20 \/usr\/bin\/etcd --version$/,
-      /\betcdctl-ts (?:--\S+ )*(?:version|get|__agent (?:processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
-      /\betcdutl-ts (?:--\S+ )*(?:check|get|snapshot restore .*(?:--dry-run|--print-commands))\b/,
+      /\betcdctl-ts (?:--\S+ )*(?:version|__agent (?:patroniMembers|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
+      /\betcdutl-ts (?:--\S+ )*(?:check|get|__sha256|snapshot restore .*(?:--dry-run|--print-commands))\b/,
       /^sh -c file=\$\(sed /,
     ];
-    const OWN_FILES = /^(?:rm -r?f|sh -c .* sh) \/(?:run\/etcd-ts-cluster|var\/lib\/etcd-(?:restore|ts-tools))/s;
+    const OWN_FILES =
+      /^(?:rm -r?f|sh -c .* sh|etcdutl-ts __receive) \/(?:run\/etcd-ts-cluster|var\/lib\/etcd-(?:restore|ts-tools))/s;
     host("b").useKubeadm();
     host("c").runPatroni();
     if (command === "join") cluster.kill("a");

@@ -1,8 +1,7 @@
 // The refusals of a restore with --yes, where a person would have to decide.
 import { commandLine, sentence } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
-import { isSameMember, membersIn } from "../../../hosts/patroni.ts";
-import { HostError, onAll } from "../../../hosts/steps.ts";
+import { HostError } from "../../../hosts/steps.ts";
 import type { Preview } from "./plan.ts";
 import { PLAN } from "../common/state-files.ts";
 
@@ -17,15 +16,16 @@ export function refuseRepetition({ finished }: Preview, access: ClusterAccess): 
   );
 }
 
-/** Without a quorum, no lease ends, so the keys do not show whether Patroni runs. The read then fails, so that the restore can go on. */
-export async function refuseRunningPatroni({ clients: { elsewhere } }: Preview, access: ClusterAccess): Promise<void> {
-  const scopes = [...new Set(elsewhere.map(({ namespace, scope }) => `${namespace}${scope}/`))];
-  const live = await onAll(scopes, async (prefix) =>
-    membersIn(await access.run("get", prefix, "--prefix", "--write-out=json")),
-  );
-  const running = live
-    .flat()
-    .filter((member) => member.hasLease && elsewhere.some((each) => isSameMember(each, member)));
+export function refuseRunningPatroni({ clients: { elsewhere, search } }: Preview): void {
+  if (search.isIncomplete) {
+    throw new HostError(
+      "it is unknown whether Patroni runs on other hosts",
+      search.failures.map(({ message, details }) => [sentence(`This command ${message}:`), details]),
+      sentence("Repeat this command. If the search fails again, omit --yes, and confirm that no Patroni is running."),
+    );
+  }
+
+  const running = elsewhere.filter(({ hasLease }) => hasLease && search.hasLeader);
   if (running.length === 0) return;
   throw new HostError(
     `Patroni still runs on other hosts: ${running.map(({ scope, name }) => `${name} (${scope})`).join(", ")}`,

@@ -118,14 +118,16 @@ async function preview<T extends CheckedSnapshot>(
   const showsLeases = !isPrintedCommand(options);
   if (showsLeases) facts.noteShortLeases();
 
-  await using oldKeys = startCountingOld(context);
+  // The dry run of a command for any machine prints no counts.
+  const isCompared = showsLeases || !(options.isForAnyMachine && options.isDryRun);
+  await using oldKeys = isCompared ? startCountingOld(context) : undefined;
   const places = await checkPlaces(context, { isPlan: true });
   report(io.err, places.warnings);
   const expected = await run(places);
   await reportFindings(context, expected, { isPlan: true, facts });
 
   const leased = await (showsLeases ? leasedKeysOf : droppedKeysOf)(context, facts);
-  const compared = await compare(context, facts, oldKeys, leased.dropped);
+  const compared = isCompared ? await compare(context, facts, oldKeys, leased.dropped) : { table: undefined, json: {} };
   report(io.err, showsLeases && leasesReport(leased, true));
   return { expected, compared, leased };
 }

@@ -156,6 +156,6 @@ export function storageOptions(restore: Restore): Storage {
     skipHashCheck: options.skipHashCheck || isChecked,
     // --all and --replace print their own result, which the log lines would bury.
     logger: plan.mode === "single" ? logger : { ...logger, info: () => {} },
-    facts: new SnapshotFacts(),
+    facts: restore.io.snapshotFacts ?? new SnapshotFacts(),
   };
 }
