@@ -9,6 +9,7 @@ import { badArgs } from "./exit.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
 import { type AnyFlag, Flags } from "./flags.ts";
 import type { OutputKind } from "./io.ts";
+import { looksLikeAddress, strayAddressError } from "./stray-address.ts";
 import { toBytes } from "@etcd-ts/formats/go/bytes";
 import { quote, quoteRune } from "@etcd-ts/formats/go/quote";
 import { ParseError } from "@etcd-ts/formats/go/strconv";
@@ -195,6 +196,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
       const flags = new Flags(this);
       if (flags.bool("help")) return program.showHelp(this);
       this.refuseMisspeltFlag();
+      this.#refuseAddress();
       this.requireFlags(this.options.filter(({ isRequired }) => isRequired).map((each) => each.name()));
       return run(program.contextOf(this, flags) as WithFlags<Context, Known>, this.args);
     });
@@ -232,10 +234,20 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     }
   }
 
+  /** If an address were ignored, the command would act on another member. @throws ExitError 128 */
+  #refuseAddress(): void {
+    if (this.#hasOperands || !this.findFlag("--endpoints")) return;
+    const address = this.args.find(looksLikeAddress);
+    if (address !== undefined) throw strayAddressError(address);
+  }
+
+  get #hasOperands(): boolean {
+    return this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "";
+  }
+
   /** Operands can be any data. They count only with a leading dash, before `--`, and in a range or beside a dry run. */
   #suspectWords(): readonly string[] {
-    const hasOperands = this.synopsis.replace(/\[(?:options|flags)\]/g, "").trim() !== "";
-    if (!hasOperands) return this.args;
+    if (!this.#hasOperands) return this.args;
 
     const hasDash = (word: string): boolean => word.replace(DASHES, "-").trim().startsWith("-");
     if (this.findFlag("--dry-run")) return this.#argsAmongFlags.filter(hasDash);

@@ -44,7 +44,8 @@ test("user add takes the password from the name, a flag, standard input or a pro
   expect((await added(["a:"])).request).toEqual(user("a", ""));
   expect((await added(["a:b", "--new-user-password=x"])).request).toEqual(user("a:b", "x"));
   expect((await added(["a:b", "--no-password"])).request).toEqual(user("a:b", "", true));
-  expect((await added(["a", "--interactive=false"], "  pw rest\n")).request).toEqual(user("a", "pw"));
+  expect((await added(["a", "--interactive=false"], "pw\n")).request).toEqual(user("a", "pw"));
+  expect((await added(["a", "--interactive=false"], "")).request).toEqual(user("a", ""));
   const asked = await added(["a"], "pw\npw\n");
   expect(asked.request).toEqual(user("a", "pw"));
   expect(asked.out).toBe("Password of a: \nType password of a again for confirmation: \nUser a created\n");
@@ -57,6 +58,21 @@ test.each([
   [[], "", "user add command requires user name as its argument"],
 ])("user add %j with input %j is rejected", async (words, stdin, message) => {
   expect(await added(words, stdin)).toMatchObject({ exit: 128, err: `Error: ${message}\n`, request: undefined });
+});
+
+test.each(["add", "passwd"])("user %s stores a passphrase whole, or refuses it", async (verb) => {
+  const answers = { UserAdd: done, UserChangePassword: done };
+  for (const line of ["two words", "two\twords", " padded", "padded "]) {
+    const refused = await etcdctl(["user", verb, "a", "--interactive=false"], { answers, stdin: `${line}\n` });
+    expect(refused).toMatchObject({ exit: 128, calls: [], err: expect.stringContaining("give the line twice") });
+    const { calls } = await etcdctl(["user", verb, "a"], { answers, stdin: `${line}\n${line}\n` });
+    expect(calls[0]?.request["password"]).toBe(line);
+  }
+});
+
+test.each(["", "\n"])("user passwd refuses the empty input %j", async (stdin) => {
+  const result = await etcdctl(["user", "passwd", "root", "--interactive=false"], { stdin });
+  expect(result).toMatchObject({ exit: 128, calls: [], err: "Error: empty password\n" });
 });
 
 test("user get, list, grant-role and revoke-role print the result", async () => {
@@ -111,6 +127,7 @@ test("role grant-permission and revoke-permission parse ranges the same way", as
   expect(await granted("p/", "--prefix")).toEqual([2, "p/", "p0"]);
   expect(await granted("z", "--from-key")).toEqual([2, "z", "\0"]);
   expect(await granted("")).toEqual([2, "\0", ""]);
+  expect(await granted("", "z")).toEqual([2, "\0", "z"]);
   expect(await granted("", "--prefix")).toEqual([2, "\0", "\0"]);
   expect((await permission("grant-permission", "r", "read", "k")).out).toBe("Role r updated\n");
   expect((await permission("revoke-permission", "r", "k")).out).toBe("Permission of key k is revoked from role r\n");

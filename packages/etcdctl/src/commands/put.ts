@@ -50,6 +50,12 @@ export async function putRequest(
   const [key, argument] = args;
   const missing = badArgs("put command needs 1 argument and input from stdin or 2 arguments");
   if (key === undefined) throw missing;
+  // The message repeats no argument, because the value may be a secret.
+  if (args.length > 2) {
+    throw badArgs(
+      `put takes a key and one value, but got ${args.length} arguments: use quotes, as in put key "two words"`,
+    );
+  }
   const ignoreValue = flags.bool("ignore-value");
   if (ignoreValue && argument !== undefined) {
     throw badArgs("put command needs only 1 argument when 'ignore-value' is set");

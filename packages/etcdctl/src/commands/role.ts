@@ -119,9 +119,10 @@ function permissionRange(flags: Flags, args: readonly string[]): { key: string; 
   const [key = "", end] = args;
   const prefix = flags.bool("prefix");
   const fromKey = flags.bool("from-key");
-  if (key !== "" && end !== undefined) {
+  // `"" "" --prefix` is a known spelling of all keys.
+  if (end !== undefined && (key !== "" || end !== "")) {
     if (prefix || fromKey) throw badArgs(`unexpected endkey argument with --${prefix ? "prefix" : "from-key"} flag`);
-    return { key, rangeEnd: end };
+    return { key: key || "\0", rangeEnd: end };
   }
   if (prefix && fromKey) throw badArgs("--from-key and --prefix flags are mutually exclusive");
   if (key === "") return { key: "\0", rangeEnd: prefix || fromKey ? "\0" : "" };

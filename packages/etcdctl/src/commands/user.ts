@@ -1,4 +1,4 @@
-import { badArgs, flag, onlyArgument, textFor } from "@etcd-ts/cli";
+import { badArgs, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../context.ts";
 import { askPassword, readPassword } from "../connect/passwords.ts";
@@ -91,6 +91,8 @@ const userPasswd = () =>
     .run(async (context, args) => {
       const name = onlyArgument(args, "user passwd command requires user name as its argument");
       const password = await newPassword(context, name);
+      // Nobody can log in with an empty password.
+      if (password === "") throw badArgs("empty password");
       await changeAuth(context, Auth.methods.userChangePassword, { name, password }, "Password updated");
     });
 
@@ -124,11 +126,11 @@ const userRevokeRole = () =>
 const interactiveFlag = () =>
   flag.bool("interactive", "prompt for the password instead of reading it from standard input", { default: "true" });
 
-/** Prompts for a new password twice, or reads the first word of standard input, which may be empty. */
+/** Prompts for a new password twice, or reads a line of standard input, which may be empty. */
 async function newPassword({ flags, io, savedContext, permitChange }: CommandContext, user: string): Promise<string> {
   // Nobody should type a password twice to be refused afterwards.
   await permitChange();
-  if (!flags.bool("interactive")) return /^[ \t]*([^ \t]*)/.exec(await readPassword(io, false))?.[1] ?? "";
+  if (!flags.bool("interactive")) return passwordFromInput(io);
   const cluster = savedContext()?.title;
   const name = textFor(io.out, user);
   // With a context, "Password of NAME on CLUSTER" is the prompt of the login.
@@ -137,4 +139,13 @@ async function newPassword({ flags, io, savedContext, permitChange }: CommandCon
   const again = await askPassword(io, `Type password of ${name} again for confirmation: `);
   if (again !== password) throw badArgs("given passwords are different");
   return password;
+}
+
+/** etcd's tool stores only the first word, so a script that was written for it may log in with either text. */
+async function passwordFromInput(io: Io): Promise<string> {
+  const line = await readPassword(io, false);
+  if (!/[ \t]/.test(line)) return line;
+  throw badArgs(
+    "the password on standard input has a space or a tab: remove it, or leave out --interactive=false and give the line twice",
+  );
 }

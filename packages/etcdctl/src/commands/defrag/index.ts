@@ -5,6 +5,7 @@ import { metricsFlag } from "../../members/member-metrics.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
 import { moveLeaderFlag } from "../../maintenance/turn.ts";
+import { refuseNamedMember } from "./operands.ts";
 import { defragmentEndpoints } from "./plain.ts";
 import { defragmentByPlan } from "./plan.ts";
 import { previewEndpoints } from "./preview.ts";
@@ -54,12 +55,13 @@ export const defrag = () =>
       }),
       metricsFlag(),
     )
-    .run(async (context) => {
+    .run(async (context, args) => {
       const { flags, io } = context;
       const dataDir = flags.string("data-dir");
       const hasOnlineFlag = ONLINE_FLAGS.some((name) => flags.changed(name));
       if (hasOnlineFlag && dataDir !== "")
         throw badArgs(`--${ONLINE_FLAGS.join(", --")} are only for running members`, planAdvice(context));
+      if (dataDir === "") await refuseNamedMember(context, args);
       if (PLAN_FLAGS.some((name) => flags.changed(name))) {
         const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
         for (const text of comparisonsWithoutUnit(flags.string("when")))
