@@ -76,6 +76,19 @@ describe.each([
   });
 });
 
+it("a read whose only endpoint is a learner ends with its refusal, unless it is promoted in time", async () => {
+  const learner = await member();
+  const range = vi.fn((): object | Promise<never> => Promise.reject(new EtcdError("NotSupportedForLearner")));
+  learner.on(KV.methods.range, range);
+  const client = await clientOf([learner]);
+  await expect(client.call(KV.methods.range, { key }, { timeoutMs: 1_000 })).rejects.toMatchObject({
+    kind: "NotSupportedForLearner",
+  });
+
+  range.mockImplementationOnce(() => Promise.reject(new EtcdError("NotSupportedForLearner"))).mockReturnValue({});
+  expect((await client.call(KV.methods.range, { key })).count).toBe(0);
+});
+
 it("a write to a member that stalls fails, and is not sent to another", async () => {
   const [stalled, good] = [await member(), await member()];
   stalled.on(KV.methods.put, () => new Promise(() => {})).on(KV.methods.range, () => new Promise(() => {}));
