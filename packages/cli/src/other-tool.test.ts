@@ -22,3 +22,7 @@ test("etcdctl restore FILE also names the restore of all members", () => {
   expect(otherToolAdvice("ctl", ["restore", "a.db"], "restore")).toContain("etcdctl cluster restore");
   expect(otherToolAdvice("utl", ["restore", "a.db"], "restore")).not.toContain("cluster");
 });
+
+test("bbolt, which later releases of etcdutl have, leads to the commands for the same jobs", () => {
+  expect(otherToolAdvice("utl", ["bbolt", "check", "db"], "bbolt")).toContain("verify, inspect or salvage");
+});

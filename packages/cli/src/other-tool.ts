@@ -73,6 +73,7 @@ function forEtcdutl(before: readonly string[], name: string, rest: readonly stri
 export function otherToolAdvice(tool: "ctl" | "utl", argv: readonly string[], name: string | undefined): string {
   const at = argv.indexOf(name ?? "");
   if (name === undefined || at < 0) return "";
+  if (name === "bbolt") return "To examine or repair a database, use etcdutl verify, inspect or salvage.\n";
   const words = (tool === "ctl" ? forEtcdctl : forEtcdutl)(argv.slice(0, at), name, argv.slice(at + 1));
   if (!words) return "";
   const isFileRestore = tool === "ctl" && name === "restore" && words[0] === "etcdutl";

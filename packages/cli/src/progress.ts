@@ -26,9 +26,9 @@ export async function startProgress(io: Pick<Io, "err" | "env">, text: string): 
   // If the terminal's width is unknown, ora redraws the wrong number of lines.
   if (!io.err.isTerminal || io.env["TERM"] === "dumb" || !columnsOf(2)) return silent;
   const { default: ora } = await import("ora");
-  const color = io.env["NO_COLOR"] ? {} : ({ color: "cyan" } as const);
+  const color = io.env["NO_COLOR"] ? false : "cyan";
   // Standard input may contain data that the command is about to read.
-  const spinner = ora({ text: terminalText(text), stream: terminalStream(2), discardStdin: false, ...color });
+  const spinner = ora({ text: terminalText(text), stream: terminalStream(2), discardStdin: false, color });
   const start = performance.now();
   let isHidden = false;
   let isStopped = false;

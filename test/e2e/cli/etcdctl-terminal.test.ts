@@ -187,11 +187,15 @@ test.skipIf(!hasScript).each([
   expect(screen.shown).toBe(isColored ? "\x1b[36mcolor\x1b[39m\n1\n" : "color\n1\n");
 });
 
-test.skipIf(!hasScript)("check datascale shows its progress, and ends on Ctrl-C", async () => {
-  const screen = terminal(["check", "datascale", "--prefix=scale/"], {});
-  await screen.answer(/\[=+> *\] +\d+% \d+ of 10000/, "\x03");
-  expect(await screen.end()).not.toBe(0);
-});
+test.skipIf(!hasScript)(
+  "check datascale shows its progress, without colour under NO_COLOR, and ends on Ctrl-C",
+  async () => {
+    const screen = terminal(["check", "datascale", "--prefix=scale/"], { NO_COLOR: "1", FORCE_COLOR: "1" });
+    await screen.answer(/\[=+> *\] +\d+% \d+ of 10000/, "\x03");
+    expect(await screen.end()).not.toBe(0);
+    expect(screen.shown).not.toContain("\x1b[36m");
+  },
+);
 
 test.skipIf(!hasScript)("a watch resumes after its server was killed, and reports the revision", async () => {
   const dataDir = path.join(folder.path, "again");

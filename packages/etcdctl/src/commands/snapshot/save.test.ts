@@ -32,6 +32,16 @@ test("snapshot save --compress writes gzip to a file", async () => {
   expect(fs.readdirSync(folder)).toEqual(["s.db.gz"]);
 });
 
+test.each([
+  ["s.db.zst", true],
+  ["s.db.xz", true],
+  ["s.db.gz", false],
+  ["s.db", false],
+])("snapshot save --compress %s says that the file is gzip: %s", async (name, isNoted) => {
+  const { exit, err } = await etcdctl(["snapshot", "save", "--compress", path.join(folder, name)], { stream });
+  expect([exit, err.includes("compressed with gzip")]).toEqual([0, isNoted]);
+});
+
 test("snapshot save --compress leaves no file after a failure", async () => {
   const file = path.join(folder, "s.db.gz");
   const damaged = Buffer.from(snapshot);
