@@ -32,4 +32,5 @@ export {
 } from "./restore/kubernetes.ts";
 export { missingObjects } from "./restore/rescue.ts";
 export { warnOfVolumes } from "./restore/restore.ts";
+export { parseRevisions, withoutRevisions } from "./restore/revisions.ts";
 export { parseRescueRecord, withoutRescue } from "./restore/undo.ts";

@@ -180,7 +180,8 @@ test("a run that fails says what is written, what is left, and how to undo it", 
     { put: 128, deleted: 0, conflicts: 0, undoRevision: 3, left: 172, unconfirmed: 128 },
   ]);
   expect(err).toContain(
-    "To undo, go back to revision 3: etcdctl --endpoints=127.0.0.1:2379 revert --rev=3 --prefix /p/1\n",
+    "To undo, go back to revision 3: etcdctl --endpoints=127.0.0.1:2379 revert --rev=3 --unchanged-since=4 --prefix /p/1\n" +
+      "No undo covers the keys whose write was not confirmed.",
   );
   expect(err).toContain("Error: broken; stopped with 172 keys left, of which 128 may have been written");
 });
@@ -236,6 +237,80 @@ test("the printed command undoes a continued run as a whole", async () => {
   await revert(store, [], options);
   const [, command = ""] = /: etcdctl (\S+ revert .*)/.exec((await revert(store, [], options)).err) ?? [];
   expect((await etcdctl(command.split(" "), { answers: store.answers })).out).toBe("0 keys put, 129 keys deleted\n");
+});
+
+/** Runs the undo that a run has printed. */
+function undo(store: Store, { err }: { readonly err: string }) {
+  const [, command = ""] = /^To undo.*: etcdctl (\S+ revert .*)/m.exec(err) ?? [];
+  return etcdctl(command.split(" "), { answers: store.answers, watch: store.watch });
+}
+
+test.each([1, 2, 3])("the printed undo keeps what another client wrote before write %i of the run", async (number) => {
+  const store = new Store();
+  store.write({ "/p/1000": "old", "/p/1changed": "old", "/p/1deleted": "old" });
+  atWrite(store, number, () => store.write({ "/p/1new": "theirs", "/p/1changed": "theirs", "/p/1deleted": undefined }));
+  const undone = await undo(store, await importKeys(store, keysOf(300)));
+  expect([undone.exit, store.values]).toEqual([0, { "/p/1000": "old", "/p/1new": "theirs", "/p/1changed": "theirs" }]);
+});
+
+test("the printed undo skips and reports the run's keys that others have changed, during the run or since", async () => {
+  const store = deleted(keysOf(300));
+  atWrite(store, 2, () => store.write({ "/p/1000": "during", "/p/1299": "before its turn" }));
+  const run = await revert(store);
+  store.write({ "/p/1001": "since" });
+  const { exit, err } = await undo(store, run);
+  expect(store.values).toEqual({ "/p/1000": "during", "/p/1001": "since", "/p/1299": "before its turn" });
+  expect([exit, err]).toEqual([1, expect.stringContaining("skipped 2 keys")]);
+});
+
+test("the printed undo brings back keys whose deletion got no answer, among the writes of others", async () => {
+  const store = new Store();
+  store.write({ other: "1" });
+  store.write(keysOf(200));
+  store.afterWrite = () => {
+    store.afterWrite = () => {};
+    for (const value of ["1", "2", "3"]) store.write({ "/p/1new": value });
+    throw new EtcdError("Timeout");
+  };
+  const undone = await undo(store, await revert(store));
+  expect([undone.exit, store.values]).toEqual([0, { other: "1", ...keysOf(200), "/p/1new": "3" }]);
+});
+
+test.each([
+  ["was applied", "afterWrite", {}],
+  ["was not applied", "beforeWrite", { "/p/1000": "theirs" }],
+] as const)("the undo of a continued run is exact if the first run's last request %s", async (_, hook, theirs) => {
+  const store = new Store();
+  const stdin = JSON.stringify(Object.entries(keysOf(200)).map(([key, value]) => ({ key, value })));
+  const options = { ...newHome(), answers: store.answers, stdin };
+  store[hook] = () => {
+    store[hook] = () => {};
+    throw new Error("broken");
+  };
+  await etcdctl(["import", "-"], options);
+  store.write({ ...theirs, "/p/1new": "theirs" });
+  const undone = await undo(store, await etcdctl(["import", "-"], options));
+  expect([undone.exit, store.values]).toEqual([0, { ...theirs, "/p/1new": "theirs" }]);
+});
+
+test("--undo returns a key to what another client wrote between two of the revisions", async () => {
+  const store = new Store();
+  for (const value of ["old", "ours", "theirs", "ours again"]) store.write({ a: value });
+  await etcdctl(["revert", "--undo=3,5", "a"], { answers: store.answers, watch: store.watch });
+  expect(store.values).toEqual({ a: "theirs" });
+});
+
+test.each([
+  ["3,2", 128, "takes revisions"],
+  ["2-3:6c1f0a9e", 128, "takes revisions"],
+  ["2,9", 1, "the cluster is at 3"],
+  ["3", 1, "changed none of these keys"],
+])("revert --undo=%s with a key is refused", async (list, exit, text) => {
+  const store = new Store();
+  store.write({ a: "1" });
+  store.write({ b: "1" });
+  const result = await etcdctl(["revert", `--undo=${list}`, "a"], { answers: store.answers, watch: store.watch });
+  expect([result.exit, result.err, store.revision]).toEqual([exit, expect.stringContaining(text), 3]);
 });
 
 test("each key below /registry/ gets its own revision, with a warning", async () => {

@@ -1,5 +1,6 @@
 // Remembers a run that did not finish, or that skipped keys, so that the next run of the same command leaves the same
-// keys alone. The file has the revision at which the first run began, then one line with a hash for each skipped key.
+// keys alone. The file has the revision at which the first run began, then one line with a hash for each skipped key,
+// and the records of its writes.
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
@@ -15,6 +16,8 @@ export class Journal {
   readonly #skipped: ReadonlySet<string>;
   /** The revision at which an earlier run began; undefined if there was none. */
   readonly earlierRevision: number | undefined;
+  /** The lines of earlier runs, among them those of {@link addRecord}. */
+  readonly records: readonly string[];
   /** Whether the next run will find this one. A home directory may be missing or read-only. */
   isSaved = false;
 
@@ -28,11 +31,12 @@ export class Journal {
     const usual = env["HOME"] ? path.join(env["HOME"], ".local", "state") : env["LOCALAPPDATA"];
     const base = env["XDG_STATE_HOME"] || usual;
     this.#file = base ? path.join(base, "etcdctl", `run-${hashOf(run.id)}`) : undefined;
-    const [first, ...skipped] = run.isNew ? [] : this.#read();
+    const [first, ...lines] = run.isNew ? [] : this.#read();
     // A higher revision belongs to the time before a restore.
     const isValid = Number.isSafeInteger(Number(first)) && Number(first) > 0 && Number(first) <= run.revision;
     this.earlierRevision = isValid ? Number(first) : undefined;
-    this.#skipped = new Set(isValid ? skipped.filter((line) => line !== "") : []);
+    this.records = isValid ? lines : [];
+    this.#skipped = new Set(this.records.filter((line) => /^[\da-f]+$/.test(line)));
   }
 
   #read(): readonly string[] {
@@ -52,13 +56,17 @@ export class Journal {
   begin(revision: number): void {
     this.#change((file) => {
       fs.mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 });
-      if (this.earlierRevision === undefined) fs.writeFileSync(file, `${revision}\n`);
+      if (this.earlierRevision === undefined) fs.writeFileSync(file, `${revision}\n`, { mode: 0o600 });
       else fs.appendFileSync(file, "\n");
     });
   }
 
   addSkipped(key: Uint8Array): void {
-    if (this.isSaved) this.#change((file) => fs.appendFileSync(file, `${hashOf(key)}\n`));
+    this.addRecord(hashOf(key));
+  }
+
+  addRecord(line: string): void {
+    if (this.isSaved) this.#change((file) => fs.appendFileSync(file, `${line}\n`));
   }
 
   remove(): void {

@@ -8,7 +8,8 @@ import { errorText } from "@etcd-ts/sources";
 import type { Connection, Listener } from "../connection.ts";
 import { Journal } from "./journal.ts";
 import { Leases } from "./leases.ts";
-import { differences, Plan, type Span, widened } from "./plan.ts";
+import { OwnWrites } from "./own-writes.ts";
+import { differences, Plan } from "./plan.ts";
 import { rehearse } from "./rehearse.ts";
 import { Transactions } from "./transactions.ts";
 import { undoText } from "./undo.ts";
@@ -68,8 +69,6 @@ export class Run implements Disposable {
   readonly #journal: Journal;
   readonly #unchangedSince: number;
   #conflicts = 0;
-  /** The keys that an earlier run may have written; undefined if there was none. */
-  #earlierSpan: Span | undefined;
   /** The revision at which this run began. */
   readonly revision: number;
   plan: Plan;
@@ -126,10 +125,8 @@ export class Run implements Disposable {
         revision: this.revision,
         unchangedSince: this.#unchangedSince,
         keepsExisting: wanted.keepsExisting ?? keepsExisting,
-        wasSkipped: (key) => journal.wasSkipped(key),
-        onKey: (key) => {
-          if (journal.earlierRevision !== undefined) this.#earlierSpan = widened(this.#earlierSpan, key);
-        },
+        wasSkipped: (key) =>
+          journal.wasSkipped(key) || (!this.#options.overwrites && wanted.isChangedByOthers?.(key) === true),
       },
     );
     for await (const { change, isProtected } of found) {
@@ -187,7 +184,10 @@ export class Run implements Disposable {
     const unchangedSince = Math.min(before, this.#unchangedSince);
     if (plan.size + this.#conflicts > 0) journal.begin(unchangedSince);
     if (plan.size >= LONG_PLAN_KEYS) report(`Changing ${keyCountText(plan.size)} of revision ${before}.`);
+    const ownWrites = new OwnWrites(this.revision, journal.records, (record) => journal.addRecord(record));
+    if (plan.span) ownWrites.begin(plan.span);
     const writer = new Writer({
+      ownWrites,
       transactions: this.#transactions,
       leases: this.#leases,
       signal,
@@ -212,31 +212,39 @@ export class Run implements Disposable {
     const hasWritten = counts.put + counts.deleted + unconfirmed > 0;
     const isFinished = !failure || (!hasWritten && journal.earlierRevision === undefined);
     const verdict = failure ? undefined : await this.verdict();
+    // The last request of an earlier run may have left nothing to write.
+    const undo = hasWritten || ownWrites.hasUnanswered ? await this.#undo(ownWrites, before, !failure) : undefined;
     if (isFinished && (this.#conflicts === 0 || verdict)) journal.remove();
     this.#reportLeases();
     return {
       ...counts,
       conflicts: this.#conflicts,
       stopped: failure && { ...failure, left: plan.size - writer.settled, unconfirmed },
-      undo: hasWritten ? { revision: before, text: await this.#undoText(writer, before, !failure) } : undefined,
+      undo,
       verdict,
       unchangedSince,
       isRemembered: journal.isSaved,
     };
   }
 
-  async #undoText(
-    { lastRevision, revisions, unconfirmed }: Writer,
-    before: number,
-    isReachable: boolean,
-  ): Promise<string> {
-    // A run that has stopped is finished first; the cluster may be out of reach.
-    if (this.#wanted.undoText) return isReachable ? await this.#wanted.undoText(before).catch(() => "") : "";
-    const { first, last } = this.#earlierSpan ?? (this.plan.span as Span);
-    const isKept = !isReachable || (await this.#transactions.readUnlessCompacted([first], before).catch(() => true));
-    if (!isKept) return `This cannot be undone with revert: revision ${before} has been compacted.\n`;
-    const after = unconfirmed > 0 ? undefined : lastRevision;
-    return undoText({ first, last, before, after, isShared: lastRevision - before > revisions }, this.#options.program);
+  /** @param isReachable false for a run that has stopped, because the cluster may be out of reach */
+  async #undo(ownWrites: OwnWrites, before: number, isReachable: boolean): Promise<Outcome["undo"]> {
+    if (this.#wanted.undoText) {
+      const text = isReachable ? await this.#wanted.undoText(before).catch(() => "") : "";
+      return { revision: before, text };
+    }
+
+    // After a failure, the text says that the undo leaves those requests out.
+    if (isReachable) await ownWrites.resolve(this.#transactions).catch(() => {});
+    const { span, ranges, hasUnanswered } = ownWrites;
+    const revision = ranges[0] ? ranges[0][0] - 1 : before;
+    if (!span) return undefined;
+    const isKept =
+      !isReachable || (await this.#transactions.readUnlessCompacted([span.first], revision).catch(() => true));
+    const text = isKept
+      ? undoText({ span, ranges, hasUnanswered }, this.#options.program)
+      : `This cannot be undone with revert: revision ${revision} has been compacted.\n`;
+    return { revision, text };
   }
 
   [Symbol.dispose](): void {

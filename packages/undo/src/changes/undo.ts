@@ -1,23 +1,22 @@
 // Tells the user how to take changes back.
 import { isUtf8 } from "node:buffer";
 import { fromBytes, shellCommand } from "@etcd-ts/cli";
+import type { Revisions } from "./own-writes.ts";
+import type { Span } from "./plan.ts";
 
 export interface Undo {
-  /** The lowest and the highest key of the changes. */
-  readonly first: Uint8Array;
-  readonly last: Uint8Array;
-  readonly before: number;
-  /** The revision of the last change; undefined if it is not known. */
-  readonly after: number | undefined;
-  /** Whether some of the revisions between the two may be those of other clients. */
-  readonly isShared: boolean;
+  readonly span: Span;
+  /** The revisions that the run has written. */
+  readonly ranges: readonly Revisions[];
+  /** Whether it may have written further ones. */
+  readonly hasUnanswered: boolean;
 }
 
-/** Returns lines with a command that restores the changed keys, and spares those that others change afterwards. */
-export function undoText(
-  { first, last, before, after, isShared }: Undo,
-  program: readonly string[] = ["etcdctl"],
-): string {
+const UNCONFIRMED =
+  "No undo covers the keys whose write was not confirmed. To get one that does, finish the run first.\n";
+
+/** Returns the arguments of `revert` that select at least these keys. */
+function selection({ first, last }: Span): readonly string[] {
   let length = 0;
   // An argument cannot hold a zero byte.
   while (length < first.length && first[length] === last[length] && first[length] !== 0) length++;
@@ -25,13 +24,21 @@ export function undoText(
   // Do not end within a character.
   if (!isOneKey && isUtf8(first)) while (((first[length] ?? 0) & 0xc0) === 0x80) length--;
   const key = fromBytes(first.subarray(0, length));
-  const command = shellCommand([
-    ...[...program, "revert", `--rev=${before}`],
-    ...(after === undefined ? [] : [`--unchanged-since=${after}`]),
-    ...(isOneKey ? [] : ["--prefix"]),
-    ...(key.startsWith("-") ? ["--", key] : [key]),
-  ]);
-  const caution =
-    isShared && !isOneKey ? "That also undoes what others wrote to this prefix meanwhile; try --dry-run first.\n" : "";
-  return `To undo, go back to revision ${before}: ${command}\n${caution}`;
+  return [...(isOneKey ? [] : ["--prefix"]), ...(key.startsWith("-") ? ["--", key] : [key])];
+}
+
+/** Returns lines with a command that restores the changed keys, and spares what other clients have written. */
+export function undoText({ span, ranges, hasUnanswered }: Undo, program: readonly string[] = ["etcdctl"]): string {
+  const commandWith = (...flags: string[]): string =>
+    shellCommand([...program, "revert", ...flags, ...selection(span)]);
+  const rest = hasUnanswered ? UNCONFIRMED : "";
+  if (!ranges[0]) return rest;
+
+  if (ranges.length === 1) {
+    const [first, last] = ranges[0];
+    const command = commandWith(`--rev=${first - 1}`, `--unchanged-since=${last}`);
+    return `To undo, go back to revision ${first - 1}: ${command}\n${rest}`;
+  }
+  const list = ranges.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join(",");
+  return `To undo, take back the run's revisions: ${commandWith(`--undo=${list}`)}\n${rest}`;
 }

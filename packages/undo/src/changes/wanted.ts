@@ -33,6 +33,8 @@ export interface WantedState {
   readonly keepsExisting?: boolean;
   /** Returns whether an existing key is written in spite of `keepsExisting`. */
   replaces?(key: Uint8Array): boolean;
+  /** Returns whether another client has changed a key, where the revisions alone do not show that. */
+  isChangedByOthers?(key: Uint8Array): boolean;
   /** A key is changed even if others update it meanwhile, unless they delete it and create it again. */
   readonly ignoresUpdates?: boolean;
   /** Each change must be made before the next one is sent, even if it needs a revision to itself. */

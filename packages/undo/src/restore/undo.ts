@@ -13,11 +13,10 @@ import {
   review,
   scopeOf,
 } from "@etcd-ts/kubernetes";
+import type { Revisions } from "../changes/own-writes.ts";
 import { inGroups, type WantedState } from "../changes/wanted.ts";
 import type { Connection } from "../connection.ts";
 import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
-
-type Revisions = [first: number, last: number];
 
 /** Returns the keys of a namespace, or all, in the order of their creation. */
 const createdIn = (cluster: Cluster, namespace: string) =>

@@ -71,7 +71,7 @@ export const revert = () =>
           "replace",
           "also write these although they exist: keys, folders that end with /, KIND or KIND/NAME",
         ),
-        flag.string("undo", "delete the objects that a run created at these revisions, as that run prints them", {
+        flag.string("undo", "take back what a run wrote at these revisions, as that run prints them", {
           isSingle: true,
         }),
       ),

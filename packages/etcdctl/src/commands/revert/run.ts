@@ -21,7 +21,9 @@ import {
   type OpenSource,
   type Plan,
   parseRescueRecord,
+  parseRevisions,
   withoutRescue,
+  withoutRevisions,
 } from "@etcd-ts/undo";
 import { keyRange, listableRange, requireNotBoth } from "../../args/keys.ts";
 import { firstRead } from "../../bulk/current-header.ts";
@@ -38,8 +40,10 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
   const given = (...names: readonly string[]): string | undefined => names.find((name) => flags.changed(name));
   const refuseBoth = (name: string, other: string | undefined): void =>
     requireNotBoth(flags.changed(name), other !== undefined, `--${name} and --${other}`);
+  // Beside a key, --undo takes back a revert or an import, and without one a rescue.
+  const rescueFlag = given("namespace", "object") ?? (args.length > 0 ? undefined : given("undo"));
   if (flags.bool("skip-checks"))
-    refuseBoth("skip-checks", given("deletion", "namespace", "object", "undo", "exclude", "encryption-config"));
+    refuseBoth("skip-checks", given("deletion") ?? rescueFlag ?? given("exclude", "encryption-config"));
   if (flags.bool("delete")) {
     refuseBoth("delete", given("deletion", "namespace", "object", "undo"));
     requireNotBoth(true, flags.bool("keep-existing"), "--delete and --keep-existing");
@@ -59,10 +63,10 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
   }
   if (flags.list("replace").length > 0 && !given("namespace", "object"))
     throw badArgs("--replace requires --deletion, --namespace or --object");
-  const isRescue = given("namespace", "object", "undo") !== undefined;
-  if (isRescue && (args.length > 0 || flags.bool("prefix")))
-    throw badArgs("--namespace, --object and --undo take no key");
-  const key = isRescue ? "" : onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
+  if (given("namespace", "object") && (args.length > 0 || flags.bool("prefix")))
+    throw badArgs("--namespace and --object take no key");
+  const key =
+    rescueFlag && !flags.bool("prefix") ? "" : onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
   if (given("rev") && flags.number("rev") <= 0) throw badArgs("--rev must be a positive revision number");
   if (given("namespace") && !/^[a-z\d][a-z\d-]*$/.test(flags.string("namespace")))
     throw badArgs("--namespace takes a name of lower-case letters, digits and hyphens");
@@ -115,7 +119,8 @@ export async function runRevert(context: CommandContext, args: readonly string[]
   if (!selection && flags.string("ended-leases") === "grant") throw badArgs("--ended-leases=grant requires --from");
   const changes = changeOptions(context, { mayAsk: selection?.location !== "-" });
   const [namespace, revision] = [flags.string("namespace"), selection ? 0 : flags.number("rev")];
-  const record = mode === "undo" ? parseRescueRecord(flags.string("undo")) : undefined;
+  const undone = mode === "undo" && args.length > 0 ? parseRevisions(flags.string("undo")) : undefined;
+  const record = mode === "undo" && !undone ? parseRescueRecord(flags.string("undo")) : undefined;
   const object = flags.changed("object")
     ? parseObjectName(flags.string("object"), { flag: "object", needsName: true })
     : undefined;
@@ -142,6 +147,15 @@ export async function runRevert(context: CommandContext, args: readonly string[]
   const isOneKey = !mode && !flags.bool("prefix");
   const prepare: Parameters<typeof makeChanges>[2] = async (connection) => {
     if (record) return withoutRescue(connection, { ...kubernetes, ...record, namespace });
+    if (undone) {
+      return withoutRevisions(connection, {
+        ...rescueOptions(undefined, true),
+        openSource: undefined,
+        span: listableRange(keyRange(key, undefined, flags.bool("prefix"), false)),
+        revisions: undone,
+        skipsChecks: flags.bool("skip-checks"),
+      });
+    }
     if (mode === "deletion") {
       const span = prefixSpan(toBytes(key));
       return deletedKeys(connection, {
@@ -186,6 +200,7 @@ export async function runRevert(context: CommandContext, args: readonly string[]
   const waysWithoutAsking = selection && !mode && !flags.bool("delete") ? () => waysOn(context, key) : undefined;
   await makeChanges(context, connected, prepare, {
     ...changes,
+    unchangedSince: changes.unchangedSince ?? (changes.overwrites ? undefined : undone?.last),
     choosingFlags,
     waysWithoutAsking,
     readsFirst: isOneKey,
