@@ -61,6 +61,22 @@ it("inspect includes a separate WAL directory in the commands that it prints", a
   expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
 }, 120_000);
 
+it("verify without the WAL names --wal-dir, and calls nothing lost", async () => {
+  const folder = await cluster();
+  const [dataDir, walDir] = [path.join(folder, "a"), path.join(folder, "a-wal")];
+  fs.renameSync(path.join(dataDir, "member", "wal"), walDir);
+  const err = expect.stringMatching(/^Error: found no WAL in .*: pass the --wal-dir/);
+  expect(await run(["verify", dataDir, "--wal-dir", folder])).toMatchObject({ code: 1, out: "", err });
+  const refused = await run(["verify", dataDir]);
+  expect(refused).toMatchObject({ code: 1, out: "", err });
+  expect(await run(["verify", dataDir, "--wal-dir", walDir])).toMatchObject({ code: 0 });
+
+  const output = path.join(folder, "salvaged.db");
+  expect(refused.err).toContain(`etcdutl salvage '${dataDir}' --output salvaged.db`);
+  await run(["salvage", dataDir, "--output", output]);
+  expect(await run(["verify", output])).toMatchObject({ code: 0 });
+}, 120_000);
+
 it("every command that only reads takes a folder that a restore has kept, and no other one does", async () => {
   const folder = await cluster();
   const [a, b, snapshot] = [path.join(folder, "a"), path.join(folder, "b"), path.join(folder, "../s.db")];

@@ -31,6 +31,7 @@ import {
   checkNewName,
   compareNames,
   nameOf,
+  hasSetting,
   readIsEnabled,
   readRevision,
   roleRows,
@@ -103,6 +104,13 @@ export class AuthStore {
     if (this.#isEnabled) this.#tokens.enable();
     this.#revision = revision;
     this.#forgetPermissions();
+  }
+
+  /** For a database that may have lost the setting: enables auth if root could administer it. Returns whether it has. */
+  enableIfUnset(tx: BackendTxn): boolean {
+    if (hasSetting(tx) || !userRows.get(tx, ROOT)?.roles.includes(ROOT)) return false;
+    this.#enable(tx);
+    return true;
   }
 
   user(name: string): User | undefined {

@@ -17,6 +17,9 @@ export function readIsEnabled(reader: BackendReader): boolean {
   return value?.length === 1 && value[0] === 1;
 }
 
+/** Returns false if auth has never been enabled, or if the row is lost. */
+export const hasSetting = (reader: BackendReader): boolean => reader.get("auth", ENABLED) !== undefined;
+
 export function writeIsEnabled(tx: BackendTxn, isEnabled: boolean): void {
   tx.put("auth", ENABLED, Uint8Array.of(isEnabled ? 1 : 0));
 }
