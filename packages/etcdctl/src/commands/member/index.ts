@@ -1,11 +1,12 @@
 import { badArgs, flag } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../../args/consistency.ts";
-import { type CommandContext, command } from "../../context.ts";
+import { command } from "../../context.ts";
 import { isRpcError, isTimeout } from "../../errors.ts";
 import { memberAdd } from "./add.ts";
 import { checkedUrls, memberId } from "../../members/arguments.ts";
 import { checkLearnerUpdate } from "./learner-update.ts";
+import { memberRemove } from "./remove.ts";
 import { memberReplace } from "./replace.ts";
 
 export const member = () =>
@@ -14,13 +15,6 @@ export const member = () =>
     .summary("Manage cluster members")
     .examples("etcdctl member list -w table", "etcdctl member add four --peer-urls=http://10.0.0.4:2380")
     .subcommands(memberAdd(), memberRemove(), memberUpdate(), memberList(), memberPromote(), memberReplace());
-
-const memberRemove = () =>
-  command("remove", "<memberID>")
-    .summary("Remove a member")
-    .examples("etcdctl member remove c89feb932daef420")
-    .completes("member")
-    .run((context, args) => changeMember(context, "memberRemove", memberId(args)));
 
 const memberUpdate = () =>
   command("update", "<memberID> [options]")
@@ -67,10 +61,10 @@ const memberPromote = () =>
     .summary("Promote a learner to a voting member")
     .examples("etcdctl member promote c89feb932daef420")
     .completes("member")
-    .run((context, args) => changeMember(context, "memberPromote", memberId(args)));
-
-async function changeMember(context: CommandContext, kind: "memberRemove" | "memberPromote", id: bigint) {
-  await using connected = await context.connect({ cluster: "one" });
-  const { client, printer, timeoutMs } = connected;
-  printer.print(kind, { ...(await client.call(Cluster.methods[kind], { id }, { timeoutMs })), id });
-}
+    .run(async (context, args) => {
+      const id = memberId(args);
+      await using connected = await context.connect({ cluster: "one" });
+      const { client, printer, timeoutMs } = connected;
+      const response = await client.call(Cluster.methods.memberPromote, { id }, { timeoutMs });
+      printer.print("memberPromote", { ...response, id });
+    });
