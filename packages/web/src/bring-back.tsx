@@ -13,11 +13,13 @@ interface Props {
         readonly except?: readonly string[];
       }
     | { readonly key: string; readonly isFolder: boolean; readonly revision: number };
-  /** The key exists now, with another value. */
+  /** The search that has listed the deletion. */
+  readonly search?: Request<"deletions">;
+  /** The key may exist now, with another value. */
   readonly replaces?: boolean;
 }
 
-export function BringBack({ target, replaces = false }: Props) {
+export function BringBack({ target, search, replaces = false }: Props) {
   const [choice, setChoice] = useState<{ keepsExisting: boolean; detaches: boolean }>();
   if (!choice) {
     return (
@@ -41,7 +43,7 @@ export function BringBack({ target, replaces = false }: Props) {
       )}
       <Preview
         key={JSON.stringify([choice, target])}
-        request={{ ...target, ...choice }}
+        request={{ ...target, ...choice, search }}
         toggleDetach={() => setChoice({ keepsExisting, detaches: !detaches })}
         close={() => setChoice(undefined)}
       />
@@ -93,12 +95,10 @@ function Preview({
       {!result && problem && "deletion" in request && (
         <p>To bring back the rest, clear the boxes of the keys that are refused.</p>
       )}
-      {verdict && verdict.rows.length > 0 && (
-        <VerdictTable title={result ? "Verdict, read back from the cluster" : "Expected verdict"} verdict={verdict} />
-      )}
+      {verdict && verdict.rows.length > 0 && <VerdictTable isExpected={!result} verdict={verdict} />}
       {!result && warning && <p class="changed">Afterwards, {warning}</p>}
       {notes.map((note) => (
-        <p class="output faint">{note}</p>
+        <p class="output faint">{result ? note : note.replace(/^Restoring /, "This would restore ")}</p>
       ))}
       {result?.answer?.undo && <p class="output faint">{result.answer.undo}</p>}
       {(request.detaches || hasEndedLeases) && (
@@ -115,7 +115,10 @@ function Preview({
             Make these changes
           </Button>
         )}
-        <Button onClick={close}>Close</Button>
+        {/* It takes the place of the other button, between the clicks of a double click. */}
+        <Button onClick={close} ignoresRepeat>
+          Close
+        </Button>
         <span class="faint">
           {!result && preview.answer && `Preview for ${cluster}, as of ${clockText(preview.atMs)}. `}
           {!mayWrite && "This page is read-only: run the command, or start etcdctl ui with --write."}

@@ -135,6 +135,7 @@ export function useCall<Name extends keyof Calls>(
     changes.addEventListener("written", () => under !== undefined && onWrite(), { signal });
     changes.addEventListener("recovered", () => outlastsFailure && onWrite(), { signal });
     void (async () => {
+      let lastTookMs = isScan ? Number.POSITIVE_INFINITY : 0;
       while (!signal.aborted) {
         const changed = new Promise<void>((resolve) => {
           onChange = resolve;
@@ -152,7 +153,10 @@ export function useCall<Name extends keyof Calls>(
         if (signal.aborted) return;
         setState((old) => ({ ...(old.id === id && old), problem: undefined, ...loaded, id }));
         if (loaded.answer === undefined ? isScan && !outlastsFailure : unless?.(loaded.answer)) return;
-        const rest = pause(Math.max(pauseMs, Math.min(PAUSE_FACTOR * (Date.now() - atMs), PAUSE_MS_MAX)));
+        // One slow call may only have waited for a member to start.
+        const tookMs = Date.now() - atMs;
+        const rest = pause(Math.max(pauseMs, Math.min(PAUSE_FACTOR * Math.min(tookMs, lastTookMs), PAUSE_MS_MAX)));
+        if (loaded.answer !== undefined) lastTookMs = tookMs;
         const repeatMs = everyMs ?? (loaded.problem && !isScan ? RETRY_MS : 0);
         await (repeatMs ? pause(repeatMs) : Promise.race([written, Promise.all([changed, rest])]));
       }

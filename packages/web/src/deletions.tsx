@@ -198,7 +198,10 @@ export function DeletionDetail({ id, address }: { id: string; address: Address }
           {isEmpty ? (
             <p>Select the keys to bring back.</p>
           ) : (
-            <BringBack target={{ deletion: id, part, ...(takesUnlisted ? { except: toggled } : { only: ticked }) }} />
+            <BringBack
+              target={{ deletion: id, part, ...(takesUnlisted ? { except: toggled } : { only: ticked }) }}
+              search={search}
+            />
           )}
           {part > 0 && (
             <p class="faint">

@@ -34,6 +34,9 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
   // Hide must not wait for the cluster.
   const answer = masks && loaded.answer?.isRevealed ? undefined : loaded.answer;
   const { stored, fate, toNow } = answer ?? {};
+  // Only the cluster knows. A namespace comes back with its objects only as a missing key.
+  const isUncompared = !isLive && !withCluster && fate !== "deleted" && !name.startsWith("/registry/namespaces/");
+  const mayBeChanged = fate === "changed" || isUncompared;
   const hidesDraft = masks && draft?.isSecret === true;
   const reveal = <Button onClick={() => setMasks(!masks)}>{masks ? "Reveal" : "Hide"}</Button>;
   const offersReveal = stored !== undefined && (stored.isMasked || toNow?.[0] === "(masked)" || !masks);
@@ -63,9 +66,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
         </p>
       )}
       {stored?.lease && <LeaseLine lease={stored.lease} isLive={at === 0} />}
-      {stored && at > 0 && (
-        <BringBack target={{ key: name, isFolder: false, revision: at }} replaces={fate === "changed"} />
-      )}
+      {stored && at > 0 && <BringBack target={{ key: name, isFolder: false, revision: at }} replaces={mayBeChanged} />}
       {toNow && (
         <>
           <h2>

@@ -1,6 +1,7 @@
 // Small parts that several views use.
 import { type ComponentChildren, createContext } from "preact";
 import { useContext } from "preact/hooks";
+import { markSpaces } from "@etcd-ts/etcdctl/page-api";
 import type { Answer, Called, Loaded } from "./calls.ts";
 
 export interface SessionState extends Answer<"about"> {
@@ -34,19 +35,24 @@ const inOrder = (text: string): string =>
 /** A browser does not draw a carriage return. */
 export const visible = (text: string): string => inOrder(text).replaceAll("\r", "␍");
 
-/** Marks the spaces that cannot be seen: at either end of a name, and several in a row. */
-export const nameText = (name: string): string =>
-  inOrder(name).replace(/^ +| +$| {2,}| +(?=\/)/g, (spaces) => "␣".repeat(spaces.length));
+export const nameText = (name: string): string => markSpaces(inOrder(name));
 
 interface ButtonProps {
   readonly onClick: () => void;
   readonly kind?: "primary" | "danger" | "link";
   readonly isDisabled?: boolean;
+  /** The second click of a double click does nothing. */
+  readonly ignoresRepeat?: boolean;
   readonly children: ComponentChildren;
 }
 
-export const Button = ({ onClick, kind, isDisabled = false, children }: ButtonProps) => (
-  <button type="button" class={kind} disabled={isDisabled} onClick={() => onClick()}>
+export const Button = ({ onClick, kind, isDisabled = false, ignoresRepeat = false, children }: ButtonProps) => (
+  <button
+    type="button"
+    class={kind}
+    disabled={isDisabled}
+    onClick={({ detail }) => (ignoresRepeat && detail > 1) || onClick()}
+  >
     {children}
   </button>
 );

@@ -40,7 +40,15 @@ export function PlanTable({ plan: { put, deleted, rows, more } }: { plan: NonNul
   );
 }
 
-export function VerdictTable({ title, verdict }: { title: string; verdict: NonNullable<Preview["verdict"]> }) {
+export function VerdictTable({
+  isExpected,
+  verdict,
+}: {
+  isExpected: boolean;
+  verdict: NonNullable<Preview["verdict"]>;
+}) {
+  const title = isExpected ? "Expected verdict" : "Verdict, read back from the cluster";
+  const fulfilledClass = isExpected ? undefined : "added";
   return (
     <>
       <table class="verdict" aria-label={title}>
@@ -53,8 +61,9 @@ export function VerdictTable({ title, verdict }: { title: string; verdict: NonNu
         <tbody>
           {verdict.rows.map(({ label, isFulfilled, count: all, names }) => (
             <tr>
-              <th class={isFulfilled ? "added" : "deleted"}>
-                {count(all)} {label}
+              <th class={isFulfilled ? fulfilledClass : "deleted"}>
+                {count(all)} {isExpected && "would be "}
+                {label}
               </th>
               <td>
                 {names.join(", ")}

@@ -92,6 +92,12 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await click("Read the whole history");
     await region("Deletions").getByRole("link", { name: "key /old" }).click();
     await click("Bring back…");
+    await shows(region("Bring back"), "This would put 1 key");
+    // Another tab replaces the search that the server has cached, just before the write.
+    await page.route("**/api/revert", async (route) => {
+      await ui.call("deletions", {});
+      await route.continue();
+    });
     await click("Make these changes");
     await shows(region("Bring back"), "1 key put");
     expect(await etcd.ctl("get", "/old")).toBe("/old\n1\n");

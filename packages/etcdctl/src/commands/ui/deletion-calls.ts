@@ -45,10 +45,16 @@ interface Search {
   readonly withCluster?: boolean;
 }
 
-interface ListRequest extends Search {
+export interface ListRequest extends Search {
   /** A part of a key's name, or a glob. */
   readonly find?: string | undefined;
 }
+
+/** A search by name includes routine deletions. */
+const searchOf = (request: ListRequest): Search => ({
+  ...request,
+  includesRoutine: request.includesRoutine === true || Boolean(request.find),
+});
 
 /** Parts of a backup may have the same revisions. */
 export interface EntryId {
@@ -119,17 +125,17 @@ export class DeletionFinder {
     return true;
   }
 
-  /** Returns the entry as the page has listed it, and the others of that search. */
+  /** Returns the entry as the page has listed it, and the others of that search. Another tab may have searched since. */
   async entry(
     { id, part = 0 }: EntryId,
-    search: Search,
+    request: ListRequest,
     signal: AbortSignal,
   ): Promise<{ entry: Deletion; found: Found }> {
     const among = (found: Found | undefined) => {
       const entry = found?.entries.find((each) => each.id === id && each.part === found.parts[part]);
       return found && entry && { entry, found };
     };
-    const listed = among(this.#latest?.found) ?? among(await this.find(search, signal));
+    const listed = among(this.#latest?.found) ?? among(await this.find(searchOf(request), signal));
     if (listed) return listed;
     const cause =
       Number.parseInt(id, 10) < (this.#latest?.found.firstRevision ?? 0)
@@ -229,10 +235,12 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
   return {
     /** Lists the entries whose keys are missing or were replaced, newest first. A search by name lists routine ones too. */
     async deletions(request: ListRequest, signal: AbortSignal) {
-      const includesRoutine = request.includesRoutine === true || Boolean(request.find);
-      const found = await finder.find({ ...request, includesRoutine }, signal);
+      const search = searchOf(request);
+      const found = await finder.find(search, signal);
       const matches = await matcher(request.find);
-      const wanted = found.entries.filter((each) => (includesRoutine || isOpen(each)) && each.keys.some(matches));
+      const wanted = found.entries.filter(
+        (each) => (search.includesRoutine || isOpen(each)) && each.keys.some(matches),
+      );
       const isCurrent = !isStored || isCompared(found);
       let unchecked = !isStored || request.withCluster ? CHECKED_KEYS_MAX : 0;
       const entries = [];
@@ -252,8 +260,7 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
 
     /** Describes one entry. The keys that Kubernetes would not make again come first. */
     async deletion(request: ListRequest & EntryId, signal: AbortSignal) {
-      const includesRoutine = request.includesRoutine === true || Boolean(request.find);
-      const { entry, found } = await finder.entry(request, { ...request, includesRoutine }, signal);
+      const { entry, found } = await finder.entry(request, request, signal);
       const checksCluster = (!isStored || request.withCluster === true) && entry.keys.length <= CHECKED_KEYS_MAX;
       const { head, states } = await described(entry, request.part ?? 0, checksCluster, !isStored || isCompared(found));
       const matches = await matcher(request.find);

@@ -9,6 +9,7 @@ import { errorText, isTransient } from "../../errors.ts";
 import { asStored, EXACT, type Layout } from "../edit/layout.ts";
 import { difference } from "./difference.ts";
 import { keyOf } from "./names.ts";
+import { markSpaces } from "./spaces.ts";
 import type { Undoable } from "./undo-log.ts";
 import { leaseId } from "./value-calls.ts";
 import type { Writing } from "./writing.ts";
@@ -115,7 +116,7 @@ async function plan(writing: Writing, connected: Connected & Connection, edit: K
     if (!Number.isSafeInteger(ttlSeconds) || ttlSeconds < 0)
       throw new Error("the TTL must be a whole number of seconds, such as 300");
     const value = toBytes(edit.text);
-    const head = `${name}: ${humanBytes(value.length)}${ttlSeconds ? `, expires after ${ttlSeconds} s` : ""}`;
+    const head = `${markSpaces(name)}: ${humanBytes(value.length)}${ttlSeconds ? `, expires after ${ttlSeconds} s` : ""}`;
     const lines = [head, ...difference(NOTHING, value)];
     return {
       title: `Created ${name}`,
@@ -139,15 +140,16 @@ async function plan(writing: Writing, connected: Connected & Connection, edit: K
   const removal = { key, before, after: undefined };
   if (edit.action === "delete") {
     await checkChanges(connected, () => [{ key, value: undefined, isKubernetes: isObject }], writing.checks);
-    const lines = [`- ${name} (${humanBytes(before.value.length)})`];
+    const lines = [`- ${markSpaces(name)} (${humanBytes(before.value.length)})`];
     return { title: `Deleted ${name}`, steps: [removal], lines, warning: isObject ? KUBERNETES_WARNING : undefined };
   }
   const target = await read(edit.to);
   if (target.before) throw new Error(`${keyText(target.key)} exists already`);
+  const leaseNote = before.lease ? ` (keeps the lease ${hex16(before.lease)})` : "";
   return {
     title: `Renamed ${name} to ${keyText(target.key)}`,
     steps: [removal, { ...target, after: before }],
-    lines: [`- ${name}`, `+ ${keyText(target.key)}${before.lease ? ` (keeps the lease ${hex16(before.lease)})` : ""}`],
+    lines: [`- ${markSpaces(name)}`, `+ ${markSpaces(keyText(target.key))}${leaseNote}`],
     warning: escapesWarning(keyText(target.key)),
   };
 }

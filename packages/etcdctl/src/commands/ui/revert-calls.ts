@@ -19,7 +19,7 @@ import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
 import { sourceWords } from "../../sources/flags.ts";
 import { heldKeys, historyCommand, revertCommand } from "../revert/deletion-command.ts";
-import type { DeletionFinder } from "./deletion-calls.ts";
+import type { DeletionFinder, ListRequest } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
 import { undoableRevert } from "./revert-undo.ts";
 import { planView, verdictView } from "./run-view.ts";
@@ -41,6 +41,8 @@ interface DeletionRevert {
   /** The ID of the entry. */
   readonly deletion: string | number;
   readonly part?: number;
+  /** The search that has listed it. */
+  readonly search?: ListRequest | undefined;
   /** The keys that the user has chosen; undefined for all. */
   readonly only?: readonly string[] | undefined;
   /** The keys that the user has deselected. */
@@ -170,7 +172,8 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, u
   }
 
   async function deletionJob(request: DeletionRevert, signal: AbortSignal): Promise<Job> {
-    const { entry, found } = await finder.entry({ id: String(request.deletion), part: request.part }, {}, signal);
+    const id = { id: String(request.deletion), part: request.part };
+    const { entry, found } = await finder.entry(id, request.search ?? {}, signal);
     // The revisions of a snapshot or backup may not be those of the cluster.
     const { chosen, only, except } = choiceOf(request, entry, selection ? undefined : request.previewRevision);
     const entries = found.entries.filter(({ part }) => part === entry.part);

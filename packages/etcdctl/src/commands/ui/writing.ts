@@ -86,7 +86,8 @@ export class Writing {
   }
 
   plan(connection: Connection, wanted: WantedState, options: Partial<ChangeOptions> & Listener): Promise<Run> {
-    return Run.plan(connection, wanted, { ...DEFAULTS, ...surroundingsOf(this.#context), ...options });
+    // No journal: the user agrees to each preview, and a run protects what has changed since that one.
+    return Run.plan(connection, wanted, { ...DEFAULTS, ...surroundingsOf(this.#context), env: {}, ...options });
   }
 
   /** Returns the options for the checks of Kubernetes objects, whose warnings go to the terminal. */
