@@ -14,6 +14,8 @@ export interface MemberTable {
   readonly removed: ReadonlySet<bigint>;
   /** The voters of `meta/confState`. etcd 3.4 writes none, and etcd's restore keeps those of the old cluster. */
   readonly voters: readonly bigint[];
+  /** The learners of `meta/confState`. */
+  readonly learners: readonly bigint[];
 }
 
 /** Throws if a member's record is malformed. */
@@ -26,17 +28,18 @@ export function memberTableOf(rowsOf: (bucket: "members" | "members_removed" | "
     index: readConsistentIndex({ peek }).index,
     members: new Map(members.map((member) => [member.id, member])),
     removed: new Set(removed.filter((id) => /^[0-9a-f]{1,16}$/.test(id)).map((id) => BigInt(`0x${id}`))),
-    voters: votersOf(peek("meta", metaKeys.confState)),
+    voters: idsIn(peek("meta", metaKeys.confState), "voters"),
+    learners: idsIn(peek("meta", metaKeys.confState), "learners"),
   };
 }
 
 export const readMemberTable = (store: Store): MemberTable => memberTableOf((bucket) => copyRows(store.cursor(bucket)));
 
-function votersOf(confState: Uint8Array | undefined): bigint[] {
+function idsIn(confState: Uint8Array | undefined, list: "voters" | "learners"): bigint[] {
   try {
     const parsed = confState && parseJson(utf8Text(confState));
-    const voters = isJsonObject(parsed) ? parsed["voters"] : undefined;
-    return Array.isArray(voters) ? voters.flatMap((id: JsonValue) => jsonId(id) ?? []) : [];
+    const ids = isJsonObject(parsed) ? parsed[list] : undefined;
+    return Array.isArray(ids) ? ids.flatMap((id: JsonValue) => jsonId(id) ?? []) : [];
   } catch {
     // The row only corrects the others, so they are still of use if it is damaged.
     return [];

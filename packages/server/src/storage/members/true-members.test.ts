@@ -35,6 +35,7 @@ const tableOf = (members: Member[], rest: Partial<MemberTable> = {}): MemberTabl
   members: new Map(members.map((member) => [member.id, member])),
   removed: new Set(),
   voters: [],
+  learners: [],
   ...rest,
 });
 
@@ -71,6 +72,11 @@ it("trueMembers() corrects a table without a log by its voters and its removed m
     removed: new Set([4n]),
   });
   expect(membersOf("table", table)).toEqual([voter(1), voter(2), learner(3)]);
+});
+
+it("trueMembers() finds the learner that `member update` has marked as a voter in the table", () => {
+  const table = tableOf([voter(1), voter(2)], { voters: [1n], learners: [2n] });
+  expect(membersOf("table", table)).toEqual([voter(1), learner(2)]);
 });
 
 it("trueMembers() keeps the members that a restore has added to the stored voters", () => {

@@ -78,6 +78,7 @@ function ofTable(table: MemberTable | undefined): Membership & { index: number }
   const members = new Map<bigint, Member>();
   for (const row of rows) {
     if (voters.includes(row)) members.set(row.id, { ...row, isLearner: false });
+    else if (table?.learners.includes(row.id)) members.set(row.id, { ...row, isLearner: true });
     // The voters may be those from before a restore, so only a URL that one of them has proves a row outdated.
     else if (!row.peerUrls.some((url) => urlsOfVoters.has(url))) members.set(row.id, row);
   }
