@@ -34,7 +34,7 @@ spec:
         - { name: tmp, mountPath: /tmp }
   volumes:
     - name: data
-      emptyDir: {} # or the claim of a member
+      emptyDir: {} # stands for the claim of a member
     # Takes the copy of the snapshot.
     - name: tmp
       emptyDir: {}

@@ -288,7 +288,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   findFlag(word: string): { readonly owner: Command<Context>; readonly flag: Flag } | undefined {
     for (const owner of this.path.toReversed()) {
       const flags = owner === this ? [...this.options, ...this.ignoredFlags] : owner.#handedDown;
-      const found = flags.find(({ long, short }) => long === word || short === word);
+      const found = flags.find(({ long, short, alias }) => long === word || short === word || alias === word);
       if (found) return { owner, flag: found };
     }
     return undefined;

@@ -29,6 +29,8 @@ export type FlagValue = boolean | string | bigint | readonly string[];
 
 export interface FlagOptions {
   readonly short?: string;
+  /** A second long name. */
+  readonly alias?: string;
   /** The default as text; `false`, `0`, `0s` or an empty text if omitted. */
   readonly default?: string;
   readonly isRequired?: boolean;
@@ -50,6 +52,8 @@ export const UNGROUPED = "Options";
 
 export class Flag<Name extends string = string, Type extends FlagType = FlagType> extends Option {
   readonly type: Type;
+  /** With its dashes. */
+  readonly alias: string | undefined;
   /** The type name that the help prints after the flag's name. */
   readonly typeLabel: string;
   readonly defaultText: string;
@@ -66,6 +70,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
   constructor(type: Type, name: Name, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
     this.type = type;
+    this.alias = options.alias && `--${options.alias}`;
     this.typeLabel = types[type].label;
     // commander treats --no-x as the negation of --x; in pflag it is an ordinary flag.
     this.negate = false;

@@ -76,9 +76,10 @@ export class Flags<Known extends Flag = AnyFlag> {
     }
   }
 
-  reset(name: string): void {
+  /** Gives a flag its default, or another value that does not count as set. */
+  reset(name: string, text?: string): void {
     const { owner, flag } = this.#find(name);
-    owner.setOptionValueWithSource(name, flag.parse(flag.defaultText, undefined), "default");
+    owner.setOptionValueWithSource(name, flag.parse(text ?? flag.defaultText, undefined), "default");
   }
 
   #value(name: string): FlagValue {

@@ -3,9 +3,11 @@
 import { Command, type Flag, type Flags, type Io } from "@etcd-ts/cli";
 import type { Client, TlsOptions } from "@etcd-ts/client";
 import type { ClusterChoice } from "@etcd-ts/client/internal";
+import type { KubeScope } from "./connect/pod-endpoints.ts";
 import type { ActiveContext } from "./contexts/apply.ts";
 import type { GlobalFlag } from "./global-flags.ts";
 import type { Network } from "./hosts/network.ts";
+import type { Tunnel } from "./pods/tunnel.ts";
 import type { Printer } from "./print/printer.ts";
 
 /** The part of a client that unary commands use. */
@@ -70,8 +72,14 @@ export interface CommandContext {
   connectFully(options?: ConnectOptions): Promise<Connected<CtlClient>>;
   /** Opens a client of another cluster, configured by the flags that start with `dest-`. */
   connectToDestination(endpoint: string): Promise<CtlClient>;
-  /** Endpoints given by flags, the environment or DNS. */
+  /** Endpoints given by flags, the environment or DNS. For pods, these are their client URLs. */
   endpoints(): Promise<readonly string[]>;
+  /** Returns where the pods are that the endpoints name; undefined for other endpoints. @throws ExitError */
+  kubeScope(): KubeScope | undefined;
+  /** Opens the tunnel to those pods, once; undefined for other endpoints. @throws ExitError */
+  tunnel(): Promise<Tunnel | undefined>;
+  /** Returns what --endpoints takes for a member's client URL: `pod/NAME` if the tunnel leads there, or else the URL. */
+  endpointFor(url: string): string;
   /** Applies the environment to the flags; `connect` and `endpoints` do this automatically. */
   prepare(): void;
   /** Returns the saved context in use, and applies it to the flags. @throws ExitError */

@@ -49,6 +49,15 @@ export const globalFlags = () => [
       isExtra: true,
     },
   ),
+  flag.string(
+    "kube-namespace",
+    "namespace of --endpoints statefulset/NAME or pod/NAME; also --namespace, except in revert (default: kubectl's)",
+    { short: "n", alias: "namespace", needsValue: true, isExtra: true },
+  ),
+  flag.string("kube-context", "kubectl's context for statefulset/NAME or pod/NAME (default: its current one)", {
+    needsValue: true,
+    isExtra: true,
+  }),
   flag.int("max-request-bytes", "maximum size of a request; 0 means 2 MiB", { isExtra: true }),
   flag.int("max-recv-bytes", "maximum size of a response; 0 means 2 GiB", { isExtra: true }),
   flag.string("password-file", "read the password from the first line of this file", { isExtra: true, isPath: true }),

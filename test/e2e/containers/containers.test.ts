@@ -110,48 +110,49 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
     afterAll(() => machine("stop"));
 
     it("three members of etcd are saved, restored and defragmented by the steps for a StatefulSet", async () => {
-      const [define, save, plan, restore, check, defragment, replace] = blocksOf("containers.md", "In a StatefulSet");
+      const [define, plan, restore, check, defragment, replace] = blocksOf("containers.md", "In a StatefulSet");
+      const save = blocksOf("containers.md", "Run any command on a StatefulSet")[0]?.replaceAll("milvus", "default");
       const follow = (...blocks: unknown[]) => sh(["IMAGE=localhost/etcd-ts:latest", define, ...blocks].join("\n"));
       await sh(
         "kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/enforce=restricted",
       );
       await eventually("kubectl --namespace strict apply --dry-run=server -f /src/deploy/etcd-tools.yaml");
-      await sh(`mkdir -p deploy /claims/{0,1,2}; echo 127.0.1.10 etcd >> /etc/hosts
+      await sh(`mkdir -p deploy /claims/{0,1,2}
         sed -e 's/^spec:/&\\n  hostNetwork: true/' -e 's/^      image:.*/&\\n      imagePullPolicy: Never/' /src/deploy/etcd-tools.yaml > deploy/etcd-tools.yaml
         kubectl apply -f /scripts/statefulset.yaml`);
-      const endpoints = [0, 1, 2].map((i) => `127.0.1.1${i}:2379`);
-      await eventually("etcdctl --endpoints etcd:2379 endpoint health --cluster");
-      await sh(churn("etcd:2379"));
+      const endpoints = [0, 1, 2].map((i) => `127.0.1.1${i}:1237${i}`);
+      await eventually("etcdctl --endpoints 127.0.1.10:12370 endpoint health --cluster");
+      await sh(churn("127.0.1.10:12370"));
       expect(await follow(save)).toMatch(/released .* on 3 of 3 members/);
-      await sh("etcdctl --endpoints etcd:2379 put key later");
+      await sh("etcdctl --endpoints 127.0.1.10:12370 put key later");
       const restored = await follow("exec 2>&1", plan, restore);
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
       expect(await follow(`${withRestored(check, restored)} || true`)).toContain(RESTORED);
       await follow(defragment);
       for (const endpoint of endpoints) expect(await valueAt(endpoint)).toBe("saved");
       expect(await sh("etcdutl get $(ls before-stop-*.db.gz | head -1) key --print-value-only")).toBe("later\n");
-      const members = () => eventually("etcdctl --endpoints etcd:2379 member list");
+      const members = () => eventually("etcdctl --endpoints 127.0.1.10:12370 member list");
       const before = await members();
       await follow(replace);
-      expect([await valueAt("127.0.1.12:2379"), (await members()) === before]).toEqual(["saved", false]);
+      expect([await valueAt("127.0.1.12:12372"), (await members()) === before]).toEqual(["saved", false]);
       await sh("kubectl delete statefulset etcd --cascade=foreground");
     });
 
     it("cluster join holds a pod, so that the kubelet does not start its etcd, and goes on after a cut", async () => {
       const command = "etcdctl-ts cluster join pod/etcd-2 --helper-image localhost/etcd-ts:latest --yes 2>&1";
-      const ctl = "etcdctl --endpoints 127.0.1.10:2379";
+      const ctl = "etcdctl --endpoints 127.0.1.10:12370";
       await sh("mkdir -p /claims/{0,1,2} cut; kubectl apply -f /scripts/statefulset.yaml");
       await eventually(`${ctl} endpoint health --cluster && ${ctl} put key joined`);
       await eventually(`${ctl} member remove $(${ctl} member list | grep ', etcd-2,' | cut -d, -f1)`);
 
       const failsToDelete = 'case "$*" in *" delete pod/"*) exit 1 ;; esac; exec /opt/kube/kubectl "$@"';
       await sh(`printf '%s\\n' '#!/bin/sh' '${failsToDelete}' > cut/kubectl; chmod 755 cut/kubectl`);
-      expect(await sh(`PATH=$PWD/cut:$PATH ${command} || true`)).toContain("pod/etcd-2 is held");
-      await eventually("kubectl get pod etcd-2 -o 'jsonpath={..waiting.reason}' | grep InvalidImageName");
+      expect(await sh(`PATH=$PWD/cut:$PATH ${command} || true`)).toContain("pod/etcd-2 still has a placeholder image");
+      await eventually("kubectl get pod etcd-2 -o 'jsonpath={..waiting.reason}' | grep -E 'ErrImage|ImagePull'");
       expect(await sh("pgrep -fc '^etcd --name=etcd-2' || true")).toBe("0\n");
 
       expect(await sh(command)).toContain("is a healthy voter");
-      expect(await valueAt("127.0.1.12:2379")).toBe("joined");
+      expect(await valueAt("127.0.1.12:12372")).toBe("joined");
       await sh("kubectl delete statefulset etcd --cascade=foreground");
     });
 

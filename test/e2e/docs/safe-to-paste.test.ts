@@ -80,23 +80,16 @@ it.each([
   expect(fs.readFileSync(copy, "utf8")).toBe(after);
 });
 
-it("stop_etcd stops no ready member without a snapshot or a claim, and a failed save keeps the earlier file", () => {
-  using work = temporaryFolder("stop-etcd");
-  const [functions] = codeBlocks("docs/operating/containers.md", "bash");
-  let attempts = 0;
+it("stop_etcd stops no ready member without a snapshot or a claim", () => {
+  const [, functions] = codeBlocks("docs/operating/containers.md", "bash");
   const stop = (failing: string, before = "") => {
     const kubectl = `kubectl() { case "$*" in ${failing}) return 1;; *readyReplicas*) echo 3;; scale*) echo scaled;; esac; }`;
-    const date = `date() { echo ${++attempts}; }`;
-    const script = [functions, kubectl, "tools_pod() { :; }", date, before, "stop_etcd"].join("\n");
-    return String(spawnSync("bash", ["-c", script], { cwd: work.path }).stdout).includes("scaled");
+    const script = [functions, kubectl, 'etcdctl() { kubectl "$@"; }', "tools_pod() { :; }", before, "stop_etcd"];
+    return String(spawnSync("bash", ["-c", script.join("\n")]).stdout).includes("scaled");
   };
-  fs.writeFileSync(`${work.path}/backup.db.gz`, "earlier");
 
-  expect(stop("*snapshot*", "save backup.db.gz")).toBe(false);
-  expect(fs.readFileSync(`${work.path}/backup.db.gz`, "utf8")).toBe("earlier");
-  expect([stop("*pvc*"), stop("*snapshot*", "SKIP_SNAPSHOT=yes"), stop("nothing")]).toEqual([false, true, true]);
-  const saved = fs.readdirSync(work.path).filter((name) => /^before-stop-.*\.gz$/.test(name));
-  expect(saved).toEqual(["before-stop-2.db.gz", "before-stop-4.db.gz"]);
+  expect([stop("*snapshot*"), stop("*pvc*")]).toEqual([false, false]);
+  expect([stop("*snapshot*", "SKIP_SNAPSHOT=yes"), stop("nothing")]).toEqual([true, true]);
 });
 
 it.each([

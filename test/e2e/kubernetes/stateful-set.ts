@@ -26,7 +26,7 @@ export async function stopsWithoutLosingClaims(plane: ControlPlane, folder: stri
   await plane.kubectl(["create", "-f", "-"], JSON.stringify(STATEFUL_SET));
   await until("the members have pods", () => plane.kubectl(["get", "pod/etcd-0", "pod/etcd-1", "pod/etcd-2"]), 200_000);
 
-  const [functions] = codeBlocks("docs/operating/containers.md", "bash");
+  const [, functions] = codeBlocks("docs/operating/containers.md", "bash");
   const env = { KUBECONFIG: path.join(folder, "kubeconfig"), HOME: folder };
   const stopped = await runFile("bash", ["-c", `${functions}\nmount_volume() { :; }; stop_etcd`], { env, cwd: folder });
   expect(stopped).toMatchObject({ code: 0, stdout: expect.stringContaining("Changed whenScaled") });

@@ -17,11 +17,28 @@ export interface DialOptions {
   readonly onStep?: (() => void) | undefined;
 }
 
-type Target = TcpAddress & Pick<Endpoint, "path">;
+/** Only an endpoint of etcd has an `authority`. */
+type Target = TcpAddress & Partial<Pick<Endpoint, "path" | "authority">>;
+
+type ProxyChoice = (endpoint: TcpAddress) => HttpProxy | undefined;
+
+let ownProxyFor: ProxyChoice | undefined;
+
+/** Lets a proxy of this process take endpoints of etcd, whatever `HTTPS_PROXY` says, until the result is disposed of. */
+export function useOwnProxy(choice: ProxyChoice): Disposable {
+  ownProxyFor = choice;
+  return {
+    [Symbol.dispose]() {
+      if (ownProxyFor === choice) ownProxyFor = undefined;
+    },
+  };
+}
 
 /** Returns the proxy for an endpoint; Unix sockets have none. */
-export const proxyOf = (target: Target, env?: NodeJS.ProcessEnv): HttpProxy | undefined =>
-  target.path === undefined ? proxyFor(target, env) : undefined;
+export function proxyOf(target: Target, env?: NodeJS.ProcessEnv): HttpProxy | undefined {
+  if (target.path !== undefined) return undefined;
+  return (target.authority === undefined ? undefined : ownProxyFor?.(target)) ?? proxyFor(target, env);
+}
 
 /** Starts a connection without a proxy. With TLS, the socket sends nothing that is written to it to a refused server. */
 export function connectDirectly({ host, port, path }: Target, { tls, alpn, localAddress }: DialOptions = {}): Socket {

@@ -8,7 +8,7 @@ export { allowsUsage, checkAny, type Usage, verifyChain } from "./chain.ts";
 export { ClientTls, type ClientTlsSettings, clientTlsOf, type TlsOptions } from "./client-tls.ts";
 export { privateKeyOf } from "./credentials.ts";
 export { DerReader, Tag } from "./der.ts";
-export { connectDirectly, dial, establish, proxyOf } from "./dial.ts";
+export { connectDirectly, dial, establish, proxyOf, useOwnProxy } from "./dial.ts";
 export { machineNames, type NameSources, Names } from "./dns.ts";
 export { type Endpoint, endpointKey, hostAndPort, parseEndpoint, type TcpAddress } from "./endpoint.ts";
 export { httpGet } from "./http-get.ts";

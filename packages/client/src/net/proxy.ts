@@ -10,7 +10,9 @@ export const CAUSE_HEADER = "etcd-ts-cause";
 
 export interface HttpProxy extends TcpAddress {
   /** Value of the `Proxy-Authorization` header. */
-  readonly authorization: string | undefined;
+  readonly authorization?: string | undefined;
+  /** For a proxy of this process: what to do if it refuses a connection. */
+  readonly advice?: string;
 }
 
 function isInSubnet(address: string, network: string, prefix: number): boolean {

@@ -239,7 +239,7 @@ test.each([
   const flags = new Flags(program());
   if (endpoints) flags.setFromEnvironment("endpoints", endpoints);
   const { folder } = home(FORMAT_1.replace('"prod",', '"test",'));
-  const active = applySavedContext(flags, fakeIo([], { env: { HOME: folder } }, [], [], []));
+  const active = applySavedContext(flags, fakeIo([], { env: { HOME: folder } }, [], [], []), () => undefined);
   const words = programWords({ flags, savedContext: () => active });
   expect(flags.bool("insecure-skip-tls-verify")).toBe(skips);
   expect(words.includes("--insecure-skip-tls-verify=true")).toBe(skips);

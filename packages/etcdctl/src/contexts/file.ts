@@ -4,12 +4,14 @@ import path from "node:path";
 import { type Io, SettingError, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { decodeText, FileTooLargeError, readSmallFile, TextError } from "@etcd-ts/client/text";
+import type { KubeScope } from "../connect/pod-endpoints.ts";
 import { CONTEXTS_FILE_BYTES_MAX } from "../limits.ts";
 
 export const FORMAT_VERSION = 1;
 
 export const PATH_FLAGS = ["cacert", "cert", "key", "password-file"] as const;
 export const BOOL_FLAGS = ["insecure-transport", "insecure-skip-tls-verify"] as const;
+const KUBE_FIELDS = ["kube-namespace", "kube-context", "kube-server"];
 /** From the most permissive to the least. */
 export const ACCESS = ["read-write", "protected", "read-only"] as const;
 
@@ -22,7 +24,7 @@ export type SavedContext = {
   readonly access?: Access;
 } & { readonly [Name in (typeof PATH_FLAGS)[number]]?: string } & {
   readonly [Name in (typeof BOOL_FLAGS)[number]]?: boolean;
-};
+} & Partial<KubeScope>;
 
 export interface Contexts {
   readonly current: string | undefined;
@@ -155,6 +157,7 @@ function problemOf(field: string, value: unknown): string | false {
   if (field === "access") return !isOneOf(ACCESS, value) && `must be one of ${ACCESS.join(", ")}`;
   if (field === "user") return !(isText(value) && !value.includes(":")) && "must be a name, without a password";
   if (isOneOf(PATH_FLAGS, field)) return !(isText(value) && path.isAbsolute(value)) && "must be an absolute path";
+  if (isOneOf(KUBE_FIELDS, field)) return !isText(value) && "must be a text that is not empty";
   if (isOneOf(BOOL_FLAGS, field)) return typeof value !== "boolean" && "must be true or false";
   return "is not a field of a context";
 }

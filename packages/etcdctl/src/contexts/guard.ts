@@ -10,12 +10,14 @@ import {
   terminalText,
 } from "@etcd-ts/cli";
 import { canAsk } from "../args/confirm.ts";
+import { namesPods, statefulSetsOf } from "../connect/pod-endpoints.ts";
 import type { CommandContext } from "../context.ts";
 import { type ActiveContext, ignoresContexts } from "./apply.ts";
-import { ACCESS, contextsPath, readContexts } from "./file.ts";
+import { ACCESS, contextsPath, readContexts, type SavedContext } from "./file.ts";
+import { isInScope } from "./own-endpoints.ts";
 
 type Guard = Pick<ActiveContext, "name" | "access" | "title">;
-type Invocation = Pick<CommandContext, "savedContext" | "flags" | "io">;
+type Invocation = Pick<CommandContext, "savedContext" | "kubeScope" | "flags" | "io">;
 
 export const onlyReads = (command: AnyCommand, flags: Flags): boolean =>
   command.isReadOnly || command.readOnlyFlags.some((flag) => command.findFlag(`--${flag}`) && flags.bool(flag));
@@ -51,6 +53,7 @@ export async function permitChangeInUse(
   const active = savedContext();
   // A command such as txn may have begun as a reader, without the file.
   if (!active && !ignoresContexts(flags)) readContexts(contextsPath(io.env));
+  if (active?.isOutOfScope) return permitChange(await guardAt(invocation, await endpoints()), flags, io);
   // The endpoints of a flag or a variable may be those of another context. One --confirm can name only one of the two.
   const other = active?.hasOwnEndpoints === false ? await guardAt(invocation, await endpoints()) : undefined;
   const isOtherGuard = other !== undefined && other.name !== active?.name && other.access !== "read-write";
@@ -67,19 +70,24 @@ export const hasGuards = ({ flags, io }: Invocation): boolean =>
  * addresses, the one in use decides, or else the one that --confirm names, or else the most permissive.
  */
 export async function guardAt(
-  { savedContext, flags, io }: Invocation,
+  { savedContext, kubeScope, flags, io }: Invocation,
   addresses: readonly string[],
 ): Promise<Guard | undefined> {
   const active = savedContext();
   if (ignoresContexts(flags)) return undefined;
   const { isSameAddress } = await import("./same-cluster.ts");
-  const matching = [...readContexts(contextsPath(io.env)).byName].map(
-    async ([name, { endpoints, access = "read-write" }]): Promise<Guard[]> => {
-      const pairs = endpoints.flatMap((own) => addresses.map((address) => isSameAddress(own, address)));
-      if (!(await Promise.all(pairs)).includes(true)) return [];
-      return [{ name, access, title: terminalText(`${name} (${addresses[0]})`) }];
-    },
-  );
+  const listsAny = async (saved: SavedContext): Promise<boolean> => {
+    const scope = namesPods(addresses) ? kubeScope() : undefined;
+    const sets = statefulSetsOf(saved.endpoints);
+    if (scope) return isInScope(saved, scope) && statefulSetsOf(addresses).some((set) => sets.includes(set));
+    const pairs = saved.endpoints.flatMap((own) => addresses.map((address) => isSameAddress(own, address)));
+    return (await Promise.all(pairs)).includes(true);
+  };
+  const matching = [...readContexts(contextsPath(io.env)).byName].map(async ([name, saved]): Promise<Guard[]> => {
+    const { access = "read-write" } = saved;
+    if (!(await listsAny(saved))) return [];
+    return [{ name, access, title: terminalText(`${name} (${addresses[0]})`) }];
+  });
   const guards = (await Promise.all(matching))
     .flat()
     .sort((a, b) => ACCESS.indexOf(a.access) - ACCESS.indexOf(b.access));

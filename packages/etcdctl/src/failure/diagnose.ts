@@ -154,6 +154,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   const { host, path, isTls } = where;
   let socket: net.Socket;
   let isProxied = true;
+  let proxyAdvice = `check HTTPS_PROXY, or add ${host} to NO_PROXY`;
   let reply: Reply;
   /** The longest step that was answered. Behind a tunnel, TCP alone does not show the distance. */
   let roundTripMs = 0;
@@ -164,14 +165,16 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     return result;
   };
   try {
-    isProxied = proxyOf(where) !== undefined;
+    const proxy = proxyOf(where);
+    isProxied = proxy !== undefined;
+    proxyAdvice = proxy?.advice ?? proxyAdvice;
     if (path === undefined && !isProxied) {
       const problem = await nameProblem(host);
       if (problem) return found("dns", `${host}: ${problem}`, "check the name in --endpoints, or use an IP address");
     }
     socket = await timed(connectTo(where));
   } catch (error) {
-    return found("tcp", reason(error), isProxied ? `check HTTPS_PROXY, or add ${host} to NO_PROXY` : tcpAdvice(error));
+    return found("tcp", reason(error), isProxied ? proxyAdvice : tcpAdvice(error));
   }
   try {
     if (isTls) {

@@ -27,6 +27,8 @@ const WITHHELD = [
   "password",
   "password-file",
   "auth-jwt-token",
+  "kube-namespace",
+  "kube-context",
 ];
 const TIMEOUT_FLAG = /^--(?:dial|command)-timeout=/;
 /** The first line of the input is a variable with the login, which no process list may show. */
@@ -34,12 +36,6 @@ const WITH_LOGIN = 'IFS= read -r login && export "$login" && exec "$@"';
 const STORE = 'umask 077 && file=$1 && shift && "$@" >"$file"';
 
 type Variables = Readonly<Record<string, string | undefined>>;
-
-interface ProxyRoute {
-  readonly url: string;
-  /** For connections and calls, unless the user has set one. */
-  readonly timeout: string;
-}
 
 interface Route {
   readonly name: string;
@@ -261,16 +257,18 @@ export class ClusterAccess {
   }
 
   /** Stays on this machine, with these endpoints in the place of the user's. */
-  useEndpoints(endpoints: readonly string[], proxy?: ProxyRoute): void {
+  useEndpoints(endpoints: readonly string[], proxy?: string): void {
     const { flags } = this.#session.context;
-    const timeout = (name: string): string[] => (proxy && !flags.changed(name) ? [`--${name}=${proxy.timeout}`] : []);
+    const timeout = (name: string): string[] =>
+      proxy && !flags.changed(name) ? [`--${name}=${flags.text(name)}`] : [];
     // For `snapshot save`, --command-timeout would limit the whole download.
     const flagsFor = (args: readonly string[]): string[] => [
       `--endpoints=${endpoints}`,
+      ...(this.#session.context.savedContext()?.isOutOfScope ? ["--context="] : []),
       ...timeout("dial-timeout"),
       ...(args.includes(AGENT) ? timeout("command-timeout") : []),
     ];
-    const here = this.#here(proxy && { HTTPS_PROXY: proxy.url, NO_PROXY: "", no_proxy: "" });
+    const here = this.#here(proxy ? { HTTPS_PROXY: proxy, NO_PROXY: "", no_proxy: "" } : {});
     this.#route = { ...here, endpoints: endpoints.join(), run: (args) => here.run(overruled(flagsFor(args), args)) };
     this.hasRoute = true;
   }

@@ -21,6 +21,7 @@ export async function requireFreeSpace(
   host: Host,
   directory: string,
   copy: { title: string; bytes: number },
+  advice = "Free disk space there, or mount another disk on that directory.",
 ): Promise<void> {
   const words = shell('mkdir -pm 700 "$1" && df -Pk "$1"', directory);
   const { stdout } = await host.must(words, `cannot create ${directory}`);
@@ -30,6 +31,6 @@ export async function requireFreeSpace(
   throw new HostError(
     `${host.address}:${directory} has ${humanBytes(freeBytes)} free, but ${copy.title} takes ${humanBytes(copy.bytes)}, ` +
       `and must leave ${humanBytes(RESERVED_BYTES)} for a running etcd`,
-    sentence("Free disk space there, or mount another disk on that directory."),
+    sentence(advice),
   );
 }

@@ -1,4 +1,4 @@
-// The fields of Kubernetes objects that `cluster join` reads.
+// The fields of Kubernetes objects that etcdctl reads.
 
 interface Metadata {
   readonly name: string;
@@ -34,6 +34,7 @@ export interface Container {
     readonly configMapRef?: { readonly name: string };
     readonly secretRef?: { readonly name: string };
   }[];
+  readonly ports?: readonly { readonly name?: string; readonly containerPort: number }[];
   readonly volumeMounts?: readonly Mount[];
   readonly securityContext?: object;
 }
@@ -53,6 +54,7 @@ export interface Pod {
   readonly metadata: Metadata;
   readonly spec: {
     readonly nodeName?: string;
+    readonly subdomain?: string | undefined;
     readonly hostNetwork?: boolean;
     readonly containers: readonly Container[];
     readonly volumes?: readonly { readonly name: string; readonly persistentVolumeClaim?: object }[];
@@ -71,6 +73,8 @@ export interface StatefulSet {
   readonly metadata: Metadata;
   readonly spec: {
     readonly replicas: number;
+    readonly serviceName?: string;
+    readonly template: { readonly metadata?: Pick<Metadata, "labels" | "annotations">; readonly spec: Pod["spec"] };
     readonly ordinals?: { readonly start?: number };
     readonly podManagementPolicy?: string;
     readonly selector: { readonly matchLabels?: Readonly<Record<string, string>> };
@@ -81,6 +85,12 @@ export interface StatefulSet {
 
 export const controllerOf = ({ metadata }: Pod | StatefulSet) =>
   metadata.ownerReferences?.find(({ controller }) => controller);
+
+/** Returns the name of the StatefulSet that a pod belongs to. */
+export function ownerOf(pod: Pod): string | undefined {
+  const owner = controllerOf(pod);
+  return owner?.kind === "StatefulSet" ? owner.name : undefined;
+}
 
 export const statusOf = (pod: Pod | undefined, container: string): ContainerStatus | undefined =>
   [...(pod?.status.containerStatuses ?? []), ...(pod?.status.ephemeralContainerStatuses ?? [])].find(

@@ -1,13 +1,14 @@
 // Reads etcd's settings from the arguments and variables of a pod. It reads ConfigMaps, but no Secret.
 import { expandPodVariables, settingsOnCommandLine } from "../agent/settings.ts";
-import { Settings } from "../hosts/settings.ts";
-import { onAll } from "../hosts/steps.ts";
+import { Settings, type SettingsAnswer } from "../hosts/settings.ts";
+import { HostError, onAll, orHostError } from "../hosts/steps.ts";
+import { peersIn } from "../members/etcd-flags.ts";
 import type { Kubectl } from "./kubectl.ts";
 import type { Container, Pod, VariableSource } from "./objects.ts";
 
 const REQUIRED = ["name", "data-dir", "initial-advertise-peer-urls", "advertise-client-urls"];
 /** With a wrong guess at one of these, a join would write to the wrong place, or harm the cluster. */
-const DECISIVE = [...REQUIRED, "wal-dir", "force-new-cluster", "enable-v2", "quota-backend-bytes"];
+const CRITICAL = [...REQUIRED, "wal-dir", "force-new-cluster", "enable-v2", "quota-backend-bytes"];
 const SHELL = /(?:^|\/)(?:a|ba|da)?sh$/;
 const SETTING_IN_PROGRAM = /\s--[a-z]|\bETCD_\w+=/;
 
@@ -32,6 +33,7 @@ function fieldOf({ metadata, spec, status }: Pod, fieldPath: string): string | u
   }[fieldPath];
 }
 
+/** Returns why the settings cannot be trusted. */
 function doubtAbout(settings: Settings, { pod, container }: Pick<EtcdPod, "pod" | "container">): string | undefined {
   const words = [...(container.command ?? []), ...(container.args ?? [])];
   if (settings.flag("config-file") !== "") return `they are in the file ${settings.flag("config-file")}`;
@@ -40,7 +42,7 @@ function doubtAbout(settings: Settings, { pod, container }: Pick<EtcdPod, "pod" 
   const secret = container.envFrom?.find(({ secretRef }) => secretRef)?.secretRef;
   if (secret) return `the Secret ${secret.name} may have some of them`;
 
-  const unknown = DECISIVE.find((name) => settings.flag(name).includes("$("));
+  const unknown = CRITICAL.find((name) => settings.flag(name).includes("$("));
   if (unknown) return `${unknown} is ${settings.flag(unknown)}, and that variable cannot be read`;
   const missing = REQUIRED.find((name) => settings.flag(name) === "");
   if (missing) return `neither a flag nor a variable of the pod sets ${missing}`;
@@ -50,21 +52,34 @@ function doubtAbout(settings: Settings, { pod, container }: Pick<EtcdPod, "pod" 
   return changesAddress ? "its peer URL has the pod's IP address, and the next pod gets another" : undefined;
 }
 
+/** Some charts, such as Karmada's, have a member's peer URLs only in --initial-cluster. */
+function withPeerUrls(found: SettingsAnswer): SettingsAnswer {
+  const { name, "initial-cluster": cluster } = found.entries;
+  const urls = peersIn(cluster?.value ?? "").flatMap((peer) => (peer.name === name?.value ? peer.url : []));
+  if (!cluster || urls.length === 0) return found;
+  return { ...found, entries: { "initial-advertise-peer-urls": { ...cluster, value: urls.join() }, ...found.entries } };
+}
+
 export const hostOf = (url: string): string => URL.parse(url)?.hostname.replace(/^\[|\]$/g, "") ?? "";
 
 export class SettingsReader {
   readonly #kubectl: Kubectl;
+  readonly #needsConfigMaps: boolean;
   readonly #configMaps = new Map<string, Promise<Readonly<Record<string, string>>>>();
 
-  constructor(kubectl: Kubectl) {
+  /** @param needsConfigMaps if false, a ConfigMap that cannot be read is left out */
+  constructor(kubectl: Kubectl, { needsConfigMaps } = { needsConfigMaps: true }) {
     this.#kubectl = kubectl;
+    this.#needsConfigMaps = needsConfigMaps;
   }
 
   #configMap(name: string): Promise<Readonly<Record<string, string>>> {
-    return this.#configMaps.getOrInsertComputed(
-      name,
-      async () => (await this.#kubectl.get<{ data?: Record<string, string> }>(`configmap/${name}`))?.data ?? {},
-    );
+    return this.#configMaps.getOrInsertComputed(name, async () => {
+      const found = await orHostError(this.#kubectl.get<{ data?: Record<string, string> }>(`configmap/${name}`));
+      if (!(found instanceof HostError)) return found?.data ?? {};
+      if (this.#needsConfigMaps) throw found;
+      return {};
+    });
   }
 
   /** Returns undefined if the value cannot be read. */
@@ -88,11 +103,12 @@ export class SettingsReader {
 
     const args = [...(container.command ?? []), ...(container.args ?? [])].map(expand);
     const found = settingsOnCommandLine({ program: container.image, args, origin, variables, onHost: (file) => file });
-    const doubt = doubtAbout(new Settings(found), { pod, container });
-    return { pod, container, expand, settings: new Settings({ ...found, doubt }) };
+    const complete = withPeerUrls(found);
+    const doubt = doubtAbout(new Settings(complete), { pod, container });
+    return { pod, container, expand, settings: new Settings({ ...complete, doubt }) };
   }
 
-  /** Leaves out sidecars, which have no peer URL. */
+  /** Finds the container that runs etcd: a sidecar has no peer URL. */
   async read(pod: Pod): Promise<EtcdPod> {
     const all = await onAll(pod.spec.containers, (container) => this.#ofContainer(pod, container));
     const rankOf = ({ settings, container }: EtcdPod): number =>

@@ -4,33 +4,26 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import type { Duplex } from "node:stream";
-import { CAUSE_HEADER, isLoopback, parseEndpoint } from "@etcd-ts/client/net";
-import { linesOf } from "../hosts/execute.ts";
-import type { Kubectl } from "./kubectl.ts";
-import { statusOf } from "./objects.ts";
-import { type EtcdPod, hostOf } from "./settings.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import { badArgs, shellCommand, terminalText } from "@etcd-ts/cli";
+import {
+  CAUSE_HEADER,
+  endpointKey,
+  hostAndPort,
+  parseEndpoint,
+  type TcpAddress,
+  useOwnProxy,
+} from "@etcd-ts/client/net";
+import { HostError } from "../hosts/steps.ts";
+import { clientPortsOf, endpointOf, listensOnLocalhost, podsAt } from "./addresses.ts";
+import { errorOf, type Kubectl } from "./kubectl.ts";
+import { causeOf, type Pod, statusOf } from "./objects.ts";
+import type { EtcdPod } from "./settings.ts";
 
-const hostsOf = ({ settings, pod }: EtcdPod): string[] => [
-  ...["advertise-client-urls", "initial-advertise-peer-urls"].flatMap((name) => settings.list(name).map(hostOf)),
-  pod.status.podIP ?? "",
-];
+/** A client that diagnoses an endpoint waits for one second, which can be too short for kubectl to tell that a pod is still down. */
+const RECHECK_WAIT_MS = 700;
 
-/** Returns undefined for the name of a Service, which several pods advertise. */
-function podAt(host: string, all: readonly EtcdPod[]): EtcdPod | undefined {
-  const [first, second] = all.filter((each) => hostsOf(each).includes(host));
-  return second ? undefined : first;
-}
-
-/** Returns a client URL that leads only to this pod, and also to its successor. */
-export function endpointOf(own: EtcdPod, all: readonly EtcdPod[]): string {
-  const urls = own.settings.list("advertise-client-urls");
-  const isLasting = (host: string): boolean =>
-    podAt(host, all) === own && host !== own.pod.status.podIP && !isLoopback(host);
-  const advertised = urls.find((url) => isLasting(hostOf(url)));
-  const client = URL.parse(urls[0] ?? "");
-  const peer = URL.parse(own.settings.list("initial-advertise-peer-urls")[0] ?? "");
-  return advertised ?? (client && peer ? `${client.protocol}//${peer.hostname}:${client.port}` : "");
-}
+class PodDownError extends Error {}
 
 interface Forward {
   readonly localPort: Promise<number>;
@@ -38,75 +31,154 @@ interface Forward {
 }
 
 export class Tunnel implements AsyncDisposable {
+  readonly pods: readonly EtcdPod[];
+  /** One for each pod that the user has named. */
+  readonly endpoints: readonly string[];
   readonly #kubectl: Kubectl;
-  readonly #pods: readonly EtcdPod[];
   readonly #server = createServer((_, response) => response.writeHead(405).end());
   /** By pod and port. kubectl exits when a connection fails, and the next connection starts it again. */
   readonly #forwards = new Map<string, Forward>();
+  /** By pod: why it was down at the last look. */
+  readonly #outages = new Map<string, PodDownError>();
   readonly #sockets = new Set<Duplex>();
+  readonly #bypassed = new Set<string>();
+  #proxyInUse: Disposable | undefined;
 
-  constructor(kubectl: Kubectl, pods: readonly EtcdPod[]) {
+  private constructor(kubectl: Kubectl, pods: readonly EtcdPod[], named: readonly EtcdPod[]) {
     this.#kubectl = kubectl;
-    this.#pods = pods;
+    this.pods = pods;
+    this.endpoints = named.map((each) => endpointOf(each, pods));
     this.#server.on("connect", ({ url = "" }, client) => void this.#serve(url, client));
   }
 
-  /** Returns the proxy's URL. Starts the forwards at once, because that can take longer than a client waits. */
-  async listen(endpoints: readonly string[]): Promise<string> {
-    await once(this.#server.listen(0, "127.0.0.1"), "listening");
-    await Promise.allSettled(endpoints.map((endpoint) => this.#localPortOf(endpoint)));
+  /**
+   * Routes this process's connections to the members through a new tunnel, until it is disposed of.
+   * @param names the pods whose ports are forwarded at once, because that can take longer than a client waits; default: all
+   * @throws HostError if kubectl fails for each of those that runs
+   */
+  static async open(kubectl: Kubectl, pods: readonly EtcdPod[], names?: ReadonlySet<string>): Promise<Tunnel> {
+    const named = pods.filter(({ pod }) => names?.has(pod.metadata.name) ?? true);
+    const tunnel = new Tunnel(kubectl, pods, named);
+    await once(tunnel.#server.listen(0, "127.0.0.1"), "listening");
+    const started = await Promise.allSettled(
+      named.map((each) => tunnel.#forwardTo(each, parseEndpoint(endpointOf(each, pods), false).port, each.pod)),
+    );
+    const errors = started.flatMap((result) => (result.status === "rejected" ? (result.reason as Error) : []));
+    const failure = errors.length === named.length && errors.find((error) => !(error instanceof PodDownError));
+    if (failure) {
+      await tunnel[Symbol.asyncDispose]();
+      throw new HostError(failure.message);
+    }
+
+    const advice = shellCommand(kubectl.wordsOf(["get", "pods"]));
+    const proxy = { ...parseEndpoint(tunnel.url, false), advice };
+    tunnel.#proxyInUse = useOwnProxy((target) => (tunnel.#takes(target) ? proxy : undefined));
+    return tunnel;
+  }
+
+  get url(): string {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
+  /** Takes any host with a client port: from this machine, an address that a member advertises may lead to another etcd. */
+  #takes(target: TcpAddress): boolean {
+    const isClientPort = this.pods.some((each) => clientPortsOf(each).includes(target.port));
+    return isClientPort && !this.#bypassed.has(endpointKey(hostAndPort(target)));
+  }
+
+  /** Lets connections to an endpoint of another cluster go directly. @throws ExitError 128 if a pod has that address too */
+  bypass(endpoint: string): void {
+    const key = endpointKey(endpoint);
+    if (this.endpoints.map(endpointKey).includes(key))
+      throw badArgs(terminalText(`${endpoint} is also the address of a pod in --endpoints: use another name for it`));
+    this.#bypassed.add(key);
+  }
+
+  /** Returns `pod/NAME` if the URL leads to one pod. */
+  podEndpointAt(url: string): string | undefined {
+    const [first, second] = podsAt(parseEndpoint(url, false).host, this.pods);
+    return first && !second ? `pod/${first.pod.metadata.name}` : undefined;
+  }
+
+  /** The name of a Service leads to the first of its pods that runs. */
   async #localPortOf(address: string): Promise<number> {
     const { host, port } = parseEndpoint(address, false);
-    const target = podAt(host.toLowerCase(), this.#pods);
-    if (!target) throw new Error(`${host} is not the name of one pod`);
-    // Any user of this machine can connect, and must not reach further ports with the operator's rights.
-    if (!target.settings.list("advertise-client-urls").some((url) => parseEndpoint(url, false).port === port))
-      throw new Error(`${port} is no client port of pod/${target.pod.metadata.name}`);
+    let failure: unknown = new Error(`${host} is not the name of a pod of this StatefulSet`);
+    const isDown = ({ pod }: EtcdPod): number => Number(this.#outages.has(pod.metadata.name));
+    for (const target of podsAt(host, this.pods).sort((a, b) => isDown(a) - isDown(b))) {
+      const { name } = target.pod.metadata;
+      // Any user of this machine can connect, and must not reach further ports with the operator's rights.
+      if (!clientPortsOf(target).includes(port)) throw new Error(`${port} is not a client port of pod/${name}`);
+      const outage = this.#outages.get(name);
+      const stillDown = outage ? [delay(RECHECK_WAIT_MS).then(() => Promise.reject(outage))] : [];
+      try {
+        return await Promise.race([this.#forwardTo(target, port), ...stillDown]);
+      } catch (error) {
+        failure = error;
+      }
+    }
+    throw failure;
+  }
 
+  /** Returns the local port. @param current the pod, if it has just been read */
+  #forwardTo(target: EtcdPod, port: number, current?: Pod): Promise<number> {
     const key = `${target.pod.metadata.name}:${port}`;
     return this.#forwards.getOrInsertComputed(key, () => {
       const ending = new AbortController();
       const { promise, resolve, reject } = Promise.withResolvers<number>();
-      void this.#forward(target, port, { signal: ending.signal, onListening: resolve }).catch((error: unknown) => {
-        if (!ending.signal.aborted) this.#forwards.delete(key);
-        reject(error);
-      });
+      this.#requireRunning(target, current, ending.signal)
+        .then(() => this.#runPortForward(target, port, { signal: ending.signal, onListening: resolve }))
+        .catch((error: unknown) => {
+          if (!ending.signal.aborted) this.#forwards.delete(key);
+          reject(error);
+        });
       return { localPort: promise, ending };
     }).localPort;
   }
 
-  /** @throws Error with the reason for which the forward has ended */
-  async #forward(
-    { pod, container }: EtcdPod,
+  async #requireRunning({ pod, container }: EtcdPod, current: Pod | undefined, signal: AbortSignal): Promise<void> {
+    const { name } = pod.metadata;
+    const status = statusOf(current ?? (await this.#kubectl.until(signal).pod(name)), container.name);
+    this.#outages.delete(name);
+    if (status?.state.running) return;
+
+    const outage = new PodDownError(`etcd does not run in pod/${name} (${causeOf(status)})`);
+    this.#outages.set(name, outage);
+    throw outage;
+  }
+
+  /** @throws Error with the reason for which kubectl has ended */
+  async #runPortForward(
+    target: EtcdPod,
     port: number,
     { signal, onListening }: { readonly signal: AbortSignal; readonly onListening: (localPort: number) => void },
   ): Promise<never> {
-    const { name } = pod.metadata;
-    if (!statusOf(await this.#kubectl.pod(name), container.name)?.state.running)
-      throw new Error(`etcd does not run in pod/${name}`);
-
     const onOutput = (stdout: string): void => {
       const [, localPort] = /127\.0\.0\.1:(\d+) ->/.exec(stdout) ?? [];
       if (localPort) onListening(Number(localPort));
     };
-    const args = ["port-forward", "--address=127.0.0.1", `pod/${name}`, `:${port}`];
-    const { stderr } = await this.#kubectl.run(args, { signal, onOutput });
-    throw new Error(`kubectl port-forward has ended: ${linesOf(stderr).at(-1) ?? ""}`);
+    const address = `pod/${target.pod.metadata.name}`;
+    if (!listensOnLocalhost(target))
+      throw new Error(
+        `kubectl cannot forward to ${address}, because its --listen-client-urls has neither localhost nor 0.0.0.0`,
+      );
+
+    // Ctrl-C must not reach it: a command such as `lock` still needs the cluster to clean up.
+    const options = { signal, onOutput, mayAsk: false };
+    const result = await this.#kubectl.run(["port-forward", "--address=127.0.0.1", address, `:${port}`], options);
+    throw new Error(`cannot forward a port of ${address}: ${errorOf(result)}`);
   }
 
-  #own(socket: Duplex): void {
+  #track(socket: Duplex): void {
     this.#sockets.add(socket);
     socket.on("error", () => {}).once("close", () => this.#sockets.delete(socket));
   }
 
   async #serve(address: string, client: Duplex): Promise<void> {
-    this.#own(client);
+    this.#track(client);
     try {
       const member = connect({ host: "127.0.0.1", port: await this.#localPortOf(address), noDelay: true });
-      this.#own(member);
+      this.#track(member);
       await once(member, "connect");
       client.write("HTTP/1.1 200 OK\r\n\r\n");
       client.pipe(member).pipe(client);
@@ -122,7 +194,7 @@ export class Tunnel implements AsyncDisposable {
   }
 
   /** Ends the forwards to a pod whose etcd has stopped. kubectl would notice that only at the next connection. */
-  forget(name: string): void {
+  endForwards(name: string): void {
     for (const [key, { ending }] of this.#forwards) {
       if (!key.startsWith(`${name}:`)) continue;
       ending.abort();
@@ -131,8 +203,9 @@ export class Tunnel implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const { pod } of this.#pods) this.forget(pod.metadata.name);
+    for (const { pod } of this.pods) this.endForwards(pod.metadata.name);
     for (const socket of this.#sockets) socket.destroy();
     this.#server.close();
+    this.#proxyInUse?.[Symbol.dispose]();
   }
 }

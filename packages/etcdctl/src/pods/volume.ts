@@ -1,13 +1,16 @@
-// The files of a pod's member, as the helper sees them: copies its database out, and puts a new member in its place.
+// Works on a pod's volume through the helper container: downloads the member's database, and replaces its data directory.
 import { createHash, randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { posix as path } from "node:path";
+import { PassThrough, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { linesOf } from "../hosts/execute.ts";
-import { type Host, shell } from "../hosts/network.ts";
+import { humanBytes, sentence } from "@etcd-ts/cli";
+import { linesOf, type Result } from "../hosts/execute.ts";
+import { shell } from "../hosts/network.ts";
 import { requireFreeSpace } from "../hosts/free-space.ts";
 import { errorsOf, HostError } from "../hosts/steps.ts";
-import { SEE_SINGLE_STEPS } from "./kubectl.ts";
+import type { Helper } from "./helper.ts";
+import { SEE_MANUAL_PROCEDURE } from "./kubectl.ts";
 import type { Mount } from "./objects.ts";
 import type { EtcdPod } from "./settings.ts";
 
@@ -31,6 +34,12 @@ if [ -e "$wal" ]; then echo walKb $(du -sk "$wal"); fi
 for name in db db.lmdb; do
   if [ -e "$data/member/snap/$name" ]; then size=$(wc -c <"$data/member/snap/$name"); echo $name $size; fi
 done`;
+
+/**
+ * Prints a file from an offset, and then a mark. It stays until its input ends, because `kubectl exec` drops the output that
+ * is still on its way when a program exits (kubernetes/kubernetes#60140).
+ */
+export const DOWNLOAD = 'tail -c "+$2" "$1" && printf %s "$3" && { read _ || true; }';
 
 export const STORE = 'set -e; umask 077; mkdir -p "$1"; cat >"$1/$2"; sync "$1/$2" "$1"; sha256sum <"$1/$2"';
 
@@ -77,8 +86,12 @@ export function layoutOf({ pod, container, settings, expand }: EtcdPod): Layout 
       ?.filter((each) => isBelow(path.join(dir, inner), each))
       .sort((a, b) => b.mountPath.length - a.mountPath.length)[0];
     const isClaim = pod.spec.volumes?.some((each) => each.name === mount?.name && each.persistentVolumeClaim);
-    if (!mount || !isClaim || !isBelow(dir, mount))
-      throw new HostError(`${dir} of pod/${pod.metadata.name} is not on one volume claim`, SEE_SINGLE_STEPS);
+    const title = `${dir} of pod/${pod.metadata.name}`;
+    if (!mount || !isClaim) {
+      const advice = "Follow docs/operating/replace-member.md of etcd-ts, and delete the pod to start the new member.";
+      throw new HostError(`${title} is not on a volume claim, so new data would not outlive the pod`, sentence(advice));
+    }
+    if (!isBelow(dir, mount)) throw new HostError(`${title} is spread over several volumes`, SEE_MANUAL_PROCEDURE);
 
     const top = path.join(mount.mountPath, mount.subPath ?? expand(mount.subPathExpr ?? ""));
     return { mount, dir, inHelper: (file) => path.join(top, path.relative(mount.mountPath, file)) };
@@ -88,7 +101,10 @@ export function layoutOf({ pod, container, settings, expand }: EtcdPod): Layout 
   const wal = locate(settings.flag("wal-dir") || usual);
   const isUsual = wal.dir === usual && wal.mount === data.mount;
   if (!isUsual && wal.mount !== data.mount && wal.dir.startsWith(`${data.dir}/member/`))
-    throw new HostError(`${wal.dir} of pod/${pod.metadata.name} is a mount point in member`, SEE_SINGLE_STEPS);
+    throw new HostError(
+      `${wal.dir} of pod/${pod.metadata.name} is a mount point inside the directory member`,
+      SEE_MANUAL_PROCEDURE,
+    );
   return { data, wal: isUsual ? undefined : wal, mounts: [...new Set([data.mount, wal.mount])] };
 }
 
@@ -104,18 +120,18 @@ async function sha256Of(file: string): Promise<string> {
 }
 
 export class Volume {
-  readonly #helper: Host;
+  readonly #helper: Helper;
   readonly #layout: Layout;
   readonly #facts: ReadonlyMap<string, number>;
   readonly #runId = randomBytes(4).toString("hex");
 
-  private constructor(helper: Host, layout: Layout, facts: ReadonlyMap<string, number>) {
+  private constructor(helper: Helper, layout: Layout, facts: ReadonlyMap<string, number>) {
     this.#helper = helper;
     this.#layout = layout;
     this.#facts = facts;
   }
 
-  static async survey(helper: Host, layout: Layout): Promise<Volume> {
+  static async survey(helper: Helper, layout: Layout): Promise<Volume> {
     const { data, wal } = layout;
     const walDir = wal ? wal.inHelper(wal.dir) : data.inHelper(`${data.dir}/member/wal`);
     const words = shell(SURVEY, data.inHelper(data.mount.mountPath), data.inHelper(data.dir), walDir);
@@ -135,7 +151,7 @@ export class Volume {
   }
 
   /** Where the new member is built, and the old one kept. Bitnami's scripts may delete all that is in the data directory. */
-  get #home(): string {
+  get #workDir(): string {
     const { mount, dir } = this.#layout.data;
     return this.#facts.has("isRootWritable") ? mount.mountPath : dir;
   }
@@ -145,24 +161,58 @@ export class Volume {
   }
 
   get #staged(): string {
-    return this.#path(this.#home, STAGING + this.#runId);
+    return this.#path(this.#workDir, STAGING + this.#runId);
   }
 
   get #databaseFile(): string {
     return this.#path(this.#layout.data.dir, "member/snap", this.database?.name ?? "");
   }
 
-  async downloadDatabase(file: string): Promise<void> {
-    const output = fs.createWriteStream("", { fd: fs.openSync(file, "w") });
-    const result = await this.#helper.readFile(this.#databaseFile, output).finally(() => output.destroy());
-    // kubectl may exit with 0 after a lost connection.
-    if (result.code !== 0 || fs.statSync(file).size < (this.database?.bytes ?? 0))
-      throw new HostError(`cannot copy the database of ${this.#helper.address}`, errorsOf(result));
+  /** Writes the database from this offset on to `copy`. Returns where it has got to, and whether that is the end. */
+  async #downloadFrom(
+    start: number,
+    copy: fs.promises.FileHandle,
+  ): Promise<{ end: number; isComplete: boolean; result: Result }> {
+    const mark = randomBytes(16).toString("hex");
+    const input = new PassThrough();
+    let end = start;
+    /** The last bytes are held back, because they may be the mark. */
+    let tail = Buffer.alloc(0);
+    const output = new Writable({
+      write(piece: Buffer, _, done) {
+        const all = Buffer.concat([tail, piece]);
+        const data = all.subarray(0, Math.max(0, all.length - mark.length));
+        tail = all.subarray(data.length);
+        end += data.length;
+        if (tail.toString() === mark) input.end("\n");
+        copy.appendFile(data).then(() => done(), done);
+      },
+    });
+    output.on("error", () => input.end());
+
+    const words = shell(DOWNLOAD, this.#databaseFile, String(start + 1), mark);
+    const result = await this.#helper.launch(words, { input, output });
+    if (output.errored) throw new HostError(`cannot write the copy of the database: ${output.errored.message}`);
+    return { end, isComplete: input.writableEnded, result };
   }
 
-  async isSameDatabase(file: string): Promise<boolean> {
+  /** Resumes after a lost connection, as long as each attempt brings more. Returns the copy's SHA-256. */
+  async downloadDatabase(file: string): Promise<string> {
+    await using copy = await fs.promises.open(file, "ax");
+    for (let start = 0; ;) {
+      const { end, isComplete, result } = await this.#downloadFrom(start, copy);
+      if (isComplete) return await sha256Of(file);
+      if (end === start) {
+        const sizes = `${humanBytes(end)} of ${humanBytes(this.database?.bytes ?? 0)} have arrived`;
+        throw new HostError(`cannot copy the database of ${this.#helper.address}: ${sizes}`, errorsOf(result));
+      }
+      start = end;
+    }
+  }
+
+  async databaseSha256(): Promise<string> {
     const { stdout } = await this.#helper.must(["sha256sum", this.#databaseFile], "cannot read the database");
-    return stdout.startsWith(await sha256Of(file));
+    return stdout.split(" ")[0] ?? "";
   }
 
   /** @throws HostError unless a database of this size fits beside the old one, once the uploads of other runs are gone */
@@ -170,12 +220,13 @@ export class Volume {
     const { data, wal } = this.#layout;
     const movedBytes = wal && wal.mount !== data.mount ? 1024 * (this.#facts.get("walKb") ?? 0) : 0;
     const bytes = Math.max(0, dbBytes + movedBytes - 1024 * (this.#facts.get("stagedKb") ?? 0));
-    return requireFreeSpace(this.#helper, this.#path(this.#home), { title: "the new member", bytes });
+    const advice = "Enlarge the pod's volume claim, or free disk space on it.";
+    return requireFreeSpace(this.#helper, this.#path(this.#workDir), { title: "the new member", bytes }, advice);
   }
 
   /** Never fails, because the helper may be gone. @param runs `all` includes what killed runs have left */
   async removeStaged(runs: "own" | "all"): Promise<void> {
-    const prefix = runs === "own" ? this.#staged : this.#path(this.#home, STAGING);
+    const prefix = runs === "own" ? this.#staged : this.#path(this.#workDir, STAGING);
     await this.#helper.uninterrupted.run(shell('rm -rf "$1"*', prefix)).catch(() => {});
   }
 
@@ -186,7 +237,7 @@ export class Volume {
       const words = shell(STORE, path.join(this.#staged, path.dirname(file)), path.basename(file));
       const { stdout } = await this.#helper.must(words, `cannot store ${file}`, piecesOf(local));
       if (!stdout.startsWith(await sha256Of(local)))
-        throw new HostError(`${file} has not arrived whole in ${this.#helper.address}`);
+        throw new HostError(`${file} was damaged or cut off on its way to ${this.#helper.address}`);
     }
   }
 
@@ -194,11 +245,11 @@ export class Volume {
   async exchange(nowMs: number): Promise<string | undefined> {
     const { data, wal } = this.#layout;
     const date = new Date(nowMs).toISOString().replace(/[-:]|\.\d+/g, "");
-    const kept = path.join(this.#home, `member.replaced-${date}`);
-    const dirs = [this.#path(data.dir), wal?.inHelper(wal.dir) ?? "", this.#path(kept), this.#path(this.#home)];
+    const kept = path.join(this.#workDir, `member.replaced-${date}`);
+    const dirs = [this.#path(data.dir), wal?.inHelper(wal.dir) ?? "", this.#path(kept), this.#path(this.#workDir)];
     const { stdout } = await this.#helper.uninterrupted.must(
       shell(EXCHANGE, this.#staged, ...dirs),
-      "cannot put the new member in place",
+      "cannot replace the data directory",
     );
     return stdout.includes("kept") ? kept : undefined;
   }

@@ -65,7 +65,7 @@ export async function runOrHandOver(
     const context = contextOf(command, ...rest);
     const prepare = (): void => {
       context.savedContext();
-      if (context.flags.string("discovery-srv") !== "" || namesPipe(context)) handOver();
+      if (context.flags.string("discovery-srv") !== "" || namesPipe(context) || context.kubeScope()) handOver();
     };
     return {
       ...context,

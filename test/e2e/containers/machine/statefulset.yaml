@@ -1,4 +1,4 @@
-# Three members of the real etcd, as user 1001. The machine has no pod network, so each has an address of loopback.
+# Three members of the real etcd, as user 1001. The machine has no pod network, so each has its own address and client port.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: etcd }
@@ -34,8 +34,8 @@ spec:
             - etcd
             - --name=etcd-$(INDEX)
             - --data-dir=/bitnami/etcd/data
-            - --listen-client-urls=http://127.0.1.1$(INDEX):2379
-            - --advertise-client-urls=http://127.0.1.1$(INDEX):2379
+            - --listen-client-urls=http://0.0.0.0:1237$(INDEX)
+            - --advertise-client-urls=http://127.0.1.1$(INDEX):1237$(INDEX)
             - --listen-peer-urls=http://127.0.1.1$(INDEX):2380
             - --initial-advertise-peer-urls=http://127.0.1.1$(INDEX):2380
             - --initial-cluster=etcd-0=http://127.0.1.10:2380,etcd-1=http://127.0.1.11:2380,etcd-2=http://127.0.1.12:2380

@@ -3,6 +3,7 @@ import path from "node:path";
 import { badArgs, flag, type Flags, type Io, onlyArgument, terminalText } from "@etcd-ts/cli";
 import { isWellFormed } from "../../connect/endpoint-form.ts";
 import { passwordFromFile } from "../../connect/passwords.ts";
+import { namesPods, refuseUnusedKubeFlags, resolveKubeScope } from "../../connect/pod-endpoints.ts";
 import { applyEnvironment, tlsFilesFromFlags } from "../../connect/settings.ts";
 import { command } from "../../context.ts";
 import { DISTRIBUTIONS } from "../../contexts/kubernetes-nodes.ts";
@@ -19,6 +20,7 @@ export const contextAdd = () =>
     .descriptionLines(
       "Saves --endpoints, --cacert, --cert, --key, --user, --password-file, --insecure-transport and",
       "--insecure-skip-tls-verify, from the command line or the environment. A password is never saved.",
+      "For statefulset/NAME or pod/NAME, it also saves the namespace and kubectl's context that apply now.",
     )
     .examples(
       "etcdctl context add prod --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --user=root --protected",
@@ -71,13 +73,16 @@ async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {
   if (endpoints.some((endpoint) => /^(\w+:\/\/)?[^/]*:[^/]*@/.test(endpoint))) {
     throw badArgs("an endpoint holds a password; use --user");
   }
-  const malformed = endpoints.find((endpoint) => !isWellFormed(endpoint));
+  refuseUnusedKubeFlags(flags);
+  const scope = namesPods(endpoints) ? resolveKubeScope(flags, io) : undefined;
+  const addresses = scope ? [] : endpoints;
+  const malformed = addresses.find((endpoint) => !isWellFormed(endpoint));
   if (malformed !== undefined) {
     throw badArgs(
       `${terminalText(malformed)} is not an endpoint: write HOST:PORT, http[s]://HOST:PORT or unix[s]://PATH`,
     );
   }
-  for (const endpoint of endpoints.filter((each) => !/^unixs?:|:\d+\/?$/i.test(each))) {
+  for (const endpoint of addresses.filter((each) => !/^unixs?:|:\d+\/?$/i.test(each))) {
     io.err.write(`Warning: ${terminalText(endpoint)} has no port, so 443 is used; etcd's usual port is 2379\n`);
   }
   const { readTlsFiles } = await import("../../connect/tls.ts");
@@ -94,6 +99,7 @@ async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {
   const access = (["read-only", "protected"] as const).find((name) => flags.bool(name));
   return {
     endpoints,
+    ...Object.fromEntries(Object.entries(scope ?? {}).filter(([, value]) => value !== "")),
     ...(user === "" ? {} : { user }),
     ...Object.fromEntries(paths.map((name) => [name, path.resolve(flags.string(name))])),
     ...Object.fromEntries(BOOL_FLAGS.filter((name) => flags.changed(name)).map((name) => [name, flags.bool(name)])),

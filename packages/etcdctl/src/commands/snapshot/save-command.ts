@@ -6,7 +6,7 @@ import { programWords } from "../../contexts/apply.ts";
 /** Returns the user's command with one endpoint. It writes a file in place of a pipe, so that it runs as it is. */
 export function saveCommand(context: CommandContext, given: Readonly<Record<"endpoint" | "file", string>>): string {
   const { flags, io } = context;
-  const endpoint = given.endpoint.trim();
+  const endpoint = context.endpointFor(given.endpoint.trim());
   const [program = "", ...words] = programWords(context).filter((word) => !/^--(endpoints|discovery-srv)=/.test(word));
   // A flag cannot override its variable.
   const variables = {

@@ -20,7 +20,13 @@ const success = (value: unknown = ""): Result => ({
 export class FakeApi {
   readonly set: Writable<StatefulSet> = {
     metadata: { name: "etcd", namespace: "shop", uid: "set" },
-    spec: { replicas: 3, podManagementPolicy: "Parallel", selector: { matchLabels: { app: "etcd" } } },
+    spec: {
+      replicas: 3,
+      serviceName: "etcd",
+      podManagementPolicy: "Parallel",
+      selector: { matchLabels: { app: "etcd" } },
+      template: { spec: { containers: [{ name: "etcd", image: "etcd" }] } },
+    },
     status: { updateRevision: "1" },
   };
   /** By index. */
@@ -32,6 +38,8 @@ export class FakeApi {
   failing: RegExp | undefined;
   helperState: ContainerStatus["state"] = { running: {} };
   isKubeletDown = false;
+  /** Replaces the API server of every context, as another kubeconfig file does. */
+  server: string | undefined;
   /** Pods that do not run, whatever their members do. */
   readonly stopped = new Set<number>();
   readonly #containers: readonly Container[];
@@ -81,9 +89,16 @@ export class FakeApi {
     const [kind, name = ""] = what.split("/");
     if (kind === "pod") return this.#show(index);
     if (kind === "pods") return { items: this.pods.flatMap((_, i) => this.#show(i) ?? []) };
-    if (kind === "statefulset") return this.set;
+    if (kind === "statefulset") return name === "etcd" ? this.set : undefined;
     if (kind === "configmap") return { data: this.configMaps.get(name) };
     throw new Error(`the command must not read ${what}`);
+  }
+
+  /** Each context has its own API server. */
+  #config(args: readonly string[]): object {
+    const name = args.find((word) => word.startsWith("--context="))?.slice("--context=".length) ?? "staging";
+    const server = this.server ?? `https://${name}.invalid`;
+    return { contexts: [{ name, context: { namespace: "shop" } }], clusters: [{ cluster: { server } }] };
   }
 
   async #patch(index: number, args: readonly string[]): Promise<Result> {
@@ -96,10 +111,11 @@ export class FakeApi {
     }
 
     const container = pod.spec.containers[0] as Writable<Container>;
-    const [uid, before, after] = patch.map(({ value }: { value: string }) => value);
+    const [uid, before, after, ...annotation] = patch.map(({ value }: { value: string }) => value);
     if (uid !== pod.metadata.uid || before !== container.image) return { code: 1, stdout: "", stderr: "test failed" };
     if (args.includes("--dry-run=server")) return success();
     container.image = after;
+    pod.metadata.annotations = { "etcd-ts/original-image": annotation.at(-1) };
     pod.metadata.generation = (pod.metadata.generation ?? 0) + 1;
     if (this.isKubeletDown) return success();
     pod.status.observedGeneration = pod.metadata.generation;
@@ -115,6 +131,7 @@ export class FakeApi {
     this.calls.push(all.join(" "));
     if (this.failing?.test(args.join(" "))) return { code: 1, stdout: "no\n", stderr: "it fails" };
 
+    if (verb === "config" && what === "view") return success(this.#config(all));
     if (verb === "config") return success("staging\n");
     if (verb === "get") return success(this.#get(what, index));
     if (verb === "patch") return this.#patch(index, args);

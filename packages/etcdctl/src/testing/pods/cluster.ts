@@ -7,7 +7,7 @@ import { pipeline } from "node:stream/promises";
 import { aborted, JOIN_ARGUMENT, type JoinRequest, type MemberAnswer } from "@etcd-ts/cli";
 import type { ExecuteOptions, Result } from "../../hosts/execute.ts";
 import type { Launcher, Network } from "../../hosts/network.ts";
-import { EXCHANGE, STORE, SURVEY } from "../../pods/volume.ts";
+import { DOWNLOAD, EXCHANGE, STORE, SURVEY } from "../../pods/volume.ts";
 import { etcdctl, type Outcome } from "../harness.ts";
 import { FakeCluster } from "../hosts/cluster.ts";
 import { DATA_DIR } from "../hosts/host.ts";
@@ -15,6 +15,7 @@ import { runEtcdctl, success } from "../hosts/tools.ts";
 import { FakeApi } from "./api.ts";
 
 const NAMES = ["a", "b", "c"];
+const DATABASE = "0123456789".repeat(20);
 
 export class FakePods implements Network {
   readonly cluster = new FakeCluster();
@@ -24,10 +25,12 @@ export class FakePods implements Network {
   freeKb = { volume: 10_000_000, here: 10_000_000 };
   /** What a killed run has left on the volume. */
   stagedKb = 0;
+  /** The member that a snapshot has as a learner, whatever the cluster lists. */
+  withoutVote: string | undefined;
   /** The members in the old database. */
   listed: MemberAnswer["members"] = [];
   /** What goes wrong with the bytes of a copy. */
-  flaw: "short download" | "torn download" | "short upload" | undefined;
+  flaw: "cut download" | "stalled download" | "torn download" | "short upload" | undefined;
   /** The arguments of each etcdctl that has run. */
   readonly calls: string[] = [];
   #interruption = new AbortController();
@@ -74,16 +77,26 @@ export class FakePods implements Network {
     options.signal?.throwIfAborted();
     if (program === "kubectl") return this.#kubectl(args, options);
     if (program === "sh") return success(`disk 0 0 ${this.freeKb.here}`);
-    if (args[0] === "check") return this.#checkMember();
+    if (args[0] === "check") return this.#checkMember(args);
     if (args[0] === JOIN_ARGUMENT) return this.#writeMember(JSON.parse(args[1] ?? ""));
     this.calls.push(args.join(" "));
+    if (args.includes("snapshot")) fs.writeFileSync(args[args.indexOf("save") + 1] ?? "", "snapshot");
     const endpoints = options.env?.["ETCDCTL_ENDPOINTS"];
     return runEtcdctl(this.cluster, undefined, [`--endpoints=${endpoints}`, ...args]);
   };
 
-  #checkMember(): Result {
-    const revision = this.flaw === "torn download" ? undefined : this.host.data?.revision;
-    return success(JSON.stringify({ isRunning: false, revision, members: this.listed } satisfies MemberAnswer));
+  #checkMember([, , dataDir = ""]: readonly string[]): Result {
+    const content = fs.readFileSync(`${dataDir.replace("--data-dir=", "")}/member/snap/db`, "utf8");
+    const revision = this.flaw !== "torn download" && content === DATABASE ? this.host.data?.revision : undefined;
+    const inSnapshot = this.cluster.history.members.map(({ id, name }) => ({
+      id,
+      name,
+      isLearner: id === this.withoutVote,
+      peerURLs: [],
+      clientURLs: [],
+    }));
+    const members = content === "snapshot" ? inSnapshot : this.listed;
+    return success(JSON.stringify({ isRunning: false, revision, members } satisfies MemberAnswer));
   }
 
   #writeMember({ dataDir, memberId }: JoinRequest): Result {
@@ -103,12 +116,19 @@ export class FakePods implements Network {
     return result;
   }
 
-  async #exec([program, , script = ""]: readonly string[], { input = [], output }: ExecuteOptions): Promise<Result> {
+  async #exec(
+    [program, , script = "", , , offset, mark]: readonly string[],
+    { input = [], output }: ExecuteOptions,
+  ): Promise<Result> {
     const { cluster, host } = this;
-    if (program === "cat" && output) await pipeline([this.flaw === "short download" ? "ol" : "old"], output);
-    if (program === "sha256sum") return success(hash("sha256", this.flaw === "torn download" ? "new" : "old"));
+    if (script === DOWNLOAD && output) {
+      const start = Number(offset) - 1;
+      const end = this.flaw === "cut download" ? start + 70 : this.flaw === "stalled download" ? 70 : undefined;
+      await pipeline([(DATABASE + mark).slice(start, end)], output);
+    }
+    if (program === "sha256sum") return success(hash("sha256", this.flaw === "torn download" ? "new" : DATABASE));
     if (script === SURVEY)
-      return success(`isRootWritable 1\nstagedKb ${this.stagedKb}\n${host.data ? "hasFiles 1\ndb 3\n" : ""}`);
+      return success(`isRootWritable 1\nstagedKb ${this.stagedKb}\n${host.data ? "hasFiles 1\ndb 200\n" : ""}`);
     if (script.includes("df -Pk")) return success(`disk 0 0 ${this.freeKb.volume}`);
     if (script === STORE) {
       this.#uploadedId = await text(Readable.from(input));

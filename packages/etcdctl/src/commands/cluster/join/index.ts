@@ -199,13 +199,19 @@ class Join {
 export async function joinCluster(session: Session, open: () => Promise<JoinTarget>): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const target = await open();
-  const first = decide(await target.examine());
+  const examined = await target.examine();
+  const listed = decide(examined);
+  const first =
+    listed.plan.step === "nothing" && target.examineVote ? decide(await target.examineVote(examined)) : listed;
   const decision = first.plan.step === "add" && target.examineData ? decide(await target.examineData()) : first;
   const { view, candidate, plan } = decision;
   const { address } = candidate;
   const facts = { ...target.place, member: plan.name };
+  const alarms = [...new Set(view.alarms.map(({ alarm }) => alarm))].map((alarm) =>
+    sentence(`The alarm ${alarm} is still raised. \`etcdctl doctor --hashes\` says whether to disarm it.`),
+  );
   if (plan.step === "nothing") {
-    const text = sentence(`${plan.name} on ${address} is a healthy voter already.`);
+    const text = [sentence(`${plan.name} on ${address} is a healthy voter already.`), alarms];
     return { text, json: { ...facts, id: plan.old?.id, isChanged: false } };
   }
 
@@ -234,14 +240,8 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
   await target.requireExclusive();
 
   const { id, removedId, keptDir } = await join.run();
-  const alarms = [...new Set(view.alarms.map(({ alarm }) => alarm))];
   return {
-    text: [
-      sentence(`${plan.name} on ${address} is a healthy voter.`),
-      alarms.map((alarm) =>
-        sentence(`The alarm ${alarm} is still raised. \`etcdctl doctor --hashes\` says whether to disarm it.`),
-      ),
-    ],
+    text: [sentence(`${plan.name} on ${address} is a healthy voter.`), alarms],
     json: { ...facts, id, isChanged: true, removedId, keptDir },
   };
 }

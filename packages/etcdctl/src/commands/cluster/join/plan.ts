@@ -24,6 +24,8 @@ const HOST_ADVICE = {
 export interface Candidate extends Pick<Machine, "address" | "name" | "dataDir" | "settings" | "release" | "data"> {
   /** It has a WAL or a database, even if `data` shows nothing of them. */
   readonly hasFiles?: boolean | undefined;
+  /** etcd lists its member as a voter, but raft has it as a learner, which cannot be promoted any more. */
+  readonly hasNoVote?: boolean | undefined;
   /** Takes the place of the advice for a host. */
   readonly advice?: Readonly<Record<keyof typeof HOST_ADVICE, Report>>;
 }
@@ -115,7 +117,8 @@ export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPl
   const isOwn = old?.id === idOf(machine) && data.isRunning && !view.foreignMembers.some(({ id }) => id === old.id);
   const isCorrupt = hasCorruptAlarm(view, old);
   if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
-  if (isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt) return { ...plan, step: "nothing" };
+  const isHealthy = isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt;
+  if (isHealthy && !machine.hasNoVote) return { ...plan, step: "nothing" };
 
   const live = [old, data.isRunning ? view.members.find(({ id }) => id === idOf(machine)) : undefined].find(
     (member) => member && !(isOwn && member.status) && (serves(member) || isConnected(view, member)),

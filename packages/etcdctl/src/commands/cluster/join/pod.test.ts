@@ -5,7 +5,7 @@ import { FakePods } from "../../../testing/pods/cluster.ts";
 
 const JOIN = "join pod/etcd-2";
 const JOINED = ["stop", "admit c", "write", "start", "promote"];
-const RELEASE = /is held.*\n {2}kubectl --context=staging --namespace=shop delete pod\/etcd-2\n$/s;
+const RELEASE = /has a placeholder image.*\n {2}kubectl --context=staging --namespace=shop delete pod\/etcd-2\n$/s;
 let pods: FakePods;
 let cluster: FakeCluster;
 beforeEach(() => {
@@ -27,7 +27,7 @@ it("cluster join replaces the member of a pod, keeps its data, and then changes 
   const old = pods.host.data!;
   const { exit, out, err } = await pods.run(`${JOIN} -w json`);
   expect([exit, cluster.events, voters()], err).toEqual([0, JOINED, ["a", "b", "c"]]);
-  expect(err).toContain("kubectl's context staging and the namespace shop");
+  expect(err).toContain("the namespace shop of kubectl's context staging");
   expect(JSON.parse(out)).toMatchObject({ pod: "etcd-2", namespace: "shop", kubeContext: "staging", removedId: "c" });
   expect(JSON.parse(out).keptDir).toMatch(/^\/var\/lib\/member\.replaced-/);
   expect([...pods.host.disks.values()]).toContain(old);
@@ -77,14 +77,18 @@ it.each<[string, () => unknown, RegExp]>([
   ],
   ["a rollout is due", () => set(pods.api.set.status, { updateRevision: "2" }), /a rollout of/],
   ["the pod is scaled away", () => set(pods.api.set.spec, { replicas: 2 }), /has 2 replicas/],
-  ["an earlier pod must be ready", () => set(pods.api.set.spec, { podManagementPolicy: "OrderedReady" }), /that first/],
-  ["the data is on no claim", () => set(pod().spec, { volumes: [{ name: "data" }] }), /not on one volume claim/],
+  [
+    "an earlier pod must be ready",
+    () => set(pods.api.set.spec, { podManagementPolicy: "OrderedReady" }),
+    /that pod first/,
+  ],
+  ["the data is on no claim", () => set(pod().spec, { volumes: [{ name: "data" }] }), /not on a volume claim/],
   ["the WAL is on no claim", () => addFlag("--wal-dir=/wal"), /\/wal of pod\/etcd-2 is not on/],
   ["the user may add no helper", () => fail(/can-i.*ephemeral/), /pods\/ephemeralcontainers.*containers\.md/s],
   ["the user may not exec", () => fail(/can-i.*exec/), /create on pods\/exec/],
   ["the user may not delete", () => fail(/can-i delete/), /may not delete/],
-  ["a policy forbids the hold", () => fail(/--dry-run=server/), /cannot hold/],
-  ["a policy forbids the helper", () => fail(/^patch.*ephemeral/), /cannot add a container/],
+  ["a policy forbids the hold", () => fail(/--dry-run=server/), /cannot change the image/],
+  ["a policy forbids the helper", () => fail(/^patch.*ephemeral/), /cannot add an ephemeral container.*kubectl 1.32/s],
   [
     "the image has no shell",
     () => set(pods.api, { helperState: { terminated: { reason: "StartError" } } }),
@@ -92,8 +96,20 @@ it.each<[string, () => unknown, RegExp]>([
   ],
   ["the helper lacks a program", () => fail(/command -v/), /does not work with the image registry\/etcd:v3.5.30\n/],
   ["the volume cannot be read", () => fail(/isRootWritable/), /cannot read \/var\/lib\/etcd/],
-  ["the database cannot be copied", () => fail(/-- cat/), /cannot copy the database/],
-  ["the database arrives in part", () => set(pods, { flaw: "short download" }), /cannot copy the database/],
+  ["the database cannot be copied", () => fail(/tail -c/), /cannot copy the database/],
+  [
+    "the database arrives in part",
+    () => set(pods, { flaw: "stalled download" }),
+    /cannot copy the database.*38 B of 200 B/,
+  ],
+  [
+    "its start script would run `member update`",
+    () => {
+      for (const host of cluster.hosts.values()) set(host.process ?? host, { version: "3.5.17" });
+      set(container(), { env: [{ name: "ETCD_DISABLE_STORE_MEMBER_ID", value: "yes" }] });
+    },
+    /Remove that variable/,
+  ],
   ["a write tears the copy", () => set(pods, { flaw: "torn download" }), /changed while it was copied/],
   ["the pod is ahead of the cluster", () => set(pods.host.data, { revision: 101 }), /revision 101.*not delete its/s],
   [
@@ -102,11 +118,11 @@ it.each<[string, () => unknown, RegExp]>([
     /the cluster is empty/,
   ],
   ["no other pod answers", () => cluster.kill("a", "b"), /a:2379: no answer.*flags for TLS/s],
-  ["the cluster has no leader", () => cluster.kill("b"), /has no leader.*are missing: b, c\./s],
+  ["the cluster has no leader", () => cluster.kill("b"), /has no leader.*do not answer: b, c\./s],
   ["force-new-cluster is set", () => addFlag("--force-new-cluster"), /force-new-cluster is set/],
   ["a setting is there twice", () => set(container(), { env: [{ name: "ETCD_NAME", value: "c" }] }), /its flag/],
   ["its release is older", () => set(container(), { image: "bitnami/etcd:3.4.16-r0" }), /Install that version/],
-  ["the volume is too small", () => set(pods.freeKb, { volume: 1000 }), /pod\/etcd-2:\/var\/lib has .* free/],
+  ["the volume is too small", () => set(pods.freeKb, { volume: 1000 }), /pod\/etcd-2:\/var\/lib has .* free.*Enlarge/s],
   ["this machine's disk is too small", () => set(pods.freeKb, { here: 1000 }), /this machine:.* free/],
   ["the quorum is lost during the question", () => at("question", () => cluster.kill("b")), /cannot add/],
   [
@@ -123,6 +139,18 @@ it.each<[string, () => unknown, RegExp]>([
 });
 
 it.each<[string, () => unknown]>([
+  ["the connection is lost several times during the copy", () => set(pods, { flaw: "cut download" })],
+  [
+    "only --initial-cluster has its peer URL",
+    () => {
+      set(container(), { command: container().command!.filter((word) => !word.startsWith("--initial-")) });
+      addFlag("--initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380");
+    },
+  ],
+  [
+    "its image is too new to obey ETCD_DISABLE_STORE_MEMBER_ID",
+    () => set(container(), { env: [{ name: "ETCD_DISABLE_STORE_MEMBER_ID", value: "yes" }] }),
+  ],
   ["its volume is empty", () => pods.host.disks.clear()],
   ["its database is damaged", () => set(pods.host.data, { revision: undefined })],
   [
@@ -190,14 +218,14 @@ it.each<[string, () => unknown, RegExp, number]>([
   ["the kubelet has not seen the hold", () => set(pods.api, { isKubeletDown: true }), /has not stopped etcd/, 0],
   ["Ctrl-C comes after the hold", () => at("stop", pods.interrupt), /interrupted/, 1],
   ["the upload fails", () => fail(/cat >/), /cannot store/, 2],
-  ["the upload arrives in part", () => set(pods, { flaw: "short upload" }), /not arrived whole/, 2],
+  ["the upload arrives in part", () => set(pods, { flaw: "short upload" }), /cut off on its way/, 2],
   [
     "another run takes over",
     () => at("upload", () => set(container(), { image: `${container().image}0` })),
     /perhaps by another join/,
     2,
   ],
-  ["the exchange fails", () => fail(/member_removal/), /cannot put the new member in place/, 2],
+  ["the exchange fails", () => fail(/member_removal/), /cannot replace the data directory/, 2],
   ["the deletion fails", () => fail(/^delete/), /cannot delete/, 3],
 ])("cluster join says that the pod is held if %s, and then goes on", async (_, change, error, done) => {
   change();
@@ -223,14 +251,14 @@ it("cluster join writes nothing to a pod that has taken the place of the held on
 
 it("cluster join only promotes the learner of a pod that an interrupted run has released", async () => {
   at("start", pods.interrupt);
-  expect((await pods.run(JOIN)).err).not.toContain("held");
+  expect((await pods.run(JOIN)).err).not.toContain("placeholder");
   expect([(await pods.run(JOIN)).exit, cluster.events]).toEqual([0, JOINED]);
 });
 
 it("cluster join removes the uploads of other runs only when it holds the pod, and counts them as room", async () => {
   const removals = () => pods.api.calls.filter((call) => call.endsWith("/var/lib/.etcd-join-"));
   pods.freeKb.volume = 128 * 1024;
-  expect((await pods.run(`${JOIN} --dry-run`)).err).toContain("Free disk space");
+  expect((await pods.run(`${JOIN} --dry-run`)).err).toContain("Enlarge");
 
   pods.stagedKb = 1_000_000;
   expect((await pods.run(JOIN, { answer: "n" })).err).toContain("aborted");
@@ -247,6 +275,26 @@ it("cluster join fails each time if a start script makes etcd list the learner a
   }
   expect([(await pods.run(JOIN)).exit, voters()]).toEqual([0, ["a", "b", "c"]]);
 });
+
+it("cluster join replaces a member that etcd lists as a voter, if a snapshot shows that it has no vote", async () => {
+  cluster.launch(pods.host);
+  expect([(await pods.run(JOIN)).out, cluster.events]).toEqual([expect.stringContaining("voter already"), []]);
+
+  pods.withoutVote = "c";
+  const { exit, out } = await pods.run(JOIN);
+  expect([exit, out, cluster.events]).toEqual([0, expect.stringContaining("has no vote"), JOINED]);
+});
+
+it.each(["registry:5000/etcd", "registry:5000/etcd:v3.5.30", `registry:5000/etcd:v3.5.30@sha256:${"a".repeat(64)}`])(
+  "cluster join holds a pod of the image %s with a well-formed name that no content can have",
+  async (image) => {
+    set(container(), { image });
+    fail(/^delete/);
+    await pods.run(JOIN);
+    expect(container().image).toMatch(/^registry:5000\/etcd@sha256:0{56}[\da-f]{8}$/);
+    expect(Object.values(pod().metadata.annotations!)).toEqual([image]);
+  },
+);
 
 it("cluster join accepts a learner that somebody else has promoted, if etcd cannot list it wrongly", async () => {
   for (const host of cluster.hosts.values()) set(host.process ?? host, { version: "3.5.31" });
@@ -275,7 +323,7 @@ it.each([
   ["join pod/etcd-1 pod/etcd-2", "takes one pod"],
   ["join pod/etcd-2 --unit etcd", "takes one pod"],
   ["join pod/", "does not have the form"],
-  ["join etcd-2 -n shop", "--namespace is for a pod"],
+  ["join etcd-2 -n shop", "--kube-namespace is for a pod"],
 ])("cluster %s is refused before kubectl runs", async (line, error) => {
   const { exit, err } = await pods.run(line);
   expect([exit, err, pods.api.calls]).toEqual([128, expect.stringContaining(error), []]);

@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { JOIN_ARGUMENT, type JoinRequest, type MemberAnswer, type Report, sentence } from "@etcd-ts/cli";
+import { JOIN_ARGUMENT, type JoinRequest, type MemberAnswer, type Report, sentence, warning } from "@etcd-ts/cli";
 import type { MemberView, View, ViewRequest } from "../../../agent/view.ts";
 import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { answerOf, type Result } from "../../../hosts/execute.ts";
@@ -13,25 +13,30 @@ import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
+import { endpointOf } from "../../../pods/addresses.ts";
 import { startHelper } from "../../../pods/helper.ts";
-import { Hold, trueImage } from "../../../pods/hold.ts";
-import { Kubectl, type Scope } from "../../../pods/kubectl.ts";
+import { Hold, originalImageOf } from "../../../pods/hold.ts";
+import { Kubectl } from "../../../pods/kubectl.ts";
 import { statusOf } from "../../../pods/objects.ts";
-import { reachPods } from "../../../pods/reach.ts";
-import { findGroup, findPod, type PodGroup, requireRights, requireSteadySet } from "../../../pods/stateful-set.ts";
-import { endpointOf, Tunnel } from "../../../pods/tunnel.ts";
+import { routeToPods } from "../../../pods/route.ts";
+import { findGroup, findPod, type PodGroup, requireRights, requireReplaceable } from "../../../pods/stateful-set.ts";
+import type { EtcdPod } from "../../../pods/settings.ts";
+import type { Tunnel } from "../../../pods/tunnel.ts";
 import { layoutOf, Volume } from "../../../pods/volume.ts";
-import type { Candidate } from "./plan.ts";
+import { minorOf } from "../../../members/members.ts";
+import { forgetsLearners } from "../../member/learner-update.ts";
+import { type Candidate, sourcesOf } from "./plan.ts";
 import type { Examined, JoinTarget, NewMember, StepTexts } from "./target.ts";
 import { isConnected, titleOf, votersOf } from "../common/quorum.ts";
 
 /** For an election, or for a member that starts to answer. */
 const SETTLING_WAIT_MS = 30_000;
-const SEE_RESTORE = "docs/operating/containers.md of etcd-ts has the steps to inspect the volumes, and to restore.";
+const SEE_RESTORE = "follow docs/operating/containers.md of etcd-ts to inspect the volumes, and to restore.";
+/** Bitnami's images of later releases never run `member update`. */
+const WITH_MEMBER_UPDATE = /^3\.(?:4\.|5\.(?:\d|1[0-7])\b)/;
 
 export interface PodOptions {
   readonly name: string;
-  readonly scope: Scope;
   /** Empty for etcd's own. */
   readonly helperImage: string;
 }
@@ -41,11 +46,30 @@ function adviceFor(view: View): NonNullable<Candidate["advice"]> {
   return {
     withoutAnswer: sentence(`If the other pods run, check your flags for TLS and the login. Otherwise, ${SEE_RESTORE}`),
     withoutLeader: [
-      missing.length > 0 && sentence(`These members are missing: ${missing.map(titleOf).join(", ")}.`),
+      missing.length > 0 && sentence(`These members do not answer: ${missing.map(titleOf).join(", ")}.`),
       sentence(`If their pods cannot start, ${SEE_RESTORE}`),
     ],
-    newerData: sentence(`It may have the only copy of some writes, so do not delete its volume. ${SEE_RESTORE}`),
+    newerData: sentence(
+      `It may have the only copy of some writes, so do not delete its volume. Instead, ${SEE_RESTORE}`,
+    ),
   };
+}
+
+const versionsIn = ({ members }: View): string[] => members.flatMap(({ status }) => status?.version ?? []);
+
+/** @throws HostError if the pod's start script would make etcd list the new learner as a voter, so that it cannot be promoted */
+function requireNoMemberUpdate(own: EtcdPod, versions: readonly string[]): void {
+  const runsUpdate =
+    own.settings.isOn("disable-store-member-id") &&
+    versions.some((version) => WITH_MEMBER_UPDATE.test(version)) &&
+    !originalImageOf(own).includes("milvusdb/");
+  if (!runsUpdate) return;
+  throw new HostError(
+    `pod/${own.pod.metadata.name} has ETCD_DISABLE_STORE_MEMBER_ID, so its start script runs \`member update\`, ` +
+      "which would leave the new member without a vote",
+    sentence("Remove that variable from the StatefulSet, delete the pod, and repeat this command."),
+    sentence('Or follow the manual procedure "Replace one member" in docs/operating/containers.md of etcd-ts.'),
+  );
 }
 
 export class PodTarget implements JoinTarget {
@@ -57,12 +81,16 @@ export class PodTarget implements JoinTarget {
   readonly #options: PodOptions;
   readonly #address: string;
   readonly #hold: Hold;
-  readonly #tunnel: Tunnel;
   readonly #here: Host;
-  /** On this machine, for copies that have all secrets of the cluster. */
+  /** A private directory on this machine, because the copies of the database contain all secrets of the cluster. */
   readonly #folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-join-"));
   #data: Pick<MemberAnswer, "revision" | "members"> = { members: [] };
   #volume: Volume | undefined;
+  /** Those of the members that have answered last. */
+  #versions: readonly string[] = [];
+  #hasNoVote = false;
+  /** Undefined if the members are reached directly. */
+  #tunnel: Tunnel | undefined;
 
   private constructor(
     session: Session,
@@ -77,7 +105,6 @@ export class PodTarget implements JoinTarget {
     this.#options = options;
     this.#address = `pod/${options.name}`;
     this.#hold = new Hold(session, kubectl, group.own);
-    this.#tunnel = new Tunnel(kubectl, group.all);
     this.#here = new Host("this machine", session.network.here, session.signal);
     this.place = {
       pod: options.name,
@@ -86,22 +113,24 @@ export class PodTarget implements JoinTarget {
       dataDir: group.own.settings.flag("data-dir"),
     };
     session.atEnd(async () => {
-      await this.#tunnel[Symbol.asyncDispose]();
       fs.rmSync(this.#folder, { recursive: true, force: true });
       session.stateOnFailure = [session.stateOnFailure, await this.leftBehind()];
     });
   }
 
   static async open(session: Session, options: PodOptions): Promise<PodTarget> {
-    const given = await Kubectl.open(session, options.scope);
+    const { flags, io, network, savedContext } = session.context;
+    savedContext();
+    const scope = { context: flags.string("kube-context"), namespace: flags.string("kube-namespace") };
+    const given = await Kubectl.open(scope, { env: io.env, signal: session.signal, launch: network?.here });
     const pod = await findPod(session, given, options.name);
     const kubectl = given.with({ namespace: pod.metadata.namespace });
-    const { context, namespace } = kubectl.scope;
-    session.say(sentence(`Using ${context && `kubectl's context ${context} and `}the namespace ${namespace}.`));
+    session.say(sentence(`Using ${kubectl.location}.`));
 
     const group = await findGroup(kubectl, pod);
-    const target = new PodTarget(session, options, { kubectl, group, access: await ClusterAccess.open(session, []) });
-    await reachPods(target.access, target.#tunnel, group);
+    const found = { kubectl, group, access: await ClusterAccess.open(session, []) };
+    const target = new PodTarget(session, options, found);
+    target.#tunnel = await routeToPods(session, found);
     return target;
   }
 
@@ -117,16 +146,17 @@ export class PodTarget implements JoinTarget {
     return (foreignMembers.find((each) => each.endpoint === endpoint) ?? member)?.id;
   }
 
-  async #look(request: ViewRequest = {}): Promise<Examined> {
+  async #examineOnce(request: ViewRequest = {}): Promise<Examined> {
     const { own, all, set } = this.#group;
-    const { settings, container } = own;
+    const { settings } = own;
     const first = await this.access.view(request);
     const id = this.#idIn(first);
     const view = id && first.foreignMembers.length > 0 ? await this.access.view({ ...request, apart: id }) : first;
+    this.#versions = versionsIn(view);
 
     const name = settings.flag("name");
     const member = id ? { id, name, peerURLs: settings.list("initial-advertise-peer-urls") } : undefined;
-    const [, version] = /:v?(3\.\d+\.\d+)[^/]*$/.exec(trueImage(container.image)) ?? [];
+    const [, version] = /:v?(3\.\d+\.\d+)[^/]*$/.exec(originalImageOf(own)) ?? [];
     const candidate = {
       address: this.#address,
       name,
@@ -135,25 +165,55 @@ export class PodTarget implements JoinTarget {
       release: version ? { version, own: undefined } : undefined,
       data: { ...this.#data, isRunning: member !== undefined, member },
       hasFiles: this.#volume?.hasFiles,
+      hasNoVote: this.#hasNoVote,
       advice: adviceFor(view),
     };
     return { view, candidate, isNamed: all.length >= set.spec.replicas };
   }
 
-  /** A member that starts meets its peers before it answers. */
+  /** Waits for a member that is starting, which connects to its peers before it answers clients. */
   examine(): Promise<Examined> {
     const isStarting = (view: View): boolean =>
       view.members.some((member) => this.#isOwn(member) && !member.status && isConnected(view, member));
     return this.#session.wait(
-      () => this.#look({ withMetrics: true }),
-      ({ view }) => isStarting(view) && `an answer of ${this.#address}, which is connected to its peers`,
+      () => this.#examineOnce({ withMetrics: true }),
+      ({ view }) => isStarting(view) && `etcd in ${this.#address} to answer: it is connected to its peers`,
       { timeoutMs: SETTLING_WAIT_MS },
     );
   }
 
+  /** The member list and the metrics hide a missing vote. Only a snapshot has raft's own list of learners. */
+  async examineVote(examined: Examined): Promise<Examined> {
+    const { view, candidate } = examined;
+    const member = view.members.find(({ id }) => id === candidate.data.member?.id);
+    const source = sourcesOf(view, member)[0]?.status;
+    if (!source || !this.#versions.some(forgetsLearners)) return examined;
+    if (minorOf(source.version) < 5) {
+      this.#session.say(
+        warning(`etcd ${source.version} does not show whether a member that it lists as a voter has a vote.`),
+      );
+      return examined;
+    }
+
+    this.#session.say(sentence(`Reading a snapshot of ${source.endpoint}, to check that ${this.#address} has a vote`));
+    await requireFreeSpace(this.#here, this.#folder, { title: "a snapshot", bytes: source.dbSize });
+    const saved = await this.saveSnapshot(source.endpoint);
+    if (saved.code !== 0) throw new HostError("cannot save a snapshot", errorsOf(saved));
+    const { members } = await this.#readCopy("a snapshot", "db", (copy) => fs.promises.rename(this.#snapshot, copy));
+    const stored = members.find(({ id }) => id === member?.id);
+    if (!stored) throw new HostError(`the snapshot of ${source.endpoint} does not list the member of ${this.#address}`);
+
+    this.#hasNoVote = stored.isLearner;
+    this.#session.say(
+      this.#hasNoVote && warning(`${this.#address} is listed as a voter, but has no vote, so it must be replaced.`),
+    );
+    return { ...examined, candidate: { ...candidate, hasNoVote: this.#hasNoVote } };
+  }
+
   async examineData(): Promise<Examined> {
     const { own } = this.#group;
-    requireSteadySet(this.#group);
+    requireNoMemberUpdate(own, this.#versions);
+    requireReplaceable(this.#group);
     const layout = layoutOf(own);
     await requireRights(this.#kubectl, this.#options.name);
     await this.#hold.check();
@@ -171,35 +231,44 @@ export class PodTarget implements JoinTarget {
     return this.#here.run([...this.#session.context.io.sibling("etcdutl"), ...args]);
   }
 
-  async #readDatabase(volume: Volume): Promise<void> {
-    const { database } = volume;
-    if (!database) return;
-    const dataDir = path.join(this.#folder, "old");
-    const copy = path.join(dataDir, "member/snap", database.name);
-    await requireFreeSpace(this.#here, this.#folder, { title: "the copy of the old database", bytes: database.bytes });
-    fs.mkdirSync(path.dirname(copy), { recursive: true });
-    await volume.downloadDatabase(copy);
+  /** Lets `store` write a database file, and returns what etcdutl reads in it. */
+  async #readCopy(title: string, name: string, store: (copy: string) => Promise<void>): Promise<MemberAnswer> {
+    const dataDir = path.join(this.#folder, "copy");
+    fs.mkdirSync(path.join(dataDir, "member/snap"), { recursive: true });
+    await store(path.join(dataDir, "member/snap", name));
 
     const dirs = [`--data-dir=${dataDir}`, `--wal-dir=${dataDir}/member/wal`];
     const result = await this.#etcdutl("check", "member", ...dirs, "--write-out=json");
-    const answer = answerOf<MemberAnswer>(result);
-    if (!answer) throw new HostError(`cannot examine the database of ${this.#address}`, errorsOf(result));
-    // A copy that a write has torn says nothing about the original.
-    if (answer.revision === undefined && !(await volume.isSameDatabase(copy)))
-      throw new HostError(`the database of ${this.#address} has changed while it was copied: repeat this command`);
-    this.#data = { revision: answer.revision, members: answer.members };
     fs.rmSync(dataDir, { recursive: true });
+    const answer = answerOf<MemberAnswer>(result);
+    if (!answer) throw new HostError(`cannot read ${title}`, errorsOf(result));
+    return answer;
   }
 
-  /** `examineData` comes before each step that needs it. */
-  get #examined(): Volume {
+  async #readDatabase(volume: Volume): Promise<void> {
+    const { database } = volume;
+    if (!database) return;
+    await requireFreeSpace(this.#here, this.#folder, { title: "the copy of the old database", bytes: database.bytes });
+    let sha256 = "";
+    const title = `the database of ${this.#address}`;
+    const { revision, members } = await this.#readCopy(title, database.name, async (copy) => {
+      sha256 = await volume.downloadDatabase(copy);
+    });
+    // If etcd wrote to the file during the copy, an unreadable copy does not prove that the original is damaged.
+    if (revision === undefined && sha256 !== (await volume.databaseSha256()))
+      throw new HostError(`${title} has changed while it was copied: repeat this command`);
+    this.#data = { revision, members };
+  }
+
+  /** Set by `examineData`, which comes before each step that needs it. */
+  get #examinedVolume(): Volume {
     if (!this.#volume) throw new Error("the volume has not been examined");
     return this.#volume;
   }
 
   async prepare(): Promise<StepTexts> {
     return {
-      stop: `hold ${this.#address}: give it an invalid image, so that the kubelet stops its etcd`,
+      stop: `stop etcd in ${this.#address}, by giving the pod an image that cannot be pulled`,
       start: "delete the pod, so that its StatefulSet starts it again",
       beforePromotion: [],
       warnings: [],
@@ -212,7 +281,7 @@ export class PodTarget implements JoinTarget {
   }
 
   async requireFreeSpace(bytes: number): Promise<void> {
-    await this.#examined.requireFreeSpace(bytes);
+    await this.#examinedVolume.requireFreeSpace(bytes);
     await requireFreeSpace(this.#here, this.#folder, { title: "a snapshot with the new member", bytes: 2 * bytes });
   }
 
@@ -221,16 +290,16 @@ export class PodTarget implements JoinTarget {
   }
 
   async stop(): Promise<void> {
-    this.#session.say(sentence(`Holding ${this.#address}`));
+    this.#session.say(sentence(`Stopping etcd in ${this.#address}`));
     await this.#hold.take();
-    this.#tunnel.forget(this.#options.name);
-    // Before the hold, an upload may be that of a run that goes on, and would put the rest of it in place.
-    await this.#examined.removeStaged("all");
+    this.#tunnel?.endForwards(this.#options.name);
+    // Only now: until this run holds the pod, another join may still be uploading.
+    await this.#examinedVolume.removeStaged("all");
   }
 
   async examineStopped(): Promise<Examined> {
     const examined = await this.#session.wait(
-      () => this.#look(),
+      () => this.#examineOnce(),
       ({ view }) => view.leader === undefined && "a leader",
       { timeoutMs: SETTLING_WAIT_MS },
     );
@@ -248,7 +317,7 @@ export class PodTarget implements JoinTarget {
   }
 
   async write(member: NewMember): Promise<string | undefined> {
-    const volume = this.#examined;
+    const volume = this.#examinedVolume;
     const dataDir = path.join(this.#folder, "new");
     const request: JoinRequest = { ...member, snapshot: this.#snapshot, dataDir, walDir: "" };
     const result = await this.#etcdutl(JOIN_ARGUMENT, JSON.stringify(request));

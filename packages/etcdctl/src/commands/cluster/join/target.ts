@@ -31,6 +31,8 @@ export interface JoinTarget {
   examine(): Promise<Examined>;
   /** For old data that `examine` has left out, because reading it changes something. Only a replacement needs it. */
   examineData?(): Promise<Examined>;
+  /** For a member that etcd lists as a voter. A start script may have left it without a vote. */
+  examineVote?(examined: Examined): Promise<Examined>;
   /** For a member whose stop runs a hook, which may change the members. */
   examineStopped?(): Promise<Examined>;
   /** @throws HostError if the member could not be stopped and started */
