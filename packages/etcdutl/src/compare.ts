@@ -1,5 +1,6 @@
 // The two halves of `inspect`, for `etcdctl cluster`: each host traces its own directory, and one machine compares.
 import fs from "node:fs";
+import { text } from "node:stream/consumers";
 import { COMPARE_ARGUMENT, type ComparisonAnswer, ERROR, SUCCESS } from "@etcd-ts/cli";
 import {
   type Copy,
@@ -68,7 +69,7 @@ export async function answerComparison(io: ToolIo): Promise<number> {
   const [argument, dataDir = "", walDir = ""] = io.argv;
   try {
     if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir));
-    else io.out.write(JSON.stringify(compare(fs.readFileSync(0, "utf8").split("\n"))));
+    else io.out.write(JSON.stringify(compare((await text(io.input.pieces())).split("\n"))));
     return SUCCESS;
   } catch (error) {
     io.err.write(`Error: ${offlineErrorText(error)}\n`);

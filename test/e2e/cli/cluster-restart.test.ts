@@ -118,7 +118,7 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     const unit = hosts.path(`${slot.name}/etcd.start`);
     fs.writeFileSync(unit, fs.readFileSync(unit, "utf8").replace(" --name", " --snapshot-count=77 --name"));
     const { stdout, stderr } = await restart([slot.name, "-w=json"]);
-    expect(stderr).toMatch(/with this restart:\n {2}snapshot-count: not set -> 77\n.*Go on/s);
+    expect(stderr).toMatch(/this restart will apply:\n {2}snapshot-count: not set -> 77\n.*Continue/s);
     expect(JSON.parse(stdout).hosts[0].changes).toEqual([{ setting: "snapshot-count", after: "77" }]);
   });
 
@@ -143,3 +143,29 @@ it.runIf(process.platform === "linux")("cluster restart names the outage of a cl
   expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Continue?");
   expect([code, hosts.events()]).toEqual([0, ["m1 stop etcd", "m1 start etcd"]]);
 });
+
+it.runIf(process.platform === "linux")(
+  "cluster restart keeps its release if --run upgrades the tools that run it",
+  async () => {
+    await using hosts = await StandInHosts.start(1);
+    const installed = hosts.path("installed");
+    for (const name of ["bin", "dist"])
+      fs.cpSync(`${ourBin}/../${name}`, `${installed}/${name}`, {
+        recursive: true,
+        filter: (file) => !file.endsWith(".map"),
+      });
+    fs.symlinkSync(`${ourBin}/../node_modules`, `${installed}/node_modules`);
+    for (const tool of ["etcdctl", "etcdutl"])
+      hosts.write(`bin/${tool}-ts`, `#!/bin/sh\nNODE_DISABLE_COMPILE_CACHE=1 exec ${installed}/bin/${tool} "$@"\n`);
+    // The operator's machine is the host.
+    hosts.write("m1/boot-id", fs.readFileSync("/proc/sys/kernel/random/boot_id", "utf8"));
+
+    const { version } = JSON.parse(fs.readFileSync(`${ourBin}/../package.json`, "utf8"));
+    const upgrade = `cd ${installed}/dist && mv chunks new && sed -i "s,chunks/,new/,g; s,${version},99.0.0,g" *.cjs new/*.cjs`;
+    const { code, stdout, stderr } = await hosts.sh(`etcdctl cluster restart --run '${upgrade}' m1`);
+    expect([code, hosts.events()], stderr).toEqual([0, ["m1 stop etcd", "m1 start etcd"]]);
+    expect(stdout).toMatch(/Running the command on m1\nCopying the tools to m1.*\nStarting etcd on m1\n/);
+    expect((await hosts.sh("etcdctl version --verbose")).stdout).toContain("etcd-ts 99.0.0");
+    expect(fs.existsSync(hosts.path("m1/tools"))).toBe(false);
+  },
+);

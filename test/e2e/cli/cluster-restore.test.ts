@@ -179,7 +179,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
   });
 
   it("brings the tools along with their module for the database of an etcd-ts member", async () => {
-    hosts().write("m1/failing", "check stopped");
+    hosts().write("m1/failing", "__resident");
     const { code, stdout, stderr } = await restore();
     expect(stdout).toMatch(/^Copying the tools.*\n *\d+ +\d+ {2}the old data on m1\n/s);
     expect([code, await color(), leftovers()], stderr).toEqual([0, "saved", []]);
@@ -237,7 +237,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
 
   it("checks from the host if this machine cannot, and says before the question if neither can", async () => {
     const words = ["--dry-run", "--cacert=missing.crt"];
-    expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nThis run/);
+    expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nNo member/);
     hosts().write("m1/no-etcdctl", "view");
     expect((await restore(words)).stdout).toContain("but none answers there");
   });
@@ -246,7 +246,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     const { code, stdout, stderr } = await hosts().etcdctl(["cluster", "restore", "s.db", "m1"]);
     expect([code, await color()], stderr).toEqual([0, "saved"]);
     expect(stdout).toMatch(/aescbc:v1:january, and they are not checked.*Stopping.*encrypted Secrets is unknown/s);
-    expect(stderr).toMatch(/encrypted Secrets is unknown. .*Go on/);
+    expect(stderr).toMatch(/encrypted Secrets is unknown. .*Continue/);
   });
 
   describe("under kubeadm", () => {

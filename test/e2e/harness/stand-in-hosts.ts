@@ -21,6 +21,15 @@ const MOVED = {
   "/run/systemd/system": "systemd",
 };
 
+const RELAY = path.join(import.meta.dirname, "ssh-relay.cjs");
+/** `@` stands for the host's directory. */
+const RELAYED = {
+  lostBefore: "@/lost",
+  etcdctl: "@/no-etcdctl",
+  etcdutl: "@/failing",
+  moved: Object.fromEntries(Object.entries(MOVED).map(([from, to]) => [from, `@/${to}`])),
+};
+
 const standIns = (root: string): Readonly<Record<string, string>> => ({
   ssh: `case "$*" in *" -O exit "*) exit ;; esac
     while [ "$1" != -- ]; do shift; done
@@ -34,7 +43,8 @@ const standIns = (root: string): Readonly<Record<string, string>> => ({
       [ -s "$STAND_IN_STATE/shutdown" ] || { echo $$ >"$STAND_IN_STATE/boot-id"; echo "$2 has booted" >>${root}/events; }
     fi
     echo "A login script greets."
-    exec sh -c "$(printf %s "$3" | sed "${Object.entries(MOVED)
+    case "$3" in *__resident*) relay="${process.execPath} ${RELAY} $(echo '${JSON.stringify(RELAYED)}' | sed "s,@,$STAND_IN_STATE,g")" ;; esac
+    exec $relay sh -c "$(printf %s "$3" | sed "${Object.entries(MOVED)
       .map(([from, to]) => `s,${from},$STAND_IN_STATE/${to},g`)
       .join("; ")}")"`,
   id: '[ "$1" = -u ] && echo 0',

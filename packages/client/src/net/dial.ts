@@ -11,6 +11,8 @@ export interface DialOptions {
   readonly tls?: ClientTls | undefined;
   readonly alpn?: string[] | undefined;
   readonly localAddress?: string | undefined;
+  /** Ignores HTTPS_PROXY. */
+  readonly isDirect?: boolean | undefined;
   /** Gives up an attempt; has no effect on a connection that has been returned. */
   readonly signal?: AbortSignal | undefined;
   /** Called after each step that the other side has answered: TCP, the proxy's tunnel, and TLS. @internal */
@@ -95,7 +97,7 @@ export async function establish(
 
 /** Returns an open connection; with `tls`, to a verified server. */
 export async function dial(target: Target, options: DialOptions = {}): Promise<Socket> {
-  const proxy = proxyOf(target);
+  const proxy = options.isDirect ? undefined : proxyOf(target);
   const socket = connectDirectly(proxy ?? target, { localAddress: options.localAddress });
   // The tunnel's error names the proxy, also if it cannot be reached.
   if (!proxy) await step(socket, once(socket, "connect"), options);

@@ -14,16 +14,19 @@ export async function httpGet(
     timeoutMs,
     signal,
     headers,
+    isDirect,
   }: {
     readonly tls: TlsOptions | undefined;
     readonly timeoutMs: number;
     readonly signal?: AbortSignal;
     readonly headers?: Readonly<Record<string, string>>;
+    readonly isDirect?: boolean;
   },
 ): Promise<IncomingMessage> {
   const socket = await dial(endpoint, {
     tls: endpoint.isTls ? clientTlsOf(tls) : undefined,
     signal: AbortSignal.timeout(timerMs(timeoutMs)),
+    isDirect,
   });
   socket.setTimeout(timerMs(timeoutMs), () => socket.destroy(new Error("timeout")));
   return new Promise((resolve, reject) => {

@@ -7,6 +7,8 @@ import { errnoText } from "@etcd-ts/formats/go/errno";
 import { execute } from "../hosts/execute.ts";
 
 const DIAL_TIMEOUT_MS = 5_000;
+/** A proxy of the login is not that of etcd. */
+const DIRECT = { isDirect: true } as const;
 
 /** The certificates are in PEM. */
 export type Loaded = { readonly cert: string; readonly ca: string } | { readonly problem: string };
@@ -32,10 +34,12 @@ async function unreadableBy({ user, groups }: Account, files: readonly string[])
   const [[uid], gids] = await Promise.all([idsOf("-u"), idsOf("-G")]);
   if (!uid || gids.length === 0 || process.getuid?.() !== 0) return [];
 
-  process.setgroups?.([...gids, ...groups.map((group) => (/^\d+$/.test(group) ? Number(group) : group))]);
-  process.setegid?.(gids[0] as number);
-  process.seteuid?.(uid);
+  // Other calls share this process. They read their files synchronously, so none does that as the other user.
+  const own = { groups: process.getgroups?.() ?? [], gid: process.getegid?.() ?? 0 };
   try {
+    process.setgroups?.([...gids, ...groups.map((group) => (/^\d+$/.test(group) ? Number(group) : group))]);
+    process.setegid?.(gids[0] as number);
+    process.seteuid?.(uid);
     return files.filter((file) => {
       try {
         fs.closeSync(fs.openSync(file, "r"));
@@ -46,6 +50,8 @@ async function unreadableBy({ user, groups }: Account, files: readonly string[])
     });
   } finally {
     process.seteuid?.(0);
+    process.setegid?.(own.gid);
+    process.setgroups?.(own.groups);
   }
 }
 
@@ -78,21 +84,15 @@ export interface DialRequest {
 
 function getPage(url: string, path: string, as: PeerTls): Promise<IncomingMessage> {
   const tls = { ...followTlsFiles(as)(), skipVerify: as.skipVerify };
-  return httpGet(parseEndpoint(url, false), path, { tls, timeoutMs: DIAL_TIMEOUT_MS });
-}
-
-/** A proxy of the login is not that of etcd. */
-function avoidProxies(): void {
-  process.env["NO_PROXY"] = "*";
+  return httpGet(parseEndpoint(url, false), path, { tls, timeoutMs: DIAL_TIMEOUT_MS, ...DIRECT });
 }
 
 /** Returns for each URL why it fails; null if it works. A peer checks the client after the handshake, so it must answer. */
 export function dial({ urls, as }: DialRequest): Promise<(string | null)[]> {
-  avoidProxies();
   const attempt = async (url: string): Promise<null> => {
     const opened = as
       ? await getPage(url, "/version", as)
-      : await connect(parseEndpoint(url, false), { signal: AbortSignal.timeout(DIAL_TIMEOUT_MS) });
+      : await connect(parseEndpoint(url, false), { signal: AbortSignal.timeout(DIAL_TIMEOUT_MS), ...DIRECT });
     opened.destroy();
     return null;
   };
@@ -101,7 +101,6 @@ export function dial({ urls, as }: DialRequest): Promise<(string | null)[]> {
 
 /** Returns the client URLs of all members that these peers know. */
 export async function clientUrls({ urls, as }: DialRequest): Promise<string[]> {
-  avoidProxies();
   const ask = async (url: string): Promise<string[]> => {
     const members = as ? await json(await getPage(url, "/members", as)) : [];
     return (members as { clientURLs?: string[] }[]).flatMap(({ clientURLs = [] }) => clientURLs);

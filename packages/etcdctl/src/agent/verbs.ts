@@ -3,7 +3,7 @@
 import { type CommandContext, command } from "../context.ts";
 import { AGENT, type Reply } from "./ask.ts";
 
-/** A run starts many of these processes, so each loads only what it needs. */
+/** A process loads only what it needs. It answers many calls, so no verb may change its user, its environment or the like. */
 const MODULES = {
   processes: () => import("./processes.ts"),
   settings: () => import("./settings.ts"),

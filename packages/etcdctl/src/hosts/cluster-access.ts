@@ -11,7 +11,7 @@ import type { Verbs } from "../agent/verbs.ts";
 import type { View, ViewRequest } from "../agent/view.ts";
 import type { Result } from "./execute.ts";
 import { type Machine, readMember } from "./machine.ts";
-import { shell } from "./network.ts";
+import { shell, WITH_VARIABLE } from "./network.ts";
 import type { Session } from "./session.ts";
 import { HostError, onAll, orHostError } from "./steps.ts";
 
@@ -31,8 +31,6 @@ const WITHHELD = [
   "kube-context",
 ];
 const TIMEOUT_FLAG = /^--(?:dial|command)-timeout=/;
-/** The first line of the input is a variable with the login, which no process list may show. */
-const WITH_LOGIN = 'IFS= read -r login && export "$login" && exec "$@"';
 const STORE = 'umask 077 && file=$1 && shift && "$@" >"$file"';
 
 type Variables = Readonly<Record<string, string | undefined>>;
@@ -121,7 +119,9 @@ function certificatesOn({ settings, runner }: Machine, { flags }: CommandContext
 
 export class ClusterAccess {
   readonly #session: Session;
-  readonly #machines: readonly Machine[];
+  #machines: readonly Machine[];
+  /** The address of the host whose settings have changed last. */
+  #changed: string | undefined;
   readonly #login: Variables;
   /** Empty if the user has given none. */
   readonly #given: readonly string[];
@@ -129,7 +129,7 @@ export class ClusterAccess {
   #known: readonly string[];
   #route: Route;
   /** Client URLs that members have got during this run. They are asked by any route. */
-  readonly newUrls = new Set<string>();
+  readonly #newUrls = new Set<string>();
   /** Whether any member has answered by the route. */
   hasRoute = false;
   /** The cluster as it was when the route was chosen. */
@@ -190,7 +190,7 @@ export class ClusterAccess {
   view(request: ViewRequest = {}, route = this.#route): Promise<View> {
     const run = (...args: string[]): Promise<Result> => route.run(args);
     const failure = `cannot ask the cluster ${route.name}`;
-    return askAgent(run, { verb: "view", failure }, { ...request, more: [...route.more, ...this.newUrls] });
+    return askAgent(run, { verb: "view", failure }, { ...request, more: [...route.more, ...this.#newUrls] });
   }
 
   /** Returns the access for other hosts, with the same login. */
@@ -239,7 +239,7 @@ export class ClusterAccess {
 
   /** Chooses the first route by which all members answer, or else the one by which most do. */
   async chooseRoute(request: ViewRequest = {}): Promise<void> {
-    const stopped = this.#machines.filter(({ data }) => !data.isRunning).length;
+    const stopped = this.#machines.filter(({ address, data }) => !data.isRunning && address !== this.#changed).length;
     let best = 0;
     for (const route of this.#routes()) {
       const view = await orHostError(this.view(request, route));
@@ -273,6 +273,17 @@ export class ClusterAccess {
     this.hasRoute = true;
   }
 
+  /** Notes what a member will start with. It may then answer at other URLs, or only by another route, as with new TLS. */
+  noteSettings({ address, settings }: Machine, knownUrls: readonly string[]): void {
+    for (const url of settings.list("advertise-client-urls")) if (!knownUrls.includes(url)) this.#newUrls.add(url);
+    this.#machines = this.#machines.map((each) => (each.address === address ? { ...each, settings } : each));
+    this.#changed = address;
+  }
+
+  hasNewSettings(address: string): boolean {
+    return address === this.#changed;
+  }
+
   /** Adds addresses of members, which count where the user has given none, or where those do not answer. */
   addEndpoints(urls: readonly string[]): void {
     this.#known = [...new Set([...this.#known, ...urls])];
@@ -290,7 +301,10 @@ export class ClusterAccess {
     const rank = ({ tools, settings }: Machine): number => 2 * Number(!settings.isKnown) + Number(tools.isUploaded);
     const [machine] = this.#machines.toSorted((a, b) => rank(a) - rank(b));
     if (!machine) return [this.#here()];
-    const onHost = certificatesOn(machine, this.#session.context).map((files) => this.#onHost(machine, files));
+    const changed = this.#machines.filter(({ address }) => address === this.#changed);
+    const onHost = [...new Set([machine, ...changed])].flatMap((each) =>
+      certificatesOn(each, this.#session.context).map((files) => this.#onHost(each, files)),
+    );
     return machine.runner.clientFiles ? [...onHost, this.#here()] : [this.#here(), ...onHost];
   }
 
@@ -357,7 +371,7 @@ export class ClusterAccess {
     const wordsOf = (args: readonly string[]): string[] => {
       const all = overruled([...flags, ...timeouts], args);
       const words = ["env", ...variablesOf(all).flatMap((name) => ["-u", name]), ...tools.etcdctl, ...all];
-      return login === undefined ? words : shell(WITH_LOGIN, ...words);
+      return login === undefined ? words : [...WITH_VARIABLE, ...words];
     };
     const input = login === undefined ? [] : [login];
     return {

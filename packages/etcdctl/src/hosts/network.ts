@@ -1,17 +1,30 @@
 // All that the cluster commands do outside their own process: they run programs, here and on hosts, and let time pass.
 // ssh.ts implements it, and testing/hosts has a cluster in memory.
 import type { Writable } from "node:stream";
-import type { ExecuteOptions, Input, Result } from "./execute.ts";
+import { type ExecuteOptions, type Input, type Result, unlessAborted } from "./execute.ts";
 import { errorsOf, HostError } from "./steps.ts";
 
-export type Launcher = (words: readonly string[], options?: ExecuteOptions) => Promise<Result>;
+/** The first words of each tool's commands. */
+export type ToolWords = Readonly<Record<"etcdctl" | "etcdutl", readonly string[]>>;
+
+/** The process of the tools that runs a host's programs, from its start to its stop. */
+export interface ResidentTools {
+  /** Returns undefined if both tools run and are of this release, and otherwise why not. */
+  start(tools: ToolWords): Promise<Result | undefined>;
+  stop(): void;
+}
+
+export interface Launcher {
+  (words: readonly string[], options?: ExecuteOptions): Promise<Result>;
+  readonly resident?: ResidentTools;
+}
 
 export interface Network extends AsyncDisposable {
   /** Runs programs on this machine. */
   readonly here: Launcher;
   /**
-   * Returns what runs programs there as root, and throws a HostError if the connection is lost. Call it for one host at
-   * a time, because it may ask questions.
+   * Returns what runs programs there as root, and throws a HostError if the connection is lost. Logins may run at once,
+   * and ask their questions in turn.
    * @throws LoginError
    */
   logIn(address: string): Promise<Launcher>;
@@ -27,6 +40,13 @@ export class UnreachableHostError extends LoginError {}
 /** Returns the words that run a shell program. Names and paths go in as `$1` and so on, and so stay text. */
 export const shell = (program: string, ...args: readonly string[]): string[] => ["sh", "-c", program, "sh", ...args];
 
+/** Runs the words after it with a variable that no process list may show. The first line of the input is its assignment. */
+export const WITH_VARIABLE: readonly string[] = shell('IFS= read -r line && export "$line" && exec "$@"');
+
+/** Returns undefined unless the words begin with the prefix. */
+export const afterPrefix = (prefix: readonly string[], words: readonly string[]): string[] | undefined =>
+  prefix.every((word, i) => word === words[i]) ? words.slice(prefix.length) : undefined;
+
 export class Host {
   readonly address: string;
   readonly #launch: Launcher;
@@ -36,6 +56,15 @@ export class Host {
     this.address = address;
     this.#launch = launch;
     this.#signal = signal;
+  }
+
+  /** Returns undefined if these tools now answer the calls to this host, and otherwise why not. */
+  async startTools(tools: ToolWords): Promise<Result | undefined> {
+    return unlessAborted(Promise.resolve(this.#launch.resident?.start(tools)), this.#signal);
+  }
+
+  stopTools(): void {
+    this.#launch.resident?.stop();
   }
 
   /** The same host, for steps that Ctrl-C must not cut off or prevent. */

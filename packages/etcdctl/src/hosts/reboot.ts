@@ -14,7 +14,7 @@ const BOOT_WAIT_MS = 1_200_000;
 const bootIdOf = async (host: Host): Promise<string> =>
   (await host.must(["cat", BOOT_ID], "cannot read the boot ID")).stdout;
 
-const isThisMachine = async ({ host }: Machine): Promise<boolean> =>
+export const isThisMachine = async ({ host }: Machine): Promise<boolean> =>
   fs.existsSync(BOOT_ID) && fs.readFileSync(BOOT_ID, "utf8") === (await bootIdOf(host));
 
 /** @throws HostError if a reboot would end this command, or could cost PostgreSQL committed rows */
@@ -53,8 +53,8 @@ export async function requireSafeReboot(
   );
 }
 
-export async function reboot(session: Session, host: Host): Promise<void> {
-  const { address } = host;
+export async function reboot(session: Session, machine: Machine): Promise<void> {
+  const { address, host } = machine;
   const before = await bootIdOf(host);
   session.say(sentence(`Rebooting ${address}`));
   const result = await orHostError(host.run(["systemctl", "reboot"]));
@@ -68,4 +68,5 @@ export async function reboot(session: Session, host: Host): Promise<void> {
   if (!(await session.wait(hasBooted, (has) => !has && `the boot of ${address}`, { timeoutMs: BOOT_WAIT_MS })))
     throw new HostError(`${address} has not come back from its reboot after ${BOOT_WAIT_MS / 60_000} minutes`);
   await session.lockAgain(host);
+  await session.renewTools(machine);
 }

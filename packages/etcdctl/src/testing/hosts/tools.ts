@@ -47,7 +47,6 @@ function doctor(place: Place, restored: string): Result {
 export function runEtcdctl(cluster: FakeCluster, host: FakeHost | undefined, args: readonly string[]): Result {
   const [command, verb = "", request = ""] = args.filter((word) => !word.startsWith("--"));
   const place = { cluster, host, endpoints: flagIn(args, "endpoints").split(",") };
-  if (command === "version") return success(`etcd-ts ${OWN_VERSION}, Node`);
   if (command === "doctor") return doctor(place, flagIn(args, "restored"));
   if (command === "snapshot") return success();
   if (command !== AGENT) throw new Error(`etcdctl has no command ${command}`);

@@ -114,6 +114,8 @@ export async function awaitServing(
   await awaitWhileRunning(session, started, async () => {
     if (!access.hasRoute) await access.chooseRoute();
     const view = await orHostError(access.view());
+    const isSeen = !(view instanceof HostError) && view.members.some(({ id, status }) => id === started.id && status);
+    if (!isSeen && access.hasNewSettings(started.machine.address)) await access.chooseRoute();
     if (view instanceof HostError) return `cannot be checked, because this command ${view.message}`;
     onView(view);
     member = view.members.find(({ id }) => id === started.id);

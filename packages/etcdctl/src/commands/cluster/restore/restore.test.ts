@@ -338,7 +338,7 @@ it.each(["restore", "restart", "defrag", "join"])(
       /^systemctl (?:show|list-units) /,
       /^(?:crictl ps|kubectl (?:version|.* get)) /,
       /^timeout 20 \/usr\/bin\/etcd --version$/,
-      /\betcdctl-ts (?:--\S+ )*(?:version|__agent (?:patroniMembers|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
+      /\betcdctl-ts (?:--\S+ )*(?:__agent (?:patroniMembers|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
       /\betcdutl-ts (?:--\S+ )*(?:check|get|__sha256|snapshot restore .*(?:--dry-run|--print-commands))\b/,
       /^sh -c file=\$\(sed /,
     ];

@@ -420,6 +420,12 @@ describe("cluster restart", () => {
     await expectSuccess("restart --run=fix a", target("a", "fix on a", "stop etcd on a"));
   });
 
+  it("checks from the host if the command has put the members out of this machine's reach", async () => {
+    cluster.after["enable-tls on a"] = () => Object.assign(cluster, { isOutOfReach: true });
+    const { exit, err } = await cluster.run("restart --pause=0s --run enable-tls a b c");
+    expect([exit, cluster.nowMs < 10_000], err).toEqual([0, true]);
+  });
+
   it("finds the members at the client URLs that the command has given them", async () => {
     for (const name of "abc")
       cluster.after[`fix on ${name}`] = () => edit(name, { "advertise-client-urls": `http://${name}:2479` });

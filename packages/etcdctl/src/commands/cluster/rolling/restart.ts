@@ -6,12 +6,12 @@ import { linesOf } from "../../../hosts/execute.ts";
 import { LOCK } from "../../../hosts/lock.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { checkObstacles } from "../../../hosts/obstacles.ts";
-import { reboot, requireSafeReboot } from "../../../hosts/reboot.ts";
+import { isThisMachine, reboot, requireSafeReboot } from "../../../hosts/reboot.ts";
 import type { Release } from "../../../hosts/runner.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
 import type { Change } from "../../../hosts/settings.ts";
 import { shell } from "../../../hosts/network.ts";
-import { HostError } from "../../../hosts/steps.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
 import { reloadIfChanged } from "../../../hosts/systemd.ts";
 import { connectHosts, type Inventory } from "../common/connect.ts";
 import { stopMember } from "../common/stop-start.ts";
@@ -110,13 +110,13 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
   /** The command may be the fix for the next start, so this check comes after it. */
   async function change(before: Machine, view: View): Promise<Machine> {
     await runCommand(session, before, run);
+    await session.renewTools(before);
     await reloadIfChanged(before.host, before.runner.unit.name);
     const machine = await findMemberAgain(before);
     const member = memberOf(view, before);
     session.say(checkObstacles(await obstaclesBeside(view, machine), "stopped"));
 
-    const known = member?.clientUrls ?? before.settings.list("advertise-client-urls");
-    for (const url of machine.settings.list("advertise-client-urls")) if (!known.includes(url)) access.newUrls.add(url);
+    access.noteSettings(machine, member?.clientUrls ?? before.settings.list("advertise-client-urls"));
     // The command may have started etcd, and made further changes afterwards.
     const isOutdated =
       pendingSettings(machine).length > 0 || isConfigEdited(machine) || machine.running?.found.isReplaced;
@@ -138,7 +138,7 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
 
     async whileStopped(earlier, view) {
       const machine = run === "" ? earlier : await change(earlier, view);
-      if (reboots && !session.signal.aborted) await reboot(session, machine.host);
+      if (reboots && !session.signal.aborted) await reboot(session, machine);
       return { work: earlier, machine };
     },
 
@@ -180,5 +180,6 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
 export async function restartCluster(session: Session, options: RestartOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const inventory = await connectHosts(session, options);
+  if (options.run !== "" && (await onAll(inventory.machines, isThisMachine)).includes(true)) session.readOwnFiles();
   return new Rolling(session, inventory, restartJob(session, inventory, options), options).run();
 }
