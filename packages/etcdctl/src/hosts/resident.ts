@@ -10,10 +10,10 @@ const KILLED = 255;
 
 /** Returns the call of a tool that a command line amounts to, even behind `flock FILE`, `env -u` or WITH_VARIABLE. */
 function toolCall(call: Call, tools: ToolWords): Call | undefined {
-  for (const tool of ["etcdctl", "etcdutl"] as const) {
-    const words = afterPrefix(tools[tool], call.words);
-    if (words) return tool === "etcdctl" && call.lock !== undefined ? undefined : { ...call, tool, words };
-  }
+  const ofEtcdutl = afterPrefix(tools.etcdutl, call.words);
+  if (ofEtcdutl) return { ...call, tool: "etcdutl", words: ofEtcdutl };
+  const ofEtcdctl = afterPrefix(tools.etcdctl, call.words);
+  if (ofEtcdctl && call.lock === undefined) return { ...call, tool: "etcdctl", words: ofEtcdctl };
 
   const [program, first = "", second = ""] = call.words;
   if (program === "flock" && first.startsWith("/") && call.lock === undefined)
