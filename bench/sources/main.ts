@@ -7,7 +7,7 @@ import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { findCompaction } from "@etcd-ts/sources";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { Member, must, ourBin, temporaryFolder } from "../../test/e2e/harness/processes.ts";
 import { productionSnapshot } from "../../test/e2e/harness/production-snapshot.ts";
 import { SecondClient } from "../../test/e2e/harness/second-client.ts";
@@ -144,7 +144,7 @@ export async function measure(options: Options): Promise<void> {
     }
   }
   if (parts.includes("day")) {
-    const identity = await generateIdentity();
+    const identity = await generateX25519Identity();
     fs.writeFileSync(path.join(cwd, "key.txt"), identity);
     await prepare(`backup run ENCRYPTED --once --recipient=${await identityToRecipient(identity)}`);
     const restore = async (note: string): Promise<void> => {

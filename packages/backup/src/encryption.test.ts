@@ -2,14 +2,14 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { defectIn } from "@etcd-ts/cli";
-import { armor, Encrypter, generateHybridIdentity, generateIdentity, identityToRecipient } from "age-encryption";
+import { armor, Encrypter, generateHybridIdentity, generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, expect, it } from "vitest";
-import { decryptingWith } from "./encryption.ts";
+import { decryptingWith, encryptingFor } from "./encryption.ts";
 import { Repository } from "./repository.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "age-keys-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
-const identity = await generateIdentity();
+const identity = await generateX25519Identity();
 const PLUGIN = "AGE-PLUGIN-YUBIKEY-1QQQQQQ";
 
 async function open(content: string | Uint8Array) {
@@ -60,6 +60,18 @@ it("keys of age-keygen need no warning, and a token's key beside them gets one",
   expect((await openFor("plain", [plain!])).recipientWarning).toBeUndefined();
   expect((await openFor("hybrid", [hybrid!])).recipientWarning).toBeUndefined();
   expect((await openFor("both", [plain!, TOKEN])).recipientWarning).toContain("the private key of another recipient");
+});
+
+it("each key opens what was encrypted for a classic and a post-quantum key together", async () => {
+  const identities = [identity, await generateHybridIdentity()];
+  const recipients = await Promise.all(identities.map(identityToRecipient));
+  const sealed = await encryptingFor(recipients).bytes(Buffer.from("text"));
+  for (const each of identities) {
+    const file = path.join(folder, "key");
+    fs.writeFileSync(file, each);
+    const opened = await (await decryptingWith(file, recipients, "repository")).bytes(sealed);
+    expect(Buffer.from(opened).toString()).toBe("text");
+  }
 });
 
 it("an existing repository with only a token's key opens, with a warning", async () => {

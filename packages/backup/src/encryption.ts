@@ -2,7 +2,7 @@
 import { generateKeyPairSync, getFips } from "node:crypto";
 import { Readable } from "node:stream";
 import { decodeText } from "@etcd-ts/client/text";
-import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
+import { Decrypter, Encrypter, identityToRecipient, type Recipient } from "age-encryption";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { hideSecret } from "@etcd-ts/formats/secrets";
 import { readKeyFile } from "./key-file.ts";
@@ -52,7 +52,23 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
       throw new RepositoryError("--recipient takes an age public key, which starts with age1");
     }
   }
-  return { bytes: (input) => encrypter.encrypt(input), stream: (input) => encrypter.encrypt(webStream(input)) };
+  const joint = recipients.length > 1 ? withJointRecipient(encrypter) : encrypter;
+  return { bytes: (input) => joint.encrypt(input), stream: (input) => joint.encrypt(webStream(input)) };
+}
+
+/**
+ * The library refuses a post-quantum key beside a classic one. A repository may have both, and its backup must not stop,
+ * so they count as one recipient. The files are as strong as the classic key.
+ */
+function withJointRecipient(encrypter: Encrypter): Encrypter {
+  // The library exports no parser of recipients. encryption.test.ts pins this field.
+  const { recipients } = encrypter as unknown as { readonly recipients: readonly Recipient[] };
+  const joint = new Encrypter();
+  joint.addRecipient({
+    wrapFileKey: async (fileKey) =>
+      (await Promise.all(recipients.map(async (each) => each.wrapFileKey(fileKey)))).flat(),
+  });
+  return joint;
 }
 
 /** Reads a file as `age-keygen` writes it. Throws unless it has the key of one of the recipients, if they are known. */

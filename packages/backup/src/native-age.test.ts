@@ -1,9 +1,9 @@
 import { randomBytes } from "node:crypto";
-import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption";
+import { Encrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
 import { expect, test } from "vitest";
 import { decryptNatively, nativeKey } from "./native-age.ts";
 
-const identities = [await generateIdentity(), await generateIdentity(), await generateIdentity()];
+const identities = [await generateX25519Identity(), await generateX25519Identity(), await generateX25519Identity()];
 const [first, second, stranger] = identities.map((each) => [nativeKey(each)!]);
 const encrypter = new Encrypter();
 for (const each of identities.slice(0, 2)) encrypter.addRecipient(await identityToRecipient(each));

@@ -4,7 +4,7 @@ import path from "node:path";
 import { announceReader, Repository } from "@etcd-ts/backup";
 import { type Client, connect, putOp } from "@etcd-ts/client";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { expect, it } from "vitest";
 import { freePort, httpGet, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { Backup, exported, rangesOf, segmentsOf, storedRevision, tools } from "./harness.ts";
@@ -115,7 +115,7 @@ it("a restored cluster has the alarms of its moment, and a user who was added ju
 
 it("a base that disappears is replaced, and a lost repository.json costs neither data nor encryption", async () => {
   await using s = await stage();
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   fs.writeFileSync(s.inFolder("key.txt"), identity);
   await s.client.put("k", "v");
   await using running = s.follow("--hash-interval=100ms", "--recipient", await identityToRecipient(identity));

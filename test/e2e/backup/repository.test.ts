@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { freePort, httpGet, Member, must, run, temporaryFolder, until } from "../harness/processes.ts";
 import { Backup, exported, rangesOf, segmentsOf, storedRevision, tools } from "./harness.ts";
@@ -227,7 +227,7 @@ it("prune keeps what its bases need, and a damaged base is replaced by the one b
 
 it("an encrypted repository is written without the secret key, and read only with it", async () => {
   const repository = inFolder("encrypted");
-  const [identity, wrong] = [await generateIdentity(), await generateIdentity()];
+  const [identity, wrong] = [await generateX25519Identity(), await generateX25519Identity()];
   fs.writeFileSync(inFolder("key.txt"), `\ufeff# saved on Windows\r\n${identity}\r\n`);
   fs.writeFileSync(inFolder("wrong.txt"), wrong);
   await runOnce(repository, "--recipient", await identityToRecipient(identity));

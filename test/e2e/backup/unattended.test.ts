@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { Repository } from "@etcd-ts/backup";
 import { type Client, connect } from "@etcd-ts/client";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { freePort, httpGet, Member, repoRoot, run, temporaryFolder, until } from "../harness/processes.ts";
 import { Backup, exported, rangesOf, ShiftedClock, segmentsOf, storedRevision, tools } from "./harness.ts";
@@ -44,7 +44,7 @@ it("the unit's settings never give a backup without encryption, and with a key t
   expect((await backup(["run", repository, "--recipient="])).stderr).toMatch(/--recipient.* empty/);
   expect(fs.existsSync(repository)).toBe(false);
 
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   fs.writeFileSync(inFolder("key.txt"), identity);
   const keys = { ETCDCTL_RECIPIENT: await identityToRecipient(identity), ETCDCTL_IDENTITY: inFolder("key.txt") };
   const clock = new ShiftedClock(folder.path);
@@ -89,7 +89,7 @@ it("prune keeps what the variables of the backup keep, and removes nothing by th
 
 it("a setting of retention or encryption that has no effect gives a warning", async () => {
   const repository = inFolder("overridden");
-  const [one, other] = await Promise.all([0, 1].map(async () => identityToRecipient(await generateIdentity())));
+  const [one, other] = await Promise.all([0, 1].map(async () => identityToRecipient(await generateX25519Identity())));
   const env = { ETCDCTL_KEEP_WITHIN: "90d", ETCDCTL_KEEP_WEEKLY: "4", ETCDCTL_RECIPIENT: one };
   const ignored = async (...args: string[]) => (await backup(args, env)).stderr.match(/\w+(?= is ignored)/g);
   expect(await ignored("run", repository, ...flags(), "--once", "--keep-within=7d", `--recipient=${other}`)).toEqual([

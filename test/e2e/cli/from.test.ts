@@ -6,7 +6,7 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { type Client, connect, putOp } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { FakeServer } from "../../../packages/client/src/testing/fake-server.ts";
 import { rangesOf, tools } from "../backup/harness.ts";
@@ -34,7 +34,7 @@ beforeAll(async () => {
     flags: ["--unsafe-no-fsync", "--bcrypt-cost=4"],
   });
   client = await connect({ endpoints: [member.endpoint] });
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   fs.writeFileSync(at("key.txt"), identity);
   await client.lease.grant(3_600, { id: 31n });
   await out("put /app/leased 1 --lease=1f");

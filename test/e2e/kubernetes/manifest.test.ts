@@ -1,7 +1,7 @@
 /** deploy/etcd-backup.yaml: a real API server accepts it, and its container's command runs with its variables. */
 import fs from "node:fs";
 import path from "node:path";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { expect, it } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { Backup, exported, rangesOf, ShiftedClock, tools } from "../backup/harness.ts";
@@ -56,7 +56,7 @@ it("the container backs up a member with TLS, obeys its Secret, and passes its p
       ],
     ],
   });
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   fs.writeFileSync(inFolder("key.txt"), identity);
   const secret = { REPOSITORY: inFolder("repository"), ETCDCTL_RECIPIENT: await identityToRecipient(identity) };
   const clock = new ShiftedClock(folder.path);
