@@ -122,26 +122,34 @@ it.for([
   },
 );
 
-it.skipIf(!realBin)("authentication stays on if its setting is damaged, until the printed command ends it", async () => {
-  using folder = temporaryFolder("salvage");
-  const [config] = (await allocateMembers(folder.path, [realBin ?? ourBin])) as [MemberConfig];
-  const [file, output] = ["s.db", "out.db"].map((name) => path.join(folder.path, name)) as [string, string];
-  await using first = await start(config, ["--bcrypt-cost=4"]);
-  for (const words of ["put k v", "user add root:secret", "auth enable", `${ROOT} snapshot save ${file}`])
-    await ctl(first, ...words.split(" "));
-  await first.stop();
-  edit(file, (bytes) => {
-    for (let at = bytes.indexOf("authEnabled"); at >= 0; at = bytes.indexOf("authEnabled")) bytes.fill("x", at + 4, at + 11);
-  });
+it.skipIf(!realBin)(
+  "authentication stays on if its setting is damaged, until the printed command ends it",
+  async () => {
+    using folder = temporaryFolder("salvage");
+    const [config] = (await allocateMembers(folder.path, [realBin ?? ourBin])) as [MemberConfig];
+    const [file, output] = ["s.db", "out.db"].map((name) => path.join(folder.path, name)) as [string, string];
+    await using first = await start(config, ["--bcrypt-cost=4"]);
+    for (const words of ["put k v", "user add root:secret", "auth enable", `${ROOT} snapshot save ${file}`])
+      await ctl(first, ...words.split(" "));
+    await first.stop();
+    edit(file, (bytes) => {
+      for (let at = bytes.indexOf("authEnabled"); at >= 0; at = bytes.indexOf("authEnabled"))
+        bytes.fill("x", at + 4, at + 11);
+    });
 
-  const { stdout } = await runInstalled("etcdutl", ["salvage", file, "--output", output]);
-  expect(stdout).toContain("authentication is on, because its setting could not be read");
-  await must("etcdutl", ["snapshot", "restore", output, "--data-dir", config.dataDir, "--replace"]);
-  await using second = await start(config);
-  expect((await tryCtl(second, "get", "k")).stderr).toContain("user name is empty");
-  await followAdvice(stdout, { only: /auth disable/, env: { ETCDCTL_ENDPOINTS: second.endpoint }, stdin: "secret\n" });
-  expect(await ctl(second, "get", "k")).toBe("k\nv\n");
-});
+    const { stdout } = await runInstalled("etcdutl", ["salvage", file, "--output", output]);
+    expect(stdout).toContain("authentication is on, because its setting could not be read");
+    await must("etcdutl", ["snapshot", "restore", output, "--data-dir", config.dataDir, "--replace"]);
+    await using second = await start(config);
+    expect((await tryCtl(second, "get", "k")).stderr).toContain("user name is empty");
+    await followAdvice(stdout, {
+      only: /auth disable/,
+      env: { ETCDCTL_ENDPOINTS: second.endpoint },
+      stdin: "secret\n",
+    });
+    expect(await ctl(second, "get", "k")).toBe("k\nv\n");
+  },
+);
 
 describe.skipIf(!realBin)("a restored member of etcd", () => {
   let folder: ReturnType<typeof temporaryFolder>;
