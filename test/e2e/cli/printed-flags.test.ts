@@ -22,7 +22,7 @@ const FOREIGN = ["--decrypt", "--encryption-provider-config", "--level", "--norc
 /** Those of kubeadm, kubectl, crictl, systemctl, journalctl and sudo, which `etcdctl cluster` runs or prints. */
 const OF_HOSTS = `--certificate-key --client-name --node-name --org --print-join-command --upload-certs
   --client --ignore-not-found --kubeconfig --request-timeout --selector --server --tls-server-name --label
-  --address --container --patch --previous --stdin --subresource --tail
+  --address --container --minify --patch --previous --stdin --subresource --tail
   --full --no-block --no-legend --plain --property --type --lines --no-pager --prompt`.split(/\s+/);
 /** A family of flags, a field of the web page, and a mistake in a message of etcd. */
 const OTHER_WORDS = ["--keep", "--time", "--revision-bump"];

@@ -19,7 +19,9 @@ describe.skipIf(process.platform === "win32")("with endpoints that name pods", (
   const env = { PATH: folder, HOME: folder, CURRENT: "east" };
   beforeAll(async () => {
     fs.writeFileSync(`${folder}/kubectl`, KUBECTL, { mode: 0o755 });
-    for (const line of ["add prod -n shop --user=root --protected", "add look -n look --read-only"])
+    fs.writeFileSync(`${folder}/password`, "secret");
+    const login = `--user=root --password-file=${folder}/password`;
+    for (const line of [`add prod -n shop ${login} --protected`, "add look -n look --read-only"])
       await etcdctl(["context", ...line.split(" "), "--endpoints=statefulset/etcd"], { env });
     await etcdctl(["context", "use", "prod"], { env });
   });
@@ -46,6 +48,7 @@ describe.skipIf(process.platform === "win32")("with endpoints that name pods", (
   ])("%s with %j has the login %j, and its change is: %s", async (line, variables, user, outcome) => {
     const context = contextOf(line, variables);
     expect(context.flags.string("user")).toBe(user);
+    expect(context.flags.changed("password-file")).toBe(user !== "");
     expect(await context.permitChange().then(() => "permitted", String)).toContain(outcome);
   });
 
