@@ -5,7 +5,7 @@ import { canonicalIp, isLoopback } from "./address.ts";
 import { hostAndPort, type TcpAddress } from "./endpoint.ts";
 import { TUNNEL_TIMEOUT_MS } from "./limits.ts";
 
-/** With this header, the tools' own proxy on loopback says why it has refused. Its user has not set HTTPS_PROXY. */
+/** With this header, a proxy of this process says why it has refused. */
 export const CAUSE_HEADER = "etcd-ts-cause";
 
 export interface HttpProxy extends TcpAddress {
@@ -75,7 +75,7 @@ export function openTunnel(socket: Socket, proxy: HttpProxy, target: TcpAddress)
     const timer = setTimeout(() => fail("i/o timeout"), TUNNEL_TIMEOUT_MS).unref();
     asked.on("error", ({ message }) => fail(message));
     asked.once("connect", ({ statusCode, headers: answered }, _socket, head) => {
-      const ownCause = isLoopback(proxy.host) ? answered[CAUSE_HEADER]?.toString() : undefined;
+      const ownCause = proxy.advice ? answered[CAUSE_HEADER]?.toString() : undefined;
       if (statusCode !== 200) return fail(`the proxy answered with status ${statusCode}`, ownCause);
       clearTimeout(timer);
       if (head.length > 0) socket.unshift(head);

@@ -256,11 +256,11 @@ export class ClusterAccess {
     this.hasRoute = best > 0;
   }
 
-  /** Stays on this machine, with these endpoints in the place of the user's. */
-  useEndpoints(endpoints: readonly string[], proxy?: string): void {
+  /** Stays on this machine, with these endpoints in the place of the user's. A tunnel has longer default timeouts. */
+  useEndpoints(endpoints: readonly string[], { isTunnel } = { isTunnel: false }): void {
     const { flags } = this.#session.context;
     const timeout = (name: string): string[] =>
-      proxy && !flags.changed(name) ? [`--${name}=${flags.text(name)}`] : [];
+      isTunnel && !flags.changed(name) ? [`--${name}=${flags.text(name)}`] : [];
     // For `snapshot save`, --command-timeout would limit the whole download.
     const flagsFor = (args: readonly string[]): string[] => [
       `--endpoints=${endpoints}`,
@@ -268,7 +268,7 @@ export class ClusterAccess {
       ...timeout("dial-timeout"),
       ...(args.includes(AGENT) ? timeout("command-timeout") : []),
     ];
-    const here = this.#here(proxy ? { HTTPS_PROXY: proxy, NO_PROXY: "", no_proxy: "" } : {});
+    const here = this.#here();
     this.#route = { ...here, endpoints: endpoints.join(), run: (args) => here.run(overruled(flagsFor(args), args)) };
     this.hasRoute = true;
   }
@@ -308,7 +308,7 @@ export class ClusterAccess {
     return machine.runner.clientFiles ? [...onHost, this.#here()] : [this.#here(), ...onHost];
   }
 
-  #here(variables: Variables = {}): Route {
+  #here(): Route {
     const { context, network, signal } = this.#session;
     const { io, flags } = context;
     const isGiven = this.hasGivenEndpoints;
@@ -329,7 +329,6 @@ export class ClusterAccess {
       const found = isGiven ? {} : { ETCDCTL_ENDPOINTS: endpoints };
       const env = {
         ...io.env,
-        ...variables,
         ...this.#login,
         ...found,
         ...Object.fromEntries(unset.map((name) => [name, undefined])),

@@ -49,7 +49,7 @@ export async function routeToPods(
   const podUrls = group.all.map((each) => endpointOf(each, group.all));
   const useTunnel = (tunnel: Tunnel): Tunnel => {
     allowTimeForTunnel(context.flags);
-    access.useEndpoints(podUrls, tunnel.url);
+    access.useEndpoints(podUrls, { isTunnel: true });
     return tunnel;
   };
 

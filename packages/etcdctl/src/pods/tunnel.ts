@@ -71,13 +71,9 @@ export class Tunnel implements AsyncDisposable {
     }
 
     const advice = shellCommand(kubectl.wordsOf(["get", "pods"]));
-    const proxy = { ...parseEndpoint(tunnel.url, false), advice };
+    const proxy = { host: "127.0.0.1", port: (tunnel.#server.address() as AddressInfo).port, advice };
     tunnel.#proxyInUse = useOwnProxy((target) => (tunnel.#takes(target) ? proxy : undefined));
     return tunnel;
-  }
-
-  get url(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
   /** Takes any host with a client port: from this machine, an address that a member advertises may lead to another etcd. */
