@@ -78,7 +78,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       ],
       [`--unit etcd-member ${usual} ${ALL}`, /has no unit etcd-member/],
       [`--stop patrony ${usual} ${ALL}`, /no host has the unit patrony/],
-      [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1.*name your own file/s],
+      [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1.*use your own file/s],
       [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\n/],
       [`${usual} ${ALL} -- --initial-cluster ${TWO}`, /failed on 10.0.0.3.*members a b\..*reinstalled host last/s],
       [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\n/],
