@@ -123,10 +123,30 @@ export interface DefragAnswer {
   readonly afterBytes: number;
 }
 
-/** With this argument, a data directory and a WAL directory, etcdutl prints a line for the comparison, or nothing. */
+/**
+ * With this argument, a data directory, a WAL directory and the revisions of the other hosts, etcdutl prints a line for
+ * the comparison, or nothing.
+ */
 export const TRACE_ARGUMENT = "__trace";
 /** With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. */
 export const COMPARE_ARGUMENT = "__compare";
+
+/** One data directory. */
+export interface ComparedCopy {
+  /** The position of its line. */
+  readonly at: number;
+  /** As in `etcdutl inspect`. */
+  readonly problem?: "damaged" | "other cluster" | "removed" | "learner" | "empty" | "outdated" | undefined;
+  /** No fact shows that the cluster's newest copy has this one's writes. */
+  readonly isUnproven: boolean;
+  /** The end of its log. */
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  /** Of its database. */
+  readonly sizeBytes: number;
+  readonly alarms: readonly { readonly alarm: string; readonly memberId: string }[];
+  readonly isAuthEnabled: boolean;
+}
 
 /** The directories that have one history. Each is named by the position of its line. */
 export interface ComparedCluster {
@@ -137,14 +157,8 @@ export interface ComparedCluster {
   readonly base?: { readonly copy: number; readonly database: string } | undefined;
   /** False only if it has never had one. */
   readonly hasKeys: boolean;
-  readonly hasQuorum: boolean;
   readonly members: MemberAnswer["members"];
-  /** The problems are those of `inspect`. */
-  readonly copies: readonly {
-    readonly at: number;
-    readonly problem?: string | undefined;
-    readonly sizeBytes: number;
-  }[];
+  readonly copies: readonly ComparedCopy[];
 }
 
 export interface ComparisonAnswer {

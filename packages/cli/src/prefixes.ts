@@ -164,13 +164,13 @@ export const keyText = (key: Uint8Array): string => quote(key).slice(1, -1);
  * Formats rows such as `[["KEYS", "PREFIX"], ["12", "/a/"]]` as lines. Aligns all columns to the right, except the
  * last. Escapes the cells for a terminal.
  */
-export function alignColumns(cells: readonly (readonly string[])[]): string {
+export function alignColumns(cells: readonly (readonly string[])[], pad: "padStart" | "padEnd" = "padStart"): string {
   const rows = cells.map((row) => row.map((cell) => terminalText(cell)));
   const widths = (rows[0] ?? []).map((_, column) =>
     rows.reduce((width, row) => Math.max(width, (row[column] ?? "").length), 0),
   );
   return rows
-    .map((row) => `${row.map((cell, i) => (i === row.length - 1 ? cell : cell.padStart(widths[i] ?? 0))).join("  ")}\n`)
+    .map((row) => `${row.map((cell, i) => (i === row.length - 1 ? cell : cell[pad](widths[i] ?? 0))).join("  ")}\n`)
     .join("");
 }
 

@@ -1,21 +1,20 @@
 // The two halves of `inspect`, for `etcdctl cluster`: each host traces its own directory, and one machine compares.
 import fs from "node:fs";
 import { text } from "node:stream/consumers";
-import { COMPARE_ARGUMENT, type ComparisonAnswer, ERROR, SUCCESS } from "@etcd-ts/cli";
+import { COMPARE_ARGUMENT, type ComparedCopy, type ComparisonAnswer, ERROR, SUCCESS } from "@etcd-ts/cli";
 import {
-  type Copy,
   compareTraces,
   DataDirLockedError,
   KEPT_PREFIX,
   NoDatabaseError,
   OfflineError,
   offlineErrorText,
+  type TracedCopy,
   traceOfRunning,
   traceOfStopped,
   verifyBareDir,
   verifyDataDir,
 } from "@etcd-ts/server/storage";
-import { bestSource, intactBaseOf } from "./commands/inspect-advice.ts";
 import { memberJson } from "./commands/check-member.ts";
 import type { ToolIo } from "./context.ts";
 import { hex } from "./print.ts";
@@ -29,46 +28,45 @@ function withRenamedMembers(error: NoDatabaseError, dataDir: string): OfflineErr
 }
 
 /** Returns an empty text for a directory that has nothing but data that was given up earlier. */
-async function trace(dataDir: string, walDir: string): Promise<string> {
+async function trace(dataDir: string, walDir: string, revisions: readonly number[]): Promise<string> {
   const dir = { dataDir, walDir };
   if (!fs.statSync(dataDir, { throwIfNoEntry: false }) || verifyBareDir(dir, { ignoresKept: true })) return "";
   try {
-    return await traceOfStopped(dir, await withoutSuspicion(await verifyDataDir(dir), { ...dir, source: dataDir }, {}));
+    const verified = await withoutSuspicion(await verifyDataDir(dir), { ...dir, source: dataDir }, {});
+    return await traceOfStopped(dir, verified, revisions);
   } catch (error) {
-    if (error instanceof DataDirLockedError) return traceOfRunning(dir);
+    if (error instanceof DataDirLockedError) return traceOfRunning(dir, revisions);
     throw error instanceof NoDatabaseError ? withRenamedMembers(error, dataDir) : error;
   }
 }
 
-function compare(traces: readonly string[]): ComparisonAnswer {
-  const whole = compareTraces(traces);
-  const positionOf = ({ dataDir }: Copy): number => Number(dataDir);
-  const clusters = (whole.clusters ?? [whole]).flatMap(({ copies: all, clusterId, quorum }) => {
-    const copies = all.filter(({ problem }) => problem !== "empty");
-    const source = bestSource(copies) ?? copies[0];
-    if (!source) return [];
-    const base = intactBaseOf(source, copies);
-    return {
-      id: clusterId === undefined ? undefined : hex(clusterId),
-      source: positionOf(source),
-      base: base && { copy: positionOf(base), database: base.verified.database },
-      hasKeys: copies.some(({ isKeyless }) => !isKeyless),
-      hasQuorum: quorum !== undefined,
-      members: (source.members ?? []).map(memberJson),
-      copies: copies.map((copy) => ({
-        at: positionOf(copy),
-        problem: copy.problem,
-        sizeBytes: copy.verified.sizeBytes,
-      })),
-    };
-  });
+const copyJson = (copy: TracedCopy): ComparedCopy => ({
+  at: copy.at,
+  problem: copy.problem,
+  isUnproven: copy.isUnproven === true,
+  lastTerm: copy.verified.lastTerm,
+  lastIndex: Math.max(copy.verified.lastIndex, copy.committedIndex),
+  sizeBytes: copy.verified.sizeBytes,
+  alarms: copy.alarms.map(({ alarm, memberId }) => ({ alarm, memberId: hex(memberId) })),
+  isAuthEnabled: copy.isAuthEnabled,
+});
+
+export function compare(traces: readonly string[]): ComparisonAnswer {
+  const clusters = compareTraces(traces).map(({ clusterId, copies, source, base }) => ({
+    id: clusterId === undefined ? undefined : hex(clusterId),
+    source: source.at,
+    base: base && { copy: base.at, database: base.verified.database },
+    hasKeys: copies.some(({ isKeyless }) => !isKeyless),
+    members: (source.members ?? []).map(memberJson),
+    copies: copies.map(copyJson),
+  }));
   return { clusters };
 }
 
 export async function answerComparison(io: ToolIo): Promise<number> {
-  const [argument, dataDir = "", walDir = ""] = io.argv;
+  const [argument, dataDir = "", walDir = "", ...revisions] = io.argv;
   try {
-    if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir));
+    if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir, revisions.map(Number)));
     else io.out.write(JSON.stringify(compare((await text(io.input.pieces())).split("\n"))));
     return SUCCESS;
   } catch (error) {

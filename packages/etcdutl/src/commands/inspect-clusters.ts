@@ -1,7 +1,7 @@
 // Describes the several clusters that `inspect` has found, and leaves the choice to the operator.
 import { blankLine, type Report } from "@etcd-ts/cli";
-import type { Copy, Inspected } from "@etcd-ts/server/storage";
-import { bestSource, idText, type NextStep, numbersOf, salvageOf, sentences } from "./inspect-advice.ts";
+import { newestCopy, type Copy, type Inspected } from "@etcd-ts/server/storage";
+import { idText, type NextStep, numbersOf, salvageOf, sentences } from "./inspect-advice.ts";
 
 export interface Content {
   readonly revision: number | undefined;
@@ -24,7 +24,7 @@ export async function sidesOf(
 ): Promise<Side[]> {
   const sides: Side[] = [];
   for (const [i, cluster] of clusters.entries()) {
-    const source = bestSource(cluster.copies) ?? (cluster.copies[0] as Copy);
+    const source = newestCopy(cluster.copies) ?? (cluster.copies[0] as Copy);
     const hasData = cluster.copies.some(({ isKeyless }) => !isKeyless);
     const { revision, keys } = hasData ? await contentOf(source) : { revision: 1, keys: 0 };
     const names = (source.members ?? []).map(({ id, name }) => name || idText(id)).sort();

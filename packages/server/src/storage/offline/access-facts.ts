@@ -1,7 +1,9 @@
-/** Reads who can use a cluster that runs on a database. */
+/** Reads who can use a cluster that runs on a database, and which alarms restrict them. */
+import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { copyBytes, EMPTY_BYTES, utf8Bytes } from "../../lib/bytes.ts";
 import { User } from "../../pb/authpb.ts";
 import { readFact } from "./count-keys.ts";
+import type { Store } from "../convert/store.ts";
 
 export interface Access {
   readonly isAuthEnabled: boolean;
@@ -16,3 +18,21 @@ export const accessOf = (file: string): Access | undefined =>
     const root = store.get("authUsers", utf8Bytes("root"));
     return { isAuthEnabled, rootPasswordHash: copyBytes((root && User.decode(root).password) ?? EMPTY_BYTES) };
   });
+
+export interface StoredAlarm {
+  readonly alarm: "NOSPACE" | "CORRUPT";
+  readonly memberId: bigint;
+}
+
+export function alarmsOf(store: Store): StoredAlarm[] {
+  const alarms: StoredAlarm[] = [];
+  for (const rows = store.cursor("alarm"); rows.next();) {
+    try {
+      const { alarm, memberId } = AlarmMember.decode(rows.key);
+      alarms.push({ alarm: alarm === AlarmType.NoSpace ? "NOSPACE" : "CORRUPT", memberId });
+    } catch {
+      // Without the hash check, damaged rows are restored too.
+    }
+  }
+  return alarms;
+}

@@ -8,12 +8,15 @@ import { quorumOf } from "../../lib/quorum.ts";
 import type { LogRemains } from "../remains/log.ts";
 import type { Member } from "../schema/index.ts";
 import type { Verified } from "./verify/index.ts";
+import type { RowChecksums } from "./row-checksums.ts";
 
 /** Entries that are compared at each end of what two logs have in common. */
 const COMPARED_ENTRIES = 64;
 
 /** What a comparison needs of a log. */
-export interface ComparedLog extends Disposable, Pick<LogRemains, "indexes" | "commit" | "lastIndex"> {
+export interface ComparedLog
+  extends Disposable,
+    Pick<LogRemains, "indexes" | "commit" | "lastIndex" | "termOf" | "isFromEmpty"> {
   /** Returns a checksum of an entry; undefined if the log lacks it, or a snapshot has replaced its result. */
   signatureOf(index: number): number | undefined;
 }
@@ -29,6 +32,9 @@ export interface Trace {
   readonly revision: number | undefined;
   /** Whether the files show that no key was ever written. */
   readonly isKeyless: boolean;
+  readonly rows: RowChecksums;
+  /** The log may have writes that the database lacks. */
+  readonly hasUnappliedWrites: boolean;
 }
 
 export interface Histories<T> {
@@ -36,6 +42,8 @@ export interface Histories<T> {
   readonly clusters: readonly (readonly T[])[];
   /** Directories that have lost entries which their members had acknowledged. */
   readonly outdated: ReadonlySet<T>;
+  /** Directories that nothing tells apart from their cluster's newest one, but that nothing links to it either. */
+  readonly unproven: ReadonlySet<T>;
 }
 
 const isDamaged = ({ verified }: Trace): boolean => verified.judgement?.state === "damaged";
@@ -49,6 +57,8 @@ export const comparedLog = (log: LogRemains): ComparedLog => ({
   indexes: log.indexes,
   commit: log.commit,
   lastIndex: log.lastIndex,
+  isFromEmpty: log.isFromEmpty,
+  termOf: (index) => log.termOf(index),
   signatureOf(index) {
     const term = isInEffect(log, index) ? log.termOf(index) : undefined;
     // Each member writes the entries of term 1 from its own flags.
@@ -64,27 +74,77 @@ function hasSameEntry(a: Trace, b: Trace, index: number): boolean | undefined {
   return signatures.includes(undefined) ? undefined : signatures[0] === signatures[1];
 }
 
+/** Returns the last entry that is known to be committed. The database often shows a later one than the log does. */
+const lastCommitted = ({ log, provenIndex }: Trace): number => Math.min(provenIndex, log?.lastIndex ?? 0);
+
 function haveOtherEntries(a: Trace, b: Trace): boolean {
   if (!a.log || !b.log) return false;
   const first = Math.max(a.log.indexes[0] ?? 1, b.log.indexes[0] ?? 1);
-  const last = Math.min(...[a.log, b.log].flatMap(({ commit, lastIndex }) => [commit, lastIndex]));
+  const last = Math.min(lastCommitted(a), lastCommitted(b));
   for (let i = 0; i < COMPARED_ENTRIES && first + i <= last; i++) {
     if (hasSameEntry(a, b, first + i) === false || hasSameEntry(a, b, last - i) === false) return true;
+  }
+
+  // Uncommitted entries may differ, but a term has one leader, which writes one entry for each index.
+  for (let index = last + 1; index <= last + COMPARED_ENTRIES; index++) {
+    if (a.log.termOf(index) === b.log.termOf(index) && hasSameEntry(a, b, index) === false) return true;
   }
   return false;
 }
 
-/** In one history, a later entry never leads to a lower revision. */
-const hasMoreFromLess = (a: Trace, b: Trace): boolean =>
-  a.verified.consistentIndex <= b.verified.consistentIndex &&
-  (a.revision ?? 0) > (b.revision ?? Number.POSITIVE_INFINITY);
+/** In one history, a later entry never has a lower term, and never leads to a lower revision. */
+function hasMoreFromLess(a: Trace, b: Trace): boolean {
+  const termOf = (trace: Trace): number | undefined => trace.log?.termOf(lastCommitted(trace));
+  const hasHigherTerm =
+    lastCommitted(a) <= lastCommitted(b) && (termOf(a) ?? 0) > (termOf(b) ?? Number.POSITIVE_INFINITY);
+  const hasHigherRevision =
+    a.verified.consistentIndex <= b.verified.consistentIndex &&
+    (a.revision ?? 0) > (b.revision ?? Number.POSITIVE_INFINITY);
+  return hasHigherTerm || hasHigherRevision;
+}
+
+/** A leader has all entries that earlier terms have committed, unless its voters had lost them. */
+function hasReplacedCommitted(a: Trace, b: Trace): boolean {
+  const index = Math.min(a.log?.lastIndex ?? 0, lastCommitted(b));
+  return hasSameEntry(a, b, index) === false && (a.log?.termOf(index) ?? 0) > b.verified.lastTerm;
+}
+
+const shareEntry = (a: Trace, b: Trace): boolean =>
+  hasSameEntry(a, b, Math.min(lastCommitted(a), lastCommitted(b))) === true;
+
+const haveOtherRows = (a: Trace, b: Trace): boolean =>
+  a.rows.entries().some(([revision, checksum]) => (b.rows.get(revision) ?? checksum) !== checksum);
+
+/** Older rows prove nothing, because a restore shares them with the cluster that its snapshot came from. */
+const hasNewestRowOf = (lower: Trace, { rows }: Trace): boolean =>
+  !lower.hasUnappliedWrites && lower.rows.has(lower.revision ?? 0) && rows.has(lower.revision ?? 0);
+
+/** No client writes in term 1, so those keys are from a snapshot, and a log that began without keys would repeat them. */
+const isRestoreBeside = (restored: Trace, other: Trace): boolean =>
+  restored.log?.termOf(restored.log.lastIndex) === 1 && (restored.revision ?? 0) > 1 && other.log?.isFromEmpty === true;
 
 function areApart(a: Trace, b: Trace): boolean {
   const ids = [a.verified.clusterId, b.verified.clusterId];
   const haveOtherIds = ids.includes(undefined)
     ? a.members.length > 0 && b.members.length > 0 && !a.members.some(({ id }) => lists(b, id))
     : ids[0] !== ids[1];
-  return haveOtherIds || hasMoreFromLess(a, b) || hasMoreFromLess(b, a) || haveOtherEntries(a, b);
+  if (haveOtherIds || haveOtherEntries(a, b)) return true;
+  if ([isRestoreBeside, hasMoreFromLess, hasReplacedCommitted].some((shows) => shows(a, b) || shows(b, a))) return true;
+  // Where the logs agree, a row that differs is corruption, which etcd's hashes find.
+  return !shareEntry(a, b) && haveOtherRows(a, b);
+}
+
+/** Returns whether a fact shows that two directories which are not apart have one history. */
+function areLinked(a: Trace, b: Trace): boolean {
+  const [lower, higher] = a.provenIndex <= b.provenIndex ? [a, b] : [b, a];
+  return lower.isKeyless || shareEntry(a, b) || hasNewestRowOf(lower, higher);
+}
+
+/** Two directories that continue the same older one may still differ, so links count only from newer to older. */
+function unprovenIn<T extends Trace>([newest, ...others]: readonly T[]): T[] {
+  const proven = newest ? [newest] : [];
+  for (const each of others) if (proven.some((newer) => areLinked(newer, each))) proven.push(each);
+  return others.filter((each) => !proven.includes(each));
 }
 
 /** Each committed entry is in the logs of a majority. Returns the majority that lacks one, if there is one. */
@@ -122,10 +182,12 @@ export function splitByHistory<T extends Trace>(traces: readonly T[]): Histories
     const newest = group[0] as T;
     const behind = majorityBehind(newest, group);
     // Without a proof that their logs are a part of the newest one, they may have writes of their own.
-    const isPart = behind.every((each) => hasSameEntry(each, newest, each.verified.lastIndex));
+    const isPart = behind.every(
+      (each) => hasSameEntry(each, newest, each.verified.lastIndex) ?? hasNewestRowOf(each, newest),
+    );
     if (!isPart) return [group.filter((each) => !behind.includes(each)), behind];
     for (const each of behind) outdated.add(each);
     return [group];
   });
-  return { clusters, outdated };
+  return { clusters, outdated, unproven: new Set(clusters.flatMap(unprovenIn)) };
 }

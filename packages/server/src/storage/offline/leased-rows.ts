@@ -8,9 +8,7 @@ import { readKeyValue } from "../schema/key-value.ts";
 import { mainOfRow, revisionKey, subOfRow } from "../schema/revision.ts";
 import type { CurrentRows } from "./current-rows.ts";
 import { storedLeases } from "./rewrite.ts";
-
-/** Elections and locks use leases of seconds. A longer one usually just lets data expire. */
-export const SHORT_LEASE_SECONDS_MAX = 300;
+import { SHORT_LEASE_SECONDS_MAX } from "@etcd-ts/formats/host";
 
 /** Returns none if the leases are damaged, which is for the restore to report. */
 export function shortLeasesOf(store: Store): Set<bigint> {

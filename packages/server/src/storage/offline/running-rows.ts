@@ -19,7 +19,7 @@ export function lastCommitOf(file: string): bigint {
   return bolt.meta.transactionId;
 }
 
-function betweenCommits<T>(file: string, read: (bolt: BoltFile) => T): T {
+export function betweenCommits<T>(file: string, read: (bolt: BoltFile) => T): T {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     using bolt = openBolt(file);
     const isUnchanged = (): boolean => lastCommitOf(file) === bolt.meta.transactionId;

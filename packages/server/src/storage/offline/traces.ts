@@ -4,28 +4,84 @@ import type { MemberDirs } from "../convert/member-dir.ts";
 import { currentRevision, kindOfFile, openStore } from "../convert/store.ts";
 import { pathsToRead } from "../data-dir/data-dir.ts";
 import { readConsistentIndex } from "../schema/meta.ts";
-import { compareClusters, type Found, foundIn, type Inspected, readFound } from "./inspect.ts";
+import { accessOf, alarmsOf, type StoredAlarm } from "./access-facts.ts";
+import { readFact } from "./count-keys.ts";
+import { type Copy, compareClusters, type Found, foundIn, readFound } from "./inspect.ts";
 import { databaseIn } from "./nearby-members.ts";
+import { intactBaseOf, newestCopy } from "./newest-copy.ts";
+import { rowChecksums } from "./row-checksums.ts";
 import { readLogOf } from "./salvage/find.ts";
 import type { Verified } from "./verify/index.ts";
 
-/** JSON has neither of these types. */
-const toText = (_: string, value: unknown): unknown =>
-  typeof value === "bigint" ? { bigint: String(value) } : value instanceof Set ? { set: [...value] } : value;
-const fromText = (_: string, value: { bigint?: string; set?: unknown[] } | null): unknown =>
-  value?.bigint !== undefined ? BigInt(value.bigint) : value?.set ? new Set(value.set) : value;
-
-function traceOf({ log, ...found }: Found): string {
-  using _ = log;
-  const signatures = log?.indexes.map((index) => log.signatureOf(index));
-  return JSON.stringify({ ...found, log: log && { ...log, signatures } }, toText);
+/** What a recovery from a directory must know besides its history. Both are empty if the database is damaged. */
+interface StoredSettings {
+  readonly alarms: readonly StoredAlarm[];
+  readonly isAuthEnabled: boolean;
 }
 
-export const traceOfStopped = async (dir: MemberDirs, verified: Verified): Promise<string> =>
-  traceOf(await readFound(dir, verified, { isCompared: true }));
+export interface TracedCopy extends Copy, StoredSettings {
+  /** The position of its trace. */
+  readonly at: number;
+}
+
+/** The directories that have one history. */
+export interface TracedCluster {
+  readonly clusterId: bigint | undefined;
+  readonly copies: readonly TracedCopy[];
+  /** The one with the newest data. */
+  readonly source: TracedCopy;
+  /** An intact directory whose database the log of a damaged source continues. */
+  readonly base: TracedCopy | undefined;
+}
+
+/** JSON has none of these types. */
+function toText(_: string, value: unknown): unknown {
+  if (typeof value === "bigint") return { bigint: String(value) };
+  if (value instanceof Set) return { set: [...value] };
+  return value instanceof Map ? { map: [...value] } : value;
+}
+
+function fromText(_: string, value: { bigint?: string; set?: unknown[]; map?: [unknown, unknown][] } | null): unknown {
+  if (value?.bigint !== undefined) return BigInt(value.bigint);
+  if (value?.set) return new Set(value.set);
+  return value?.map && !Array.isArray(value) ? new Map(value.map) : value;
+}
+
+/** Returns one line of JSON. */
+export function traceText({ log, ...found }: Found & StoredSettings): string {
+  const signatures = log?.indexes.map((index) => log.signatureOf(index));
+  const terms = log?.indexes.map((index) => log.termOf(index));
+  return JSON.stringify({ ...found, log: log && { ...log, signatures, terms } }, toText);
+}
+
+function parseTrace(text: string): Found & StoredSettings {
+  const { log, ...found } = JSON.parse(text, fromText);
+  const positions = new Map<number, number>(log?.indexes.map((index: number, at: number) => [index, at]));
+  const lookUp = (values: readonly (number | null)[]) => (index: number) =>
+    values[positions.get(index) ?? -1] ?? undefined;
+  return { ...found, log: log && { ...log, signatureOf: lookUp(log.signatures), termOf: lookUp(log.terms) } };
+}
+
+function traceOf(found: Found, revisions: readonly number[]): string {
+  using _ = found.log;
+  const { database } = found.verified;
+  return traceText({
+    ...found,
+    rows: rowChecksums(database, [...revisions, found.revision ?? 0]),
+    alarms: readFact(database, alarmsOf) ?? [],
+    isAuthEnabled: accessOf(database)?.isAuthEnabled ?? false,
+  });
+}
+
+/** @param revisions the newest revision of each other directory */
+export const traceOfStopped = async (
+  dir: MemberDirs,
+  verified: Verified,
+  revisions: readonly number[],
+): Promise<string> => traceOf(await readFound(dir, verified, { isCompared: true }), revisions);
 
 /** Files that are being written cannot be verified, so this only reads how far they go. */
-export async function traceOfRunning(dir: MemberDirs): Promise<string> {
+export async function traceOfRunning(dir: MemberDirs, revisions: readonly number[]): Promise<string> {
   const { memberDir, walDir } = pathsToRead(dir.dataDir, dir.walDir);
   const database = databaseIn(memberDir) ?? "";
   const backend = kindOfFile(database);
@@ -41,26 +97,30 @@ export async function traceOfRunning(dir: MemberDirs): Promise<string> {
     verdict: "clean",
     findings: [],
     omitted: new Map(),
-    sizeBytes: 0,
+    sizeBytes: store.sizeBytes,
     rows: 0,
     hash: undefined,
   } as const;
   const position = { revision, consistentIndex, memberId, clusterId, lastIndex, lastTerm, term: lastTerm, commit };
-  return traceOf(await foundIn(dir, { ...unchecked, ...position, database, backend }, revision, async () => log));
+  const verified = { ...unchecked, ...position, database, backend };
+  return traceOf(await foundIn(dir, verified, revision, async () => log), revisions);
 }
 
-/** The `dataDir` of each copy in the result is the position of its trace. */
-export function compareTraces(traces: readonly string[]): Inspected {
-  const found = traces.map((trace, i): Found => {
-    const { log, ...rest } = JSON.parse(trace, fromText);
-    const signatures = new Map<number, number | null>(
-      log?.indexes.map((index: number, at: number) => [index, log.signatures[at]]),
-    );
-    return {
-      ...rest,
-      dataDir: String(i),
-      log: log && { ...log, signatureOf: (index: number) => signatures.get(index) ?? undefined },
-    };
+/** Directories that have never had data are in none of the clusters. */
+export function compareTraces(traces: readonly string[]): TracedCluster[] {
+  const found = traces.map(parseTrace);
+  const whole = compareClusters(found);
+  const traced = (copy: Copy): TracedCopy => {
+    const at = found.findIndex(({ verified }) => verified === copy.verified);
+    const { alarms, isAuthEnabled } = found[at] as StoredSettings;
+    return { ...copy, at, alarms, isAuthEnabled };
+  };
+
+  return (whole.clusters ?? [whole]).flatMap(({ copies: all, clusterId }) => {
+    const copies = all.filter(({ problem }) => problem !== "empty");
+    const source = newestCopy(copies) ?? copies[0];
+    if (!source) return [];
+    const base = intactBaseOf(source, copies);
+    return { clusterId, copies: copies.map(traced), source: traced(source), base: base && traced(base) };
   });
-  return compareClusters(found);
 }

@@ -1,7 +1,8 @@
 // What a restore says about keys with short leases. Old leader keys and locks are among them, and their former holders
 // would act without an election.
 import { keyCountText, keyText, type Report, sentence, warning } from "@etcd-ts/cli";
-import { readFact, SHORT_LEASE_SECONDS_MAX, type SnapshotFacts } from "@etcd-ts/server/storage";
+import { readFact, type SnapshotFacts } from "@etcd-ts/server/storage";
+import { SHORT_LEASE_SECONDS_MAX } from "@etcd-ts/formats/host";
 import type { Restore } from "./source.ts";
 
 /** A key with such a name makes the best example. */

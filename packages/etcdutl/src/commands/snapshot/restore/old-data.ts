@@ -13,6 +13,7 @@ import { sourceName } from "../../../snapshot-input.ts";
 import type { LocalMember } from "./members.ts";
 import { isPrintedCommand, type Options } from "./options.ts";
 import type { Restore } from "./source.ts";
+import { datedName } from "@etcd-ts/formats/publish";
 
 /** Any part of it may be unreadable. */
 export interface OldData {
@@ -42,7 +43,7 @@ export interface ServedData extends Pick<OldData, "members" | "own"> {
 }
 
 export const generateToken = (): string =>
-  `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
+  `${datedName("restored-", Date.now())}-${crypto.randomUUID().slice(0, 8)}`;
 
 /** Matches a token that no cluster had before its commands were printed. */
 export const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
