@@ -5,7 +5,7 @@
 export const WINDOWS_UNIT: readonly string[] = [
   "packages/cli/src/{diff,durations,lines,prefixes,windows}.test.ts",
   "packages/client/src/{concurrency,text}/*.test.ts",
-  "packages/etcdctl/src/commands/{cluster,doctor/checks/checks}.test.ts",
+  "packages/etcdctl/src/commands/{administration,doctor/checks/checks}.test.ts",
   "packages/formats/src/{defrag-rule,key-table}/*.test.ts",
 ];
 

@@ -41,7 +41,8 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
         const { header, kvs } = JSON.parse(served.stdout);
         expect(kvs.map(({ key }: { key: string }) => atob(key))).toEqual(["early", "late"]);
         expect(header.revision).toBeGreaterThan(1e9);
-        expect((await hosts.etcdctl(["snapshot", "status", /\S+recovered-\w+\.db/.exec(stdout)![0]])).code).toBe(0);
+        const snapshot = hosts.path(`m2/work/${/m2:\S+\/(recovered-\w+\.db)/.exec(stdout)![1]}`);
+        expect((await hosts.etcdctl(["snapshot", "status", snapshot])).code).toBe(0);
         expect((await hosts.etcdctl(["cluster", "doctor", "m1", "m2"])).code).toBe(0);
       },
     );

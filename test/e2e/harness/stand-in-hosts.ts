@@ -19,6 +19,7 @@ const MOVED = {
   "/proc/sys/kernel/random/boot_id": "boot-id",
   "/var/log/pods": "pods",
   "/run/systemd/system": "systemd",
+  "/etc/systemd/system": "etc-systemd",
 };
 
 const RELAY = path.join(import.meta.dirname, "ssh-relay.cjs");

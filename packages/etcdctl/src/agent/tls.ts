@@ -1,4 +1,5 @@
 // Tries etcd's TLS files on its own host. No private key leaves it.
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import type { IncomingMessage } from "node:http";
 import { json } from "node:stream/consumers";
@@ -11,17 +12,29 @@ const DIAL_TIMEOUT_MS = 5_000;
 const DIRECT = { isDirect: true } as const;
 
 /** The certificates are in PEM. */
-export type Loaded = { readonly cert: string; readonly ca: string } | { readonly problem: string };
+export type Loaded = { readonly cert: string; readonly ca: string; readonly caKeyFile?: string | undefined } | { readonly problem: string };
 
 export interface Account {
   readonly user: string;
   readonly groups: readonly string[];
 }
 
+/** Returns the file with the CA's key, under one of the names that OpenSSL's guides and cfssl give it. */
+function keyBeside(caFile: string, ca: string): string | undefined {
+  const stem = caFile.replace(/\.\w+$/, "");
+  return [`${stem}.key`, `${stem}-key.pem`].find((file) => {
+    try {
+      return new X509Certificate(ca).checkPrivateKey(createPrivateKey(fs.readFileSync(file)));
+    } catch {
+      return false;
+    }
+  });
+}
+
 function load(paths: TlsPaths): Loaded {
   try {
     const { cert = "", ca = "" } = followTlsFiles(paths)();
-    return { cert: String(cert), ca: String(ca) };
+    return { cert: String(cert), ca: String(ca), caKeyFile: keyBeside(paths.caFile, String(ca)) };
   } catch (error) {
     return { problem: errnoText(error) };
   }

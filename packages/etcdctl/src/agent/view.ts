@@ -59,6 +59,8 @@ export interface View {
   readonly failures: readonly string[];
   /** Some endpoint has at least refused the user. */
   readonly isReachable: boolean;
+  /** A member tells its status only to a user, and the given one is missing or wrong. */
+  readonly isLoginRefused?: boolean;
 }
 
 type MemberReply = Pick<Answering, "endpoint" | "status">;
@@ -75,6 +77,9 @@ const idOf = ({ status }: MemberReply): string => hexId(status.header?.memberId 
 const clusterOf = ({ status }: MemberReply): string => hexId(status.header?.clusterId ?? 0n);
 const isLeader = ({ status }: MemberReply): boolean => status.leader === status.header?.memberId;
 
+/** Without a login, etcd takes the common name of a client certificate for the user. */
+const needsLogin = (error: unknown): boolean => isRefused(error) || kindOf(error) === "UserNotFound";
+
 const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: true } as const;
 
 /** Logs in only if a member demands it, because a login needs a leader. */
@@ -85,6 +90,7 @@ class StatusClient implements AsyncDisposable {
   readonly #probes = new Map<string, Promise<Connected>>();
   readonly #endpoints: readonly string[];
   login: Promise<Connected> | undefined;
+  isLoginRefused = false;
 
   constructor(context: CommandContext, endpoints: readonly string[]) {
     this.#context = context;
@@ -100,11 +106,13 @@ class StatusClient implements AsyncDisposable {
     try {
       return await call(await this.probe(endpoint));
     } catch (error) {
-      // Without a login, etcd takes the common name of a client certificate for the user.
-      if (!isRefused(error) && kindOf(error) !== "UserNotFound") throw error;
+      if (!needsLogin(error)) throw error;
       const endpoints = [...new Set([...this.#endpoints, endpoint])];
       this.login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
-      return call(await this.login);
+      return this.login.then(call).catch((again: unknown) => {
+        this.isLoginRefused ||= needsLogin(again) || kindOf(again) === "AuthFailed";
+        throw again;
+      });
     }
   }
 
@@ -235,5 +243,6 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
     ),
     failures,
     isReachable: replies.length > 0 || statusClient.login !== undefined,
+    isLoginRefused: statusClient.isLoginRefused && replies.length === 0,
   };
 }

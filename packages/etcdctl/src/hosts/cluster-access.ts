@@ -14,6 +14,7 @@ import { type Machine, readMember } from "./machine.ts";
 import { shell, WITH_VARIABLE } from "./network.ts";
 import type { Session } from "./session.ts";
 import { HostError, onAll, orHostError } from "./steps.ts";
+import { isLoopback } from "../members/member-urls.ts";
 
 /** The global flags that do not say how to reach the cluster, and those that no process list may show. */
 const WITHHELD = [
@@ -36,6 +37,7 @@ const STORE = 'umask 077 && file=$1 && shift && "$@" >"$file"';
 type Variables = Readonly<Record<string, string | undefined>>;
 
 interface Route {
+  readonly isLocal?: boolean;
   readonly name: string;
   readonly laterLocation: string;
   readonly endpoints: string;
@@ -59,9 +61,10 @@ const overruled = (flags: readonly string[], args: readonly string[]): string[] 
   ...args,
 ];
 
+const GLOBAL_FLAGS = globalFlags().map((each): string => each.name());
+
 const typedFlags = ({ flags }: CommandContext): string[] =>
-  globalFlags()
-    .map((each): string => each.name())
+  GLOBAL_FLAGS
     .filter((name) => flags.isTyped(name) && !WITHHELD.includes(name))
     .map((name) => `--${name}=${name === "endpoints" ? flags.list(name).join() : flags.text(name)}`);
 
@@ -74,7 +77,7 @@ export const flagsToRepeat = (context: CommandContext): string[] => [
   ...(context.flags.isTyped("confirm") ? [`--confirm=${context.flags.string("confirm")}`] : []),
 ];
 
-const isRemote = (url: string): boolean => !/\/\/(?:localhost|127\.|\[::1\])/.test(url);
+const isRemote = (url: string): boolean => !isLoopback(url);
 
 const preferred = (urls: readonly string[]): string[] => {
   const remote = urls.filter(isRemote);
@@ -123,8 +126,11 @@ export class ClusterAccess {
   /** The address of the host whose settings have changed last. */
   #changed: string | undefined;
   readonly #login: Variables;
+  readonly #typedFlags: readonly string[];
   /** Empty if the user has given none. */
-  readonly #given: readonly string[];
+  #given: readonly string[];
+  /** Only the given endpoints are asked. */
+  isRestricted = false;
   /** Those of the members, as far as the hosts know them. */
   #known: readonly string[];
   #route: Route;
@@ -139,6 +145,7 @@ export class ClusterAccess {
     this.#session = session;
     this.#machines = machines;
     this.#login = login;
+    this.#typedFlags = typedFlags(session.context);
     this.#given = given;
     this.#known = clientUrlsOf(machines.map(({ data }) => data));
     this.#route = this.#routes()[0] as Route;
@@ -160,12 +167,25 @@ export class ClusterAccess {
     return this.#route.laterLocation;
   }
 
+  /** Whether the route begins on this machine. */
+  get isLocal(): boolean {
+    return this.#route.isLocal === true;
+  }
+
   get endpoints(): string {
     return this.#route.endpoints;
   }
 
   get hasGivenEndpoints(): boolean {
     return this.#given.length > 0;
+  }
+
+  get knownEndpoints(): readonly string[] {
+    return this.#known;
+  }
+
+  get hasLogin(): boolean {
+    return Object.keys(this.#login).length > 0;
   }
 
   get isOnGivenEndpoints(): boolean {
@@ -178,8 +198,19 @@ export class ClusterAccess {
   /** @param args flags have the form `--NAME=VALUE` */
   readonly run = (...args: string[]): Promise<Result> => this.#route.run(args);
 
-  /** @param machine must be the only one of this object */
-  store(args: readonly string[], machine: Machine, file: string): Promise<Result> {
+  /**
+   * Saves a snapshot of a member in a file on the host. It passes through this machine only if the host cannot fetch it.
+   * @param machine must be the only one of this object
+   */
+  async saveSnapshot(endpoint: string, machine: Machine, file: string): Promise<Result> {
+    const args = ["snapshot", "save", "-", `--endpoints=${endpoint}`];
+    const certificates = this.isLocal ? certificatesOn(machine, this.#session.context) : [];
+    const routes = certificates.map((files) => this.#onHost(machine, files));
+    const views = await onAll(routes, (route) => this.#viewAt(route, [endpoint]));
+    for (const route of routes.filter((_, i) => views[i]?.members.length)) {
+      const result = await route.store(args, machine, file);
+      if (result.code === 0) return result;
+    }
     return this.#route.store(args, machine, file);
   }
 
@@ -234,7 +265,8 @@ export class ClusterAccess {
       this.#viewAt(this.#onHost(machine, files), urls),
     );
     const views = await Promise.all([...onHost, this.viewFromHere(urls)]);
-    return views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ?? views[0];
+    return views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ??
+views.find((view) => view?.members.length) ?? views.find((view) => view?.isLoginRefused) ?? views[0];
   }
 
   /** Chooses the first route by which all members answer, or else the one by which most do. */
@@ -284,6 +316,14 @@ export class ClusterAccess {
     return address === this.#changed;
   }
 
+  /** Asks only these from now on, also from a host, whose own data may name the members of another cluster. */
+  restrictTo(endpoints = this.#given): void {
+    this.#given = endpoints;
+    this.#known = endpoints;
+    this.isRestricted = true;
+    this.#route = this.#routes()[0] as Route;
+  }
+
   /** Adds addresses of members, which count where the user has given none, or where those do not answer. */
   addEndpoints(urls: readonly string[]): void {
     this.#known = [...new Set([...this.#known, ...urls])];
@@ -314,16 +354,18 @@ export class ClusterAccess {
     const isGiven = this.hasGivenEndpoints;
     const endpoints = (isGiven ? this.#given : this.#known).join() || flags.list("endpoints").join();
     const withEndpoints = (word: string): string =>
-      !isGiven && word.startsWith("--endpoints=") ? `--endpoints=${endpoints}` : word;
+      !flags.changed("endpoints") && word.startsWith("--endpoints=") ? `--endpoints=${endpoints}` : word;
+    const restricted = (args: readonly string[]): readonly string[] =>
+      this.isRestricted ? overruled([`--endpoints=${endpoints}`], args) : args;
     const wordsOf = (args: readonly string[]): string[] => [
       ...io.sibling("etcdctl"),
-      ...overruled(typedFlags(context), args),
+      ...overruled(this.#typedFlags, restricted(args)),
     ];
     const optionsOf = (args: readonly string[]) => {
       // --hex would change the IDs in the JSON.
       const unset = [
         "ETCDCTL_HEX",
-        ...variablesOf(args),
+        ...variablesOf(restricted(args)),
         ...(this.#login["ETCDCTL_USER"] ? variablesOf(["--password", "--password-file"]) : []),
       ];
       const found = isGiven ? {} : { ETCDCTL_ENDPOINTS: endpoints };
@@ -337,6 +379,7 @@ export class ClusterAccess {
     };
 
     return {
+      isLocal: true,
       name: "on this machine",
       laterLocation: "on this machine",
       endpoints,
@@ -358,14 +401,14 @@ export class ClusterAccess {
     const { host, tools, settings } = machine;
     const own = settings.flag("advertise-client-urls");
     const endpoints =
-      (machine.runner.clientFiles ? own : this.#known.join() || this.#given.join() || own) || "https://127.0.0.1:2379";
+      (machine.runner.clientFiles && !this.isRestricted ? own : this.#known.join() || this.#given.join() || own) || "https://127.0.0.1:2379";
     const certificates = [`--cacert=${caFile}`, `--cert=${certFile}`, `--key=${keyFile}`].filter(
       (flag) => !flag.endsWith("="),
     );
     const flags = ["--context=", `--endpoints=${endpoints}`, ...certificates];
-    const timeouts = typedFlags(this.#session.context).filter((flag) => TIMEOUT_FLAG.test(flag));
+    const timeouts = this.#typedFlags.filter((flag) => TIMEOUT_FLAG.test(flag));
     const [login] = Object.entries(this.#login).map((pair) => `${pair.join("=")}\n`);
-    const user = programWords(this.#session.context).filter((word) => /^--user=./.test(word));
+    const user = (): string[] => programWords(this.#session.context).filter((word) => /^--user=./.test(word));
 
     const wordsOf = (args: readonly string[]): string[] => {
       const all = overruled([...flags, ...timeouts], args);
@@ -379,7 +422,7 @@ export class ClusterAccess {
       endpoints,
       more: [...this.#known, ...this.#given.filter((url) => this.#machines.length === 1 && url !== "")],
       text: (args) =>
-        shellCommand([...(tools.isUploaded ? ["etcdctl-ts"] : tools.etcdctl), ...flags, ...user, ...args]),
+        shellCommand([...(tools.isUploaded ? ["etcdctl-ts"] : tools.etcdctl), ...flags, ...user(), ...args]),
       run: (args) => host.run(wordsOf(args), input),
       store: (args, _, file) => host.run(shell(STORE, file, ...wordsOf(args)), input),
     };

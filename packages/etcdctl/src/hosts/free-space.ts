@@ -4,7 +4,7 @@ import { type Host, shell } from "./network.ts";
 import { HostError } from "./steps.ts";
 
 /** A running etcd on the same disk needs this for its WAL. */
-const RESERVED_BYTES = 128 * 2 ** 20;
+export const RESERVED_BYTES = 128 * 2 ** 20;
 
 const freeBytesIn = (df: string): number => 1024 * Number(linesOf(df).at(-1)?.split(/ +/)[3]);
 

@@ -1,6 +1,6 @@
 // The control plane of a kubeadm node: its static pods, and how to stop them.
 import path from "node:path";
-import { commandLine, sentence } from "@etcd-ts/cli";
+import { commandLine, sentence, shellCommand } from "@etcd-ts/cli";
 import { DISTRIBUTIONS } from "../contexts/kubernetes-nodes.ts";
 import { KUBERNETES } from "./api-server.ts";
 import { expiredOn } from "./certificates.ts";
@@ -55,6 +55,7 @@ async function endOf(host: Host, files: readonly string[]): Promise<string> {
 export const kubeadmRunner = (kubelet: Unit): Runner => ({
   unit: kubelet,
   title: `${kubelet.name} and the control plane`,
+  stopCommand: `systemctl stop ${kubelet.name} && ${shellCommand(listing(["etcd"]))} | xargs -r crictl stop`,
   source: { manifest: ETCD_MANIFEST },
   startsAlone: true,
   notes: {

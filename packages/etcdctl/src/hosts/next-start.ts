@@ -10,7 +10,7 @@ import { askEtcdutl, directoryFlags, type Machine } from "./machine.ts";
 import type { Obstacle } from "./obstacles.ts";
 import { readSettings } from "./settings.ts";
 import { errorsOf, onAll } from "./steps.ts";
-import { faultTowards, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
+import { faultTowards, opensslRenewal, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
 
 /** Reports force-new-cluster, with which the member would remove all others from the cluster. */
 export function checkForceNewCluster(
@@ -57,7 +57,7 @@ export async function checkDataDirSetting(machine: Machine): Promise<Obstacle[]>
 /** systemd shows a unit as it was last loaded. It also asks for a reload after a change of another unit. */
 export function editedUnit({ address, runner: { unit } }: Machine): Obstacle[] {
   const text = `systemd on ${address} needs a reload, and may have old settings of the unit ${unit.name}. Run as root there:`;
-  return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger" }] : [];
+  return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger", key: "reload" }] : [];
 }
 
 export function faultsOfSettings({
@@ -87,18 +87,21 @@ async function tlsFactsOf(machine: Machine, peerUrls: readonly string[]): Promis
     address,
     settings,
     peerUrls,
+    referenceMs: Date.now(),
     // An API server always verifies.
     isUnverified: machine.isUnverified === true && !hasApiServer(machine),
     loaded: Object.fromEntries(roles.map((role, i) => [role, files.loaded[i]])),
   };
 }
 
-function obstacleOf({ settings, runner }: Machine, { role, text, fix, isOfAccess, isExpired }: TlsFault): Obstacle {
-  const mayAppear = isOfAccess && (runner.unit.preparesFiles || text.includes("/run/credentials/"));
+function obstacleOf({ settings, runner }: Machine, facts: TlsFacts, fault: TlsFault): Obstacle {
+  const { role, text, fix, key, isOfAccess, isExpired } = fault;
+  const isCredential = Object.values(tlsPathsOf(settings, role)).some((file) => file.startsWith("/run/credentials/"));
+  const mayAppear = isOfAccess && (runner.unit.preparesFiles || isCredential);
   const weight = mayAppear ? "doubt" : settings.weight;
-  const renewal = isExpired ? runner.renewalOf?.(role) : undefined;
-  if (renewal === undefined) return { text: `${text} ${fix}`, weight };
-  return { text: `${text} Run as root there:`, details: commandLine(renewal), weight };
+  const renewal = isExpired ? (runner.renewalOf?.(role) ?? opensslRenewal(facts, role)) : undefined;
+  if (renewal === undefined) return { text: `${text} ${fix}`, weight, key };
+  return { text: `${text} To renew it, run as root there:`, details: commandLine(renewal), weight, key };
 }
 
 export interface Starter {
@@ -124,7 +127,7 @@ export async function obstaclesInFiles(starters: readonly Starter[]): Promise<Ob
     ]);
     return [
       ...faultsOfSettings(machine),
-      ...[...faults, ...(refusal ? [refusal] : [])].map((fault) => obstacleOf(machine, fault)),
+      ...[...faults, ...(refusal ? [refusal] : [])].map((fault) => obstacleOf(machine, own, fault)),
       ...others.flat(),
     ];
   });

@@ -6,6 +6,8 @@ export interface Obstacle {
   /** Names the host, the file and the fix. */
   readonly text: string;
   readonly details?: Report;
+  /** Equal for the same obstacle on several hosts. */
+  readonly key?: string | undefined;
   /**
    * A `doubt` may turn out harmless, as when it rests on settings that cannot be read. So may a `danger`, but it could
    * cost the other members too.

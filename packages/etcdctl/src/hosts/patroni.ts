@@ -4,6 +4,7 @@ import { askHost } from "../agent/ask.ts";
 import type { Host } from "./network.ts";
 import { listServices, type Unit } from "./systemd.ts";
 import type { HostWithTools } from "./tools.ts";
+import { hostOf } from "../members/member-urls.ts";
 
 const DEFAULT_NAMESPACE = "/service/";
 /** Selects the keys that may be those of members, in any namespace. */
@@ -35,11 +36,6 @@ export interface PatroniMember {
 
 export const isPatroni = ({ name, execStart }: Unit): boolean =>
   /^(?:\w+-)?patroni(?:$|@)/.test(name) || /argv\[\]=(?:\S+ )?\S*\/patroni(?:\.py)? /.test(execStart);
-
-export const hostOf = (address: string): string => {
-  const url = address.includes("://") ? address : `http://${address}`;
-  return URL.canParse(url) ? new URL(url).hostname : address;
-};
 
 function etcdHostsOf(config: KubernetesJson | undefined): string[] | undefined {
   const section = fieldAt(config, "etcd3") ?? fieldAt(config, "etcd");

@@ -14,7 +14,7 @@ const LOG_LINES = 15;
 const LOG_COLUMNS = 400;
 /** As etcd, Go, its parser of flags and systemd write it. */
 const FATAL =
-  /"level":"(?:fatal|panic)"|failed to verify flags| C \| |^(?:panic|fatal error|unexpected fault)|^invalid value|^flag provided but not|Failed at step/;
+  /"level":"(?:fatal|panic)"|\t(?:fatal|panic)\t|failed to verify flags|"failed to start"| C \| |^(?:panic|fatal error|unexpected fault)|^invalid value|^flag provided but not|Failed at step/;
 
 export interface StartWatch {
   /** Returns whether etcd has exited since the watch began, even if it was started again. */
@@ -27,6 +27,8 @@ export interface Runner {
   readonly unit: Unit;
   /** Names what `stop` stops. */
   readonly title: string;
+  /** What the operator types for that. */
+  readonly stopCommand: string;
   /** Where the settings of the next start are. */
   readonly source: SettingsSource;
   /** @param keepsData lets requests end, and etcd transfer its leadership */

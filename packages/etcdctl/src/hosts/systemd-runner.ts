@@ -2,10 +2,12 @@
 import path from "node:path";
 import { logReport, type Runner } from "./runner.ts";
 import { journalOf, showUnit, stopUnits, type Unit } from "./systemd.ts";
+import { shellCommand } from "@etcd-ts/cli";
 
 export const systemdRunner = (unit: Unit): Runner => ({
   unit,
   title: unit.name,
+  stopCommand: shellCommand(["systemctl", "stop", unit.name]),
   source: { unit },
 
   defaultDataDir: (name) => path.posix.resolve(unit.workingDirectory || "/", `${name}.etcd`),

@@ -1,7 +1,7 @@
 // Asks systemd about units, and stops and starts them.
 import type { Account } from "../agent/tls.ts";
 import { linesOf } from "./execute.ts";
-import type { Host } from "./network.ts";
+import { type Host, shell } from "./network.ts";
 
 /** systemd stops these together with a unit, and does not start them with it. */
 const STOPPED_WITH = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
@@ -14,7 +14,16 @@ const STATE = ["Id", "LoadState", "ActiveState", "SubState", "UnitFileState", "J
 const ACCOUNT = ["User", "Group", "SupplementaryGroups", "DynamicUser", "AmbientCapabilities"];
 const PROCESS = ["Type", "RemainAfterExit", "MainPID", "WorkingDirectory", "ExecStart"];
 const VARIABLES = ["Environment", "EnvironmentFiles", "UnsetEnvironment"];
-const PROPERTIES = [STATE, ACCOUNT, PROCESS, VARIABLES, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
+const EXIT = ["Result", "ExecMainCode", "ExecMainStatus", "MemoryMax"];
+const FILES = ["FragmentPath", "DropInPaths"];
+const PROPERTIES = [STATE, EXIT, FILES, ACCOUNT, PROCESS, VARIABLES, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
+
+export interface Kill {
+  readonly signal: number;
+  readonly isOutOfMemory: boolean;
+  /** In bytes; undefined if it has no limit. */
+  readonly memoryMax: number | undefined;
+}
 
 export interface Unit {
   /** Without `.service`. */
@@ -32,8 +41,11 @@ export interface Unit {
   readonly hasExited: boolean;
   /** Since it was last started by hand. */
   readonly restarts: number;
-  /** Its files have changed since systemd has read them. */
+  /** Set if a signal has ended its last start, other than at a stop. */
+  readonly kill: Kill | undefined;
+  /** Its files, or those of any other unit, have changed since systemd has read them. */
   readonly needsReload: boolean;
+  readonly files: readonly string[];
   /** 0 if it has none. */
   readonly mainPid: number;
   readonly user: string;
@@ -74,6 +86,10 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     isSet("User") && value("DynamicUser") !== "yes" && !value("AmbientCapabilities").includes("cap_dac");
   const isOneshot = value("Type") === "oneshot" && value("RemainAfterExit") !== "yes";
   const groups = `${value("Group")} ${value("SupplementaryGroups")}`.split(" ").filter(Boolean);
+  // These are the codes CLD_KILLED and CLD_DUMPED.
+  const isKilled = /^[23]$/.test(value("ExecMainCode")) && value("Result") !== "success";
+  const isOutOfMemory = value("Result") === "oom-kill";
+  const kill = { signal: Number(value("ExecMainStatus")), isOutOfMemory, memoryMax: Number(value("MemoryMax")) || undefined };
   return {
     name: shortName(value("Id") || name),
     isLoaded: value("LoadState") === "loaded",
@@ -84,6 +100,8 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
     isJob: isOneshot || value("TriggeredBy").includes(".timer"),
     hasExited: isRunning ? value("SubState").startsWith("auto-restart") : !isSet("Job"),
     restarts: Number(value("NRestarts")),
+    kill: isKilled || isOutOfMemory ? kill : undefined,
+    files: units(FILES),
     needsReload: value("NeedDaemonReload") === "yes",
     mainPid: Number(value("MainPID")),
     user: value("User"),
@@ -142,6 +160,18 @@ export const namesOf = (units: readonly Unit[]): string[] => units.map(({ name }
 
 export async function stopUnits(host: Host, names: readonly string[]): Promise<void> {
   if (names.length > 0) await host.must(["systemctl", "stop", "--", ...names], `cannot stop ${names.join(", ")}`);
+}
+
+/** systemd writes the output of its generators anew at each reload, so that shows the time of the last one. */
+const CHANGED_FILES = `for reloaded in /run/systemd/generator*; do break; done
+for file in /etc/systemd/system/"$1".service* /run/systemd/system/"$1".service*; do [ ! -e "$file" ] || set -- "$@" "$file"; done
+shift; [ $# != 0 ] && find -H "$@" -cnewer "$reloaded"`;
+
+/** Returns false only if systemd is seen to have the unit's files as they are now. */
+export async function mayBeEdited(host: Host, { name, needsReload, files }: Unit): Promise<boolean> {
+  if (!needsReload) return false;
+  const { code, stdout } = await host.run(shell(CHANGED_FILES, name, ...files));
+  return code !== 0 || stdout !== "";
 }
 
 /** Otherwise the next start would ignore an edit, and the next boot would not. */

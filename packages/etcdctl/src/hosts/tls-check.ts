@@ -3,6 +3,7 @@ import { Certificate, checkAny, pemBlocks, type TlsPaths, type Usage, verifyChai
 import { missingHostOf } from "../members/certificate-names.ts";
 import type { Loaded, PeerTls, TlsFiles } from "../agent/tls.ts";
 import type { Settings } from "./settings.ts";
+import { shellCommand } from "@etcd-ts/cli";
 
 export const TLS_ROLES = ["server", "peer", "peerClient"] as const;
 export type TlsRole = (typeof TLS_ROLES)[number];
@@ -16,6 +17,8 @@ export interface TlsFacts extends Omit<TlsFiles, "loaded"> {
   readonly peerUrls: readonly string[];
   /** Its clients do not verify the server certificate, so etcd only has to load that. */
   readonly isUnverified: boolean;
+  /** The clock of the machine that runs the command. */
+  readonly referenceMs: number;
 }
 
 export interface TlsFault {
@@ -27,6 +30,8 @@ export interface TlsFault {
   /** A file is missing or closed, which a step before the start may yet change. */
   readonly isOfAccess?: boolean;
   readonly isExpired?: boolean;
+  /** Equal for the same fault on several hosts. */
+  readonly key?: string;
 }
 
 export function tlsPathsOf(settings: Settings, role: TlsRole): TlsPaths {
@@ -63,8 +68,37 @@ const dateText = (ms: number): string => new Date(ms).toISOString().replace(".00
 const asksPeers = ({ settings }: TlsFacts): boolean =>
   settings.flag("peer-trusted-ca-file") !== "" || settings.isOn("peer-client-cert-auth");
 
+const isValidAt = ({ notBeforeMs, notAfterMs }: Certificate, ms: number): boolean => notBeforeMs <= ms && ms <= notAfterMs;
+
+/** A file may keep an expired CA beside its successor. Clients may have another CA than the server, but peers do not. */
+function expiredCaOf(facts: TlsFacts, role: TlsRole): Certificate | undefined {
+  const all = certificatesIn(facts, role, "ca");
+  const chain = role === "server" ? [] : certificatesIn(facts, role, "cert");
+  const issuers = all.filter((ca) => chain.some(({ x509 }) => x509.checkIssued(ca.x509)));
+  const needed = issuers.length > 0 ? issuers : all;
+  return needed.every(({ notAfterMs }) => facts.nowMs > notAfterMs) ? needed[0] : undefined;
+}
+
+/** Returns a command that renews a certificate with the same key, names and usages, if its CA's key is on the host. */
+export function opensslRenewal(facts: TlsFacts, role: TlsRole): string | undefined {
+  const { certFile, keyFile, caFile } = tlsPathsOf(facts.settings, role);
+  const loaded = facts.loaded[role];
+  const caKeyFile = loaded && "caKeyFile" in loaded ? loaded.caKeyFile : undefined;
+  const [leaf, ...intermediates] = certificatesIn(facts, role, "cert");
+  const [ca] = certificatesIn(facts, role, "ca");
+  const isIssuer = ca !== undefined && isValidAt(ca, facts.nowMs) && leaf?.x509.checkIssued(ca.x509);
+  if (!caKeyFile || !isIssuer || intermediates.length > 0 || certFile === keyFile) return undefined;
+
+  const x509 = (...words: string[]): string => shellCommand(["openssl", "x509", ...words, "-copy_extensions", "copy"]);
+  const renewed = `${certFile}.new`;
+  const request = x509("-x509toreq", "-in", certFile, "-signkey", keyFile);
+  const signing = x509("-req", "-CA", caFile, "-CAkey", caKeyFile, "-days", "365", "-out", renewed);
+  // cp keeps the owner and the mode of the file that it overwrites.
+  return `${request} | ${signing} && ${shellCommand(["cp", renewed, certFile])}`;
+}
+
 function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" | "role"> | undefined {
-  const { address, settings, nowMs, peerUrls } = facts;
+  const { address, settings, nowMs, referenceMs, peerUrls } = facts;
   const { certFile, keyFile, caFile } = tlsPathsOf(settings, role);
   const loaded = facts.loaded[role];
   if (!loaded) return undefined;
@@ -85,10 +119,22 @@ function faultOfRole(facts: TlsFacts, role: TlsRole): Omit<TlsFault, "address" |
   const isUnchecked = role === "server" ? facts.isUnverified : isUncheckedByPeers;
   if (!leaf || isUnchecked) return undefined;
   const file = `${address}:${certFile}`;
-  if (nowMs > leaf.notAfterMs)
-    return { text: `${file} expired at ${dateText(leaf.notAfterMs)}.`, fix: "Renew it.", isExpired: true };
+  if (!isValidAt(leaf, nowMs) && isValidAt(leaf, referenceMs)) {
+    const text = `The clock of ${address} says ${dateText(nowMs)}, when ${certFile} is not valid. This machine's says ${dateText(referenceMs)}.`;
+    return { text, fix: "Correct the clock that is wrong." };
+  }
+  if (nowMs > leaf.notAfterMs) {
+    const text = `${file} expired at ${dateText(leaf.notAfterMs)}.`;
+    return { text, fix: "Renew it.", isExpired: true, key: `expired ${certFile}` };
+  }
   if (nowMs < leaf.notBeforeMs)
     return { text: `${file} is not valid before ${dateText(leaf.notBeforeMs)}.`, fix: "Check the clock of that host." };
+  const expiredCa = expiredCaOf(facts, role);
+  if (expiredCa) {
+    const text = `The CA in ${address}:${caFile} expired at ${dateText(expiredCa.notAfterMs)}.`;
+    const fix = "Renew it with the same key, as in docs/operating/tls-and-auth.md of etcd-ts.";
+    return { text, fix, key: `expired ${caFile}` };
+  }
   try {
     checkAny(leaf, usageOf(role), nowMs);
   } catch (error) {

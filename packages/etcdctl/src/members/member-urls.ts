@@ -15,3 +15,9 @@ export function directUrls({ clientUrls }: Member, members: readonly Member[]): 
   const own = clientUrls.filter((url) => !isSharedUrl(url, members));
   return own.length > 0 ? own : clientUrls;
 }
+
+/** Returns the host name of a URL or of `host:port`, without the brackets of an IPv6 address. */
+export const hostOf = (address: string): string =>
+  URL.parse(address.includes("://") ? address : `http://${address}`)?.hostname.replace(/^\[|\]$/g, "") ?? address;
+
+export const isLoopback = (url: string): boolean => /^(?:localhost$|127\.|::1$)/.test(hostOf(url));

@@ -11,6 +11,7 @@ import { type Answering, type Survey, titleOf } from "../maintenance/survey.ts";
 import { quorumOf } from "./members.ts";
 import { isOwnServer, METRICS_ADVICE, type MemberMetrics } from "./member-metrics.ts";
 import { checkedUrls } from "./arguments.ts";
+import { toleratesDownVoters } from "./versions.ts";
 
 /** etcd counts a member as connected only after five seconds. */
 const UNHEALTHY_TIMEOUT_MS = 12_000;
@@ -52,7 +53,7 @@ function addressOf(url: string): string {
  * @param needsAllVoters whether etcd adds a member only while all voters are connected; undefined if that is unknown
  * @throws ExitError if the removal would break the quorum, or etcd would refuse the new member
  */
-function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVoters: boolean | undefined): void {
+export function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVoters: boolean | undefined): void {
   const { old, name, urls, isLearner } = replacement;
   const refuse = (text: string): never => {
     throw new ExitError(ERROR, text);
@@ -86,13 +87,9 @@ function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVot
   }
 }
 
-/** By minor version: a patch release that is known to add a member while a minority of the voters is down. */
-const TOLERANT_SINCE: Readonly<Record<number, number>> = { 5: 30, 6: 11 };
-
 /** Returns whether this member refuses a new one unless it is connected to all voters; undefined if that is unknown. */
 async function needsAllVoters(metrics: MemberMetrics, voter: Answering): Promise<boolean | undefined> {
-  const [, minor = 0, patch = 0] = voter.status.version.split(".").map((part) => Number.parseInt(part, 10));
-  if (minor > 6 || patch >= (TOLERANT_SINCE[minor] ?? Number.POSITIVE_INFINITY)) return false;
+  if (toleratesDownVoters(voter.status.version)) return false;
   // This server does not either, whichever version it reports.
   const page = await metrics.read(voter);
   return page && !isOwnServer(page);

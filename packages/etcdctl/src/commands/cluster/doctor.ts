@@ -1,224 +1,143 @@
 // Finds out why a cluster is down, from its hosts. It changes nothing, and ends with one next step.
-import { blankLine, humanBytes, type Report, renderReport, sentence, shellCommand, warning } from "@etcd-ts/cli";
-import { programWords } from "../../contexts/apply.ts";
+import { blankLine, humanBytes, renderReport, sentence, shellCommand, warning } from "@etcd-ts/cli";
 import { ClusterAccess } from "../../hosts/cluster-access.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
+import { freeBytesOn } from "../../hosts/free-space.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
 import { type Machine, requireUnit } from "../../hosts/machine.ts";
-import { editedUnit } from "../../hosts/next-start.ts";
-import { stops } from "../../hosts/obstacles.ts";
-import { freeBytesOn } from "../../hosts/free-space.ts";
-import { lastErrorIn, type Runner } from "../../hosts/runner.ts";
 import type { Outcome, Reached, Session } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
-import { type Facts, nextStep } from "./diagnosis/next-step.ts";
 import type { HostOptions } from "./common/connect.ts";
-import { absentText, examineOutage, isServing, type Outage, type HostState } from "./diagnosis/examine.ts";
-import { hostsTable, type Row, rowOf, stepsReport } from "./diagnosis/report.ts";
-import { obstaclesToRestart } from "./common/preflight.ts";
-import { isPlanOf, readPlans, readRecovery } from "./common/state-files.ts";
+import { bytesToCopy } from "./common/data-copy.ts";
+import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
+import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
+import { examineOutage } from "./diagnosis/examine.ts";
+import { type HostState, isRunning } from "./diagnosis/facts.ts";
+import { doctorCommand, nextStep, type Step, type StepContext, step, stepReport } from "./diagnosis/next-step.ts";
+import { hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
 
-/** etcd allocates one segment of its WAL at each start. */
-const WAL_SEGMENT_BYTES = 64_000_000;
 const USUAL_DATA_DIR = "/var/lib/etcd";
-const LOST_ENTRIES = /tocommit\(\d+\) is out of range/;
-
-interface Cause {
-  readonly text: string;
-  readonly details?: Report;
-  /** What it means for the next step. */
-  readonly effect?: "full" | "blocked" | "exited" | "rolled back" | "not loaded" | undefined;
-}
+/** A smaller difference may be the time that the call has taken. */
+const CLOCK_DIFFERENCE_MS = 60_000;
 
 interface Finding {
   readonly row: Row;
   readonly causes: readonly Cause[];
 }
 
-const causeOf = ({ message, details }: HostError): Cause => ({
-  text: `Error: ${message}.`,
-  details,
-  effect: "blocked",
-});
-
 /** Needs nothing on the host but its shell. */
-async function diskAndLog(
-  { operand: { address }, host }: Reached,
-  runner: Runner,
-  dataDir: string,
-  isRunning: boolean,
-) {
-  const [freeBytes, log] = await Promise.all([freeBytesOn(host, dataDir), isRunning ? "" : runner.lastLog(host)]);
-  const causes: Cause[] = [];
-  if (freeBytes !== undefined && freeBytes < WAL_SEGMENT_BYTES) {
-    const text = `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and etcd needs ${humanBytes(WAL_SEGMENT_BYTES)} to start.`;
-    causes.push({ text, effect: "full" });
-  }
-  const error = lastErrorIn(log);
-  if (error !== undefined)
-    causes.push({
-      text: `etcd on ${address} last exited with: ${error}`,
-      effect: LOST_ENTRIES.test(log) ? "rolled back" : "exited",
-    });
-  return { freeBytes, causes };
-}
-
-async function withoutTools(reached: Reached, unitName: string | undefined, error: HostError): Promise<Finding> {
-  const { operand, host } = reached;
-  const look = async (): Promise<Finding> => {
-    const [unit, kubelet] = await Promise.all([showUnit(host, unitName ?? "etcd"), showUnit(host, "kubelet")]);
-    const runner = !unit.isLoaded && kubelet.isLoaded ? kubeadmRunner(kubelet) : systemdRunner(unit);
-    const { freeBytes, causes } = await diskAndLog(reached, runner, operand.dataDir || USUAL_DATA_DIR, unit.isActive);
-    const state = !unit.isLoaded ? "unknown" : unit.isActive ? "runs" : "stopped";
-    return { row: { host: operand.address, state, freeBytes }, causes: [causeOf(error), ...causes] };
+async function withoutTools({ operand, host }: Reached, unitName: string | undefined): Promise<Finding> {
+  const { address } = operand;
+  const dataDir = operand.dataDir || USUAL_DATA_DIR;
+  const [unit, kubelet] = await Promise.all([showUnit(host, unitName ?? "etcd"), showUnit(host, "kubelet")]);
+  const runner = !unit.isLoaded && kubelet.isLoaded ? kubeadmRunner(kubelet) : systemdRunner(unit);
+  const exits = unit.isActive ? [] : exitCauses(address, await runner.lastLog(host), unit);
+  const state = !unit.isLoaded ? "unknown" : unit.isActive ? "runs" : "stopped";
+  return {
+    row: { host: address, state, freeBytes: await freeBytesOn(host, dataDir) },
+    causes: [...(await fullDisk(host, dataDir)), ...exits],
   };
-  const found = await orHostError(look());
-  return found instanceof HostError
-    ? { row: { host: operand.address, state: "unknown" }, causes: [causeOf(error)] }
-    : found;
 }
 
-/** A host without data has no start to check, because a join or a recovery does that for it. */
-async function obstaclesOf(seen: HostState, { sides }: Outage): Promise<Cause[]> {
-  const { machine, status, unread } = seen;
-  const side = sides.find(({ hosts }) => hosts.includes(seen));
-  if (!side) {
-    // A join keeps whatever is there, such as a member that was set aside.
-    const mayJoin = sides.some(({ hasLeader, hasKeys }) => hasLeader && hasKeys) && !machine.data.isRunning;
-    return unread ? [{ ...causeOf(unread), ...(mayJoin && { effect: undefined }) }] : [];
-  }
-  requireUnit(machine);
+async function examineHost(session: Session, { operand, host }: Reached, unit: string | undefined): Promise<Machine> {
+  const [tools] = await session.provideTools([host]);
+  const machine = await examine(operand, { host, tools: tools! }, unit);
+  if (machine.dataDir === "" && machine.runner.unit.isLoaded) requireUnit(machine);
+  return machine;
+}
 
-  const running = [
-    ...side.hosts.flatMap(
-      (other) => (other !== seen && other.machine.data.isRunning && other.machine.data.member) || [],
-    ),
-    ...side.absent.flatMap(({ member, answers }) => (answers ? member : [])),
+async function warningsOn(host: HostState): Promise<string[]> {
+  const { machine } = host;
+  const { unit, source } = machine.runner;
+  const beforeMs = Date.now();
+  const hostMs = 1000 * Number.parseInt((await machine.host.run(["date", "+%s"])).stdout, 10);
+  const isClockOff = hostMs < beforeMs - CLOCK_DIFFERENCE_MS || hostMs > Date.now() + CLOCK_DIFFERENCE_MS;
+  const timeText = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+/, "");
+
+  const ofUnit = [
+    isRunning(host) && unit.restarts > 0 && `systemd has restarted etcd ${unit.restarts} times. \`journalctl -u ${unit.name}\` says why.`,
+    unit.needsReload && !host.isUnitEdited && "systemd needs a reload, because another unit has changed.",
   ];
-  const peers = running.map(({ name, peerURLs }) => ({ name, peerUrls: [...peerURLs] }));
-  // The release cannot be judged by damaged data.
-  const checked = seen.copy?.problem === "damaged" ? { ...machine, release: undefined } : machine;
-  const obstacles = await obstaclesToRestart(
-    checked,
-    peers,
-    status?.version ?? side.hosts.find(isServing)?.status?.version,
-  );
-  const situation = machine.data.isRunning ? "running" : "stopped";
-  return obstacles.map((each) => ({
-    text: each.text,
-    details: each.details,
-    effect: stops(each, situation) ? "blocked" : undefined,
-  }));
+  return [
+    ...warningsAbout(machine),
+    ...("unit" in source ? ofUnit : []),
+    isClockOff && `the clock says ${timeText(hostMs)}, but this machine's says ${timeText(beforeMs)}.`,
+  ].filter((text) => typeof text === "string");
 }
 
-async function withTools(seen: HostState, outage: Outage): Promise<Finding> {
-  const { machine } = seen;
-  const { host, runner, dataDir, data } = machine;
-  const [obstacles, { freeBytes, causes }] = await Promise.all([
-    orHostError(obstaclesOf(seen, outage)),
-    diskAndLog({ operand: machine, host }, runner, dataDir, data.isRunning),
-  ]);
-  const found = obstacles instanceof HostError ? [causeOf(obstacles)] : obstacles;
-  const [silence] = data.isRunning && !seen.status && found.length === 0 ? (seen.view?.failures ?? []) : [];
-  const silent =
-    silence === undefined ? [] : [{ text: `etcd on ${machine.address} runs, but does not answer at ${silence}` }];
-  const edits = ("unit" in runner.source ? editedUnit(machine) : []).map(
-    ({ text, details }): Cause => ({ text, details, effect: "not loaded" }),
-  );
-  return { row: { ...rowOf(seen, outage.sides), freeBytes }, causes: [...found, ...silent, ...causes, ...edits] };
+/** Returns the hosts that lack the disk space for the copy that a start would make. */
+async function roomForCopies(diagnosis: Diagnosis): Promise<Cause[]> {
+  const found = await onAll(diagnosis.kind === "start" ? diagnosis.toCopy : [], async ({ machine }): Promise<Cause[]> => {
+    const { address, host, dataDir } = machine;
+    const [freeBytes = Number.POSITIVE_INFINITY, bytes] = await Promise.all([freeBytesOn(host, dataDir), bytesToCopy(machine)]);
+    const text = `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}.`;
+    return freeBytes < bytes ? [{ host: address, text, needs: "disk space" }] : [];
+  });
+  return found.flat();
 }
 
-const clusterCauses = ({ sides }: Outage): Cause[] =>
-  sides.flatMap(({ absent, alarms }) => [
-    ...absent.map((each) => ({
-      text: `The member ${absentText([each])} is on none of the examined hosts, and ${isServing(each) ? "serves" : each.answers ? "runs" : "does not answer them, or this machine"}.`,
-    })),
-    ...alarms.map((alarm) => ({ text: `The alarm ${alarm} is raised.` })),
-  ]);
+/** A cause that the operator must fix comes before the step of the diagnosis. */
+function stepFor(diagnosis: Diagnosis, causes: readonly Cause[], context: StepContext): Step {
+  const needing = (needs: Cause["needs"]): string =>
+    [...new Set(causes.filter((cause) => cause.needs === needs).map(({ host }) => host))].join(", ");
+  const next = nextStep(diagnosis, context);
+  if (diagnosis.kind === "unmounted" || (!needing("disk space") && !needing("fix"))) return next;
 
-/** A plan may also be left of a restore that has replaced all members. Only a recovery is safe to repeat then. */
-async function findUnfinished({ hosts, sides }: Outage): Promise<Facts["unfinished"]> {
-  const reached = hosts.map(({ machine }) => machine.host);
-  const [kept] = await readPlans(reached);
-  if (!kept) return undefined;
-  const [restoredId] = kept.plan.anyMachine.restored.split(":");
-  const restored = sides.find(({ id }) => id === restoredId)?.hosts ?? [];
-  const isReplaced = restored.length >= kept.plan.anyMachine.members.length;
-  if (isReplaced && restored.every(isServing)) return undefined;
-
-  const notes = await onAll(reached, readRecovery);
-  if (notes.some((note) => isPlanOf(kept, note?.salvage))) return "recover";
-  return isReplaced ? undefined : "restore";
+  const kind = needing("disk space") ? "make room" : "fix";
+  const first =
+    kind === "make room"
+      ? `Free disk space on ${needing("disk space")}, but delete nothing below \`member\`.`
+      : `Fix the causes that are listed for ${needing("fix")}.`;
+  // Hosts that could not be examined may change the diagnosis.
+  const isComplete = causes.every(({ host, needs }) => !needs || context.outage.hosts.some(({ machine }) => machine.address === host));
+  if (diagnosis.kind !== "start" || !isComplete) return step(kind, `${first} Then run:`, doctorCommand(context));
+  return { kind, parts: [{ text: `${first} Then:` }, ...next.parts] };
 }
 
-export async function diagnoseCluster(session: Session, { operands, unit, invocation }: HostOptions): Promise<Outcome> {
+export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {
+  const { operands, unit, invocation } = options;
   const { reached, unreached } = await session.logIn(operands);
-  const examined = await onAll(reached, async (each) => {
-    const look = async (): Promise<Machine> => {
-      const [tools] = await session.provideTools([each.host]);
-      const machine = await examine(each.operand, { host: each.host, tools: tools! }, unit);
-      if (machine.dataDir === "" && machine.runner.unit.isLoaded) requireUnit(machine);
-      return machine;
-    };
-    return orHostError(look());
-  });
+  const examined = await onAll(reached, (each) => orHostError(examineHost(session, each, unit)));
   const machines = examined.flatMap((each) => (each instanceof HostError ? [] : each));
-  const outage = await examineOutage(session, { machines, access: await ClusterAccess.open(session, machines) });
+  const failed = reached.flatMap((each, i) => (examined[i] instanceof HostError ? { ...each, error: examined[i] } : []));
 
-  const findings = await onAll(operands, async (operand): Promise<Finding> => {
-    const failure = unreached.find((each) => each.operand === operand)?.error;
-    if (failure)
-      return {
-        row: { host: operand.address, state: "unreachable" },
-        causes: [{ text: `Error: ${failure.message}.`, details: failure.details }],
-      };
-    const at = reached.findIndex((each) => each.operand === operand);
-    const seen = outage.hosts.find(({ machine }) => machine === examined[at]);
-    return seen ? withTools(seen, outage) : withoutTools(reached[at]!, unit, examined[at] as HostError);
-  });
-  const having = (effect: Cause["effect"]): string[] =>
-    findings.filter(({ causes }) => causes.some((cause) => cause.effect === effect)).map(({ row }) => row.host);
-  const unfinished = await orHostError(findUnfinished(outage));
-  const next = nextStep({
-    ...outage,
-    operands,
-    unreached: unreached.map(({ operand }) => operand),
-    full: having("full"),
-    blocked: having("blocked"),
-    exited: having("exited"),
-    rolledBack: having("rolled back"),
-    notLoaded: having("not loaded"),
-    unfinished: unfinished instanceof HostError ? undefined : unfinished,
-    invocation,
-    etcdctl: (...args) => [...programWords(session.context), ...args],
-  });
+  const access = await ClusterAccess.open(session, machines);
+  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
+  const diagnosis = diagnose(outage);
+  if (["alarm", "remove", "new address"].includes(diagnosis.kind)) await access.chooseRoute();
 
+  const findingOf = async ({ address }: (typeof operands)[number]): Promise<Finding> => {
+    const host = outage.hosts.find(({ machine }) => machine.address === address);
+    if (host) return { row: { ...rowOf(host, outage), freeBytes: await freeBytesOn(host.machine.host, host.machine.dataDir) }, causes: [] };
+    const without = failed.find(({ operand }) => operand.address === address);
+    const { error } = without ?? unreached.find(({ operand }) => operand.address === address)!;
+    if (!without) return { row: { host: address, state: "unreachable" }, causes: [{ ...causeOf(address, error), needs: undefined }] };
+    const found = await orHostError(withoutTools(without, unit));
+    const { row, causes }: Finding = found instanceof HostError ? { row: { host: address, state: "unknown" }, causes: [] } : found;
+    return { row, causes: [causeOf(address, error), ...causes] };
+  };
+  const findings = await onAll(operands, findingOf);
   const rows = findings.map(({ row }) => row);
-  const causes = [
-    ...findings.flatMap((each) => each.causes),
-    ...clusterCauses(outage),
-    ...(unfinished instanceof HostError ? [causeOf(unfinished)] : []),
-  ];
-  const warnings = machines.flatMap((machine) =>
-    warningsAbout(machine).map((text) => `on ${machine.address}, ${text}`),
-  );
-  const isEmpty = outage.sides[0]?.hasKeys === false;
-  const notes = [
-    ...warnings,
-    ...(isEmpty ? ["the cluster has never had a key. If you expect some, etcd has started on empty disks."] : []),
+  const all = [...findings.flatMap((each) => each.causes), ...(await findCauses(outage)), ...(await roomForCopies(diagnosis))];
+  const next = stepFor(diagnosis, all, { operands, invocation, outage, access });
+  const causes = withoutRepetitions(all);
+
+  const ofHosts = await onAll(outage.hosts, async (host) => (await warningsOn(host)).map((text) => ({ text, host: host.machine.address })));
+  const warnings = [
+    ...[...Map.groupBy(ofHosts.flat(), ({ text }) => text)].map(([text, same]) => `on ${same.map(({ host }) => host).join(", ")}, ${text}`),
+    ...(outage.clusters[0]?.hasKeys === false ? ["the cluster has never had a key. If you expect some, etcd has started on empty disks."] : []),
   ];
   return {
     isFailure: next.kind !== "none",
     text: [
       hostsTable(rows),
-      causes.length + notes.length > 0 && blankLine,
+      causes.length + warnings.length > 0 && blankLine,
       causes.map(({ text, details }) => [sentence(text, { lead: "- " }), details]),
-      notes.map((text) => warning(text)),
+      warnings.map((text) => warning(text)),
       blankLine,
-      stepsReport(next.parts),
-      next.details,
+      stepReport(next),
     ],
     json: {
       hosts: rows.map(({ host, member, state, release, revision, data, freeBytes }) => ({
@@ -231,11 +150,11 @@ export async function diagnoseCluster(session: Session, { operands, unit, invoca
         freeBytes,
       })),
       causes: causes.map(({ text, details }) => renderReport({}, [sentence(text), details]).trimEnd()),
-      warnings: notes,
+      warnings,
       next: {
         kind: next.kind,
-        text: renderReport({}, [stepsReport(next.parts), next.details]).trimEnd(),
-        commands: next.parts.flatMap(({ command }) => (command ? shellCommand(command) : [])),
+        text: renderReport({}, stepReport(next)).trimEnd(),
+        commands: next.parts.flatMap(({ command = [] }) => (typeof command === "string" || command.length === 0 ? command : shellCommand(command))),
       },
     },
   };

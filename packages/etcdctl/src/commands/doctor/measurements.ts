@@ -3,6 +3,7 @@ import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
 import { durationsSince, type Metrics, slowestSeconds } from "../../members/metrics.ts";
 import { limitOf, QUOTA_METRIC, quotaOf as reportedQuota } from "../../members/quota.ts";
+import type { Difference } from "../../members/hashes.ts";
 
 export interface Examination {
   readonly members: readonly MemberMeasurements[];
@@ -49,15 +50,6 @@ export interface Side {
   readonly members: readonly string[] | undefined;
   readonly revision: number | undefined;
   readonly keys: number | undefined;
-}
-
-/** Two members whose data is proved to differ. */
-export interface Difference {
-  /** Names need not be unique. */
-  readonly ids: readonly [bigint, bigint];
-  readonly by: "revision" | "hash";
-  /** The values that prove it, as a part of a sentence. */
-  readonly evidence: string;
 }
 
 export interface MemberMeasurements {

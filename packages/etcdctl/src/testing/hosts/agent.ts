@@ -8,17 +8,29 @@ import { parseMemberKey } from "../../hosts/patroni.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";
 import type { FakeCluster } from "./cluster.ts";
 import { type FakeHost, type History, recordOf } from "./host.ts";
+import { pairsOf } from "../../members/hashes.ts";
 
 export interface Place {
   readonly cluster: FakeCluster;
   /** Undefined on the operator's machine. */
   readonly host: FakeHost | undefined;
   readonly endpoints: readonly string[];
+  readonly hasLogin: boolean;
 }
+
+export const NO_ANSWER: View = {
+  members: [],
+  clusterId: "",
+  leader: undefined,
+  alarms: [],
+  foreignMembers: [],
+  failures: [],
+  isReachable: false,
+};
 
 const answering = (cluster: FakeCluster, urls: readonly string[]): FakeHost[] =>
   [...cluster.hosts.values()].filter(
-    ({ clientUrl = "", login }) => urls.includes(clientUrl) && login !== "unreachable",
+    ({ clientUrl = "", login, isSilent }) => urls.includes(clientUrl) && login !== "unreachable" && !isSilent,
   );
 
 /** Returns the cluster that most of the endpoints belong to. */
@@ -34,6 +46,8 @@ function view(place: Place, { more = [], apart }: Request<"view">): View {
   const endpoints = [...place.endpoints, ...more];
   const told = answering(cluster, endpoints);
   const history = historyAt({ ...place, endpoints }, apart);
+  if (cluster.needsLogin && !place.hasLogin && history)
+    return { ...NO_ANSWER, isReachable: true, isLoginRefused: true };
   const running = history ? cluster.running(history) : [];
   const leader = history && cluster.leaderOf(history);
 
@@ -79,7 +93,7 @@ function settingsOf(host: FakeHost, source: SettingsSource): SettingsAnswer | nu
     return { ...host.settingsOf(flags, `the unit ${name}`), isEtcd: true, ...(name === "etcd" && host.moreSettings) };
   }
   if (!host.containers || !host.hasManifests) return null;
-  if (source.manifest !== ETCD_MANIFEST) return host.settingsOf({}, source.manifest);
+  if (source.manifest !== ETCD_MANIFEST) return host.settingsOf(host.apiServerFlags, source.manifest);
   const pod = { program: `registry/etcd:${host.version}`, hostPaths: [host.flags["data-dir"] ?? ""] };
   return { ...host.settingsOf(host.flags, source.manifest), ...pod, ...host.moreSettings };
 }
@@ -90,7 +104,7 @@ function leading(place: Place, { endpoints }: { readonly endpoints: readonly str
   return history;
 }
 
-type Handlers = {
+export type Handlers = {
   readonly [Verb in keyof Verbs]: (place: Place & { host: FakeHost }, request: Request<Verb>) => Answer<Verb>;
 };
 
@@ -99,6 +113,13 @@ export const VERBS: Handlers = {
   settings: ({ host }, sources) => sources.map((source) => settingsOf(host, source)),
   yaml: ({ host }, { file }) => JSON.parse(host.files.get(file) ?? "null"),
   clientUrls: () => [],
+  missingMounts: ({ host }) => host.missingMounts,
+  areOwnUrls: ({ host }, { urls }) => urls.map((url) => new URL(url).hostname === host.address),
+
+  differentHashes: ({ cluster }, { members }) =>
+    pairsOf(members.map(({ id, endpoint }) => ({ id, hash: answering(cluster, [endpoint])[0]?.data?.hash })))
+      .filter(([a, b]) => a.hash !== b.hash)
+      .map((pair) => pair.map(({ id }) => id)),
 
   patroniMembers({ cluster: { memberKeys, patroniSearch } }) {
     if (patroniSearch === "times out") throw new Error("context deadline exceeded");
@@ -136,7 +157,7 @@ export const VERBS: Handlers = {
       return other?.process &&
         port === "2380" &&
         other.login !== "unreachable" &&
-        (!host || cluster.areLinked(host, other))
+        (host ? cluster.areLinked(host, other) : !cluster.isOutOfReach)
         ? null
         : "connection refused";
     }),

@@ -2,15 +2,24 @@
 import { buffer, text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
-import { COMPARE_ARGUMENT } from "@etcd-ts/cli";
-import type { ExecuteOptions, Result } from "../../hosts/execute.ts";
+import { COMPARE_ARGUMENT, type ComparisonAnswer } from "@etcd-ts/cli";
+import type { ExecuteOptions, Input, Result } from "../../hosts/execute.ts";
 import { type Launcher, LoginError, type Network, UnreachableHostError } from "../../hosts/network.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { etcdctl, type Outcome } from "../harness.ts";
 import { DATA_DIR, FakeHost, type History, recordOf } from "./host.ts";
-import { runProgram } from "./programs.ts";
+import { runProgram, startUnit } from "./programs.ts";
 import { compare } from "./comparison.ts";
-import { runEtcdctl, success } from "./tools.ts";
+import { doctor, failure, runEtcdctl, runEtcdutl, success } from "./tools.ts";
+import { type Handlers, type Place, VERBS } from "./agent.ts";
+
+const textOf = async (input: Input): Promise<string> =>
+  Array.isArray(input) ? input.join("") : text(Readable.from(input));
+
+interface RunOptions {
+  readonly answer?: string;
+  readonly env?: Readonly<Record<string, string>>;
+}
 
 export class FakeCluster implements Network {
   readonly hosts = new Map<string, FakeHost>();
@@ -25,6 +34,9 @@ export class FakeCluster implements Network {
   patroniSearch: "works" | "times out" | "refused" = "works";
   /** Answers of this machine fail, so that the commands must ask from a host. */
   isOutOfReach = false;
+  /** The members tell their status only to a user. */
+  needsLogin = false;
+  readonly verbs: Handlers = VERBS;
   nowMs = 0;
   #interruption = new AbortController();
 
@@ -42,10 +54,25 @@ export class FakeCluster implements Network {
   }
 
   /** Runs `etcdctl cluster`. The operator names all first members as endpoints, and answers yes. */
-  async run(line: string | readonly string[], { answer = "y", env = {} } = {}): Promise<Outcome> {
+  run(line: string | readonly string[], options: RunOptions = {}): Promise<Outcome> {
+    return this.#etcdctl(["cluster", ...(typeof line === "string" ? line.split(" ") : line)], options);
+  }
+
+  /** Runs a cluster command as it was printed. */
+  paste(line: string, options: RunOptions = {}): Promise<Outcome> {
+    const words = line.trim().split(" ");
+    const at = words.indexOf("etcdctl");
+    const unset = words.slice(0, at).filter((word) => word.startsWith("ETCDCTL_"));
+    return this.#etcdctl(words.slice(at + 1), {
+      ...options,
+      env: { ...options.env, ...Object.fromEntries(unset.map((name) => [name, ""])) },
+    });
+  }
+
+  #etcdctl(words: readonly string[], { answer = "y", env = {} }: RunOptions): Promise<Outcome> {
     this.#interruption = new AbortController();
     const ETCDCTL_ENDPOINTS = [...this.hosts.keys()].map((name) => `http://${name}:2379`).join();
-    return etcdctl(["cluster", ...(typeof line === "string" ? line.split(" ") : line)], {
+    return etcdctl(words, {
       network: this,
       env: { ETCDCTL_ENDPOINTS, ...env },
       stdin: `${answer}\n`,
@@ -91,6 +118,39 @@ export class FakeCluster implements Network {
     for (const address of addresses) this.host(address).process = undefined;
   }
 
+  /** Ends etcd, as its unit does. */
+  stop({ address }: FakeHost): void {
+    this.kill(address);
+  }
+
+  /** Starts the units that are enabled and not blocked. */
+  reboot(address: string): void {
+    const host = this.host(address);
+    this.kill(address);
+    startUnit({ cluster: this, host }, "etcd");
+  }
+
+  copyData(host: FakeHost, copy: string): void {
+    if (host.data) host.disks.set(copy, { ...host.data });
+    this.happen(`copy ${host.address}`);
+  }
+
+  etcdutl(host: FakeHost, args: readonly string[]): Result {
+    return runEtcdutl(this, host, args);
+  }
+
+  compare(traces: string): ComparisonAnswer {
+    return compare(this, traces);
+  }
+
+  doctor(place: Place, restored: string): Result {
+    return doctor(place, restored);
+  }
+
+  saveSnapshot({ host }: Place): Result {
+    return success(`a snapshot that ${host?.address ?? "the operator"} has fetched`);
+  }
+
   /** Returns the hosts on which members of this cluster run. */
   running(history: History): FakeHost[] {
     return [...this.hosts.values()].filter(
@@ -117,10 +177,14 @@ export class FakeCluster implements Network {
 
   readonly here: Launcher = async (words, { env = {}, input = [], output, signal } = {}) => {
     signal?.throwIfAborted();
-    output?.end();
-    if (words[1] === COMPARE_ARGUMENT) return success(JSON.stringify(compare(this, await text(Readable.from(input)))));
-    if (this.isOutOfReach) return { code: 1, stdout: "", stderr: "Error: open ca.crt: permission denied" };
-    return runEtcdctl(this, undefined, [`--endpoints=${env["ETCDCTL_ENDPOINTS"]}`, ...words.slice(1)]);
+    if (words[1] === COMPARE_ARGUMENT) return success(JSON.stringify(this.compare(await textOf(input))));
+    const caller = { cluster: this, host: undefined, hasLogin: Boolean(env["ETCDCTL_USER"]) };
+    const result =
+      this.isOutOfReach && !words.includes("dial")
+        ? failure("Error: open ca.crt: permission denied")
+        : runEtcdctl(caller, [`--endpoints=${env["ETCDCTL_ENDPOINTS"]}`, ...words.slice(1)]);
+    output?.end(result.stdout);
+    return result;
   };
 
   async logIn(address: string): Promise<Launcher> {

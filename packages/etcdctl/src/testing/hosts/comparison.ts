@@ -1,10 +1,10 @@
 // `inspect` and `salvage`, for hosts in memory.
-import type { ComparedCluster, ComparisonAnswer, SalvageAnswer } from "@etcd-ts/cli";
+import type { ComparedCluster, ComparedCopy, ComparisonAnswer, SalvageAnswer } from "@etcd-ts/cli";
 import type { FakeCluster } from "./cluster.ts";
 import type { Data, FakeHost } from "./host.ts";
 
 /** The real one finds damage only in a stopped member. */
-function problemOf({ data, process }: FakeHost): string | undefined {
+function problemOf({ data, process }: FakeHost): ComparedCopy["problem"] {
   if (data?.defect === "damaged" && !process) return "damaged";
   return data?.history.members.some(({ id, isLearner }) => isLearner && id === data.memberId) ? "learner" : undefined;
 }
@@ -24,13 +24,21 @@ export function compare(cluster: FakeCluster, traces: string): ComparisonAnswer 
         source: source?.at ?? 0,
         base: source?.problem === "damaged" && intact[0] ? { copy: intact[0].at, database: "/db" } : undefined,
         hasKeys: source?.data.revision !== 1,
-        hasQuorum: 2 * intact.length > members.filter(({ isLearner }) => !isLearner).length,
         members: members.map(({ peerUrls, clientUrls, ...rest }) => ({
           ...rest,
           peerURLs: peerUrls,
           clientURLs: clientUrls,
         })),
-        copies: copies.map(({ at, problem, sizeBytes }) => ({ at, problem, sizeBytes })),
+        copies: copies.map(({ at, problem, sizeBytes, data }) => ({
+          at,
+          problem,
+          sizeBytes,
+          isUnproven: data.isUnproven === true,
+          lastTerm: data.hasServed ? 2 : 1,
+          lastIndex: data.revision ?? 0,
+          alarms: data.history.alarms,
+          isAuthEnabled: cluster.needsLogin,
+        })),
       };
     },
   );

@@ -3,6 +3,7 @@ import type { EncryptionGroup } from "@etcd-ts/cli";
 import type { MemberProcess } from "../../agent/processes.ts";
 import type { MemberRecord } from "../../agent/view.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";
+import type { MissingMount } from "../../agent/mounts.ts";
 
 export const DATA_DIR = "/var/lib/etcd";
 
@@ -25,6 +26,10 @@ export interface Data {
   hasServed: boolean;
   /** What `salvage` finds. Damage keeps etcd from starting. */
   defect?: "damaged" | "killed" | "v2";
+  /** Of its keys, if that differs from the usual one. */
+  hash?: number;
+  /** Nothing links its history to that of the others. */
+  isUnproven?: boolean;
   /** The snapshot from which it was restored. */
   readonly origin?: string | undefined;
 }
@@ -51,6 +56,7 @@ export class FakeHost {
   readonly sessions = { open: 0, max: 0 };
   readonly files = new Map<string, string>();
   system: string | undefined;
+  missingMounts: MissingMount[] = [];
   freeKb = 10_000_000;
   bootId = "first";
   lock: { readonly lose: () => void } | undefined;
@@ -63,6 +69,7 @@ export class FakeHost {
   containers: Set<string> | undefined;
   hasManifests = true;
   isApiServerReady = true;
+  apiServerFlags: Flags = {};
   encryption: EncryptionGroup[] = [];
 
   /** The settings on its disk. */
@@ -77,7 +84,12 @@ export class FakeHost {
   stubborn: string | undefined;
   /** Its etcd exits at each start, with this line. */
   exitsWith: string | undefined;
+  /** What its etcd has logged since its last start. */
+  journal = "";
   isLagging = false;
+  /** Its etcd runs, but answers no client. */
+  isSilent = false;
+  clockAheadMs = 0;
   /** The hosts with which it has no connection. */
   readonly cutFrom = new Set<string>();
 
@@ -103,6 +115,12 @@ export class FakeHost {
 
   unit(name: string): Flags {
     return this.units.getOrInsert(name, {});
+  }
+
+  /** Returns whether a drop-in keeps this unit from starting. */
+  isBlocked(name: string): boolean {
+    const dropIn = this.files.get(`/etc/systemd/system/${name}.service.d/etcd-ts-blocked.conf`) ?? "";
+    return this.files.has(/^AssertPathExists=!(.*)/m.exec(dropIn)?.[1] ?? "");
   }
 
   isActive(name: string): boolean {

@@ -6,13 +6,14 @@ import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli";
 import type { Result } from "../../hosts/execute.ts";
 import type { FakeCluster } from "./cluster.ts";
 import type { FakeHost } from "./host.ts";
-import { failure, runEtcdctl, runEtcdutl, success } from "./tools.ts";
+import { failure, runEtcdctl, success } from "./tools.ts";
 
 export interface Call {
   readonly cluster: FakeCluster;
   readonly host: FakeHost;
   /** Returns the whole input. */
   read(): Promise<Buffer>;
+  readonly hasLogin?: boolean;
   readonly write: ((stdout: string) => void) | undefined;
 }
 
@@ -21,7 +22,7 @@ type Program = (call: Call, args: string[]) => Result | Promise<Result>;
 const succeedsIf = (condition: boolean): Result => (condition ? success() : failure());
 
 function stopEtcd({ cluster, host }: Call): void {
-  if (host.process && host.stubborn !== "etcd") cluster.kill(host.address);
+  if (host.process && host.stubborn !== "etcd") cluster.stop(host);
 }
 
 function stopUnit(call: Call, name: string): void {
@@ -34,8 +35,8 @@ function stopUnit(call: Call, name: string): void {
   cluster.happen(`stop ${name} on ${host.address}`);
 }
 
-function startUnit({ cluster, host }: Call, name: string): void {
-  if (host.isActive(name)) return;
+export function startUnit({ cluster, host }: Pick<Call, "cluster" | "host">, name: string): void {
+  if (host.isActive(name) || host.isBlocked(name)) return;
   if (name !== "etcd") host.unit(name)["ActiveState"] = "active";
   if (name === "kubelet") host.containers?.add("kube-apiserver");
   if (/^(?:etcd|kubelet)$/.test(name) && !host.process) cluster.launch(host);
@@ -119,13 +120,40 @@ function remove({ host }: Call, files: readonly string[]): Result {
   return success();
 }
 
+function reloaded(call: Call, result: Result): Result {
+  void systemctl(call, ["daemon-reload"]);
+  return result;
+}
+
 /** Shell programs, by a part of their text. */
 const SCRIPTS: Readonly<Record<string, Program>> = {
   "etcd-ts-lock-held": holdLock,
+  "recovery*.json": ({ host }) =>
+    success(
+      [...host.files]
+        .flatMap(([file, text]) => (/\/recovery.*\.json$/.test(file) ? `${file}\n${text}\n` : []))
+        .join(""),
+    ),
+  'printf %s "$2" >"$1"': (call, [file = "", content = ""]) => reloaded(call, store(call, file, content)),
+  'rmdir "${1%/*}"': (call, [file = ""]) =>
+    call.host.files.has(file) ? reloaded(call, remove(call, [file])) : success(),
+  'ln -f "$1" "$2"': (call, [from = "", to = ""]) => {
+    const content = call.host.files.get(from);
+    return content === undefined ? failure() : store(call, to, content);
+  },
+  "-cnewer": ({ host }) => success(host.unitEdit ? "/etc/systemd/system/etcd.service" : ""),
+  "member.replaced-partial": ({ cluster, host }, [, , copy = ""]) => {
+    cluster.copyData(host, copy);
+    return success();
+  },
+  'export "$l': (call, args) => runProgram({ ...call, hasLogin: true }, args),
   "etcd-ts-exit-code": runOperatorCommand,
   "df -Pk": ({ host }) => success(`disk 0 0 ${host.freeKb}`),
   'cat >"$1"': async (call, [file = ""]) => store(call, file, String(await call.read())),
-  '"$@" >"$file"': (call, [file = ""]) => store(call, file, "snapshot"),
+  '"$@" >"$file"': async (call, [file = "", program = "", ...args]) => {
+    const saved = program === "cat" ? success(String(await call.read())) : await runProgram(call, [program, ...args]);
+    return saved.code === 0 ? store(call, file, saved.stdout) : saved;
+  },
   '>"$1.new"': (call, [file = "", , content = ""]) => store(call, file, content),
   'rm -f "$1"': (call, [file = ""]) => remove(call, [file]),
   "BEGIN CERTIFICATE": ({ host }, [file = ""]) => success(host.files.get(file)),
@@ -139,13 +167,13 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   systemctl,
   crictl,
   kubectl,
-  "etcdctl-ts": ({ cluster, host }, args) => runEtcdctl(cluster, host, args),
+  "etcdctl-ts": ({ cluster, host, hasLogin = false }, args) => runEtcdctl({ cluster, host, hasLogin }, args),
   async "etcdutl-ts"(call, args) {
     const { cluster, host } = call;
     const [command, file = ""] = args;
     if (command === RECEIVE_ARGUMENT) return store(call, file, String(zstdDecompressSync(await call.read())));
     if (command === SHA256_ARGUMENT) return success(hash("sha256", host.files.get(file) ?? ""));
-    return host.system ? failure() : runEtcdutl(cluster, host, args);
+    return host.system ? failure() : cluster.etcdutl(host, args);
   },
   etcdutl: () => failure(),
   "/usr/bin/etcd": ({ host }) => success(`etcd Version: ${host.version}\n`),
@@ -167,9 +195,12 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   realpath: (_, args) => success(args.slice(2).join("\n")),
   test: ({ host }, args) => succeedsIf(args.some((word) => host.files.has(word))),
   uname: ({ host }) => success(host.system ?? `${os.type()} ${os.machine()}`),
-  date: () => success(String(Math.floor(Date.now() / 1000))),
-  journalctl: ({ host }) => success(host.exitsWith),
+  date: ({ host }) => success(String(Math.floor((Date.now() + host.clockAheadMs) / 1000))),
+  journalctl: ({ host }) => success(host.exitsWith ?? host.journal),
   pg_controldata: ({ host }) => success(host.files.get("/pg/control")),
+  du: () => success("1000\tsnap\n1000\twal\n"),
+  find: ({ host }) => success(host.files.get("owned by root")),
+  printenv: () => failure(),
   tail: () => success(),
   true: () => success(),
 };

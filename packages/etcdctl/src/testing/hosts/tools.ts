@@ -15,7 +15,7 @@ import { flagsOf, peersIn } from "../../members/etcd-flags.ts";
 import { COPY } from "../../commands/cluster/common/state-files.ts";
 import { AGENT } from "../../agent/ask.ts";
 import type { Result } from "../../hosts/execute.ts";
-import { historyAt, type Place, VERBS } from "./agent.ts";
+import { historyAt, type Place } from "./agent.ts";
 import type { FakeCluster } from "./cluster.ts";
 import { salvage } from "./comparison.ts";
 import { type Data, type FakeHost, type History, recordOf } from "./host.ts";
@@ -24,9 +24,9 @@ export const SNAPSHOT_REVISION = 50;
 
 export const success = (stdout = ""): Result => ({ code: 0, stdout, stderr: "" });
 export const failure = (stderr = ""): Result => ({ code: 1, stdout: "", stderr });
-const answer = <T>(value: T): Result => success(JSON.stringify(value));
+export const answer = <T>(value: T): Result => success(JSON.stringify(value));
 
-function flagIn(args: readonly string[], name: string): string {
+export function flagIn(args: readonly string[], name: string): string {
   const flags = args.filter((word) => word.startsWith("--") || args[args.indexOf(word) - 1] === `--${name}`);
   return new Map(flagsOf(flags)).get(name) ?? "";
 }
@@ -37,21 +37,22 @@ function memberKeys({ memberKeys: keys }: FakeCluster): Result {
   return answer({ kvs: [...keys.keys()].map((key) => ({ key: encoded(key), value })) });
 }
 
-function doctor(place: Place, restored: string): Result {
+export function doctor(place: Place, restored: string): Result {
   const history = historyAt(place);
   const isWhole = history && place.cluster.running(history).length === history.members.length;
   const verdict = history?.restored === restored ? "restored" : "not restored";
   return answer({ restoreVerdict: isWhole ? verdict : "not known yet", findings: [], members: [] });
 }
 
-export function runEtcdctl(cluster: FakeCluster, host: FakeHost | undefined, args: readonly string[]): Result {
+export function runEtcdctl(caller: Omit<Place, "endpoints">, args: readonly string[]): Result {
+  const { cluster } = caller;
   const [command, verb = "", request = ""] = args.filter((word) => !word.startsWith("--"));
-  const place = { cluster, host, endpoints: flagIn(args, "endpoints").split(",") };
-  if (command === "doctor") return doctor(place, flagIn(args, "restored"));
-  if (command === "snapshot") return success();
+  const place = { ...caller, endpoints: flagIn(args, "endpoints").split(",") };
+  if (command === "doctor") return cluster.doctor(place, flagIn(args, "restored"));
+  if (command === "snapshot") return cluster.saveSnapshot(place);
   if (command !== AGENT) throw new Error(`etcdctl has no command ${command}`);
   try {
-    return answer({ answer: Reflect.get(VERBS, verb)(place, JSON.parse(request)) });
+    return answer({ answer: Reflect.get(cluster.verbs, verb)(place, JSON.parse(request)) });
   } catch (error) {
     return answer({ error: (error as Error).message });
   }
@@ -128,7 +129,11 @@ export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly 
   if (second === "stopped")
     return answer<StoppedAnswer>({ isStopped: host.process?.dataDir !== dataDir, release: OWN_VERSION });
   if (second === "member") return answer(memberIn(host, dataDir));
-  if (second === "encryption") return answer({ groups: host.encryption });
+  if (second === "encryption") {
+    const lacksKey = host.files.get(flagIn(args, "encryption-config")) === "lacks a key";
+    const group = { key: "aescbc:v1:old", state: "missing key", secrets: 1, otherObjects: 0, unreadable: ["/s"] };
+    return answer({ groups: lacksKey ? [group] : host.encryption });
+  }
   if (second === "restore") return restore(cluster, host, dataDir, args);
   if (command === TRACE_ARGUMENT) return success(host.disks.has(second) ? host.address : "");
   if (command === "salvage") return answer(salvage(host, flagIn(args, "output"), flagIn(args, "database")));

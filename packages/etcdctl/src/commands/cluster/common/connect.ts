@@ -8,6 +8,7 @@ import type { Session, Unreached } from "../../../hosts/session.ts";
 import type { Host } from "../../../hosts/network.ts";
 import type { Invocation } from "./invocation.ts";
 import type { StoppedUnits } from "./state-files.ts";
+import { requireMounted } from "../../../hosts/mounts.ts";
 
 export interface HostOptions {
   readonly operands: readonly Operand[];
@@ -46,6 +47,7 @@ export async function connectHosts(
   });
   const machines = steps.requireHosts?.(examined, unreached) ?? examined;
   for (const machine of machines) requireUnit(machine);
+  await requireMounted(machines);
 
   const access = await ClusterAccess.open(session, machines);
   if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await access.chooseRoute();

@@ -24,11 +24,15 @@ export interface Changes {
   readonly dataDir?: string;
   /** Each has the form `--NAME` or `--NAME=VALUE`. */
   readonly flags?: readonly string[];
+  readonly globalFlags?: readonly string[];
+  readonly endpoints?: readonly string[];
   /** Added to those after `--`. */
   readonly restoreFlags?: readonly string[];
 }
 
 const nameOf = (flag: string): string => flag.replace(/^--([^=]*).*/s, "$1");
+
+const isAmong = (flag: string, flags: readonly string[]): boolean => flags.map(nameOf).includes(nameOf(flag));
 
 /** A list is read as CSV. */
 const listItem = (text: string): string => (/[",]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
@@ -53,13 +57,12 @@ export class Invocation {
     } = changes;
     const { flags: values } = this.#context;
     const isRepeated = (flag: string): boolean =>
-      !flags.some((given) => nameOf(given) === nameOf(flag)) &&
+      !isAmong(flag, flags) &&
       (nameOf(flag) !== "from" || hosts.some(({ address }) => address === values.string("from")));
     const restoreFlags = command === "restore" ? [...(typed.restoreFlags ?? []), ...(changes.restoreFlags ?? [])] : [];
 
     return [
-      "etcdctl",
-      ...flagsToRepeat(this.#context).filter(isRepeated),
+      ...this.#program(changes),
       "cluster",
       command,
       ...this.#flagsFor(command).filter(isRepeated),
@@ -68,6 +71,31 @@ export class Invocation {
       ...(dataDir === "" ? [] : [dataDir]),
       ...hosts.map(({ text }) => (changes.dataDir === undefined ? text : text.replace(/:\/.*/s, ""))),
       ...(restoreFlags.length > 0 ? ["--", ...restoreFlags] : []),
+    ];
+  }
+
+  /** Returns the words of another command of etcdctl. */
+  etcdctl(args: readonly string[], endpoints?: readonly string[]): string[] {
+    return [...this.#program(endpoints ? { endpoints } : {}), ...args];
+  }
+
+  #program({ globalFlags = [], endpoints }: Changes): string[] {
+    const { io, savedContext } = this.#context;
+    const saved = savedContext();
+    // Only a context that is typed sends its login to endpoints that it does not list.
+    const route = endpoints ? [...(saved ? [`--context=${saved.name}`] : []), `--endpoints=${endpoints}`] : [];
+    const given = [...route, ...globalFlags];
+    const replaced = [...given, ...(endpoints ? ["--discovery-srv"] : [])];
+    // It is an error to set both a flag and its variable.
+    const variables = given
+      .filter((flag) => nameOf(flag) !== "context")
+      .map((flag) => `ETCDCTL_${nameOf(flag).toUpperCase()}`);
+    const unset = variables.flatMap((name) => (io.env[name] ? ["-u", name] : []));
+    return [
+      ...(unset.length > 0 ? ["env", ...unset] : []),
+      "etcdctl",
+      ...flagsToRepeat(this.#context).filter((flag) => !isAmong(flag, replaced)),
+      ...given,
     ];
   }
 

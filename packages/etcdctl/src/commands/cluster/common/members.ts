@@ -1,12 +1,12 @@
 // Which member a host has.
-import { commandLine, type Report } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { HostError } from "../../../hosts/steps.ts";
 
 export const idOf = ({ data }: Pick<Machine, "data">): string => data.member?.id ?? "";
 
-export const memberOf = (view: View, machine: Machine): MemberView | undefined =>
+export const memberOf = (view: View, machine: Pick<Machine, "data">): MemberView | undefined =>
   view.members.find(({ id }) => id === idOf(machine));
 
 export const endpointErrors = ({ failures }: View): Report => failures.map((line) => commandLine(line));
@@ -31,4 +31,11 @@ export function identityOf({
 
   const cause = isKnown ? "its settings lack initial-advertise-peer-urls" : settings.doubt;
   throw new HostError(`the name or the peer URL of the member on ${address} is unknown, because ${cause}`);
+}
+
+/** @throws HostError if the members tell their state only to a user, and none is given, or a wrong one */
+export function requireLogin(view: View): void {
+  if (!view.isLoginRefused) return;
+  const advice = sentence("Authentication is on. Repeat this command with --user root, and check the password.");
+  throw new HostError("etcd has refused the login", endpointErrors(view), advice);
 }

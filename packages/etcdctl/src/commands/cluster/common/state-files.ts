@@ -26,7 +26,6 @@ import type { HostWithTools } from "../../../hosts/tools.ts";
 export const WORK = "/var/lib/etcd-restore";
 export const COPY = `${WORK}/snapshot`;
 export const PLAN = `${WORK}/plan.json`;
-export const RECOVERY = `${WORK}/recovery.json`;
 const PIECE_BYTES = 2 ** 20;
 
 export interface Snapshot {
@@ -53,32 +52,6 @@ export interface SavedPlan {
   /** A repeated run would find them stopped, and take that for their usual state. */
   readonly units: readonly StoppedUnits[];
 }
-
-/** What a recovery has done before its restore, which then keeps a plan as any other does. */
-export interface Recovery {
-  /** `ran`: those to start again if nothing is restored. */
-  readonly units: readonly (StoppedUnits & { readonly ran: readonly string[] })[];
-  readonly salvage?: {
-    readonly snapshot: Snapshot;
-    /** For the restore, and the members that they name. */
-    readonly flags: readonly string[];
-    readonly names: readonly string[];
-    /** The host, and the revision of its data. */
-    readonly source: string;
-    readonly revision: number;
-    /** The lost cluster, and the revision that each member had when it was stopped. */
-    readonly clusterId: string | undefined;
-    readonly revisions: Readonly<Record<string, number | undefined>>;
-    readonly leftOut: readonly string[];
-    readonly loss: string | undefined;
-  };
-}
-
-export type Salvage = NonNullable<Recovery["salvage"]>;
-
-/** Returns whether the plan is that of the recovery, and not of a `cluster restore`. */
-export const isPlanOf = ({ key }: SavedPlan, salvage: Salvage | undefined): boolean =>
-  salvage !== undefined && key.includes(salvage.snapshot.sha256);
 
 export async function readSnapshot(file: string): Promise<Snapshot> {
   const hash = createHash("sha256");
@@ -178,15 +151,12 @@ export async function readPlan(host: Host): Promise<SavedPlan | undefined> {
 export const readPlans = async (hosts: readonly Host[]): Promise<SavedPlan[]> =>
   (await onAll(hosts, readPlan)).flatMap((each) => each ?? []).sort((a, b) => b.since.localeCompare(a.since));
 
-export const readRecovery = async (host: Host): Promise<Recovery | undefined> =>
-  answerOf<Recovery>(await host.run(["cat", RECOVERY]));
-
 /** Neither a lost connection nor a power cut leaves half a file. */
-export async function saveState(host: Host, file: string, kept: SavedPlan | Recovery): Promise<void> {
+export async function saveState(host: Host, file: string, state: object): Promise<void> {
   const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
-  await host.must(shell(program, file, WORK, JSON.stringify(kept)), "cannot save the plan");
+  await host.must(shell(program, file, WORK, JSON.stringify(state)), `cannot write ${file}`);
 }
 
 export async function removeState(host: Host, file = PLAN): Promise<void> {
-  await host.must(["rm", "-f", file, `${file}.new`], "cannot remove the plan");
+  await host.must(["rm", "-f", file, `${file}.new`], `cannot remove ${file}`);
 }

@@ -10,6 +10,7 @@ import { HostError, orHostError } from "../../../hosts/steps.ts";
 import { dependentsOf, inactiveOf, namesOf, startUnits, type Unit } from "../../../hosts/systemd.ts";
 import { isPatroni } from "../../../hosts/patroni.ts";
 import { serves } from "./quorum.ts";
+import { requireLogin } from "./members.ts";
 
 /** For a member, its API server and its other units, each. */
 const START_WAIT_MS = 300_000;
@@ -117,6 +118,7 @@ export async function awaitServing(
     const isSeen = !(view instanceof HostError) && view.members.some(({ id, status }) => id === started.id && status);
     if (!isSeen && access.hasNewSettings(started.machine.address)) await access.chooseRoute();
     if (view instanceof HostError) return `cannot be checked, because this command ${view.message}`;
+    requireLogin(view);
     onView(view);
     member = view.members.find(({ id }) => id === started.id);
     if (!member?.status) return member?.silence ?? `does not answer ${access.location}`;

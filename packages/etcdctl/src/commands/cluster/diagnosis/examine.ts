@@ -1,121 +1,151 @@
-// What the hosts and their members tell about a cluster, even if it has no leader, or has become several.
+// Gathers the facts of an outage. It changes nothing.
 import { COMPARE_ARGUMENT, type ComparedCluster, type ComparisonAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli";
 import { askHost } from "../../../agent/ask.ts";
-import type { MemberStatus, View } from "../../../agent/view.ts";
+import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
 import { answerOf } from "../../../hosts/execute.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import type { Session } from "../../../hosts/session.ts";
+import { missingMountsOn } from "../../../hosts/mounts.ts";
+import type { Session, Unreached } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import type { Inventory } from "../common/connect.ts";
 import { idOf, memberOf } from "../common/members.ts";
+import { readRecord } from "../common/recovery-record.ts";
+import { readPlans } from "../common/state-files.ts";
+import {
+  type FoundCluster,
+  type HostState,
+  isServing,
+  type Member,
+  type MissingMember,
+  type Outage,
+  standsFor,
+} from "./facts.ts";
+import { mayBeEdited } from "../../../hosts/systemd.ts";
+import { isLoopback } from "../../../members/member-urls.ts";
+import { serves, votersOf } from "../common/quorum.ts";
 
-type Copy = ComparedCluster["copies"][number];
+/** Several election timeouts of etcd's default. */
+const ELECTION_WAIT_MS = 5_000;
+/** A running member may overwrite a page, or purge a WAL file, while it is read. */
+const RUNNING_READS_MAX = 3;
 
-export interface HostState {
-  readonly machine: Machine;
-  /** What its own member answers. */
-  readonly view: View | undefined;
-  readonly status: MemberStatus | undefined;
-  /** Undefined if it has no data, or if that is `unread`. */
-  readonly copy: Copy | undefined;
-  readonly unread: HostError | undefined;
+type MemberReply = Pick<HostState, "machine" | "view" | "status" | "hasDamagedWal">;
+
+const memberFrom = ({ id, name, isLearner, peerUrls, clientUrls }: MemberView): Member => ({
+  id,
+  name,
+  isLearner,
+  peerURLs: peerUrls,
+  clientURLs: clientUrls,
+});
+
+/** A learner starts no election, so it keeps naming a leader that is gone. */
+function statusIn(view: View, member: MemberView | undefined): MemberStatus | undefined {
+  const isStale = member?.isLearner && !votersOf(view).some(serves);
+  return member?.status && isStale ? { ...member.status, leader: undefined } : member?.status;
 }
 
-/** A member that none of the hosts has. */
-export interface MissingMember {
-  readonly member: ComparedCluster["members"][number];
-  /** Its peer URL or its client URL answers a host, or this machine. */
-  readonly answers: boolean;
-  readonly status: MemberStatus | undefined;
+async function askMember({ access }: Inventory, machine: Machine): Promise<MemberReply> {
+  const view = machine.data.isRunning ? await access.viewOf(machine) : undefined;
+  if (!view || machine.data.member)
+    return { machine, view, status: view && statusIn(view, memberOf(view, machine)), hasDamagedWal: false };
+
+  // Only the WAL has the member's own ID.
+  const own = view.members.find((each) => each.status && standsFor(machine, memberFrom(each)));
+  if (!own) return { machine, view, status: undefined, hasDamagedWal: false };
+  const data = { ...machine.data, member: memberFrom(own) };
+  return { machine: { ...machine, data }, view, status: own.status, hasDamagedWal: true };
 }
 
-/** The hosts that have one history. Their IDs do not tell, because members on empty disks get the old ones again. */
-export interface FoundCluster extends Pick<ComparedCluster, "id" | "hasKeys" | "hasQuorum" | "members"> {
-  readonly hosts: readonly HostState[];
-  /** The one with the newest data. */
-  readonly source: HostState;
-  /** An intact database that the WAL of a damaged source continues. */
-  readonly base: { readonly machine: Machine; readonly database: string } | undefined;
-  readonly absent: readonly MissingMember[];
-  readonly hasLeader: boolean;
-  readonly alarms: readonly string[];
+/** An election is no outage, so this waits for it if a quorum of one cluster answers. */
+function askMembers(session: Session, inventory: Inventory): Promise<MemberReply[]> {
+  const isElecting = ({ view, status }: MemberReply): boolean => {
+    const voters = view ? votersOf(view) : [];
+    const leaders = voters.flatMap((each) => (each.status ? [each.status.leader] : []));
+    const isSettled = status?.leader !== undefined && leaders.every((leader) => leader === status.leader);
+    return status !== undefined && 2 * leaders.length > voters.length && !isSettled;
+  };
+  return session.wait(
+    () => onAll(inventory.machines, (machine) => askMember(inventory, machine)),
+    (replies) => replies.some(isElecting) && "an election",
+    { timeoutMs: ELECTION_WAIT_MS },
+  );
 }
 
-export interface Outage {
-  readonly hosts: readonly HostState[];
-  /** Those that have never had a key count only if there is no other. */
-  readonly sides: readonly FoundCluster[];
-}
+/** Members that serve one revision under one leader need no comparison, which would read their whole WALs. */
+function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefined {
+  const [first] = replies;
+  const stateOf = ({ view, status }: MemberReply): string =>
+    JSON.stringify([view?.clusterId, status?.leader, status?.revision, view?.members.map(({ id }) => id).sort()]);
+  if (!first?.view || !first.status || !isServing(first)) return undefined;
+  const ids = new Set(replies.map(({ machine }) => idOf(machine)));
+  if (ids.size < replies.length || replies.some((each) => stateOf(each) !== stateOf(first))) return undefined;
 
-export const isServing = ({ status }: Pick<HostState, "status">): boolean => status?.leader !== undefined;
-export const revisionOf = ({ status, machine }: HostState): number | undefined =>
-  status?.revision ?? machine.data.revision;
-export const addressesOf = (hosts: readonly HostState[]): string =>
-  hosts.map(({ machine }) => machine.address).join(", ");
-export const votersLeftOut = ({ absent }: FoundCluster): MissingMember[] =>
-  absent.filter(({ member }) => !member.isLearner);
-export const absentText = (absent: readonly MissingMember[]): string =>
-  absent.map(({ member }) => `${member.name || member.id} (${member.peerURLs.join()})`).join(", ");
-
-type MemberReply = Pick<HostState, "machine" | "view" | "status">;
-
-/** Members that all serve one revision need no comparison, which would read their whole WALs. */
-function asOneCluster(told: readonly MemberReply[]): ComparedCluster | undefined {
-  const [first] = told;
-  const isAlike = ({ view, status }: MemberReply): boolean =>
-    status?.leader !== undefined &&
-    view?.clusterId === first?.view?.clusterId &&
-    status.revision === first?.status?.revision;
-  if (!first?.status || !told.every(isAlike)) return undefined;
-  const copies = told.map((_, at) => ({ at, sizeBytes: 0 }));
-  const hasKeys = first.status.revision > 1;
+  const unread = { isUnproven: false, lastTerm: 0, lastIndex: 0, alarms: [], isAuthEnabled: false };
   return {
-    id: first.view?.clusterId,
+    id: first.view.clusterId,
     source: 0,
-    hasKeys,
-    hasQuorum: true,
-    members: first.machine.data.members,
-    copies,
+    hasKeys: first.status.revision > 1,
+    members: first.view.members.map(memberFrom),
+    copies: replies.map(({ status }, at) => ({ ...unread, at, sizeBytes: status?.dbSize ?? 0 })),
   };
 }
 
-async function traceOf({ address, host, tools, dataDir, walDir = "" }: Machine): Promise<string> {
-  const result = await host.run([...tools.etcdutl, TRACE_ARGUMENT, dataDir, walDir]);
-  if (result.code !== 0) throw new HostError(`cannot read ${address}:${dataDir}`, errorsOf(result));
-  return result.stdout;
+async function traceOf(machine: Machine, revisions: readonly string[], reads = 1): Promise<string> {
+  const { address, host, tools, dataDir, walDir = "", data } = machine;
+  const result = await host.run([...tools.etcdutl, TRACE_ARGUMENT, dataDir, walDir, ...revisions]);
+  if (result.code === 0) return result.stdout;
+  if (data.isRunning && reads < RUNNING_READS_MAX) return traceOf(machine, revisions, reads + 1);
+  throw new HostError(`cannot read ${address}:${dataDir}`, errorsOf(result));
 }
 
-async function compare(session: Session, told: readonly MemberReply[]) {
-  const one = asOneCluster(told);
-  if (one) return { traced: told, clusters: [one], traces: [] };
+async function compare(session: Session, replies: readonly MemberReply[]) {
+  const one = asOneCluster(replies);
+  if (one) return { traced: replies, clusters: [one], traces: [] };
 
-  const traces = await onAll(told, ({ machine }) => orHostError(traceOf(machine)));
-  const texts = traces.filter((trace) => typeof trace === "string" && trace !== "");
-  const traced = told.filter((_, i) => texts.includes(traces[i] ?? ""));
-  if (texts.length === 0) return { traced, clusters: [], traces };
+  const revisions = replies.flatMap(({ machine }) => machine.data.revision?.toString() ?? []);
+  const traces = await onAll(replies, ({ machine }) => orHostError(traceOf(machine, revisions)));
+  const isTrace = (trace: unknown): boolean => typeof trace === "string" && trace !== "";
+  const traced = replies.filter((_, i) => isTrace(traces[i]));
+  if (traced.length === 0) return { traced, clusters: [], traces };
+
   const words = [...session.context.io.sibling("etcdutl"), COMPARE_ARGUMENT];
-  const result = await session.network.here(words, { input: [texts.join("\n")], signal: session.signal });
+  const result = await session.network.here(words, {
+    input: [traces.filter(isTrace).join("\n")],
+    signal: session.signal,
+  });
   const answer = answerOf<ComparisonAnswer>(result);
   if (!answer) throw new HostError("cannot compare the data directories", errorsOf(result));
   return { traced, clusters: answer.clusters, traces };
 }
 
-/** A host stands for a member if it has its data, or would start in its place. */
-function standsFor({ data, settings }: Machine, { id, name, peerURLs }: MissingMember["member"]): boolean {
+/** Settings that differ from the member list are common after `member update`, so the old URLs must be seen to fail. */
+async function newPeerUrlsOf(machine: Machine, members: readonly Member[]): Promise<string[] | undefined> {
+  const { settings } = machine;
+  const stored = members.find(({ id }) => id === idOf(machine))?.peerURLs ?? [];
   const own = settings.list("initial-advertise-peer-urls");
-  return (
-    data.member?.id === id ||
-    own.some((url) => peerURLs.includes(url)) ||
-    (name !== "default" && name !== "" && name === settings.flag("name"))
-  );
+  const isListed = members.some(({ peerURLs }) => peerURLs.some((url) => own.includes(url)));
+  if (stored.length === 0 || own.length === 0 || isListed) return undefined;
+
+  // A restore without --initial-cluster stores the default URL.
+  if (stored.every(isLoopback) && !own.some(isLoopback)) return own;
+
+  const [areOwn, errors] = await Promise.all([
+    askHost(machine, "areOwnUrls", { urls: stored }),
+    askHost(machine, "dial", { urls: stored }),
+  ]);
+  const ports = settings.list("listen-peer-urls").map((url) => URL.parse(url)?.port);
+  const listensAt = (url: string): boolean => ports.length === 0 || ports.includes(URL.parse(url)?.port);
+  const mayWork = stored.some((url, i) => errors[i] === null || (areOwn[i] && listensAt(url)));
+  return mayWork ? undefined : own;
 }
 
 /** Unreachable is not lost, so each host and this machine ask for the members that none of the hosts has. */
-async function findAbsent(
+async function findMissing(
   { machines, access }: Inventory,
-  { id, members }: ComparedCluster,
-  own: readonly HostState[],
-) {
+  { id, members }: Pick<FoundCluster, "id" | "members">,
+  own: readonly MemberReply[],
+): Promise<MissingMember[]> {
   const missing = members.filter((member) => !machines.some((machine) => standsFor(machine, member)));
   if (missing.length === 0) return [];
   const urls = missing.flatMap(({ peerURLs }) => peerURLs);
@@ -127,51 +157,94 @@ async function findAbsent(
   const open = [...fromHere, ...urls.filter((_, i) => dialled.some((errors) => errors[i] === null))];
   const views = [far, ...own.map(({ view }) => view)].filter((view) => view?.clusterId === id);
   return missing.map((member): MissingMember => {
-    const status = views.flatMap((view) => view?.members.find((each) => each.id === member.id)?.status ?? [])[0];
+    const status = views.flatMap(
+      (view) =>
+        (view &&
+          statusIn(
+            view,
+            view.members.find((each) => each.id === member.id),
+          )) ??
+        [],
+    )[0];
     return { member, status, answers: status !== undefined || member.peerURLs.some((url) => open.includes(url)) };
   });
 }
 
-/** Changes nothing. It verifies the data of each stopped member, and compares all as `etcdutl inspect` does. */
-export async function examineOutage(session: Session, inventory: Inventory): Promise<Outage> {
-  const told = await onAll(inventory.machines, async (machine): Promise<MemberReply> => {
-    const view = machine.data.isRunning ? await inventory.access.viewOf(machine) : undefined;
-    return { machine, view, status: view && memberOf(view, machine)?.status };
-  });
-  const { traced, clusters, traces } = await compare(session, told);
-  const hosts = told.map((each, i): HostState => {
-    const copy = clusters.flatMap(({ copies }) => copies).find(({ at }) => traced[at] === each);
-    return { ...each, copy, unread: traces[i] instanceof HostError ? traces[i] : undefined };
+/** etcd applies nothing while it hashes its database, but under this alarm it takes no writes anyway. */
+async function differentHashesIn({ access }: Inventory, view: View | undefined) {
+  if (!view?.alarms.some(({ alarm }) => alarm === "CORRUPT") || view.leader === undefined) return undefined;
+  const voters = votersOf(view);
+  const members = voters.flatMap(({ id, name, status }) => (status ? { id, name, ...status } : []));
+  await access.chooseRoute();
+  const pairs = await orHostError(access.ask("differentHashes", "cannot compare the hashes", { members }));
+  return pairs instanceof HostError ? undefined : (pairs ?? undefined);
+}
+
+/** It verifies the data of each stopped member, and compares all as `etcdutl inspect` does. */
+export async function examineOutage(
+  session: Session,
+  inventory: Inventory,
+  unexamined: readonly Unreached[] = [],
+): Promise<Outage> {
+  const replies = await askMembers(session, inventory);
+  const [{ traced, clusters: compared, traces }, [plan]] = await Promise.all([
+    compare(session, replies),
+    readPlans(inventory.machines.map(({ host }) => host)),
+  ]);
+  const repliesIn = ({ copies }: ComparedCluster): MemberReply[] =>
+    replies.filter((reply) => copies.some(({ at }) => traced[at] === reply));
+  /** A member that serves has a newer list than any directory. */
+  const viewOf = (cluster: ComparedCluster): View | undefined => {
+    const serving = repliesIn(cluster).filter(isServing);
+    return (serving.find(({ machine, status }) => status?.leader === idOf(machine)) ?? serving[0])?.view;
+  };
+  const membersOf = (cluster: ComparedCluster): readonly Member[] =>
+    viewOf(cluster)?.members.map(memberFrom) ?? cluster.members;
+
+  const hosts = await onAll([...replies.entries()], async ([i, reply]): Promise<HostState> => {
+    const { machine } = reply;
+    const cluster = compared.find((each) => repliesIn(each).includes(reply));
+    const members = cluster ? membersOf(cluster) : [];
+    // The only member needs its peer URL just for another host to join it.
+    const hasPeers = members.length > 1 || (isServing(reply) && replies.length > 1);
+    return {
+      ...reply,
+      copy: cluster?.copies.find(({ at }) => traced[at] === reply),
+      readError: traces[i] instanceof HostError ? traces[i] : undefined,
+      missingMounts: await missingMountsOn(machine),
+      lastLog: machine.data.isRunning ? "" : await machine.runner.lastLog(machine.host),
+      newPeerUrls: hasPeers ? await newPeerUrlsOf(machine, members) : undefined,
+      isUnitEdited: "unit" in machine.runner.source && (await mayBeEdited(machine.host, machine.runner.unit)),
+      record: await readRecord(machine),
+    };
   });
 
   const hostAt = (position: number): HostState => hosts.find(({ copy }) => copy?.at === position) as HostState;
-  const withKeys = clusters.filter(({ hasKeys }) => hasKeys);
-  const sides = await onAll(
-    withKeys.length > 0 ? withKeys : clusters.slice(0, 1),
-    async (cluster): Promise<FoundCluster> => {
-      const { id, hasKeys, hasQuorum, members, base } = cluster;
-      const own = cluster.copies.map(({ at }) => hostAt(at));
-      const absent = await findAbsent(inventory, cluster, own);
-      // A member may follow the leader of another history that has the same IDs.
-      const foreignIds = hosts
-        .filter((each) => !own.includes(each) && each.machine.data.isRunning)
-        .map(({ machine }) => idOf(machine));
-      const leaders = [...own, ...absent].flatMap(({ status }) => status?.leader ?? []);
-      return {
-        id,
-        hasKeys,
-        hasQuorum,
-        members,
-        hosts: hosts.filter((each) => own.includes(each)),
-        source: hostAt(cluster.source),
-        base: base && { machine: hostAt(base.copy).machine, database: base.database },
-        absent,
-        hasLeader: leaders.some(
-          (leader) => !foreignIds.includes(leader) || own.some(({ machine }) => idOf(machine) === leader),
-        ),
-        alarms: [...new Set(own.flatMap(({ view }) => view?.alarms.map(({ alarm }) => alarm) ?? []))],
-      };
-    },
-  );
-  return { hosts, sides };
+  const describe = async (cluster: ComparedCluster): Promise<FoundCluster> => {
+    const { id, hasKeys, base } = cluster;
+    const members = membersOf(cluster);
+    const own = hosts.filter(({ copy }) => copy !== undefined && cluster.copies.includes(copy));
+    const missing = await findMissing(inventory, { id, members }, own);
+    // A member may follow the leader of another history that has the same IDs.
+    const isForeign = (leader: string): boolean =>
+      !own.some((each) => idOf(each.machine) === leader) &&
+      hosts.some(({ machine }) => machine.data.isRunning && idOf(machine) === leader);
+    const leaders = [...own, ...missing].flatMap(({ status }) => status?.leader ?? []);
+    return {
+      id,
+      hasKeys,
+      members,
+      hosts: own,
+      source: hostAt(cluster.source),
+      base: base && { machine: hostAt(base.copy).machine, database: base.database },
+      missing,
+      hasLeader: !leaders.every(isForeign),
+      alarms: [...new Set(own.flatMap(({ view }) => view?.alarms.map(({ alarm }) => alarm) ?? []))],
+      differentHashes: await differentHashesIn(inventory, viewOf(cluster)),
+    };
+  };
+  const withKeys = compared.filter(({ hasKeys }) => hasKeys);
+  const keyless = compared.find(viewOf) ?? compared[0];
+  const clusters = await onAll(withKeys.length > 0 || !keyless ? withKeys : [keyless], describe);
+  return { hosts, unexamined, clusters, plan };
 }

@@ -1,22 +1,27 @@
-// Chooses the one step that ends an outage, or leads on, and that loses least.
-import type { Report } from "@etcd-ts/cli";
+// Words a diagnosis as the next step for the operator, with its command.
+import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Operand } from "../../../hosts/machine.ts";
-import { hostOf } from "../../../hosts/patroni.ts";
-import {
-  absentText,
-  addressesOf,
-  isServing,
-  type Outage,
-  type HostState,
-  type FoundCluster,
-  votersLeftOut,
-} from "./examine.ts";
-import { CHOOSE, choicesOf } from "./report.ts";
+import { hostOf } from "../../../members/member-urls.ts";
+import type { HostOptions } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
 import { PLAN } from "../common/state-files.ts";
-import type { Invocation } from "../common/invocation.ts";
+import type { Choice, Diagnosis, Join, Recover } from "./diagnose.ts";
+import {
+  type FoundCluster,
+  type HostState,
+  isRunning,
+  isServing,
+  machinesOf,
+  missingVoters,
+  type Outage,
+  revisionOf,
+} from "./facts.ts";
+import { addressesOf, membersText, type Paragraph } from "./report.ts";
+import { canStart, type Start } from "./start.ts";
 
 export interface Step {
+  /** These values are documented. */
   readonly kind:
     | "none"
     | "make room"
@@ -28,194 +33,292 @@ export interface Step {
     | "restore"
     | "reach"
     | "alarm";
-  readonly parts: readonly { readonly text: string; readonly command?: readonly string[] }[];
-  readonly details?: Report;
+  readonly parts: readonly Paragraph[];
 }
 
-export interface Facts extends Outage {
-  /** All that were typed. */
-  readonly operands: readonly Operand[];
-  /** The hosts that were reached, and whose disk has no room for a start. */
-  readonly full: readonly string[];
-  /** The hosts with a cause that the operator must fix, or that could not be examined. */
-  readonly blocked: readonly string[];
-  /** The hosts that were not reached. */
-  readonly unreached: readonly Operand[];
-  /** The hosts whose etcd has exited with an error. */
-  readonly exited: readonly string[];
-  /** The hosts whose etcd has exited because its log lacks entries that it had acknowledged. */
-  readonly rolledBack: readonly string[];
-  /** The hosts whose systemd needs a reload, so that their next start is unknown. */
-  readonly notLoaded: readonly string[];
-  /** The command that was interrupted, or still runs, after it has kept its plan. */
-  readonly unfinished: "recover" | "restore" | undefined;
-  readonly invocation: Invocation;
-  /** Returns a command for a cluster that serves. */
-  etcdctl(...args: string[]): string[];
+export interface StepContext extends Pick<HostOptions, "operands" | "invocation"> {
+  readonly outage: Outage;
+  readonly access: ClusterAccess;
 }
 
-const machinesOf = (hosts: readonly HostState[]) => hosts.map(({ machine }) => machine);
-const step = (kind: Step["kind"], text: string, command: readonly string[]): Step => ({
+type Of<Kind> = Diagnosis & { readonly kind: Kind };
+
+export const step = (kind: Step["kind"], text: string, command?: Paragraph["command"]): Step => ({
   kind,
   parts: [{ text, command }],
 });
 
-/** Returns whether a host has its member's data, so that a start is all that it needs. */
-function canStart(seen: HostState, { hosts, hasLeader, members }: FoundCluster, { rolledBack }: Facts): boolean {
-  const { machine, copy } = seen;
-  if (!hosts.includes(seen) || rolledBack.includes(machine.address)) return false;
-  if (isServing(seen)) return true;
-  // A member that was down has not heard of its removal.
-  const current = hosts.find(isServing)?.view?.members ?? members;
-  const isRemoved = hasLeader && !current.some(({ id }) => id === idOf(machine));
-  return !isRemoved && (copy?.problem === undefined || copy.problem === "learner");
+/** Hosts that were not examined are presumably those of the missing members. Otherwise their peer URLs name them. */
+export function doctorCommand({ invocation, operands, outage }: StepContext): string[] {
+  const missing = outage.unexamined.length > 0 ? [] : outage.clusters.flatMap((cluster) => cluster.missing);
+  const names = [...new Set(missing.map(({ member }) => hostOf(member.peerURLs[0] ?? member.name)))];
+  const added = names.map((address): Pick<Operand, "text" | "address"> => ({ text: address, address }));
+  return invocation.with({ command: "doctor", hosts: [...operands, ...added] });
 }
 
-function withLeader(side: FoundCluster, facts: Facts): Step {
-  const { invocation, operands, unreached, notLoaded, etcdctl } = facts;
-  const lost = facts.hosts.find((seen) => !canStart(seen, side, facts));
-  if (lost) {
-    const { address, runner } = lost.machine;
-    const node = side.hosts.find(({ machine }) => machine.runner.stepsToAdd)?.machine;
-    if (node && !runner.unit.isLoaded)
-      return {
-        kind: "join",
-        parts: [{ text: `${address} is no node of Kubernetes any more.` }],
-        details: node.runner.stepsToAdd?.(node.address),
-      };
-    return step(
-      "join",
-      `Give ${address} the cluster's data. That loses nothing, and keeps what it has:`,
-      invocation.with({ command: "join", hosts: [lost.machine] }),
-    );
-  }
-  if (side.alarms.includes("NOSPACE")) return step("alarm", "End the alarm NOSPACE:", etcdctl("space", "recover"));
-  if (side.alarms.length > 0)
-    return step("alarm", "Find the member whose data differs:", etcdctl("doctor", "--hashes"));
+const endpointsOf = ({ hosts, missing, members }: FoundCluster, except?: HostState): string[] => {
+  const voters = members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+  const own = hosts.filter((host) => host !== except && voters.includes(idOf(host.machine)));
+  return [...own, ...missing].flatMap(({ status }) => (status?.leader === undefined ? [] : status.endpoint));
+};
 
-  const down = side.absent.filter((each) => !isServing(each));
-  if (down.length > 0) {
-    const text = `The cluster serves without ${absentText(down)}. Bring that host back, and look again. If it is gone for good, give its successor to \`etcdctl cluster join\`:`;
-    return step("reach", text, invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }));
-  }
-  if (unreached.length > 0 || side.absent.length > 0)
-    return step(
-      "reach",
-      "All members serve. To see whether all would start again, make the login work on each, and run:",
-      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
-    );
-  if (notLoaded.length > 0)
-    return step(
-      "fix",
-      `All members serve. To see whether all would start again, reload systemd on ${notLoaded.join(", ")}, and run:`,
-      invocation.with({ command: "doctor", hosts: operands }),
-    );
-  return {
-    kind: "none",
-    parts: [{ text: `${operands.length === 1 ? "The member serves" : "All members serve"}, and would start again.` }],
+/** Returns a step whose command calls etcd's API. @param text ends where "Run" would follow */
+function callStep(kind: Step["kind"], text: string, cluster: FoundCluster, args: string[], context: StepContext): Step {
+  const { access, invocation, outage } = context;
+  if (!access.isLocal) return step(kind, `${text} Run ${access.laterLocation}:`, access.text(...args));
+  const isClear = access.hasGivenEndpoints && outage.hosts.every((host) => canStart(host, cluster) || !isRunning(host));
+  return step(kind, `${text} Run:`, invocation.etcdctl(args, isClear ? undefined : endpointsOf(cluster)));
+}
+
+function startStep(start: Start, { invocation, outage }: StepContext): Step {
+  const { cluster, hosts, toStop, toCopy } = start;
+  const listed = outage.hosts.filter((host) => hosts.includes(host) || toStop.includes(host));
+  const flags = cluster.hasLeader && toCopy.length > 0 ? ["--keep-copy"] : [];
+  const command = invocation.with({ command: "restart", hosts: machinesOf(listed), flags });
+
+  const isCompared = !cluster.missing.some(({ answers }) => answers) || cluster.hosts.some(isServing);
+  const cure = cluster.hasLeader ? "replace that member with `etcdctl cluster join`" : "use `etcdctl cluster recover`";
+  const sentences = [
+    `Start etcd again on ${addressesOf(hosts)}.`,
+    toStop.length > 0 &&
+      `The command first stops etcd on ${addressesOf(toStop)}, which has lost its data, and could elect a member that lacks writes.`,
+    toCopy.length > 0 &&
+      `Nothing shows that the other members have all writes of ${addressesOf(toCopy)}, and a start may overwrite those, so the command first copies that data.`,
+    !isCompared && "Its data was not compared with that of the running members, whose hosts were not examined.",
+    toCopy.length === 0 && isCompared && "A start loses nothing.",
+    `If etcd exits again, and you cannot fix its error, ${cure}.`,
+  ];
+  const text = sentences.filter(Boolean).join(" ");
+  if (!start.mayBeServing) return step("restart", `${text} Run:`, command);
+
+  const running = hosts.filter(isRunning);
+  const stops: Paragraph = {
+    text: `etcd is running on ${addressesOf(running)}, but does not answer. If no client can reach it either, stop it as root:`,
+    details: running.map(({ machine }) =>
+      commandLine(machine.runner.stopCommand, `  on ${terminalText(machine.address)}: `),
+    ),
   };
+  return { kind: "fix", parts: [stops, { text: `${text} Run:`, command }] };
 }
 
-/** Hosts that were not reached are presumably those of the absent members. Otherwise their peer URLs name them. */
-const withAbsent = ({ absent }: FoundCluster, { operands, unreached }: Facts): Pick<Operand, "text" | "address">[] => [
-  ...operands,
-  ...(unreached.length > 0
-    ? []
-    : absent.map(({ member }) => hostOf(member.peerURLs[0] ?? member.name)).map((text) => ({ text, address: text }))),
-];
+function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepContext): Step {
+  const { address, runner } = host.machine;
+  const node = cluster.hosts.find(({ machine }) => machine.runner.stepsToAdd)?.machine;
+  if (node && !runner.unit.isLoaded) {
+    const text = `${address} is not a Kubernetes node any more.`;
+    return { kind: "join", parts: [{ text, details: node.runner.stepsToAdd?.(node.address) }] };
+  }
 
-function withoutLeader(side: FoundCluster, facts: Facts): Step {
-  const { invocation, hosts } = facts;
-  const leftOut = votersLeftOut(side);
-  const answering = leftOut.filter(({ answers }) => answers);
-  if (answering.length > 0)
+  // An etcd that has started without settings is a cluster of one, which a join recognizes by itself.
+  const isRival = (each: HostState): boolean =>
+    isRunning(each) && !canStart(each, cluster) && (each !== host || each.machine.data.members.length > 1);
+  const replaces =
+    reason === "different" || reason === "damaged WAL" || outage.clusters.length > 1 || outage.hosts.some(isRival);
+  const explicit = replaces && {
+    flags: reason === "learner" ? [] : ["--replace"],
+    endpoints: endpointsOf(cluster, host),
+  };
+  const command = invocation.with({ command: "join", hosts: [host.machine], ...explicit });
+
+  const isUnproven =
+    host.readError || (cluster.hosts.includes(host) && cluster.hosts.some(({ copy }) => copy?.isUnproven));
+  const doubt = isUnproven ? "Nothing shows that the cluster has all writes of that host. " : "";
+  const kept = "Its old data is kept on that host, but not merged";
+  const texts: Readonly<Record<Join["reason"], string>> = {
+    lost: `Replace the member on ${address}, with a copy of the cluster's data. ${doubt}${kept}:`,
+    learner: `etcd accepts only one learner at a time, and a new member joins as one. So first promote ${address}, or else remove it:`,
+    different: `The hash of ${address} differs from that of a majority. Replace that member. ${kept}:`,
+    "damaged WAL": `Replace the member on ${address} before it stops. ${kept}:`,
+  };
+  return step("join", texts[reason], command);
+}
+
+function recoverStep({ cluster }: Recover, { invocation, outage }: StepContext): Step {
+  const { address } = cluster.source.machine;
+  const flags = outage.clusters.length > 1 ? [`--from=${address}`] : [];
+  const command = invocation.with({ command: "recover", hosts: machinesOf(outage.hosts), flags });
+  const recover = `recover the cluster from the newest data, which is on ${address}:`;
+  const leftOut = missingVoters(cluster);
+  if (leftOut.length > 0) {
+    const text =
+      `There is no quorum without ${membersText(leftOut)}. Bring those hosts back if you can, because they may have later writes. ` +
+      `Only if they are gone for good, and etcd cannot start there, ${recover}`;
+    return step("recover", text, command);
+  }
+
+  const moved = cluster.hosts.filter(({ newPeerUrls }) => newPeerUrls);
+  if (outage.hosts.some(({ record }) => record?.isBlocked))
     return step(
-      "reach",
-      `${absentText(answering)} still runs. Make the login and the links work there, and look again:`,
-      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
+      "recover",
+      "A `cluster recover` is unfinished, and keeps etcd from starting. Unless it is still running, repeat it:",
+      command,
     );
-
-  const recover = invocation.with({ command: "recover", hosts: machinesOf(hosts) });
-  const source = `the newest data, which is on ${side.source.machine.address}`;
-  if (leftOut.length === 0)
-    return step("recover", `Too few members have their data. Recover the cluster from ${source}:`, recover);
-  const text =
-    `There is no quorum without ${absentText(leftOut)}. Bring those hosts back if you can, because that loses nothing. ` +
-    `Only if they are gone for good, and etcd cannot start there, recover the cluster from ${source}:`;
-  return step("recover", text, recover);
+  if (moved.length > 0)
+    return step(
+      "recover",
+      `Without a quorum, the member list cannot get the new addresses of ${addressesOf(moved)}. So ${recover}`,
+      command,
+    );
+  const cause =
+    cluster.members.length === 1
+      ? "The only member cannot start on its data"
+      : "The members that can start are no quorum";
+  return step("recover", `${cause}, so ${recover}`, command);
 }
 
-function finishingStep(name: "recover" | "restore", { invocation, operands }: Facts): Step {
-  const text = `A \`cluster ${name}\` is not finished, so do not start etcd by hand.`;
-  if (name === "recover")
-    return step(name, `${text} Unless it still runs, repeat it:`, invocation.with({ command: name, hosts: operands }));
+function choiceParts({ cluster, next }: Choice, context: StepContext): Paragraph[] {
+  const { hosts, clusters } = context.outage;
+  const others = hosts.filter((host) => clusters.some((other) => other !== cluster && other.hosts.includes(host)));
+  const intro =
+    `To keep cluster ${clusters.indexOf(cluster) + 1}, on ${addressesOf(cluster.hosts)}, at revision ${revisionOf(cluster.source) ?? "?"}` +
+    `${cluster.hasLeader ? ", which has a leader" : ""}, give up the writes that only ${addressesOf(others)} may have.`;
+  return stepOf(next, context).parts.map((part, i) => (i > 0 ? part : { ...part, text: `${intro} ${part.text}` }));
+}
+
+function splitBrainStep(choices: readonly Choice[], context: StepContext): Step {
+  const serving = choices.filter(({ cluster }) => cluster.hasLeader).length;
+  const text =
+    `Split brain: ${choices.length} clusters have keys, and each may have writes that another lacks. ` +
+    `${serving > 1 ? "Several of them accept writes, so first stop the clients. " : ""}` +
+    "A higher revision does not tell which one your clients need. Choose one. The data of all is kept.";
+  return { kind: "choose", parts: [{ text }, ...choices.flatMap((choice) => choiceParts(choice, context))] };
+}
+
+function unexaminedStep({ reason, members }: Of<"unexamined">, context: StepContext): Step {
+  const { outage } = context;
+  const names = membersText(members);
+  const failed = outage.unexamined.map(({ operand }) => operand.address).join(", ");
+  const access = failed ? `Fix SSH access to ${failed}, and run:` : "Add the hosts of those members, and run:";
+  const texts: Readonly<Record<typeof reason, string>> = {
+    "may have keys": `The newest data may be on a host that was not examined. If all disks are gone for good, restore a backup with \`etcdctl cluster restore\`. Otherwise: ${access}`,
+    "still running": `${names} is still running, and may have newer data. Check its peer connectivity. ${access}`,
+    "serve less": `${names} serve a lower revision than these hosts have, so they may have lost their data. ${access}`,
+    down: `The cluster serves without ${names}. If that host is gone for good, run \`etcdctl cluster join\` on its replacement. Otherwise bring it back, and run:`,
+    "not checked": `All members serve, but not all hosts were examined. ${access}`,
+  };
+  return step("reach", texts[reason], doctorCommand(context));
+}
+
+function alarmStep({ cluster, state }: Of<"alarm">, context: StepContext): Step {
+  if (state === "full")
+    return callStep("alarm", "The database has reached its quota.", cluster, ["space", "recover"], context);
+  if (state === "resolved")
+    return callStep(
+      "alarm",
+      "All voters have the same hash, so the alarm can be disarmed.",
+      cluster,
+      ["alarm", "disarm"],
+      context,
+    );
+  const text =
+    "No majority is known to have the same hash, so it is unknown which member is wrong. `doctor` says how to decide.";
+  return callStep("alarm", text, cluster, ["doctor", "--hashes"], context);
+}
+
+function unreadableStep(unreadable: readonly HostState[], context: StepContext): Step {
+  const others = context.outage.hosts.filter((host) => !unreadable.includes(host));
+  const text = `The data on ${addressesOf(unreadable)} cannot be read, and may be the newest. Fix that, or to give it up, disable etcd there and leave out that host. Then run:`;
   return step(
-    name,
-    `${text} If it is long past, delete ${PLAN} on each host, and look again. Otherwise, unless it still runs, repeat it with the same snapshot and flags:`,
-    invocation.with({ command: name, hosts: operands }),
+    "fix",
+    others.length > 0 ? text : `Fix what keeps the data on ${addressesOf(unreadable)} from being read. Then run:`,
+    doctorCommand(context),
   );
 }
 
-/** Hosts that were not examined may have founded another cluster with the old IDs, on empty disks. */
-function peersMayHaveLostData({ absent, hosts, source }: FoundCluster): boolean {
-  const revisions = absent.filter(isServing).map(({ status }) => status?.revision ?? 0);
-  return revisions.length > 0 && !hosts.some(isServing) && Math.max(...revisions) < (source.machine.data.revision ?? 0);
-}
-
-export function nextStep(facts: Facts): Step {
-  const { hosts, sides, full, blocked, operands, unreached, unfinished, invocation } = facts;
-  const [side] = sides;
-  const idle =
-    side && sides.length === 1 ? hosts.filter((seen) => !isServing(seen) && canStart(seen, side, facts)) : [];
-  const voterCount = side?.members.filter(({ isLearner }) => !isLearner).length ?? 0;
-  const startable =
-    side?.hosts.filter((seen) => canStart(seen, side, facts) && seen.copy?.problem !== "learner").length ?? 0;
-  const running = side ? votersLeftOut(side).filter(({ answers }) => answers).length : 0;
-  const startHelps = idle.length > 0 && (side?.hasLeader || 2 * (startable + running) > voterCount);
-  // Those that run may only be waiting for the others, and the cluster could not spare them afterwards.
-  const stopped = idle.filter(({ machine }) => !machine.data.isRunning);
-  const toStart = stopped.length > 0 ? stopped : idle;
-  const restart = invocation.with({ command: "restart", hosts: machinesOf(toStart) });
-  const isDoubtful = side !== undefined && peersMayHaveLostData(side);
-  const then =
-    startHelps && !unfinished && !isDoubtful ? restart : invocation.with({ command: "doctor", hosts: operands });
-
-  if (full.length > 0)
-    return step("make room", `Make room on ${full.join(", ")}, but delete nothing below \`member\`. Then run:`, then);
-  if (blocked.length > 0) return step("fix", `Fix what is listed for ${blocked.join(", ")}. Then run:`, then);
-  if (unfinished) return finishingStep(unfinished, facts);
-  if (isDoubtful)
-    return step(
-      "reach",
-      `${absentText(side.absent.filter(isServing))} serve a lower revision than ${side.source.machine.address} has, so they may have lost their data. Make the login work there, and look at all hosts:`,
-      invocation.with({ command: "doctor", hosts: withAbsent(side, facts) }),
-    );
-  if (sides.length > 1)
-    return {
-      kind: "choose",
-      parts: [{ text: `${sides.length} clusters have keys. ${CHOOSE}` }, ...choicesOf(sides, hosts, invocation)],
-    };
-
-  // An empty cluster must not pass for the one that the missing hosts may have.
-  const isEmpty = !side || (!side.hasKeys && !side.hasLeader && !side.hasQuorum);
-  if (unreached.length > 0 && (!side?.hasKeys || hosts.length === 0))
-    return step(
-      "reach",
-      `No keys were found. Make the login work on ${unreached.map(({ address }) => address).join(", ")}, and look again. If those are gone for good, restore a backup with \`etcdctl cluster restore\`:`,
-      invocation.with({ command: "doctor", hosts: operands }),
-    );
-  if (!side || isEmpty)
-    return step(
-      "restore",
-      "None of these hosts has keys. If no disk is left to mount, restore your latest snapshot:",
-      invocation.with({ command: "restore", hosts: operands }),
-    );
-
-  if (startHelps) {
-    const hasExited = toStart.some(({ machine }) => facts.exited.includes(machine.address));
-    const cure = side.hasLeader ? "give that host to `etcdctl cluster join`" : "use `etcdctl cluster recover`";
-    const ifNot = hasExited ? ` If it exits again, and you cannot fix that error, ${cure}.` : "";
-    return step("restart", `Start etcd again on ${addressesOf(toStart)}.${ifNot} A start loses nothing:`, restart);
+function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
+  const { invocation, operands, outage } = context;
+  switch (diagnosis.kind) {
+    case "healthy":
+      return step(
+        "none",
+        `${operands.length === 1 ? "The member serves" : "All members serve"}, and the settings and certificates allow a restart. ` +
+          "The database of a running member is not checked for damage. For that, save a snapshot of it, and run `etcdutl verify` on that.",
+      );
+    case "start":
+      return startStep(diagnosis, context);
+    case "join":
+      return joinStep(diagnosis, context);
+    case "recover":
+      return recoverStep(diagnosis, context);
+    case "split brain":
+      return splitBrainStep(diagnosis.choices, context);
+    case "unexamined":
+      return unexaminedStep(diagnosis, context);
+    case "alarm":
+      return alarmStep(diagnosis, context);
+    case "unreadable":
+      return unreadableStep(diagnosis.hosts, context);
+    case "remove": {
+      const { cluster, member, isExamined } = diagnosis;
+      const condition = isExamined
+        ? "Its host can join afterwards."
+        : "Bring its host back if you can, and remove it only if that is gone for good.";
+      const text = `etcd accepts no new member beside ${membersText([{ member }])}, so remove that one first. ${condition}`;
+      return callStep(isExamined ? "join" : "reach", text, cluster, ["member", "remove", member.id], context);
+    }
+    case "new address": {
+      const { cluster, host } = diagnosis;
+      const args = ["member", "update", idOf(host.machine), `--peer-urls=${host.newPeerUrls}`];
+      return callStep(
+        "fix",
+        `The member list needs the new address of ${host.machine.address}.`,
+        cluster,
+        args,
+        context,
+      );
+    }
+    case "unmounted":
+      return step(
+        "fix",
+        `Mount the missing disk on ${addressesOf(diagnosis.hosts)}, or remove its entry, as described above. Then run:`,
+        doctorCommand(context),
+      );
+    case "login refused":
+      return step(
+        "fix",
+        `etcd on ${addressesOf(diagnosis.hosts)} has refused the login, so its state is unknown. Give a valid --user and its password:`,
+        invocation.with({ globalFlags: ["--user=root"] }),
+      );
+    case "election":
+      return step(
+        "fix",
+        "The members name different leaders. If that lasts, check the network between them. Run again:",
+        doctorCommand(context),
+      );
+    case "restore source":
+    case "finish recovery":
+      return step(
+        "recover",
+        "A `cluster recover` is unfinished, and keeps etcd from starting on the hosts that have not joined. Unless it is still running, repeat it:",
+        invocation.with({ command: "recover", hosts: machinesOf(outage.hosts) }),
+      );
+    case "finish restore":
+      return step(
+        "restore",
+        `A \`cluster restore\` is unfinished, and keeps etcd from starting. If it is long past, delete ${PLAN} on each host, and run this command again. Otherwise, unless it is still running, repeat it with the same snapshot and flags:`,
+        invocation.with({ command: "restore" }),
+      );
+    case "no keys":
+      return step(
+        "restore",
+        "None of these hosts has keys. If no disk is left to mount, restore your latest snapshot:",
+        invocation.with({ command: "restore" }),
+      );
   }
-  return side.hasLeader ? withLeader(side, facts) : withoutLeader(side, facts);
 }
+
+export function nextStep(diagnosis: Diagnosis, context: StepContext): Step {
+  const { kind, parts } = stepOf(diagnosis, context);
+  const { outage, access } = context;
+  // A member that is down cannot refuse the login yet. Some releases tell their status to anybody.
+  const mayNeedLogin =
+    !access.hasLogin && outage.hosts.some(({ copy, view }) => copy?.isAuthEnabled || view?.isLoginRefused);
+  const text = "Authentication is on, so add --user root to the command, unless your client certificate is root's.";
+  return {
+    kind,
+    parts: mayNeedLogin && ["restart", "join", "recover", "choose"].includes(kind) ? [{ text }, ...parts] : parts,
+  };
+}
+
+export const stepReport = ({ parts }: Step): Report =>
+  parts.map(({ text, command, details }) => [sentence(text), command !== undefined && commandLine(command), details]);

@@ -1,8 +1,14 @@
-// The table of hosts, and the choice between clusters, as `cluster doctor` and `cluster recover` print them.
-import { commandLine, humanBytes, type Report, sentence, table, terminalText } from "@etcd-ts/cli";
-import { addressesOf, isServing, revisionOf, type HostState, type FoundCluster } from "./examine.ts";
+// The table of hosts, as `cluster doctor` and `cluster recover` print it.
+import { alignColumns, humanBytes, type Report, table, terminalText } from "@etcd-ts/cli";
 import { idOf } from "../common/members.ts";
-import type { Invocation } from "../common/invocation.ts";
+import { type HostState, isServing, type MissingMember, type Outage, revisionOf } from "./facts.ts";
+
+/** A text, with the command or the lines that follow it. */
+export interface Paragraph {
+  readonly text: string;
+  readonly command?: string | readonly string[] | undefined;
+  readonly details?: Report;
+}
 
 /** Undefined is unknown. */
 export interface Row {
@@ -16,32 +22,40 @@ export interface Row {
   readonly freeBytes?: number | undefined;
 }
 
-function stateOf(seen: HostState): Row["state"] {
-  const { machine, status } = seen;
-  if (isServing(seen)) return status?.leader === idOf(machine) ? "leads" : "serves";
+export const addressesOf = (hosts: readonly HostState[]): string =>
+  hosts.map(({ machine }) => machine.address).join(", ");
+
+export const membersText = (members: readonly Pick<MissingMember, "member">[]): string =>
+  members.map(({ member }) => `${member.name || member.id} (${member.peerURLs.join()})`).join(", ");
+
+function stateOf(host: HostState): Row["state"] {
+  const { machine, status, view } = host;
+  if (isServing(host)) return status?.leader === idOf(machine) ? "leads" : "serves";
   if (status) return "no leader";
-  return machine.data.isRunning ? "silent" : "stopped";
+  if (!machine.data.isRunning) return "stopped";
+  return view?.isLoginRefused ? "runs" : "silent";
 }
 
-function dataOf(seen: HostState, sides: readonly FoundCluster[]): string | undefined {
-  const { machine, copy, unread } = seen;
-  const at = sides.findIndex(({ hosts }) => hosts.includes(seen));
-  if (unread) return undefined;
+function dataOf(host: HostState, { clusters }: Outage): string | undefined {
+  const { machine, copy, readError } = host;
+  const at = clusters.findIndex(({ hosts }) => hosts.includes(host));
+  if (host.missingMounts.length > 0) return "not mounted";
+  if (readError) return undefined;
   if (at < 0) return "empty";
-  const problem = copy?.problem === "outdated" && isServing(seen) ? undefined : copy?.problem;
+  const problem = copy?.problem === "outdated" && isServing(host) ? undefined : copy?.problem;
   const state = problem ?? (machine.data.isRunning ? "in use" : "intact");
-  return sides.length > 1 ? `${state}, cluster ${at + 1}` : state;
+  return clusters.length > 1 ? `${state}, cluster ${at + 1}` : state;
 }
 
-export function rowOf(seen: HostState, sides: readonly FoundCluster[]): Row {
-  const { address, data, settings, release } = seen.machine;
+export function rowOf(host: HostState, outage: Outage): Row {
+  const { address, data, settings, release } = host.machine;
   return {
     host: address,
     member: data.member?.name || settings.flag("name") || undefined,
-    state: stateOf(seen),
-    release: release?.own ? `etcd-ts ${release.own}` : (seen.status?.version ?? release?.version),
-    revision: revisionOf(seen),
-    data: dataOf(seen, sides),
+    state: stateOf(host),
+    release: release?.own ? `etcd-ts ${release.own}` : (host.status?.version ?? release?.version),
+    revision: revisionOf(host),
+    data: dataOf(host, outage),
   };
 }
 
@@ -52,31 +66,5 @@ export function hostsTable(rows: readonly Row[]): Report {
     ...(hasDisks ? [freeBytes === undefined ? "?" : humanBytes(freeBytes)] : []),
   ]);
   const header = ["HOST", "MEMBER", "STATE", "RELEASE", "REVISION", "DATA", ...(hasDisks ? ["DISK FREE"] : [])];
-  const lines = [header, ...cells.map((row) => row.map((cell) => terminalText(cell)))];
-  const widths = header.map((_, i) => Math.max(...lines.map((line) => line[i]?.length ?? 0)));
-  return table(
-    lines.map((line) =>
-      line
-        .map((cell, i) => cell.padEnd(widths[i] ?? 0))
-        .join("  ")
-        .trimEnd(),
-    ),
-  );
+  return table(alignColumns([header, ...cells], "padEnd"));
 }
-
-export const CHOOSE =
-  "Each may have writes that another lacks, and a revision does not tell which one your clients need. The data of all is kept.";
-
-export const choicesOf = (sides: readonly FoundCluster[], hosts: readonly HostState[], invocation: Invocation) =>
-  sides.map(({ hosts: own, source, hasLeader }, i) => ({
-    text: `To go on with cluster ${i + 1}, on ${addressesOf(own)}, at revision ${revisionOf(source) ?? "?"}${hasLeader ? ", which has a leader" : ""}:`,
-    command: invocation.with({
-      command: "recover",
-      hosts: hosts.map(({ machine }) => machine),
-      flags: [`--from=${source.machine.address}`],
-    }),
-  }));
-
-export const stepsReport = (
-  steps: readonly { readonly text: string; readonly command?: readonly string[] }[],
-): Report => steps.map(({ text, command }) => [sentence(text), command && commandLine(command)]);

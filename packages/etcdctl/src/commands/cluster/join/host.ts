@@ -23,25 +23,31 @@ import { awaitDependents, stopMember, type RestartTarget, restartTargetOf, units
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf } from "../common/members.ts";
 import { COPY, readPlan, removeCopy, WORK } from "../common/state-files.ts";
+import { type RecoveryRecord, readRecord, removeRecord, saveRecord } from "../common/recovery-record.ts";
+import { unblockStart } from "../../../hosts/start-block.ts";
 
 export class HostTarget implements JoinTarget {
   readonly access: ClusterAccess;
   readonly place: JoinTarget["place"];
   readonly #session: Session;
   readonly #machine: Machine;
+  readonly #replaces: boolean;
   #target: RestartTarget;
+  #record: RecoveryRecord | undefined;
 
-  private constructor(session: Session, machine: Machine, access: ClusterAccess) {
+  /** @param access must have no other host */
+  constructor(session: Session, machine: Machine, access: ClusterAccess, { replaces = false } = {}) {
     this.#session = session;
     this.#machine = machine;
+    this.#replaces = replaces;
     this.#target = { machine, dependents: [] };
     this.access = access;
     this.place = { host: machine.address, dataDir: machine.dataDir, unit: machine.runner.unit.name };
   }
 
-  static async open(session: Session, options: HostOptions): Promise<HostTarget> {
+  static async open(session: Session, options: HostOptions & { readonly replaces: boolean }): Promise<HostTarget> {
     const { machines, access } = await connectHosts(session, options);
-    return new HostTarget(session, machines[0] as Machine, access);
+    return new HostTarget(session, machines[0] as Machine, access, options);
   }
 
   /** Without endpoints, the others are those that the host's data, its peers or Kubernetes know. */
@@ -49,6 +55,9 @@ export class HostTarget implements JoinTarget {
     const { access } = this;
     const machine = this.#machine;
     const { data, settings } = machine;
+    const replaces = this.#replaces;
+    this.#record = await readRecord(machine);
+    if (replaces && access.hasGivenEndpoints) access.restrictTo();
     if (!access.hasGivenEndpoints) {
       const peerUrls = peersIn(settings.flag("initial-cluster")).map(({ url }) => url);
       const as = peerTlsOf(settings);
@@ -59,7 +68,12 @@ export class HostTarget implements JoinTarget {
     const apart = data.isRunning ? idOf(machine) : undefined;
     await access.chooseRoute({ apart });
     const view = await access.view({ apart, withMetrics: true });
-    return { view, candidate: machine, isNamed: access.hasGivenEndpoints };
+    // Another cluster may answer at the URLs of members that are down. The endpoints say which one is meant.
+    const endpoints = access.endpoints.split(",");
+    const foreignMembers = view.foreignMembers.filter(
+      ({ id, endpoint }) => !access.isRestricted || id === apart || endpoints.includes(endpoint),
+    );
+    return { view: { ...view, foreignMembers }, candidate: machine, isNamed: access.hasGivenEndpoints, replaces };
   }
 
   async prepare(): Promise<StepTexts> {
@@ -100,7 +114,7 @@ export class HostTarget implements JoinTarget {
   }
 
   saveSnapshot(endpoint: string): Promise<Result> {
-    return this.access.store(["snapshot", "save", "-", `--endpoints=${endpoint}`], this.#machine, COPY);
+    return this.access.saveSnapshot(endpoint, this.#machine, COPY);
   }
 
   async write(member: NewMember): Promise<string | undefined> {
@@ -116,11 +130,22 @@ export class HostTarget implements JoinTarget {
 
   async start(isStopped: boolean): Promise<StartWatch> {
     const { address, host, runner } = this.#machine;
-    const units = unitsOf(this.#target);
+    const record = this.#record;
+    const earlier = record?.isBlocked ? record.units.restarted : [];
+    const units = [...new Set([...unitsOf(this.#target), ...earlier])];
     const watch = await runner.watchStart(host);
     this.#session.say(isStopped && sentence(`Starting ${units.join(", ")} on ${address}`));
+    await unblockStart(this.#machine);
     await startUnits(host, units);
+    if (record) await saveRecord(this.#machine, { ...record, isBlocked: false });
     return watch;
+  }
+
+  async finish(): Promise<void> {
+    if (!this.#record) return;
+    await unblockStart(this.#machine);
+    await removeRecord(this.#machine);
+    await removeCopy(this.#machine.host);
   }
 
   async beforePromotion(learner: MemberView): Promise<void> {

@@ -19,7 +19,7 @@ import {
 } from "./plan.ts";
 import type { Examined, JoinTarget, StepTexts } from "./target.ts";
 import { awaitServing, awaitWhileRunning, type Watched } from "../common/stop-start.ts";
-import { titleOf } from "../common/quorum.ts";
+import { serves, titleOf } from "../common/quorum.ts";
 
 const UNCHANGED = sentence("Nothing was changed.");
 /** A snapshot is of no use if the leader or the members change while it is taken. */
@@ -31,10 +31,10 @@ interface Decision {
   readonly plan: JoinPlan;
 }
 
-const decide = ({ view, candidate, isNamed }: Examined): Decision => ({
+const decide = ({ view, candidate, ...choices }: Examined): Decision => ({
   view,
   candidate,
-  plan: planJoin(view, candidate, isNamed),
+  plan: planJoin(view, candidate, choices),
 });
 
 interface Joined {
@@ -71,12 +71,12 @@ class Join {
   }
 
   /** Returns warnings. @throws HostError */
-  async check(): Promise<Report> {
+  async check(options: { readonly dropsV2?: boolean } = {}): Promise<Report> {
     const { view, candidate, plan } = this.#decision;
     const peers = sourcesOf(view, plan.old);
     const obstacles = [
       ...(await this.#target.obstacles(plan, peers)),
-      ...obstaclesToJoin({ ...view, members: peers }, candidate),
+      ...obstaclesToJoin({ ...view, members: peers }, candidate, options),
     ];
     const warnings = checkObstacles(obstacles, "join");
     await this.#admit("checks");
@@ -131,7 +131,8 @@ class Join {
 
     const { view, plan } = this.#decision;
     const { old, name, step } = plan;
-    if (step !== "add") throw new HostError(`${name} still answers, although etcd on ${address} has stopped`);
+    const isOldLeft = old && serves(old) && (await target.access.view()).members.some((each) => each.id === old.id && serves(each));
+    if (step !== "add" || isOldLeft) throw new HostError(`${name} still answers, although etcd on ${address} has stopped`);
     session.say(sentence(`${old ? `Removing the member ${old.id}, and adding` : "Adding"} ${name} as a learner`));
     const id = (await this.#admit("addition")) ?? "";
     this.#setState(`${name} is a learner, and etcd on ${address} is stopped.`);
@@ -154,7 +155,7 @@ class Join {
 
     this.#session.stateOnFailure = sentence(`${name} is a voter.`);
     await awaitServing(this.#session, target.access, started);
-    await target.awaitDependents?.();
+    await target.finish?.();
     return joined;
   }
 
@@ -196,6 +197,17 @@ class Join {
   }
 }
 
+/** Joins a host as a step of a recovery, which has asked already. Returns the directory with its old data. */
+export async function joinRecovered(session: Session, target: JoinTarget): Promise<string | undefined> {
+  const decision = decide(await target.examine());
+  if (decision.plan.step === "nothing") return void (await target.finish?.());
+
+  const join = new Join(session, target, decision);
+  session.say(decision.plan.step === "add" && (await join.check({ dropsV2: true })));
+  await target.requireExclusive();
+  return (await join.run()).keptDir;
+}
+
 export async function joinCluster(session: Session, open: () => Promise<JoinTarget>): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const target = await open();
@@ -211,6 +223,7 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
     sentence(`The alarm ${alarm} is still raised. \`etcdctl doctor --hashes\` says whether to disarm it.`),
   );
   if (plan.step === "nothing") {
+    if (!session.isDryRun) await target.finish?.();
     const text = [sentence(`${plan.name} on ${address} is a healthy voter already.`), alarms];
     return { text, json: { ...facts, id: plan.old?.id, isChanged: false } };
   }
@@ -240,6 +253,7 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
   await target.requireExclusive();
 
   const { id, removedId, keptDir } = await join.run();
+  await target.awaitDependents?.();
   return {
     text: [sentence(`${plan.name} on ${address} is a healthy voter.`), alarms],
     json: { ...facts, id, isChanged: true, removedId, keptDir },

@@ -1,4 +1,4 @@
-// `cluster join` on hosts in memory. join-checks.test.ts has more states of the cluster.
+// `cluster join` on hosts in memory. plan.test.ts has more states of the cluster.
 import { beforeEach, expect, it } from "vitest";
 import { FakeCluster } from "../../../testing/hosts/cluster.ts";
 import type { FakeHost } from "../../../testing/hosts/host.ts";
@@ -102,7 +102,7 @@ it("cluster join removes no member while its old etcd outlives the stop", async 
   expect(cluster.events).toEqual(["stop etcd on a"]);
 });
 
-it.each([/ cat$/, /__join/, /systemctl start/, /dial.*a:2380/])(
+it.each([/snapshot save/, /__join/, /systemctl start/, /dial.*a:2380/])(
   "cluster join goes on after a cut at %s",
   async (step) => {
     host.lost = step;
@@ -134,9 +134,42 @@ it("cluster join writes no member from a snapshot during which the members have 
   const { members } = cluster.history;
   const { push } = host.programs;
   host.programs.push = (line) => {
-    if (line.endsWith(" cat")) Object.assign(members[1]!, { name: `${members[1]!.name}+` });
+    if (line.includes("snapshot save")) Object.assign(members[1]!, { name: `${members[1]!.name}+` });
     return push.call(host.programs, line);
   };
   expect((await cluster.run("join a")).err).toContain("keeps changing");
   expect(cluster.events).toEqual(["admit a"]);
+});
+
+it("cluster join lets the host fetch the snapshot itself, and passes it through this machine only if that fails", async () => {
+  const isRelayed = () => host.programs.some((line) => line.endsWith(" cat"));
+  expect([(await cluster.run("join a")).exit, isRelayed()]).toEqual([0, false]);
+  cluster.kill("a");
+  host.failing = /snapshot save/;
+  expect([(await cluster.run("join a")).exit, isRelayed()]).toEqual([0, true]);
+});
+
+it("cluster join --replace replaces a healthy voter, and keeps its data", async () => {
+  cluster.launch(host);
+  expect((await cluster.run("join --replace a")).exit).toBe(0);
+  expect([cluster.events, host.disks.size]).toEqual([["stop etcd on a", ...JOINED], 2]);
+});
+
+it("cluster join --replace stops no voter that the quorum needs", async () => {
+  cluster = new FakeCluster("abcd");
+  cluster.kill("b");
+  expect([(await cluster.run("join --replace a")).err, cluster.events]).toEqual([
+    expect.stringContaining("would lose its quorum"),
+    [],
+  ]);
+});
+
+it("cluster join --replace removes no healthy member whose name and URL the host has by mistake", async () => {
+  const other = cluster.host("x");
+  other.flags = { ...cluster.host("b").flags, "advertise-client-urls": "http://x:2379" };
+  for (const each of [host, other]) cluster.launch(each);
+  expect([(await cluster.run("join --replace x")).err, voters()]).toEqual([
+    expect.stringContaining("b still answers"),
+    ["a", "b", "c"],
+  ]);
 });

@@ -40,7 +40,7 @@ it.each([
   ["a learner that runs", viewOf("abc", { c: { isLearner: true } }), host(running("c")), "promote", "c"],
   ["a voter that serves", viewOf("abc"), host(running("c")), "nothing", "c"],
 ])("for %s, join's step is right", (_, view, machine, step, old) => {
-  const plan = planJoin(view, machine, true);
+  const plan = planJoin(view, machine, { isNamed: true });
   expect([plan.step, plan.old?.id]).toEqual([step, old]);
 });
 
@@ -62,7 +62,7 @@ it.each([
   ["only the host answers", viewOf("c", {}, { failures: ["a"] }), host(running("c")), "no member answers"],
   ["its settings lack a peer URL", lost, host({}, { "initial-advertise-peer-urls": "" }), "is unknown"],
 ])("join refuses if %s", (_, view, machine, error) => {
-  expect(() => planJoin(view, machine, true)).toThrow(error);
+  expect(() => planJoin(view, machine, { isNamed: true })).toThrow(error);
 });
 
 it.each([

@@ -1,18 +1,21 @@
 // Decides what `cluster join` has to do for a host or a pod, and whether it may.
 import { commandLine, DEFAULT_QUOTA_BYTES, EMPTY_REVISION, humanBytes, type Report, sentence } from "@etcd-ts/cli";
 import { peersIn } from "../../../members/etcd-flags.ts";
-import { minorOf } from "../../../members/members.ts";
+import { minorOf, quorumOf } from "../../../members/members.ts";
 import type { MemberView, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
 import { HostError } from "../../../hosts/steps.ts";
-import { type Identity, identityOf, idOf, endpointErrors } from "../common/members.ts";
+import { endpointErrors, type Identity, identityOf, idOf, memberOf, requireLogin } from "../common/members.ts";
 import { isConnected, serves, titleOf, votersOf } from "../common/quorum.ts";
+
+const SEE_DOCTOR =
+  "`etcdctl cluster doctor` on all hosts compares the clusters, and prints the command that keeps each one.";
 
 const HOST_ADVICE = {
   newerData: sentence(
     "It may have the only copy of some writes. If the others have lost their data, run `etcdctl cluster recover` on all hosts. " +
-      "If you do not need this host's data, stop its etcd, move the directory member away, and repeat this command.",
+      "If you do not need this host's data, add --replace, which keeps it aside.",
   ),
   withoutAnswer: sentence("Name the cluster's other members with --endpoints."),
   withoutLeader: sentence(
@@ -37,6 +40,13 @@ export interface JoinPlan extends Identity {
   readonly step: "nothing" | "promote" | "add";
 }
 
+export interface JoinChoices {
+  /** The user has given endpoints. */
+  readonly isNamed: boolean;
+  /** The user gives up the candidate's member, even if it serves, or has writes that the cluster lacks. */
+  readonly replaces?: boolean | undefined;
+}
+
 const hasCorruptAlarm = ({ alarms }: View, member: MemberView | undefined): boolean =>
   alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === member?.id);
 
@@ -49,7 +59,7 @@ export function sourcesOf(view: View, old: MemberView | undefined): MemberView[]
     .sort((a, b) => rankOf(a) - rankOf(b));
 }
 
-function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): void {
+function requireOneCluster(view: View, machine: Candidate, { isNamed, replaces }: JoinChoices): void {
   const { address } = machine;
   const isOwn = ({ id }: { id: string }): boolean => id === idOf(machine) && machine.data.isRunning;
   const foreignMembers = view.foreignMembers.filter((each) => !isOwn(each)).map(({ endpoint }) => endpoint);
@@ -59,8 +69,11 @@ function requireOneCluster(view: View, machine: Candidate, isNamed: boolean): vo
       sentence("Run `etcdctl doctor`, and name only the members that have your data in --endpoints."),
     );
   }
-  if (view.foreignMembers.some((each) => isOwn(each) && each.isInUse))
-    throw new HostError(`the etcd on ${address} serves in another cluster, which has further members`);
+  if (!replaces && view.foreignMembers.some((each) => isOwn(each) && each.isInUse))
+    throw new HostError(
+      `the etcd on ${address} serves in another cluster, which has further members`,
+      sentence(SEE_DOCTOR),
+    );
 
   // A member that has lost its data may have founded a cluster of its own.
   const isAlone = view.members.every(isOwn);
@@ -102,11 +115,12 @@ function withoutSharedId(view: View, machine: Candidate): Candidate {
 /** Unlike a stop, a removal costs no quorum: etcd refuses one that would. */
 export const removalOf = ({ id }: MemberView): Report => commandLine(`etcdctl member remove ${id}`);
 
-/** @param isNamed the user has given endpoints @throws HostError */
-export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPlan {
+/** @throws HostError */
+export function planJoin(view: View, given: Candidate, choices: JoinChoices): JoinPlan {
   const machine = withoutSharedId(view, given);
   const { address, data } = machine;
-  requireOneCluster(view, machine, isNamed);
+  requireLogin(view);
+  requireOneCluster(view, machine, choices);
   const { name, peerUrls } = identityOf(machine);
   // The data comes last, because a disk may be a copy of another member's.
   const old =
@@ -115,12 +129,15 @@ export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPl
   const plan = { name, peerUrls, old };
 
   const isOwn = old?.id === idOf(machine) && data.isRunning && !view.foreignMembers.some(({ id }) => id === old.id);
-  const isCorrupt = hasCorruptAlarm(view, old);
-  if (isOwn && old.isLearner && !isCorrupt) return { ...plan, step: "promote" };
-  const isHealthy = isOwn && serves(old) && old.status?.leader === view.leader && !isCorrupt;
+  const isGivenUp = choices.replaces || hasCorruptAlarm(view, old);
+  if (isOwn && old.isLearner && !isGivenUp) return { ...plan, step: "promote" };
+  const isHealthy = isOwn && serves(old) && old.status?.leader === view.leader && !isGivenUp;
   if (isHealthy && !machine.hasNoVote) return { ...plan, step: "nothing" };
 
-  const live = [old, data.isRunning ? view.members.find(({ id }) => id === idOf(machine)) : undefined].find(
+  // With --replace, the join checks after the stop that the old member was this host's.
+  const suspects =
+    choices.replaces && data.isRunning ? [] : [old, data.isRunning ? memberOf(view, machine) : undefined];
+  const live = suspects.find(
     (member) => member && !(isOwn && member.status) && (serves(member) || isConnected(view, member)),
   );
   if (live) {
@@ -132,20 +149,34 @@ export function planJoin(view: View, given: Candidate, isNamed: boolean): JoinPl
       removalOf(live),
     );
   }
-  if (isOwn && !old.isLearner && votersOf(view).length === 2) {
-    const advice = sentence("Remove it while it runs, and repeat this command:");
-    throw new HostError(`the cluster would lose its quorum when ${titleOf(old)} stops`, advice, removalOf(old));
+  const voterCount = votersOf(view).length;
+  if (old && !old.isLearner && data.isRunning && sourcesOf(view, old).length < quorumOf(voterCount)) {
+    const advice =
+      voterCount === 2
+        ? [sentence("Remove it while it runs, and repeat this command:"), removalOf(old)]
+        : sentence("`etcdctl cluster doctor` on all hosts prints a step that keeps the quorum.");
+    throw new HostError(`the cluster would lose its quorum when ${titleOf(old)} stops`, advice);
   }
-  requireNothingLost(view, machine);
+  if (!choices.replaces) requireNothingLost(view, machine);
   return { ...plan, step: "add" };
 }
 
-/** Returns what keeps the host's etcd from running in this cluster, apart from its certificates. */
-export function obstaclesToJoin(view: View, { address, settings, release }: Candidate): Obstacle[] {
+export const quotaOf = ({ settings }: Pick<Candidate, "settings">): number =>
+  Number(settings.flag("quota-backend-bytes")) || DEFAULT_QUOTA_BYTES;
+
+/**
+ * Returns what keeps the host's etcd from running in this cluster, apart from its certificates.
+ * @param dropsV2 the cluster was just restored, and so has no keys of the v2 API
+ */
+export function obstaclesToJoin(
+  view: Pick<View, "members">,
+  { address, settings, release }: Candidate,
+  { dropsV2 = false } = {},
+): Obstacle[] {
   const others = view.members.flatMap(({ status }) => status ?? []);
   const texts: string[] = [];
 
-  const quota = Number(settings.flag("quota-backend-bytes")) || DEFAULT_QUOTA_BYTES;
+  const quota = quotaOf({ settings });
   const quotas = others.flatMap((status) => status.quota ?? []);
   const needed = quotas.length > 0 ? Math.min(...quotas) : Math.min(...others.map(({ dbSize }) => dbSize));
   if (quota > 0 && quota < needed) {
@@ -160,7 +191,7 @@ export function obstaclesToJoin(view: View, { address, settings, release }: Cand
   if (step < 0 || step > 1)
     texts.push(`${address} has etcd ${release?.version}, and the cluster runs 3.${oldest}. Install that version.`);
 
-  if (settings.isOn("enable-v2")) {
+  if (settings.isOn("enable-v2") && !dropsV2) {
     texts.push(
       `enable-v2 is set in ${settings.originOf("enable-v2")} on ${address}, and this command copies no keys of the v2 API. ` +
         "Remove that setting, or follow the manual procedure in docs/operating/replace-member.md of etcd-ts.",

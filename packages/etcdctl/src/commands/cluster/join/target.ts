@@ -5,13 +5,11 @@ import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Result } from "../../../hosts/execute.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
-import type { Candidate, JoinPlan } from "./plan.ts";
+import type { Candidate, JoinChoices, JoinPlan } from "./plan.ts";
 
-export interface Examined {
+export interface Examined extends JoinChoices {
   readonly view: View;
   readonly candidate: Candidate;
-  /** The endpoints are known to name the whole cluster. */
-  readonly isNamed: boolean;
 }
 
 /** Parts of the list of steps, and the warnings below it. */
@@ -54,6 +52,8 @@ export interface JoinTarget {
   beforePromotion?(learner: MemberView): Promise<void>;
   /** Waits for the programs that have stopped with etcd. */
   awaitDependents?(): Promise<void>;
+  /** Called when the member is a healthy voter, even if this run has changed nothing. */
+  finish?(): Promise<void>;
   /** Says what a dry run leaves behind from an earlier run. */
   leftBehind?(): Promise<Report>;
 }

@@ -1,54 +1,19 @@
-// Writes a snapshot from the newest data directory, and brings it to this machine, where the operator can read it.
-import fs from "node:fs";
-import path from "node:path";
+// Writes a snapshot from the newest data directory. It stays on that host.
 import { PassThrough } from "node:stream";
-import { type SalvageAnswer, sentence } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/formats/go/errno";
+import { commandLine, type Report, type SalvageAnswer, sentence, shellCommand } from "@etcd-ts/cli";
+import { datedName } from "@etcd-ts/formats/publish";
+import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import { askEtcdutl, directoryFlags, type Machine } from "../../../hosts/machine.ts";
 import { shell } from "../../../hosts/network.ts";
-import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import type { Session } from "../../../hosts/session.ts";
-import { errorsOf, HostError } from "../../../hosts/steps.ts";
-import type { FoundCluster } from "../diagnosis/examine.ts";
-import { COPY, hasCopy, readSnapshot, type Snapshot, WORK } from "../common/state-files.ts";
+import type { Invocation } from "../common/invocation.ts";
+import { COPY, WORK } from "../common/state-files.ts";
+import { type FoundCluster, machinesOf } from "../diagnosis/facts.ts";
+import type { Objection } from "./examine.ts";
 
 const BASE = `${WORK}/base.db`;
 
-/** @throws HostError before anything stops, if the snapshot could not be kept */
-export function requireWritable(): void {
-  try {
-    fs.accessSync(".", fs.constants.W_OK);
-  } catch (error) {
-    throw new HostError(
-      `cannot keep a snapshot in ${process.cwd()}: ${errnoText(error)}`,
-      sentence("Run this command in another directory."),
-    );
-  }
-}
-
-/** Copies the host's copy of the snapshot to a new file in the working directory. */
-export async function download(machine: Machine): Promise<Snapshot> {
-  const { host } = machine;
-  const stem = `recovered-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
-  let file = path.resolve(`${stem}.db`);
-  for (let n = 2; fs.existsSync(file); n++) file = path.resolve(`${stem}-${n}.db`);
-
-  // Only a whole snapshot gets its name.
-  const partial = `${file}.part`;
-  try {
-    const output = fs.createWriteStream(partial, { mode: 0o600, flush: true });
-    const result = await host.readFile(COPY, output);
-    if (output.errored) throw new HostError(`cannot write ${partial}: ${errnoText(output.errored)}`);
-    const snapshot = await readSnapshot(partial);
-    if (!(await hasCopy(machine, snapshot)))
-      throw new HostError(`cannot copy ${host.address}:${COPY} to this machine`, errorsOf(result));
-    fs.renameSync(partial, file);
-    return { ...snapshot, file };
-  } finally {
-    fs.rmSync(partial, { force: true });
-  }
-}
-
+/** Writes it to the place where a restore expects its copy. */
 export async function salvageNewest(session: Session, { source, base, hosts }: FoundCluster): Promise<SalvageAnswer> {
   const { machine } = source;
   const { address, host } = machine;
@@ -59,6 +24,7 @@ export async function salvageNewest(session: Session, { source, base, hosts }: F
   await requireFreeSpace(host, WORK, { title: "the snapshot", bytes: base ? 2 * bytes : bytes });
 
   try {
+    // No etcd runs that could send this database, so it passes through this machine.
     if (base) {
       const pipe = new PassThrough();
       const stored = host.must(
@@ -73,4 +39,57 @@ export async function salvageNewest(session: Session, { source, base, hosts }: F
   } finally {
     if (base) await host.uninterrupted.run(["rm", "-f", BASE]);
   }
+}
+
+/** Gives the snapshot a name under which it outlasts this run, and returns that. */
+export async function keepSnapshot({ host }: Machine): Promise<string> {
+  const file = `${WORK}/${datedName("recovered-", Date.now())}.db`;
+  await host.must(shell('ln -f "$1" "$2" && sync "${2%/*}"', COPY, file), `cannot create ${file}`);
+  return file;
+}
+
+/** Puts a snapshot that an earlier run has kept where a restore expects it. Returns false if it is gone. */
+export const reuseSnapshot = ({ host }: Machine, file: string): Promise<boolean> =>
+  host.succeeds(shell('[ "$1" -ef "$2" ] || ln -f "$1" "$2"', file, COPY));
+
+/** Returns the command that copies a file which only root can read to this machine. */
+export async function downloadReport({ address, host }: Machine, file: string): Promise<Report> {
+  const name = file.replace(/.*\//, "");
+  const user = (await host.run(["printenv", "SUDO_USER"])).stdout.trim();
+  const ssh = (...words: string[]): string => shellCommand(["ssh", "--", address, ...words]);
+  const download = (...words: string[]): string => `(umask 077 && ${ssh(...words)} >${name})`;
+  if (user === "" || user === "root") return commandLine(download("cat", file));
+
+  // sudo may ask for a password, and the terminal that this needs would change the bytes.
+  const handOver = shellCommand(["ssh", "-t", "--", address, "sudo", "install", "-m", "600", "-o", user, file, `.${name}`]);
+  return commandLine(`${handOver} && ${download(`cat .${name} && rm .${name}`)}`);
+}
+
+/** That a killed member's last entries may not have been committed loses nothing, because the snapshot keeps them. */
+export const mayLackKeys = ({ verdict, isOnlyUncommitted, v2Keys }: SalvageAnswer): boolean =>
+  v2Keys > 0 || (verdict !== "complete" && !isOnlyUncommitted);
+
+export async function objectionToLoss(
+  { v2Keys, loss, doubts }: SalvageAnswer,
+  { source, hosts }: FoundCluster,
+  file: string,
+  invocation: Invocation,
+): Promise<Objection> {
+  const { address } = source.machine;
+  const others = machinesOf(hosts.filter((each) => each !== source));
+  const ofKeys = [
+    sentence("Compare the snapshot with your latest backup, as with `etcdutl diff`, and restore the better one with `etcdctl cluster restore`. To download it, run:"),
+    await downloadReport(source.machine, file),
+    others.length > 0 && [
+      sentence(`The other hosts may have those keys, but lack the last writes of ${address}. To use their data, run:`),
+      commandLine(invocation.with({ hosts: others })),
+    ],
+  ];
+  const ofV2 = sentence("Only etcd's --force-new-cluster keeps keys of the v2 API: see docs/operating/recovery.md of etcd-ts.");
+  return {
+    kind: "loss",
+    fact: `the snapshot of the newest data, ${address}:${file}, may lack keys`,
+    betterWay: [sentence(loss), doubts.slice(0, 5).map((doubt) => sentence(doubt, { lead: "- " })), v2Keys > 0 ? ofV2 : ofKeys],
+    condition: "Keys may be missing or outdated afterwards.",
+  };
 }

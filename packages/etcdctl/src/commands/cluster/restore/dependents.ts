@@ -2,16 +2,8 @@
 import { type Report, sentence, warning } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import {
-  findPatronis,
-  hostOf,
-  isOfScope,
-  isReplica,
-  mayUseCluster,
-  type Patroni,
-  type PatroniMember,
-  progressOf,
-} from "../../../hosts/patroni.ts";
+import { findPatronis, isOfScope, isReplica, mayUseCluster, type Patroni, type PatroniMember, progressOf } from "../../../hosts/patroni.ts";
+import { hostOf } from "../../../members/member-urls.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { dependentsOf, listServices, namesOf, showUnit, stopUnits, type Unit } from "../../../hosts/systemd.ts";
 import type { StoppedUnits } from "../common/state-files.ts";

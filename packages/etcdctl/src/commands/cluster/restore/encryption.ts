@@ -1,10 +1,12 @@
 // An API server that cannot read one Secret never becomes ready.
+import { randomUUID } from "node:crypto";
 import { commandLine, type EncryptionAnswer, type EncryptionGroup, type Report, sentence, warning } from "@etcd-ts/cli";
 import { apiServersOn } from "../../../hosts/api-server.ts";
 import type { Settings } from "../../../hosts/settings.ts";
 import { askEtcdutl, type Machine } from "../../../hosts/machine.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
-import { COPY } from "../common/state-files.ts";
+import { COPY, WORK } from "../common/state-files.ts";
+import { shell } from "../../../hosts/network.ts";
 
 export interface Secrets {
   readonly warnings: Report;
@@ -20,13 +22,23 @@ interface Finding {
   readonly group: EncryptionGroup;
 }
 
-/** Without an API server, all that is encrypted counts as unreadable. */
-async function findingsOn(machine: Machine, apiServer?: Settings): Promise<Finding[]> {
+/** Copies a host's encryption configuration to the host that has the snapshot, until the result is disposed of. */
+async function copyConfig(from: Machine, file: string, to: Machine): Promise<AsyncDisposable & { readonly file: string }> {
+  const copy = `${WORK}/encryption-${randomUUID()}`;
+  const { stdout } = await from.host.must(["cat", "--", file], `cannot read ${file}`);
+  const remove = async (): Promise<void> => void (await to.host.uninterrupted.run(["rm", "-f", copy]));
+  await to.host.must(shell('umask 077 && cat >"$1"', copy), `cannot store ${copy}`, [stdout]);
+  return { file: copy, [Symbol.asyncDispose]: remove };
+}
+
+/** Without an API server, all that is encrypted counts as unreadable. @param holder has the snapshot */
+async function findingsOn(machine: Machine, holder: Machine, apiServer?: Settings): Promise<Finding[]> {
   const file = apiServer?.file("encryption-provider-config") ?? "";
   const prefix = apiServer?.flag("etcd-prefix");
-  const flags = [...(file ? [`--encryption-config=${file}`] : []), ...(prefix ? [`--etcd-prefix=${prefix}`] : [])];
+  await using copy = file && holder !== machine ? await copyConfig(machine, file, holder) : undefined;
+  const flags = [...(file ? [`--encryption-config=${copy?.file ?? file}`] : []), ...(prefix ? [`--etcd-prefix=${prefix}`] : [])];
   const failure = "cannot check the encryption of the snapshot's Secrets";
-  const { answer } = await askEtcdutl<EncryptionAnswer>(machine, ["check", "encryption", COPY, ...flags], { failure });
+  const { answer } = await askEtcdutl<EncryptionAnswer>(holder, ["check", "encryption", COPY, ...flags], { failure });
   return answer.groups.filter(({ state }) => state !== "readable").map((group) => ({ machine, file, group }));
 }
 
@@ -46,10 +58,13 @@ function findingText({ machine: { address }, file, group }: Finding): string {
   return `${fact}, but ${address}:${file} lacks ${key === "identity" ? "the provider identity" : "that key"}.`;
 }
 
-/** @throws HostError if an API server could not read the snapshot, unless the user accepts that */
-export async function checkSecrets(machines: readonly Machine[], acceptsLoss: boolean): Promise<Secrets> {
+/**
+ * @param holder set if only this host has the snapshot
+ * @throws HostError if an API server could not read the snapshot, unless the user accepts that
+ */
+export async function checkSecrets(machines: readonly Machine[], acceptsLoss: boolean, holder?: Machine): Promise<Secrets> {
   const check = (machine: Machine, apiServer?: Settings): Promise<Finding[] | HostError> =>
-    orHostError(findingsOn(machine, apiServer));
+    orHostError(findingsOn(machine, holder ?? machine, apiServer));
   const all = machines.flatMap((machine) =>
     apiServersOn(machine, machines).map(({ settings }) => ({ machine, settings })),
   );

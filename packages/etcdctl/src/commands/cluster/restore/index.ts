@@ -19,7 +19,7 @@ import { type Dependents, planRestart, restartReport, stopDependents } from "./d
 import { startLines } from "../common/stop-start.ts";
 import { isOld, replaceMember, type Target } from "./member.ts";
 import { requireAllHosts } from "./missing-hosts.ts";
-import { awaitKubernetes, awaitMembers, checkUnits, findingsReport, reachReport, verdictReport } from "./verify.ts";
+import { awaitMembers, checkUnits, findingsReport, reachReport, requireKubernetes, verdictReport } from "./verify.ts";
 import { connectHosts, type Inventory, type HostOptions } from "../common/connect.ts";
 import { requireDirectories } from "./preflight.ts";
 import { type Preview, type PreviewOptions, preview, previewReport } from "./plan.ts";
@@ -37,16 +37,19 @@ import {
   type SavedPlan,
   removeCopy,
 } from "../common/state-files.ts";
+import { blockStart, unblockStart } from "../../../hosts/start-block.ts";
+import { removeRecord } from "../common/recovery-record.ts";
+import { checksJson, dataJson } from "./json.ts";
 
 const UNCHANGED = "No member was stopped or restored.";
-const UNFINISHED = "The restore is not finished. Do not start etcd by hand, but run the same command again.";
+const UNFINISHED = "The restore is not finished, and keeps etcd from starting. Run the same command again.";
 /** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
 const ETCD_START_WAIT_MS = 7_000;
 
 export type RestoreOptions = PreviewOptions & HostOptions;
 
 /** Returns what a person must confirm, apart from the loss of writes. */
-export function conditionsOf({ clients, secrets: { unchecked } }: Preview): string {
+export function conditionsOf({ clients, secrets: { unchecked } }: Pick<Preview, "clients" | "secrets">): string {
   const byHand = terminalText(clients.elsewhere.map(({ name }) => name).join(", "));
   const where = clients.search.isIncomplete ? "all other hosts" : byHand;
   return `${unchecked ? `${unchecked} ` : ""}${where ? `Is Patroni stopped on ${where}? ` : ""}`;
@@ -85,11 +88,11 @@ export async function restoreCluster(session: Session, options: RestoreOptions):
 
 type Options = PreviewOptions & Pick<HostOptions, "unit">;
 
-export class ClusterRestore {
+class ClusterRestore {
   /** The hosts have its plan, and only this restore may go on. */
-  hasBegun = false;
+  #hasBegun = false;
   /** All members are replaced, and their units were started. */
-  isReplaced = false;
+  #isReplaced = false;
   readonly #session: Session;
   readonly #options: Options;
   readonly #machines: readonly Machine[];
@@ -104,13 +107,13 @@ export class ClusterRestore {
     this.#access = access;
   }
 
-  /** Copies the snapshot, and makes all checks. @param stopped the units that an earlier step or run has stopped */
-  async prepare(kept: readonly SavedPlan[], stopped = kept[0]?.units ?? []): Promise<Preview> {
+  /** Copies the snapshot, and makes all checks. */
+  async prepare(kept: readonly SavedPlan[]): Promise<Preview> {
     const access = this.#access;
     this.#session.atEnd(() => this.#removeCopies());
     await copyToAll(this.#machines, this.#options.snapshot, this.#say);
     this.#say(sentence("Checking the snapshot on each host"));
-    const previewed = await preview(this.#machines, this.#options, { kept, stopped, access });
+    const previewed = await preview(this.#machines, this.#options, { kept, stopped: kept[0]?.units ?? [], access });
     if (this.#session.isUnattended && !previewed.finished) refuseRunningPatroni(previewed);
     return previewed;
   }
@@ -129,11 +132,15 @@ export class ClusterRestore {
     const { plan, clients } = previewed;
     const old = previewed.targets.filter(isOld);
     await this.#savePlan(previewed);
+    const blocked = previewed.targets.filter(({ state }) => state !== "served").map(({ machine }) => machine);
+    this.#say(await onAll(blocked, (machine) => blockStart(machine, "restore", PLAN)));
     await stopDependents(clients.hosts, this.#say);
     const restart = await planRestart(clients.hosts);
     const busy = await this.#stopAll(old.map(({ machine }) => machine));
     await this.#requireStopped(previewed, old, busy);
     await onAll(old, (target) => this.#replace(target, previewed));
+    // This restore also takes the place of any unfinished recovery.
+    await onAll(this.#machines, (machine) => Promise.all([unblockStart(machine), removeRecord(machine)]));
     await this.#startAll(clients.hosts);
 
     // From here on, the same command is a new restore.
@@ -147,14 +154,7 @@ export class ClusterRestore {
         unchecked !== undefined && sentence(unchecked),
         verdictReport(this.#machines),
       ],
-      json: {
-        ...this.json(previewed),
-        apiServersUnknown: [...this.#machines.filter(lacksKubectl), ...withLooseApiServer(this.#machines)].map(
-          ({ address }) => address,
-        ),
-        startFirst: restart.first.map(({ host, units }) => ({ host, units })),
-        findings: findings.map(({ step, severity, member, text }) => ({ step, severity, member, text })),
-      },
+      json: { ...this.json(previewed), ...checksJson(this.#machines, restart, findings) },
     };
   }
 
@@ -170,7 +170,7 @@ export class ClusterRestore {
       restarted,
     }));
     await onAll(this.#machines, ({ host }) => saveState(host, PLAN, { key, since, plan, units }));
-    this.hasBegun = true;
+    this.#hasBegun = true;
     this.#session.stateOnFailure = sentence(UNFINISHED);
   }
 
@@ -205,8 +205,11 @@ export class ClusterRestore {
 
     // If an earlier run has restored a member, even from another snapshot, the old ones must not start beside it.
     if (old.length === targets.length && !replacesPlan) {
-      await onAll(this.#machines, ({ host }) => removeState(host.uninterrupted));
-      this.hasBegun = false;
+      await onAll(this.#machines, async (machine) => {
+        await removeState(machine.host.uninterrupted);
+        await unblockStart({ ...machine, host: machine.host.uninterrupted });
+      });
+      this.#hasBegun = false;
       const starts = clients.hosts.map(({ machine: { address, runner }, restarted, held }) => ({
         host: address,
         units: [...(runner.unit.isRunning || isResumed ? [runner.unit.name] : []), ...restarted, ...held],
@@ -217,7 +220,7 @@ export class ClusterRestore {
       ];
     } else {
       this.#session.stateOnFailure = sentence(
-        "The restore is not finished. Do not start etcd by hand, but repeat the command with the right --unit.",
+        "The restore is not finished, and keeps etcd from starting. Repeat the command with the right --unit.",
       );
     }
     throw new HostError(
@@ -255,7 +258,7 @@ export class ClusterRestore {
 
   /** The members serve already, so a failure here must not advise another run. */
   async #removeFinishedPlan(): Promise<void> {
-    this.isReplaced = true;
+    this.#isReplaced = true;
     await onAll(this.#machines, ({ host }) =>
       removeState(host.uninterrupted).catch(() => {
         const text = `${host.address}:${PLAN} may be left. Delete it, because this restore needs it no more.`;
@@ -266,7 +269,7 @@ export class ClusterRestore {
 
   async #removeCopies(): Promise<void> {
     // While this run has left the cluster half restored, the next one needs them.
-    if (this.hasBegun && !this.isReplaced) return;
+    if (this.#hasBegun && !this.#isReplaced) return;
     await onAll(this.#machines, async ({ host }) => {
       if (await removeCopy(host)) return;
       const text = `${host.address}:${COPY} may be left. Delete it, because it has all secrets of the cluster.`;
@@ -296,24 +299,14 @@ export class ClusterRestore {
     this.#say(sentence("All members serve the restored data."));
 
     session.stateOnFailure = [stillStopped, marking, sentence(`etcd is restored. ${again}`)];
-    if (secrets.unreadable.length > 0) {
-      throw new HostError(
-        "the API servers cannot become ready while etcd has objects that they cannot read",
-        sentence(`Add their key to the encryption configuration, or delete them for good, ${access.laterLocation}:`),
-        deletionsOf(secrets, access.text),
-      );
-    }
-    await awaitKubernetes(session, this.#machines);
+    await requireKubernetes(session, this.#machines, secrets, access);
     return findings;
   }
 
-  json({ plan, targets, clients, secrets, isResumed }: Preview) {
-    const summary = ({ revision, currentKeys }: DataSummary) => ({ revision, currentKeys });
+  json(previewed: Preview) {
+    const { targets, clients } = previewed;
     return {
-      restored: plan.anyMachine.restored,
-      isResumed,
-      snapshotData: summary(plan.snapshotData),
-      oldData: plan.oldData && summary(plan.oldData),
+      ...dataJson(previewed),
       hosts: targets.map((target, i) => ({
         host: target.machine.address,
         member: target.name,
@@ -324,8 +317,6 @@ export class ClusterRestore {
         restartedUnits: clients.hosts[i]?.restarted,
         stoppedUnits: clients.hosts[i]?.held,
       })),
-      hasUncheckedSecrets: secrets.unchecked !== undefined,
-      patroniElsewhere: clients.elsewhere.map(({ scope, name }) => ({ scope, name })),
     };
   }
 }

@@ -30,16 +30,22 @@ async function missingLinks(starters: readonly Starter[]): Promise<Obstacle[]> {
   return all.flat();
 }
 
+export async function obstaclesToStart(
+  targets: readonly Pick<Target, "machine" | "name">[],
+  initialCluster: string,
+): Promise<Obstacle[]> {
+  const peers = peersIn(initialCluster);
+  const urlsOf = (name: string): string[] => peers.filter((peer) => peer.name === name).map(({ url }) => url);
+  const starters = targets.map(({ machine, name }) => ({ machine, peerUrls: targets.length > 1 ? urlsOf(name) : [] }));
+  return (await Promise.all([obstaclesInFiles(starters), missingLinks(starters)])).flat();
+}
+
 /** Returns warnings. @throws HostError */
 export async function requireStart(
   targets: readonly Pick<Target, "machine" | "name">[],
   initialCluster: string,
 ): Promise<Report> {
-  const peers = peersIn(initialCluster);
-  const urlsOf = (name: string): string[] => peers.filter((peer) => peer.name === name).map(({ url }) => url);
-  const starters = targets.map(({ machine, name }) => ({ machine, peerUrls: targets.length > 1 ? urlsOf(name) : [] }));
-  const obstacles = (await Promise.all([obstaclesInFiles(starters), missingLinks(starters)])).flat();
-
+  const obstacles = await obstaclesToStart(targets, initialCluster);
   const isDown = targets.some(({ machine }) => !machine.data.isRunning);
   const advice = isDown
     ? "Fix that, and repeat this command. If it is the reason why the cluster is down, `etcdctl cluster restart` is enough then, and loses no write."

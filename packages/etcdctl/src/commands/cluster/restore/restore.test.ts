@@ -189,7 +189,7 @@ it("cluster restore replaces nothing while a container of the control plane outl
 
 it("cluster restore stops nothing unless each host has the plan", async () => {
   host("c").failing = /\.new" && sync/;
-  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("cannot save the plan on c"), []]);
+  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("plan.json on c"), []]);
 });
 
 async function restoreAllButC() {
@@ -199,6 +199,18 @@ async function restoreAllButC() {
   expect(leftovers()).toEqual([COPY, PLAN, COPY, PLAN, COPY, PLAN]);
   host("c").lost = undefined;
 }
+
+it("cluster restore keeps etcd from starting between its stop and its start, also after a reboot", async () => {
+  await restoreAllButC();
+  for (const name of "abc") cluster.reboot(name);
+  expect(cluster.events).toEqual([]);
+  expect([(await restore()).exit, all().flatMap(({ files }) => [...files.keys()])]).toEqual([0, []]);
+});
+
+it("cluster restore warns, and goes on, if it cannot write the drop-in for that", async () => {
+  host("b").failing = /AssertPathExists/;
+  expect(await restore()).toMatchObject({ exit: 0, out: expect.stringContaining("so do not reboot that host") });
+});
 
 it("cluster restore goes on with its plan, and keeps the writes that a restored majority has accepted", async () => {
   await restoreAllButC();
@@ -214,7 +226,7 @@ it.each([SNAPSHOT, OTHER_SNAPSHOT])(
     cluster.launch(host("c"));
     host("c").stubborn = "etcd";
     const { err } = await cluster.run(["restore", file, "a", "b", "c"]);
-    expect(err).toMatch(/database open on c.*Do not start etcd by hand/s);
+    expect(err).toMatch(/database open on c.*keeps etcd from starting/s);
     expect([err.includes("systemctl start"), host("a").files.has(PLAN)]).toEqual([false, true]);
   },
 );
@@ -338,7 +350,7 @@ it.each(["restore", "restart", "defrag", "join"])(
       /^systemctl (?:show|list-units) /,
       /^(?:crictl ps|kubectl (?:version|.* get)) /,
       /^timeout 20 \/usr\/bin\/etcd --version$/,
-      /\betcdctl-ts (?:--\S+ )*(?:__agent (?:patroniMembers|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
+      /\betcdctl-ts (?:--\S+ )*(?:__agent (?:patroniMembers|missingMounts|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
       /\betcdutl-ts (?:--\S+ )*(?:check|get|__sha256|snapshot restore .*(?:--dry-run|--print-commands))\b/,
       /^sh -c file=\$\(sed /,
     ];

@@ -16,7 +16,7 @@ export function refuseRepetition({ finished }: Preview, access: ClusterAccess): 
   );
 }
 
-export function refuseRunningPatroni({ clients: { elsewhere, search } }: Preview): void {
+export function refuseRunningPatroni({ clients: { elsewhere, search } }: Pick<Preview, "clients">): void {
   if (search.isIncomplete) {
     throw new HostError(
       "it is unknown whether Patroni runs on other hosts",

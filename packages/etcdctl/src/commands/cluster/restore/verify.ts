@@ -16,6 +16,8 @@ import type { restoreVerdict } from "../../doctor/checks/restored-data.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import type { Dependents } from "./dependents.ts";
 import { awaitUnits } from "../common/stop-start.ts";
+import { deletionsOf, type Secrets } from "./encryption.ts";
+import { requireLogin } from "../common/members.ts";
 
 const MEMBERS_WAIT_MS = 120_000;
 /** A member stores its client URLs when it has joined a quorum. */
@@ -66,7 +68,13 @@ export async function awaitMembers(
     });
 
   const doctor = ["doctor", `--restored=${restored}`, "--interval=1s"];
-  const ask = async () => answerOf<DoctorAnswer>(await access.run(...doctor, "--write-out=json"));
+  const ask = async (): Promise<DoctorAnswer | undefined> => {
+    const answer = answerOf<DoctorAnswer>(await access.run(...doctor, "--write-out=json"));
+    // No wait helps against a refused login.
+    if (access.earlierView?.isLoginRefused && !(answer && areRestored(answer, members)))
+      requireLogin(await access.view());
+    return answer;
+  };
   const awaited = (each: DoctorAnswer | undefined) =>
     each?.restoreVerdict === "not known yet" && !areRestored(each, members) && "the members to serve";
   const answer = await session.wait(ask, awaited, { timeoutMs: MEMBERS_WAIT_MS });
@@ -95,7 +103,20 @@ export function findingsReport(findings: readonly Finding[], access: ClusterAcce
 }
 
 /** @throws HostError unless all API servers become ready */
-export async function awaitKubernetes(session: Session, machines: readonly Machine[]): Promise<void> {
+export async function requireKubernetes(
+  session: Session,
+  machines: readonly Machine[],
+  secrets: Secrets,
+  access: ClusterAccess,
+): Promise<void> {
+  if (secrets.unreadable.length > 0) {
+    throw new HostError(
+      "the API servers cannot become ready while etcd has objects that they cannot read",
+      sentence(`Add their key to the encryption configuration, or delete them for good, ${access.laterLocation}:`),
+      deletionsOf(secrets, access.text),
+    );
+  }
+
   const nodes = machines.filter((machine) => hasApiServer(machine) && !lacksKubectl(machine));
   await onAll(nodes, async (node) => {
     await awaitApiServer(session, node, API_WAIT_MS);

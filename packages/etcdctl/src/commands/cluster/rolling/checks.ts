@@ -132,7 +132,7 @@ async function unreachableReport(view: View, machines: readonly Machine[]): Prom
     ),
     units.length > 0 && sentence("If no client can reach them either, stop them as root, and repeat this command:"),
     units.map(({ address, runner }) =>
-      commandLine(["systemctl", "stop", runner.unit.name], `  on ${terminalText(address)}: `),
+      commandLine(runner.stopCommand, `  on ${terminalText(address)}: `),
     ),
   ];
 }
@@ -144,7 +144,7 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
   { machines, access }: { readonly machines: readonly Machine[]; readonly access: ClusterAccess },
 ): Promise<Each[] | HostError> {
   const unhealthy = `the cluster at ${access.endpoints} is not healthy, as seen ${access.location}`;
-  if (!view.members.some(serves)) {
+  if (!votersOf(view).some(serves)) {
     const known = view.members.length > 0 ? view.members : (machines[0]?.data.members ?? []);
     const listed = left.map((each) => {
       const id = idOf(each.machine);

@@ -1,5 +1,5 @@
 // A rolling restart: stops one member at a time, does a job on its host, and continues when the member is healthy.
-import { commandLine, type Report, sentence, warning } from "@etcd-ts/cli";
+import { commandLine, EMPTY_REVISION, type Report, sentence, warning } from "@etcd-ts/cli";
 import type { Json } from "../../../go/json.ts";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { reexamine, warningsAbout } from "../../../hosts/examine.ts";
@@ -22,9 +22,16 @@ import {
 import type { Inventory, HostOptions } from "../common/connect.ts";
 import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks.ts";
 import { requireKubectl } from "../common/preflight.ts";
-import { idOf, memberOf } from "../common/members.ts";
+import { idOf, memberOf, requireLogin } from "../common/members.ts";
 import { haveUnknownLinks, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
-import type { Invocation } from "../common/invocation.ts";
+import {
+  NO_PREPARATION,
+  preparationReport,
+  prepare,
+  prepareWithoutLeader,
+  requireRoomForCopies,
+  requireUnblocked,
+} from "./before-start.ts";
 
 /** Time for the last member's peer connections, and for an election. */
 const SETTLE_WAIT_MS = 30_000;
@@ -33,11 +40,15 @@ export const UNCHANGED = sentence("No member was stopped.");
 
 export interface RollingOptions extends HostOptions {
   readonly pauseMs: number;
+  /** Copies the data of each stopped member before its start. */
+  readonly keepsCopy?: boolean;
 }
 
 export interface Job<Work> {
   /** Continues "The member is". */
   readonly participle: string;
+  /** It also starts members that are down. */
+  readonly startsStopped?: boolean;
   /** What the job stops beyond etcd, for the plan and the question. */
   readonly notice?: string;
   /** How to do the job without a stop. */
@@ -78,25 +89,24 @@ export class Rolling<Work> {
   readonly #session: Session;
   #inventory: Inventory;
   readonly #job: Job<Work>;
-  readonly #pauseMs: number;
-  readonly #invocation: Invocation;
+  readonly #options: RollingOptions;
+  #preparation = NO_PREPARATION;
   /** By address: the state of each host that this run has touched. */
   readonly #states = new Map<string, Report>();
   readonly #done = new Map<string, ReturnType<typeof hostJson>>();
   #members: readonly Pick<MemberView, "id" | "name">[] = [];
   #hasHadLeader = false;
 
-  constructor(session: Session, inventory: Inventory, job: Job<Work>, { pauseMs, invocation }: RollingOptions) {
-    this.#invocation = invocation;
+  constructor(session: Session, inventory: Inventory, job: Job<Work>, options: RollingOptions) {
     this.#session = session;
     this.#inventory = inventory;
     this.#job = job;
-    this.#pauseMs = pauseMs;
+    this.#options = options;
   }
 
   async run(): Promise<Outcome> {
     const session = this.#session;
-    const { view, targets } = await this.#plan();
+    const { view, targets } = await this.#plan(await this.#prepareStart());
     if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, hosts: targets.map(hostJson) } };
     const voters = votersOf(view);
     const stopsVoter = targets.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
@@ -104,6 +114,10 @@ export class Rolling<Work> {
     await session.confirm(
       `${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Continue?`,
     );
+    if (this.#preparation !== NO_PREPARATION) {
+      session.stateOnFailure = sentence("Members may be stopped. To resume, run the same command again.");
+      await prepare(session, this.#preparation);
+    }
 
     for (let left = targets; left.length > 0;) {
       const next = await this.#next(left);
@@ -111,15 +125,21 @@ export class Rolling<Work> {
       for (const target of next.group) restarted.push(await this.#restart(target, next.view));
       for (const each of restarted) await this.#awaitHealthy(each);
       left = left.filter(({ machine }) => !this.#done.has(machine.address));
-      if (left.length === 0 || this.#pauseMs === 0) continue;
-      session.say(sentence(`Waiting ${this.#pauseMs / 1000} s, so that clients can reconnect`));
-      await session.network.sleep(this.#pauseMs, session.signal);
+      if (left.length === 0 || this.#options.pauseMs === 0) continue;
+      session.say(sentence(`Waiting ${this.#options.pauseMs / 1000} s, so that clients can reconnect`));
+      await session.network.sleep(this.#options.pauseMs, session.signal);
     }
 
     const { size } = this.#done;
     const all = size === 1 ? "The member is" : `All ${size} members are`;
     return {
-      text: sentence(`${all} ${this.#job.participle}.${this.#job.remark?.() ?? ""}`),
+      text: [
+        sentence(`${all} ${this.#job.participle}.${this.#job.remark?.() ?? ""}`),
+        this.#preparation.leftStopped.map((machine) => [
+          sentence(`etcd on ${machine.address} is stopped. To replace its member, run:`),
+          commandLine(this.#options.invocation.with({ command: "join", hosts: [machine] })),
+        ]),
+      ],
       json: { hosts: [...this.#done.values()] },
     };
   }
@@ -133,12 +153,46 @@ export class Rolling<Work> {
     return this.#session.wait(look, (view) => mayElect(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
   }
 
-  /** Makes all checks that can be made before the first stop, and prints the plan. */
-  async #plan(mayReload = !this.#session.isDryRun): Promise<{ view: View; targets: RestartTarget[] }> {
-    const job = this.#job;
+  /** Decides what must happen before any member starts. Returns the view of the cluster that the restart is about. */
+  async #prepareStart(): Promise<View> {
     const { machines, access } = this.#inventory;
     requireKubectl(machines);
     const view = await this.#firstView();
+    const stopped = machines.filter(({ data }) => !data.isRunning);
+    if (stopped.length === 0) requireLogin(view);
+    const isLeading = view.members.some(
+      ({ id, status }) => id === view.leader && (status?.revision ?? 0) > EMPTY_REVISION,
+    );
+    const isServing = stopped.length === 0 ? view.leader !== undefined : isLeading;
+    if (
+      this.#job.startsStopped &&
+      machines.length > 1 &&
+      !(isServing && machines.every((each) => memberOf(view, each)))
+    )
+      this.#preparation = await prepareWithoutLeader(this.#session, this.#inventory, this.#options);
+    if (this.#options.keepsCopy)
+      this.#preparation = { ...this.#preparation, toCopy: [...new Set([...this.#preparation.toCopy, ...stopped])] };
+
+    const { leftStopped } = this.#preparation;
+    await requireUnblocked(stopped.filter((each) => !leftStopped.includes(each)));
+    await requireRoomForCopies(this.#preparation);
+    if (leftStopped.length === 0) return view;
+    this.#inventory = { machines: machines.filter((each) => !leftStopped.includes(each)), access };
+    return { ...view, members: [], leader: undefined };
+  }
+
+  /** Returns those of a group that may start before there is a leader. */
+  #withoutLater(group: RestartTarget[]): RestartTarget[] {
+    const early = group.filter(
+      ({ machine }) => !this.#preparation.later.some(({ address }) => address === machine.address),
+    );
+    return early.length > 0 ? early : group;
+  }
+
+  /** Makes all checks that can be made before the first stop, and prints the plan. */
+  async #plan(view: View, mayReload = !this.#session.isDryRun): Promise<{ view: View; targets: RestartTarget[] }> {
+    const job = this.#job;
+    const { machines, access } = this.#inventory;
     this.#hasHadLeader = view.leader !== undefined;
     requireMembers(view, machines, access);
     this.#members = view.members;
@@ -147,11 +201,15 @@ export class Rolling<Work> {
 
     const doubts = await orHostError(job.beforeStop(view, machines));
     if (doubts instanceof HostError) {
-      if (mayReload && (await this.#reloadRefusedUnits(view))) return this.#plan(false);
+      if (mayReload && (await this.#reloadRefusedUnits(view))) return this.#plan(view, false);
       throw doubts;
     }
-    const first = await nextGroup(view, targets, this.#inventory);
-    if (first instanceof HostError) throw first;
+    const group =
+      this.#preparation.stoppedFirst.length + this.#preparation.leftStopped.length > 0
+        ? targets
+        : await nextGroup(view, targets, this.#inventory);
+    if (group instanceof HostError) throw group;
+    const first = this.#withoutLater(group);
 
     const describe = ({ machine, dependents }: RestartTarget): Report => [
       sentence(
@@ -171,6 +229,7 @@ export class Rolling<Work> {
           : "Rolling restart, one host at a time, with the leader last:",
       ),
       ordered.map(describe),
+      preparationReport(this.#preparation),
       job.notice !== undefined && (this.#session.isUnattended || this.#session.isDryRun) && sentence(job.notice.trim()),
       doubts,
       haveUnknownLinks(view) &&
@@ -224,9 +283,10 @@ export class Rolling<Work> {
         "all voters to be healthy and connected"
       );
     };
-    const { view, group } = await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
-    if (group instanceof HostError) throw group;
+    const { view, group: found } = await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
+    if (found instanceof HostError) throw found;
 
+    const group = this.#withoutLater(found);
     await this.#job.beforeStop(
       view,
       group.map(({ machine }) => machine),
@@ -331,7 +391,7 @@ export class Rolling<Work> {
       untouched.length > 0 && sentence(`Not restarted yet: ${untouched.map((each) => each.address).join(", ")}.`),
       left.length > 0 && [
         sentence("When the cause is fixed, resume with:"),
-        commandLine(this.#invocation.with({ hosts: left })),
+        commandLine(this.#options.invocation.with({ hosts: left })),
       ],
     ];
   }

@@ -129,6 +129,7 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
     ...(reboots && {
       notice: `Each host reboots, which stops all its programs, and not only etcd. ${note ? `${note} ` : ""}`,
     }),
+    startsStopped: true,
     describe: pendingReport,
     require: async () => (reboots ? requireSafeReboot(machines, (hosts) => invocation.with({ hosts })) : undefined),
     beforeStop: run === "" ? requireRestartable : async () => undefined,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { examined } from "../../../testing/examination.ts";
-import type { Difference } from "../measurements.ts";
+import type { Difference } from "../../../members/hashes.ts";
 import { checkData } from "./data.ts";
 import { checkDamage } from "./storage.ts";
 

@@ -2,7 +2,8 @@
 import { hexId, shellCommand } from "@etcd-ts/cli";
 import { quorumOf } from "../../../members/members.ts";
 import { type Finding, JOIN } from "../finding.ts";
-import { type Difference, type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
+import { type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
+import type { Difference } from "../../../members/hashes.ts";
 import { isContested } from "./sides.ts";
 
 const SOURCES = { revision: "Status: revision and raft applied index", hash: "HashKV" } as const;

@@ -1,0 +1,33 @@
+// Copies a stopped member's data before a start that may overwrite it. `etcdutl inspect` and `salvage` read the copy.
+import { datedName } from "@etcd-ts/formats/publish";
+import { RESERVED_BYTES } from "../../../hosts/free-space.ts";
+import { linesOf } from "../../../hosts/execute.ts";
+import type { Machine } from "../../../hosts/machine.ts";
+import { shell } from "../../../hosts/network.ts";
+
+/** Only a whole copy gets its name. The lock waits for a copy that has outlived a lost connection. */
+const COPY_MEMBER = `set -e; part=\${3%/*}/member.replaced-partial
+exec 9<"\${3%/*}"; flock 9
+rm -rf "$part"; trap 'rm -rf "$part"' EXIT
+mkdir -m 700 "$part" "$part/wal"
+cp -aL "$1" "$part/snap"; cp -aL "$2"/*.wal "$part/wal"
+sync -f "$part"; mv -T "$part" "$3"; sync -f "$3"`;
+
+const directoriesOf = ({ dataDir, walDir }: Machine): string[] => [
+  `${dataDir}/member/snap`,
+  walDir || `${dataDir}/member/wal`,
+];
+
+/** Returns the free space that a copy needs, including what etcd needs beside it. */
+export async function bytesToCopy(machine: Machine): Promise<number> {
+  const words = ["du", "-skL", "--", ...directoriesOf(machine)];
+  const { stdout } = await machine.host.must(words, "cannot measure the member's data");
+  return linesOf(stdout).reduce((sum, line) => sum + 1024 * Number.parseInt(line, 10), RESERVED_BYTES);
+}
+
+/** Returns the path of the copy. */
+export async function copyMember(machine: Machine): Promise<string> {
+  const copy = `${machine.dataDir}/${datedName("member.replaced-", Date.now())}`;
+  await machine.host.must(shell(COPY_MEMBER, ...directoriesOf(machine), copy), "cannot copy the member's data");
+  return copy;
+}

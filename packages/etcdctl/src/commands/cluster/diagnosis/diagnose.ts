@@ -1,0 +1,273 @@
+// Decides what an outage needs. `cluster doctor` words the result, and `cluster recover` and `cluster restart` act on it.
+import { UnreachableHostError } from "../../../hosts/network.ts";
+import { quorumOf } from "../../../members/members.ts";
+import { toleratesDownVoters } from "../../../members/versions.ts";
+import { idOf } from "../common/members.ts";
+import { clusterIdOf, type SourceRestore } from "../common/recovery-record.ts";
+import {
+  type FoundCluster,
+  type HostState,
+  isRunning,
+  isServing,
+  type Member,
+  type MissingMember,
+  missingVoters,
+  type Outage,
+  positionOf,
+  standsFor,
+  votersIn,
+} from "./facts.ts";
+import { canStart, type Start, startWithLeader, startWithoutLeader } from "./start.ts";
+
+export interface Join {
+  readonly kind: "join";
+  readonly cluster: FoundCluster;
+  readonly host: HostState;
+  /** `learner`: it serves, but etcd adds no second learner. `different`: a majority has another hash. */
+  readonly reason: "lost" | "learner" | "different" | "damaged WAL";
+}
+
+export interface Recover {
+  readonly kind: "recover";
+  readonly cluster: FoundCluster;
+  /** What would be possible without the blocks of an interrupted recovery. */
+  readonly start?: Start | undefined;
+}
+
+/** The source is restored, and the other hosts have yet to join it. */
+export interface FinishRecovery {
+  readonly kind: "finish recovery";
+  readonly cluster: FoundCluster;
+  readonly restore: SourceRestore;
+  readonly toJoin: readonly HostState[];
+}
+
+export type Diagnosis =
+  | { readonly kind: "healthy" }
+  | Start
+  | Join
+  | Recover
+  | FinishRecovery
+  /** Several clusters have keys. Each choice has the step that continues one, and the first is one that serves. */
+  | { readonly kind: "split brain"; readonly choices: readonly Choice[] }
+  /** etcd would refuse a new member while this one is down. */
+  | { readonly kind: "remove"; readonly cluster: FoundCluster; readonly member: Member; readonly isExamined: boolean }
+  | { readonly kind: "new address"; readonly cluster: FoundCluster; readonly host: HostState }
+  | { readonly kind: "alarm"; readonly cluster: FoundCluster; readonly state: "full" | "resolved" | "undecided" }
+  | { readonly kind: "unmounted" | "unreadable" | "login refused"; readonly hosts: readonly HostState[] }
+  /** A recovery was cut off while it exchanged the data directory of its source. */
+  | { readonly kind: "restore source"; readonly host: HostState; readonly restore: SourceRestore }
+  | { readonly kind: "election" | "finish restore" | "no keys" }
+  /** Hosts or members that were not examined decide what to do. */
+  | {
+      readonly kind: "unexamined";
+      readonly reason: "may have keys" | "still running" | "serve less" | "down" | "not checked";
+      readonly members: readonly MissingMember[];
+    };
+
+export interface Choice {
+  readonly cluster: FoundCluster;
+  readonly next: Diagnosis;
+}
+
+/** Returns the member that a join of this host replaces. Its settings decide, because its data may be another's. */
+const memberFor = ({ members }: FoundCluster, { machine }: HostState): Member | undefined =>
+  members.find((member) => standsFor({ ...machine, data: { ...machine.data, member: undefined } }, member));
+
+/** Returns the join, or what etcd needs before it accepts one. */
+function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: Join["reason"]): Diagnosis {
+  const old = memberFor(cluster, host);
+  const hostOf = (member: Member): HostState | undefined =>
+    outage.hosts.find((each) => memberFor(cluster, each) === member);
+  const removalOf = (member: Member): Diagnosis => {
+    return { kind: "remove", cluster, member, isExamined: hostOf(member) !== undefined };
+  };
+
+  const statusOf = (member: Member) =>
+    cluster.hosts.find((each) => idOf(each.machine) === member.id && isServing(each))?.status ??
+    cluster.missing.find((each) => each.member.id === member.id && isServing(each))?.status;
+  const others = votersIn(cluster).filter((member) => member !== old);
+  const serving = others.flatMap((member) => statusOf(member) ?? []);
+  const down = others.filter((member) => !statusOf(member));
+  const stopsQuorum = old !== undefined && !old.isLearner && serving.length < quorumOf(others.length + 1);
+  if (stopsQuorum || serving.length < quorumOf(others.length))
+    return startWithLeader(cluster) ?? recoveryOf(cluster, outage);
+
+  const learner = old?.isLearner ? undefined : cluster.members.find(({ isLearner }) => isLearner);
+  if (learner) {
+    const own = hostOf(learner);
+    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own);
+    return canPromote
+      ? { kind: "join", cluster, host: own, reason: "learner" }
+      : (startWithLeader(cluster) ?? removalOf(learner));
+  }
+
+  const isTolerated =
+    serving.length >= quorumOf(others.length + 1) && serving.every(({ version }) => toleratesDownVoters(version));
+  const obstacle = down.find(hostOf) ?? down[0];
+  if (obstacle && !isTolerated) return startWithLeader(cluster) ?? removalOf(obstacle);
+  return { kind: "join", cluster, host, reason };
+}
+
+/** Returns the host whose hash differs from that of a quorum that agrees. */
+function contradictedIn(cluster: FoundCluster): HostState | undefined {
+  const { hosts, differentHashes = [] } = cluster;
+  const rivalsOf = (id: string): string[] =>
+    differentHashes.flatMap((pair) => (pair.includes(id) ? pair.filter((each) => each !== id) : []));
+  return hosts.find(({ machine }) => {
+    const rivals = rivalsOf(idOf(machine));
+    const agreeingWith = (id: string): string[] => rivals.filter((other) => !rivalsOf(id).includes(other));
+    return rivals.some((id) => agreeingWith(id).length >= quorumOf(votersIn(cluster).length));
+  });
+}
+
+/** Hosts that were not examined may have founded another cluster with the old IDs, on empty disks. */
+function peersMayHaveLostData({ missing, hosts, source }: FoundCluster): boolean {
+  const revisions = missing.filter(isServing).map(({ status }) => status?.revision ?? 0);
+  return revisions.length > 0 && !hosts.some(isServing) && Math.max(...revisions) < (source.machine.data.revision ?? 0);
+}
+
+function withLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
+  const { hosts, missing, alarms, differentHashes } = cluster;
+  if (peersMayHaveLostData(cluster))
+    return { kind: "unexamined", reason: "serve less", members: missing.filter(isServing) };
+  const moved = hosts.find(({ newPeerUrls }) => newPeerUrls);
+  if (moved) return { kind: "new address", cluster, host: moved };
+
+  // A host that runs outside the cluster may be taking writes, so it comes first.
+  const lost = outage.hosts.filter((host) => !canStart(host, cluster) || (host.record?.isBlocked && !isServing(host)));
+  const foreign = lost.find((host) => isRunning(host) && !hosts.includes(host));
+  if (foreign) return joinOf(cluster, outage, foreign, "lost");
+  const start = startWithLeader(cluster);
+  if (start) return start;
+  const urgent = lost.find((host) => memberFor(cluster, host)?.isLearner === false) ?? lost[0];
+  if (urgent) return joinOf(cluster, outage, urgent, "lost");
+
+  const contradicted = contradictedIn(cluster);
+  if (contradicted) return joinOf(cluster, outage, contradicted, "different");
+  const down = missing.filter((each) => !isServing(each));
+  if (alarms.includes("CORRUPT")) {
+    if (down.length > 0) return { kind: "unexamined", reason: "down", members: down };
+    return { kind: "alarm", cluster, state: differentHashes?.length === 0 ? "resolved" : "undecided" };
+  }
+  if (alarms.length > 0) return { kind: "alarm", cluster, state: "full" };
+  const damaged = hosts.find(({ hasDamagedWal }) => hasDamagedWal);
+  if (damaged) return joinOf(cluster, outage, damaged, "damaged WAL");
+
+  if (down.length > 0) return { kind: "unexamined", reason: "down", members: down };
+  if (missing.length > 0 || outage.unexamined.length > 0)
+    return { kind: "unexamined", reason: "not checked", members: missing };
+  return { kind: new Set(hosts.map(({ status }) => status?.leader)).size === 1 ? "healthy" : "election" };
+}
+
+/** Any data that is not compared may be the newest, and a voter that is left out could go on serving. */
+export function recoveryOf(cluster: FoundCluster, { hosts, unexamined }: Outage, start?: Start): Diagnosis {
+  const unreadable = hosts.filter(({ readError }) => readError);
+  if (unreadable.length > 0) return { kind: "unreadable", hosts: unreadable };
+  const running = missingVoters(cluster).filter(({ answers }) => answers);
+  if (running.length > 0) return { kind: "unexamined", reason: "still running", members: running };
+  if (unexamined.some(({ error }) => !(error instanceof UnreachableHostError)))
+    return { kind: "unexamined", reason: "may have keys", members: [] };
+  return { kind: "recover", cluster, start };
+}
+
+/** Returns whether a recovery may have restored a host, whose cluster the old members must not come up beside. */
+export function mayHaveRestored(outage: Outage): boolean {
+  const isUntouchedSource = (host: HostState): boolean =>
+    host.record?.planned?.role === "source" && host.record.planned.position === positionOf(host, outage);
+  return (
+    outage.hosts.some(({ record }) => record?.isBlocked && record.planned) && !outage.hosts.some(isUntouchedSource)
+  );
+}
+
+function withoutLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
+  const start = startWithoutLeader(cluster, outage);
+  if (start && !start.hosts.some(({ record }) => record?.isBlocked)) return start;
+  return recoveryOf(cluster, outage, mayHaveRestored(outage) ? undefined : start);
+}
+
+/** Returns the restore of an unfinished recovery, if this host's record has one whose result is that cluster. */
+function restoreOf({ record }: HostState, { id }: FoundCluster): SourceRestore | undefined {
+  const restore = record?.planned?.restore;
+  return restore && clusterIdOf(restore.plan) === id ? restore : undefined;
+}
+
+/** Returns whether the host has a member of the cluster that its record has planned. */
+export const isRecovered = (host: HostState, { clusters }: Outage): boolean =>
+  clusters.some((cluster) => cluster.hosts.includes(host) && restoreOf(host, cluster));
+
+/** Returns whether the recovery has compared this host's data, as it is now, and has restored the newest. */
+function isSuperseded(host: HostState, recovered: FoundCluster, outage: Outage): boolean {
+  const position = positionOf(host, outage);
+  return restoreOf(host, recovered) !== undefined && position === host.record?.planned?.position;
+}
+
+function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
+  const isVoter = (host: HostState): boolean =>
+    canStart(host, cluster) && votersIn(cluster).some(({ id }) => id === idOf(host.machine));
+  const recorded = outage.hosts.filter((host) => restoreOf(host, cluster) && host.record?.planned?.role !== "learner");
+  // A learner that an interrupted join has left must be promoted before another can be added.
+  const isAdded = (host: HostState): number => Number(memberFor(cluster, host) !== undefined);
+  const toJoin = recorded.filter((host) => !isVoter(host)).sort((a, b) => isAdded(b) - isAdded(a));
+  const [restore] = recorded.flatMap((host) => restoreOf(host, cluster) ?? []);
+
+  const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
+  const isUnstarted = cluster.members.length === 1 && recorded.some((host) => isVoter(host) && host.record?.isBlocked);
+  const isWhole = votersIn(cluster).every(({ id }) =>
+    cluster.hosts.some((host) => isServing(host) && idOf(host.machine) === id),
+  );
+  const canJoin = isWhole && toJoin.length > 0 && ["join", "start", "healthy"].includes(next.kind);
+  return restore && (isUnstarted || canJoin) ? { kind: "finish recovery", cluster, restore, toJoin } : next;
+}
+
+function isRestoreUnfinished({ plan, clusters }: Outage): boolean {
+  if (!plan) return false;
+  const restored = clusters.find(({ id }) => id === clusterIdOf(plan.plan))?.hosts ?? [];
+  const started = restored.filter((host) => isRunning(host) || (host.copy?.lastTerm ?? 0) > 1);
+  return started.length < plan.plan.anyMachine.members.length;
+}
+
+/** Members that refuse the login do not tell whether they have a leader. That matters only if they could have one. */
+function mayServeBehindLogin(cluster: FoundCluster, { hosts }: Outage): boolean {
+  const voters = votersIn(cluster);
+  const running = hosts.filter((host) => isRunning(host) && voters.some(({ id }) => id === idOf(host.machine)));
+  const answering = missingVoters(cluster).filter(({ answers }) => answers);
+  const isRefused = cluster.hosts.some(({ view }) => view?.isLoginRefused);
+  return isRefused && running.length + answering.length >= quorumOf(voters.length);
+}
+
+export function diagnose(outage: Outage): Diagnosis {
+  const { hosts, unexamined } = outage;
+  const unmounted = hosts.filter(({ missingMounts }) => missingMounts.length > 0);
+  if (unmounted.length > 0) return { kind: "unmounted", hosts: unmounted };
+  if (isRestoreUnfinished(outage)) return { kind: "finish restore" };
+  if (outage.clusters.some((cluster) => mayServeBehindLogin(cluster, outage)))
+    return { kind: "login refused", hosts: hosts.filter(({ view }) => view?.isLoginRefused) };
+
+  const source = hosts.find(({ record, copy }) => record?.isBlocked && record.planned?.role === "source" && !copy);
+  if (source?.record?.planned) return { kind: "restore source", host: source, restore: source.record.planned.restore };
+
+  const recovered = outage.clusters.find((cluster) => hosts.some((host) => restoreOf(host, cluster)));
+  const clusters = outage.clusters.filter(
+    (cluster) =>
+      !recovered || cluster === recovered || !cluster.hosts.every((host) => isSuperseded(host, recovered, outage)),
+  );
+  if (clusters.length > 1) {
+    const nextFor = (cluster: FoundCluster): Diagnosis =>
+      cluster.hasLeader ? withLeader(cluster, outage) : recoveryOf(cluster, outage);
+    const rankOf = ({ hasLeader, hosts }: FoundCluster): number => (hasLeader ? hosts.length : 0);
+    const ranked = clusters.toSorted((a, b) => rankOf(b) - rankOf(a));
+    return { kind: "split brain", choices: ranked.map((cluster) => ({ cluster, next: nextFor(cluster) })) };
+  }
+
+  const [cluster] = clusters;
+  if (cluster && cluster === recovered) return finishRecovery(cluster, outage);
+  // A join keeps whatever a stopped host has, but an empty cluster must not pass for the one that is missing.
+  const unreadable = hosts.filter((host) => host.readError && (isRunning(host) || !cluster?.hasKeys));
+  if (unreadable.length > 0) return { kind: "unreadable", hosts: unreadable };
+  if (!cluster?.hasKeys && unexamined.length > 0) return { kind: "unexamined", reason: "may have keys", members: [] };
+  if (!cluster) return { kind: "no keys" };
+
+  const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
+  return next.kind === "recover" && !cluster.hasKeys && !cluster.hasLeader ? { kind: "no keys" } : next;
+}

@@ -1,0 +1,105 @@
+// What a restart does before it starts members that are down, so that no acknowledged write is overwritten.
+import { humanBytes, type Report, sentence } from "@etcd-ts/cli";
+import { freeBytesOn } from "../../../hosts/free-space.ts";
+import type { Machine } from "../../../hosts/machine.ts";
+import type { Session } from "../../../hosts/session.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
+import type { HostOptions, Inventory } from "../common/connect.ts";
+import { bytesToCopy, copyMember } from "../common/data-copy.ts";
+import { stopMember } from "../common/stop-start.ts";
+import { diagnose } from "../diagnosis/diagnose.ts";
+import { examineOutage } from "../diagnosis/examine.ts";
+import { isRunning, machinesOf } from "../diagnosis/facts.ts";
+import { nextStep, stepReport } from "../diagnosis/next-step.ts";
+import { canStart, forgetfulVoters, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
+import { readRecord } from "../common/recovery-record.ts";
+
+export interface Preparation {
+  /** They have lost their data. They are stopped, and are no part of the restart. */
+  readonly leftStopped: readonly Machine[];
+  /** They are stopped before any other member starts, and start with those. */
+  readonly stoppedFirst: readonly Machine[];
+  readonly toCopy: readonly Machine[];
+  /** They start only when the others have a leader. */
+  readonly later: readonly Machine[];
+}
+
+export const NO_PREPARATION: Preparation = { leftStopped: [], stoppedFirst: [], toCopy: [], later: [] };
+
+const addresses = (machines: readonly Machine[]): string => machines.map(({ address }) => address).join(", ");
+
+/** @throws HostError with doctor's step, if a start of these hosts could lose writes */
+export async function prepareWithoutLeader(
+  session: Session,
+  inventory: Inventory,
+  { operands, invocation }: HostOptions,
+): Promise<Preparation> {
+  const outage = await examineOutage(session, inventory);
+  const diagnosis = diagnose(outage);
+  const [cluster] = outage.clusters;
+  const isUnsafe =
+    ["split brain", "finish restore", "finish recovery", "restore source"].includes(diagnosis.kind) ||
+    (diagnosis.kind !== "start" && cluster !== undefined && forgetfulVoters(cluster, outage).some((host) => host.copy || isRunning(host)));
+  if (isUnsafe) {
+    const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
+    throw new HostError("a start of these members could lose writes", stepReport(next));
+  }
+
+  const unreadable = outage.hosts.filter((host) => host.readError && !isRunning(host));
+  if (!cluster || cluster.hasLeader || diagnosis.kind === "login refused") return NO_PREPARATION;
+  const precautions = precautionsFor(cluster, outage);
+  const { toStop, toCopy, first } = precautions;
+  const listed = outage.hosts.filter((host) => !toStop.includes(host));
+  const isFit = (host: (typeof listed)[number]): boolean => canStart(host, cluster) && (first.length === 0 || first.includes(host));
+  const stopsAll = hasPrecautions(precautions) && !(diagnosis.kind === "start" && diagnosis.mayBeServing);
+  if (hasPrecautions(precautions) && !stopsAll) {
+    const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
+    throw new HostError("the members must be stopped before they start together", stepReport(next));
+  }
+  return {
+    leftStopped: machinesOf(toStop),
+    stoppedFirst: stopsAll ? machinesOf(listed.filter(isRunning)) : [],
+    toCopy: machinesOf([...toCopy, ...unreadable]),
+    later: diagnosis.kind === "start" ? machinesOf(listed.filter((host) => !isFit(host))) : [],
+  };
+}
+
+/** @throws HostError if an unfinished recovery keeps one of them from starting */
+export async function requireUnblocked(machines: readonly Machine[]): Promise<void> {
+  const records = await onAll(machines, readRecord);
+  const blocked = machines.filter((_, i) => records[i]?.isBlocked);
+  if (blocked.length === 0) return;
+  throw new HostError(
+    `an unfinished \`cluster recover\` keeps etcd from starting on ${addresses(blocked)}`,
+    sentence("`etcdctl cluster doctor` on all hosts prints the command that finishes it."),
+  );
+}
+
+/** @throws HostError unless each host has the disk space for its copy */
+export async function requireRoomForCopies({ toCopy }: Preparation): Promise<void> {
+  await onAll(toCopy, async (machine) => {
+    const { address, host, dataDir } = machine;
+    const [freeBytes, bytes] = await Promise.all([freeBytesOn(host, dataDir), bytesToCopy(machine)]);
+    if (freeBytes === undefined || freeBytes >= bytes) return;
+    throw new HostError(
+      `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}`,
+      sentence("The start may overwrite writes that only this host has. Free disk space there, and repeat this command."),
+    );
+  });
+}
+
+export const preparationReport = ({ leftStopped, toCopy, later }: Preparation): Report => [
+  leftStopped.length > 0 &&
+    sentence(`etcd on ${addresses(leftStopped)} has lost its data, and could elect a member that lacks writes. It is stopped first, and stays stopped.`),
+  toCopy.length > 0 && sentence(`The start may overwrite writes that only ${addresses(toCopy)} has, so that data is copied first.`),
+  later.length > 0 && sentence(`etcd on ${addresses(later)} starts when the others have elected a leader.`),
+];
+
+export async function prepare(session: Session, { leftStopped, stoppedFirst, toCopy }: Preparation): Promise<void> {
+  session.requireLocks();
+  await onAll([...leftStopped, ...stoppedFirst], (machine) => stopMember(session, machine));
+  await onAll(toCopy, async (machine) => {
+    session.say(sentence(`Copying the member's data on ${machine.address}`));
+    session.say(sentence(`The copy is in ${machine.address}:${await copyMember(machine)}.`));
+  });
+}
