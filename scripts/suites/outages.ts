@@ -1,0 +1,31 @@
+// Runs the simulation of outages: accidents on a cluster in memory, and an operator who follows `cluster doctor`.
+//
+//   npm run outages -- [--seeds N] [--from SEED]     N seeds (default 1000); prints the first line of each failure
+//   npm run outages -- --seed SEED                   one seed; a failure prints each accident, disk and command
+//
+// Exit code 1 if a seed has broken a rule.
+import { importSource, parseCommandLine } from "../command-line.mjs";
+import { ensure } from "../ensure.mjs";
+
+const { values } = parseCommandLine(import.meta.url, {
+  options: {
+    seeds: { type: "integer", default: 1000 },
+    from: { type: "integer", default: 1 },
+    seed: { type: "integer" },
+  },
+});
+
+ensure({ installOnly: true });
+const { simulate }: { simulate(seed: number): Promise<void> } = await importSource("test/e2e/outage-simulation/scenario.ts");
+
+const first = Number(values.seed ?? values.from);
+const count = values.seed === undefined ? Number(values.seeds) : 1;
+let failed = 0;
+for (let seed = first; seed < first + count; seed++) {
+  await simulate(seed).catch(({ message }: Error) => {
+    failed++;
+    console.log(count === 1 ? message : message.split("\n")[0]);
+  });
+}
+console.log(`${count - failed} of ${count} seeds passed in ${Math.round(performance.now() / 1000)} s`);
+process.exitCode = Number(failed > 0);
