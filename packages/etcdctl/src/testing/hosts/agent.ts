@@ -121,7 +121,9 @@ export const VERBS: Handlers = {
       .filter(([a, b]) => a.hash !== b.hash)
       .map((pair) => pair.map(({ id }) => id)),
 
-  patroniMembers({ cluster: { memberKeys, patroniSearch } }) {
+  patroniMembers({ cluster }) {
+    const { memberKeys, patroniSearch } = cluster;
+    cluster.patroniSearches++;
     if (patroniSearch === "times out") throw new Error("context deadline exceeded");
     if (patroniSearch === "refused") return null;
     return [...memberKeys].map(([key, hasLease]) => ({ ...parseMemberKey(key)!, hasLease }));

@@ -32,6 +32,7 @@ export class FakeCluster implements Network {
   readonly memberKeys = new Map<string, boolean>();
   /** The search of the running cluster for those keys times out, or is refused. */
   patroniSearch: "works" | "times out" | "refused" = "works";
+  patroniSearches = 0;
   /** Answers of this machine fail, so that the commands must ask from a host. */
   isOutOfReach = false;
   /** The members tell their status only to a user. */

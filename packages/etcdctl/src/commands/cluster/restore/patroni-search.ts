@@ -26,6 +26,8 @@ async function inSnapshot(machine: Machine): Promise<PatroniMember[]> {
     const failure = "cannot search the snapshot for Patroni";
     return (await askEtcdutl<{ kvs: { key: string; value: string }[] }>(machine, args, { failure })).answer.kvs;
   };
+  // A recovery has no snapshot yet when it asks its first question.
+  if (!(await machine.host.succeeds(["test", "-e", COPY]))) return [];
   if ((await get("--keys-only")).length === 0) return [];
 
   const decoded = (base64: string): string => Buffer.from(base64, "base64").toString();
@@ -37,7 +39,9 @@ async function inSnapshot(machine: Machine): Promise<PatroniMember[]> {
 }
 
 async function inCluster(machines: readonly Machine[], access: ClusterAccess): Promise<FoundMembers> {
-  const view = machines.some(({ data }) => data.isRunning) ? access.earlierView : undefined;
+  const isRunning = machines.some(({ data }) => data.isRunning);
+  const seen = isRunning ? (access.earlierView ?? (await orHostError(access.view()))) : undefined;
+  const view = seen instanceof HostError ? undefined : seen;
   const voters = view?.members.flatMap(({ isLearner, status }) => (status && !isLearner ? status : [])) ?? [];
   const [newest] = voters.toSorted((a, b) => b.revision - a.revision);
   const hasLeader = view?.leader !== undefined;

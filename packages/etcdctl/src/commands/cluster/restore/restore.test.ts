@@ -335,6 +335,14 @@ it.each<[string, () => unknown]>([
   expect([exit, out], err).toEqual([0, expect.stringMatching(/Warning: .* Patroni .*: db \(shop\)/)]);
 });
 
+it("cluster recover searches the survivor for Patroni before it stops anything, and no snapshot yet", async () => {
+  cluster.kill("b", "c");
+  for (const name of "bc") host(name).disks.clear();
+  await cluster.run("recover a b c --dry-run");
+  expect(cluster.patroniSearches).toBe(1);
+  expect(host("a").programs.filter((line) => line.includes(" get "))).toEqual([]);
+});
+
 it("cluster restore does not take a backup job that names the data directory for the unit of a stopped etcd", async () => {
   cluster.kill("a");
   host("a").moreSettings = { doubt: "the unit etcd starts /bin/sh", entries: {} };
