@@ -20,6 +20,8 @@ export interface ViewRequest {
   readonly apart?: string | undefined;
   /** Also reads the links and the quotas, which takes up to four seconds. */
   readonly withMetrics?: boolean | undefined;
+  /** The ID of a member whose links count as missing, without the wait for a heartbeat on them. */
+  readonly withoutLinksOf?: string | undefined;
 }
 
 export interface MemberStatus {
@@ -174,7 +176,8 @@ async function metricsOf(
   return { peers: links?.connected, quota: limitOf(at.status, page?.value(QUOTA_METRIC)) };
 }
 
-export async function view({ more = [], apart, withMetrics }: ViewRequest, context: CommandContext): Promise<View> {
+export async function view(request: ViewRequest, context: CommandContext): Promise<View> {
+  const { more = [], apart, withMetrics, withoutLinksOf } = request;
   const endpoints = [...(await context.endpoints()).map((each) => each.trim()), ...more];
   await using statusClient = new StatusClient(context, endpoints);
   const reference = referenceAmong((await statusClient.outcomes(endpoints)).replies, apart);
@@ -216,9 +219,11 @@ export async function view({ more = [], apart, withMetrics }: ViewRequest, conte
       isCaughtUp: await catchesUp(endpoint, status),
     };
     const at = { member, endpoint, status, isLeader: status.leader === member.id };
+    const isAwaited = ({ id }: Member): boolean => hexId(id) !== withoutLinksOf;
+    const peers = isAwaited(member) ? members.filter(isAwaited) : [];
     return {
       ...recordOf(member),
-      status: { ...facts, ...(withMetrics && (await metricsOf(statusClient, at, members))) },
+      status: { ...facts, ...(withMetrics && (await metricsOf(statusClient, at, peers))) },
     };
   };
 

@@ -41,7 +41,7 @@ export function historyAt({ cluster, endpoints }: Place, apart?: string): Histor
   return [...groups].sort((a, b) => b[1].length - a[1].length)[0]?.[0];
 }
 
-function view(place: Place, { more = [], apart }: Request<"view">): View {
+function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view">): View {
   const { cluster } = place;
   const endpoints = [...place.endpoints, ...more];
   const told = answering(cluster, endpoints);
@@ -64,7 +64,9 @@ function view(place: Place, { more = [], apart }: Request<"view">): View {
       revision: host.data?.revision ?? 0,
       dbSize: 1000,
       isCaughtUp: !host.isLagging,
-      peers: peers.map(({ data }) => data?.memberId ?? ""),
+      peers: peers
+        .map(({ data }) => data?.memberId ?? "")
+        .filter((id) => ![id, member.id].includes(withoutLinksOf ?? "none")),
     };
     return { ...member, status };
   };

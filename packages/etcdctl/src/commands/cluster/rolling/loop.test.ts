@@ -420,6 +420,12 @@ describe("cluster restart", () => {
     await expectSuccess("restart --run=fix a", target("a", "fix on a", "stop etcd on a"));
   });
 
+  it("still takes the leader last if that has changed at the question", async () => {
+    cluster.after["question"] = () => Object.assign(cluster.history, { leader: "a" });
+    await expectSuccess("restart --pause=0s a b c");
+    expect(cluster.events.filter((event) => event.startsWith("stop")).at(-1)).toBe("stop etcd on a");
+  });
+
   it("checks from the host if the command has put the members out of this machine's reach", async () => {
     cluster.after["enable-tls on a"] = () => Object.assign(cluster, { isOutOfReach: true });
     const { exit, err } = await cluster.run("restart --pause=0s --run enable-tls a b c");

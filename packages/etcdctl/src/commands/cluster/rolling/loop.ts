@@ -266,8 +266,8 @@ export class Rolling<Work> {
       await reloadIfChanged(target.machine.host, target.machine.runner.unit.name);
       return { ...target, machine: await reexamine(target.machine) };
     });
-    const look = async () => {
-      const view = await this.#inventory.access.view({ withMetrics: true });
+    const look = async (withoutLinksOf?: string) => {
+      const view = await this.#inventory.access.view({ withMetrics: true, withoutLinksOf });
       this.#requireSameMembers(view);
       const group = await nextGroup(view, targets, this.#inventory);
       // The operator has not agreed to stop several.
@@ -283,7 +283,14 @@ export class Rolling<Work> {
         "all voters to be healthy and connected"
       );
     };
-    const { view, group: found } = await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
+    // Two followers show their link only every 1.7 s, and the links of the member that stops do not matter.
+    const [expected] = targets;
+    const quick = await look(expected && idOf(expected.machine));
+    const isAsExpected =
+      Array.isArray(quick.group) && quick.group[0] === expected && inOrder(quick.view, targets)[0] === expected;
+    const { view, group: found } = isAsExpected
+      ? quick
+      : await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
     if (found instanceof HostError) throw found;
 
     const group = this.#withoutLater(found);
