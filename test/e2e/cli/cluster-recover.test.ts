@@ -26,9 +26,10 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
         for (const slot of [newest!, ...lost]) await cluster.kill(slot);
         for (const { name } of lost) fs.rmSync(hosts.path(name), { recursive: true });
 
-        const found = await hosts.etcdctl(["cluster", "doctor", "m1", "m2", "m3", "m4", "m5", "-w=json"]);
+        fs.symlinkSync(`${ourBin}/etcdctl`, hosts.path("etcdctl-ts"));
+        const found = await hosts.sh(`${hosts.path("etcdctl-ts")} cluster doctor m1 m2 m3 m4 m5 -w=json`);
         const { next } = JSON.parse(found.stdout);
-        expect([found.code, next.commands, hosts.events()]).toEqual([1, ["etcdctl cluster recover m1 m2"], []]);
+        expect([found.code, next.commands, hosts.events()]).toEqual([1, ["etcdctl-ts cluster recover m1 m2"], []]);
         const { code, stdout, stderr } = await hosts.sh(next.commands[0]);
         expect([code, stdout], stderr).toEqual([
           0,

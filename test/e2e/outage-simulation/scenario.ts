@@ -250,9 +250,12 @@ class Scenario {
     );
     if (ANNOUNCED.test(`${advice.text}${out}${err}`)) {
       const served = new Set(this.#examined.flatMap(({ etcd }) => (etcd?.isLeader ? writesOn(etcd.disk) : [])));
-      const isChoice = advice.kind === "choose";
-      for (const write of isChoice ? before : before.difference(served).union(before.difference(this.#readable())))
-        this.#giveUp(write);
+      // A cluster that is given up takes writes until the command stops it.
+      const lost =
+        advice.kind === "choose"
+          ? before.union(this.#readable().difference(served))
+          : before.difference(served).union(before.difference(this.#readable()));
+      for (const write of lost) this.#giveUp(write);
     }
 
     if (isInterrupted) {

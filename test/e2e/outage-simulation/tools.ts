@@ -13,7 +13,19 @@ import { type Handlers, NO_ANSWER, type Place, VERBS } from "../../../packages/e
 import { answer, failure, flagIn, success } from "../../../packages/etcdctl/src/testing/hosts/tools.ts";
 import { ConfChangeType } from "../../../packages/server/src/pb/raftpb.ts";
 import type { Member } from "../../../packages/server/src/storage/index.ts";
-import { additions, confChange, type Database, type Disk, type Etcd, hostOfMember, lastIndexOf, lastTermOf, memberAt, replayed, writeOf } from "./member.ts";
+import {
+  additions,
+  confChange,
+  type Database,
+  type Disk,
+  type Etcd,
+  hostOfMember,
+  lastIndexOf,
+  lastTermOf,
+  memberAt,
+  replayed,
+  writeOf,
+} from "./member.ts";
 import { memberAnswerOf, traceOf } from "./traces.ts";
 import type { Server, World } from "./world.ts";
 
@@ -66,6 +78,7 @@ function view(world: World, place: Place, { more = [], apart }: Request<"view">)
       version: world.host(hostOfMember(member)).version,
       leader: etcd.node.lead === 0n ? undefined : hex(etcd.node.lead),
       revision: db.revision,
+      raftIndex: etcd.disk.commit,
       dbSize: 1000,
       isCaughtUp: found.every(({ disk }) => disk.db.index <= db.index),
       peers: db.members.filter(isUp).map(({ id }) => hex(id)),
@@ -231,7 +244,8 @@ function salvage(world: World, { host, disk }: Server, args: readonly string[]):
 function restore(world: World, server: Server, args: readonly string[]): Result {
   const snapshot = world.snapshots.get(server.host.files.get(COPY) ?? "");
   if (!snapshot) return failure("Error: no snapshot");
-  const peers = flagIn(args, "initial-cluster") || snapshot.members.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
+  const peers =
+    flagIn(args, "initial-cluster") || snapshot.members.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
   const names = peersIn(peers).map(({ name }) => name);
   const bump = flagIn(args, "bump-revision") || "1000000";
   if (args.includes("--print-commands")) {
@@ -244,13 +258,23 @@ function restore(world: World, server: Server, args: readonly string[]): Result 
   const { host, disk } = server;
   const clusterId = BigInt(`0x${flagIn(args, "initial-cluster-token")}`);
   if (args.includes("--dry-run")) {
-    const state = !disk ? "none" : disk.clusterId !== clusterId ? "old" : lastTermOf(disk) > 1 || server.etcd ? "served" : "restored";
+    const state = !disk
+      ? "none"
+      : disk.clusterId !== clusterId
+        ? "old"
+        : lastTermOf(disk) > 1 || server.etcd
+          ? "served"
+          : "restored";
     return answer({ name: host.address, state });
   }
   const members = names.map((name, i) => ({ ...memberAt(name, clusterId + BigInt(i)), name }));
   const memberId = clusterId + BigInt(names.indexOf(host.address));
   const revision = snapshot.revision + Number(bump);
-  return replace(world, server, restoredDisk({ ...snapshot, revision, compacted: revision }, members, { clusterId, memberId }));
+  return replace(
+    world,
+    server,
+    restoredDisk({ ...snapshot, revision, compacted: revision }, members, { clusterId, memberId }),
+  );
 }
 
 function writeJoined(world: World, server: Server, request: JoinRequest): Result {

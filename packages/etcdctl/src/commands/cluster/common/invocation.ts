@@ -91,12 +91,8 @@ export class Invocation {
       .filter((flag) => nameOf(flag) !== "context")
       .map((flag) => `ETCDCTL_${nameOf(flag).toUpperCase()}`);
     const unset = variables.flatMap((name) => (io.env[name] ? ["-u", name] : []));
-    return [
-      ...(unset.length > 0 ? ["env", ...unset] : []),
-      "etcdctl",
-      ...flagsToRepeat(this.#context).filter((flag) => !isAmong(flag, replaced)),
-      ...given,
-    ];
+    const words = ["etcdctl", ...flagsToRepeat(this.#context).filter((flag) => !isAmong(flag, replaced)), ...given];
+    return unset.length > 0 ? ["env", ...unset, ...words] : words;
   }
 
   /** Returns the typed command's own flags, as far as the printed command takes them. */

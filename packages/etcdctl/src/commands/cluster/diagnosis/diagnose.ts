@@ -90,13 +90,17 @@ function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: 
   const serving = others.flatMap((member) => statusOf(member) ?? []);
   const down = others.filter((member) => !statusOf(member));
   const stopsQuorum = old !== undefined && !old.isLearner && serving.length < quorumOf(others.length + 1);
-  if (stopsQuorum || serving.length < quorumOf(others.length))
-    return startWithLeader(cluster) ?? recoveryOf(cluster, outage);
+  if (stopsQuorum || serving.length < quorumOf(others.length)) {
+    // A restart of a member that runs would cost the quorum too.
+    const start = startWithLeader(cluster);
+    return start && !start.hosts.some(isRunning) ? start : recoveryOf(cluster, outage);
+  }
 
   const learner = old?.isLearner ? undefined : cluster.members.find(({ isLearner }) => isLearner);
   if (learner) {
     const own = hostOf(learner);
-    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own);
+    const isAccused = own?.view?.alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === learner.id);
+    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own) && !isAccused;
     return canPromote
       ? { kind: "join", cluster, host: own, reason: "learner" }
       : (startWithLeader(cluster) ?? removalOf(learner));

@@ -72,11 +72,17 @@ function askMembers(session: Session, inventory: Inventory): Promise<MemberReply
   );
 }
 
-/** Members that serve one revision under one leader need no comparison, which would read their whole WALs. */
+/** Members that serve one revision at one raft index under one leader need no comparison, which would read their whole WALs. */
 function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefined {
   const [first] = replies;
   const stateOf = ({ view, status }: MemberReply): string =>
-    JSON.stringify([view?.clusterId, status?.leader, status?.revision, view?.members.map(({ id }) => id).sort()]);
+    JSON.stringify([
+      view?.clusterId,
+      status?.leader,
+      status?.revision,
+      status?.raftIndex,
+      view?.members.map(({ id }) => id).sort(),
+    ]);
   if (!first?.view || !first.status || !isServing(first)) return undefined;
   const ids = new Set(replies.map(({ machine }) => idOf(machine)));
   if (ids.size < replies.length || replies.some((each) => stateOf(each) !== stateOf(first))) return undefined;
