@@ -10,7 +10,8 @@ import { ending as utlEnding } from "../../../packages/etcdutl/src/help.ts";
 import { etcdutl as utlProgram } from "../../../packages/etcdutl/src/program.ts";
 import { run as etcdutl } from "../../../packages/etcdutl/src/testing/harness.ts";
 import { indentedCommands, shellLineOf } from "../harness/advice.ts";
-import { repoRoot, temporaryFolder } from "../harness/processes.ts";
+import { runbooks } from "../harness/doc-blocks.ts";
+import { temporaryFolder } from "../harness/processes.ts";
 
 const examplesOf = (command: AnyCommand): string[] => [
   ...command.exampleLines.join("\n").replaceAll("\\\n", " ").split("\n"),
@@ -57,9 +58,8 @@ it("the help has examples of both tools", () => {
 const wordsOf = (line: string): string[] =>
   line.match(/(?:'[^']*'|"[^"]*"|\S)+/g)!.map((word) => word.replace(/'([^']*)'|"([^"]*)"/g, "$1$2"));
 
-const ofManual = fs
-  .readdirSync(path.join(repoRoot, "docs/operating"))
-  .flatMap((page) => indentedCommands(`docs/operating/${page}`))
+const ofManual = runbooks()
+  .flatMap((page) => indentedCommands(`docs/${page}`))
   .flatMap((line) => commandsIn(shellLineOf(line).replaceAll("tl-ts ", "tl ")));
 
 // These name other machines, so they are only parsed.

@@ -1,4 +1,4 @@
-/** Runs all command blocks of docs/operating/moving.md in one shell, in order, with the real etcd as the other server. */
+/** Runs all command blocks of docs/server/moving.md in one shell, in order, with the real etcd as the other server. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
@@ -10,7 +10,7 @@ import { stagePage } from "./stage.ts";
 const manifest = fs.readFileSync(path.join(repoRoot, "test/e2e/testdata/kubeadm-etcd.yaml"), "utf8");
 
 it.skipIf(!realBin)(
-  "all command blocks of docs/operating/moving.md work as described (needs ETCD_REAL_BIN)",
+  "all command blocks of docs/server/moving.md work as described (needs ETCD_REAL_BIN)",
   async () => {
     const { script, outputs } = stagePage("moving.sh");
     const output = await runScript(async (folder) => {

@@ -4,12 +4,12 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { repoRoot } from "../harness/processes.ts";
 
-const read = (page: string): string => fs.readFileSync(path.join(repoRoot, "docs/operating", page), "utf8");
+const read = (page: string): string => fs.readFileSync(path.join(repoRoot, "docs", page), "utf8");
 
 it.each([
-  ["recovery.md", "1. Find the newest data directory", "etcd"],
-  ["recovery.md", "4. Start the cluster", "etcd"],
-  ["replace-member.md", "2. Start the new member", "etcd"],
+  ["operating/recovery.md", "1. Find the newest data directory", "etcd"],
+  ["operating/recovery.md", "4. Start the cluster", "etcd"],
+  ["operating/replace-member.md", "2. Start the new member", "etcd"],
 ])("a machine that was disabled after a lost quorum is enabled by %s, %s", (page, heading, unit) => {
   const section = read(page)
     .split(/^##+ /m)
@@ -18,14 +18,14 @@ it.each([
 });
 
 it.each([
-  ["continuous-backup.md", /pause pruning.*resume it/],
-  ["containers.md", /pause it first.*\n.*resume it, and set the policy back/],
-  ["containers.md", /disasterRecovery.*Turn it off.*on again/],
-  ["containers.md", /removeMemberOnContainerTermination.*Turn it off.*on again/],
-  ["deletions.md", /pause anything.*resume what you have paused/s],
-  ["restore-cluster.md", /Pause any job.*resume it/],
-  ["upgrade-etcd.md", /nothing restarts them.*Enable again/s],
-  ["salvage.md", /--snapshot-count.*set that back/],
+  ["operating/continuous-backup.md", /pause pruning.*resume it/],
+  ["operating/containers.md", /pause it first.*\n.*resume it, and set the policy back/],
+  ["operating/containers.md", /disasterRecovery.*Turn it off.*on again/],
+  ["operating/containers.md", /removeMemberOnContainerTermination.*Turn it off.*on again/],
+  ["operating/deletions.md", /pause anything.*resume what you have paused/s],
+  ["operating/restore-cluster.md", /Pause any job.*resume it/],
+  ["operating/upgrade-etcd.md", /nothing restarts them.*Enable again/s],
+  ["server/repair.md", /--snapshot-count.*set that back/],
 ])("%s puts back what it has changed: %s", (page, steps) => {
   expect(read(page)).toMatch(steps);
 });

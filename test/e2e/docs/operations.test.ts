@@ -1,16 +1,11 @@
-/** Runs the command blocks of docs/operating/ in order, each part in one shell, on the cluster that its stage sets up. */
-import fs from "node:fs";
-import path from "node:path";
+/** Runs the command blocks of the runbooks in order, each part in one shell, on the cluster that its stage sets up. */
 import { expect, it } from "vitest";
-import { codeBlocks, onFreePorts, runScript } from "../harness/doc-blocks.ts";
-import { ourBin, repoRoot, SHARED_CACHE } from "../harness/processes.ts";
+import { codeBlocks, onFreePorts, runbooks, runScript } from "../harness/doc-blocks.ts";
+import { ourBin, SHARED_CACHE } from "../harness/processes.ts";
 import { shapeOf, stagePage, stages } from "./stage.ts";
 
-const folder = "docs/operating";
-
 it("every page with command blocks has a stage from its first block on", () => {
-  const pages = fs.readdirSync(path.join(repoRoot, folder));
-  const shown = pages.filter((page) => codeBlocks(`${folder}/${page}`, "sh").length > 0);
+  const shown = runbooks().filter((page) => codeBlocks(`docs/${page}`, "sh").length > 0);
   expect(stages.flatMap(({ page, heading }) => (heading ? [] : page)).sort()).toEqual(shown.sort());
 });
 

@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { indentedScript } from "../harness/advice.ts";
-import { codeBlocks } from "../harness/doc-blocks.ts";
+import { codeBlocks, runbooks } from "../harness/doc-blocks.ts";
 import { repoRoot, temporaryFolder } from "../harness/processes.ts";
 
 const DESTRUCTIVE =
@@ -13,21 +13,23 @@ const DESTRUCTIVE =
 /** The commands that are needed, by page. */
 const NEEDED: Record<string, string[]> = {
   // The rehearsal starts a cluster of its own, and points etcdctl at it in the same block.
-  "deploy.md": [
+  "server/deploy.md": [
     "etcdctl-ts put /_etcd/registry/TOKEN/_config/size 3",
     "etcdctl-ts put /config/color blue",
     "kill -9 $MEMBERS && wait $MEMBERS || true",
     "rm -r data/b data/c",
   ],
   // The file has the ID of the member that the same line has replaced.
-  "containers.md": [
+  "operating/containers.md": [
     'restore() { line=$(grep -e "--name etcd-$1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id $DATA/new_member_envs $DATA/../member_removal.log"; }',
     'restore() { line=$(grep -e "--name $1 " commands.txt) && on $1 "$line && rm -f $DATA/member_id $DATA/new_member_envs $DATA/../member_removal.log"; }',
   ],
   // The step before it saves the history.
-  "space.md": [`etcdctl-ts compaction "$(etcdctl-ts endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`],
+  "operating/space.md": [
+    `etcdctl-ts compaction "$(etcdctl-ts endpoint status -w fields | awk '/"Revision"/ {print $3; exit}')"`,
+  ],
   // An earlier step of the page has written the file.
-  "moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf' 10.0.0.1 10.0.0.2 10.0.0.3"],
+  "server/moving.md": ["rm -f /etc/systemd/system/etcd.service.d/program.conf' 10.0.0.1 10.0.0.2 10.0.0.3"],
 };
 
 /** Returns the lines of fenced and of indented blocks. */
@@ -36,22 +38,22 @@ function commands(text: string) {
   return blocks.flatMap(([, fenced, indented]) => (fenced ?? indented ?? "").split("\n")).map((line) => line.trim());
 }
 
-const folder = path.join(repoRoot, "docs/operating");
+const folder = path.join(repoRoot, "docs");
 
-it.each(fs.readdirSync(folder))("%s shows no destructive command that its task does not need", (page) => {
+it.each(runbooks())("%s shows no destructive command that its task does not need", (page) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   expect(text).not.toContain("<details>");
   expect(commands(text).filter((line) => DESTRUCTIVE.test(line))).toEqual(NEEDED[page] ?? []);
 });
 
 // The image has the tools under etcd's names.
-it.each(fs.readdirSync(folder).filter((page) => page !== "containers.md"))("%s names the installed tools", (page) => {
+it.each(runbooks().filter((page) => page !== "operating/containers.md"))("%s names the installed tools", (page) => {
   const lines = commands(fs.readFileSync(path.join(folder, page), "utf8"));
   expect(lines.filter((line) => /\betcd[cu]tl [a-z-]/.test(line))).toEqual([]);
 });
 
 it("the restores of containers.md end at the first failure, and then start no member", () => {
-  const lines = commands(fs.readFileSync(path.join(folder, "containers.md"), "utf8"));
+  const lines = commands(fs.readFileSync(path.join(folder, "operating/containers.md"), "utf8"));
   const steps = lines.filter((line) => /^(each|restore)\(\)|each restore/.test(line));
   const programs = "grep() { :; }; on() { echo on $1; false; }; docker() { echo $1; }; kubectl() { echo $1; }";
   expect(String(spawnSync("bash", ["-c", [programs, ...steps].join("\n")]).stdout)).toBe("on 0\nstop\non etcd1\n");
@@ -93,36 +95,40 @@ it("stop_etcd stops no ready member without a snapshot or a claim", () => {
 });
 
 it.each([
-  ["replace-member.md", /no member down.*4\. Run \[`cluster restart`/s],
-  ["containers.md", /all other members are healthy.*\n+```bash\ndocker stop etcd1 &&/],
-  ["defragment.md", /no other member is down.*\n+```sh\nsystemctl stop/],
-  ["space.md", /a voter runs, but.*Leave it running.*\n.*Remove it only if/],
-  ["tls-and-auth.md", /cluster restart.*Run that command after each step.*until all members have restarted/s],
-  ["upgrade-etcd.md", /zombie.*cluster restart/],
-  ["moving.md", /To abort it.*\(restart\.md\)/],
-  ["salvage.md", /no other member is down.*start it again.*\n+Stop the member/],
+  ["operating/replace-member.md", /no member down.*4\. Run \[`cluster restart`/s],
+  ["operating/containers.md", /all other members are healthy.*\n+```bash\ndocker stop etcd1 &&/],
+  ["operating/defragment.md", /no other member is down.*\n+```sh\nsystemctl stop/],
+  ["operating/space.md", /a voter runs, but.*Leave it running.*\n.*Remove it only if/],
+  ["operating/tls-and-auth.md", /cluster restart.*Run that command after each step.*until all members have restarted/s],
+  ["operating/upgrade-etcd.md", /zombie.*cluster restart/],
+  ["server/moving.md", /To abort it.*\(\.\.\/operating\/restart\.md\)/],
+  ["operating/salvage.md", /no other member is down.*start it again.*\n+Stop the member/],
 ])("%s keeps its reader from taking a second member out of service", (page, guard) => {
   expect(fs.readFileSync(path.join(folder, page), "utf8")).toMatch(guard);
 });
 
-it.each(["replace-member.md", "containers.md", "defragment.md", "moving.md", "restart.md", "salvage.md"])(
-  "%s uses the shared check before it stops a member",
-  (page) => {
-    const text = fs.readFileSync(path.join(folder, page), "utf8");
-    expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
-  },
-);
+it.each([
+  "operating/replace-member.md",
+  "operating/containers.md",
+  "operating/defragment.md",
+  "server/moving.md",
+  "operating/restart.md",
+  "operating/salvage.md",
+])("%s uses the shared check before it stops a member", (page) => {
+  const text = fs.readFileSync(path.join(folder, page), "utf8");
+  expect(text).toContain("slow-cluster.md#check-before-you-stop-a-member");
+});
 
 it.each([
-  ["containers.md", "stop_etcd && on 0"],
-  ["containers.md", "on etcd1 "],
-  ["keys.md", "`import` also reads"],
-  ["deletions.md", "If your application still"],
-  ["recovery.md", "The report ends with two restore commands"],
-  ["restore-kubernetes.md", "Each node needs"],
-  ["restore-cluster.md", "Then go on with [step 4]"],
-  ["salvage.md", "Run the restore command from the report"],
-  ["deletions.md", "If the preview is right"],
+  ["operating/containers.md", "stop_etcd && on 0"],
+  ["operating/containers.md", "on etcd1 "],
+  ["operating/keys.md", "`import` also reads"],
+  ["operating/deletions.md", "If your application still"],
+  ["operating/recovery.md", "The report ends with two restore commands"],
+  ["operating/restore-kubernetes.md", "Each node needs"],
+  ["operating/restore-cluster.md", "Then go on with [step 4]"],
+  ["operating/salvage.md", "Run the restore command from the report"],
+  ["operating/deletions.md", "If the preview is right"],
 ])("%s warns of old leader keys in the section before %j", (page, step) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
   const [before, after] = text.split(step);
@@ -130,6 +136,9 @@ it.each([
   expect(before?.split(/^##+ /m).at(-1)).toContain("#leader-keys-and-locks");
 });
 
-it.each(["moving.md", "replace-member.md"])("%s has a check that also finds a stopped member on loopback", (page) => {
-  expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
-});
+it.each(["server/moving.md", "operating/replace-member.md"])(
+  "%s has a check that also finds a stopped member on loopback",
+  (page) => {
+    expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");
+  },
+);

@@ -1,6 +1,6 @@
 /**
- * Turns a part of a page of docs/operating into a script. A page shows only commands for a real cluster. The cluster
- * and the fault that they need are in a file of `stages`:
+ * Turns a part of a page of the manual into a script. A page shows only commands for a real cluster. The cluster
+ * and the fault that they need are in a file of `stages`, where FILE is a path below `docs`:
  *
  *     @shows FILE#Heading              the first line: the part begins there, or at the top, and ends where another begins
  *     lines before the first heading   run first, after `stages/machines.sh`
@@ -69,7 +69,7 @@ type Stage = (typeof stages)[number];
 
 /** Returns the sections of the page that belong to the stage. The stage's own first lines come before them. */
 function partOf({ page, heading }: Stage): Map<string, string> {
-  const all = [...sections(read(`docs/operating/${page}`))];
+  const all = [...sections(read(`docs/${page}`))];
   const start = all.findIndex(([title]) => title === heading);
   if (start < 0) throw new Error(`${page} has no heading "${heading}"`);
   const isStart = (title: string) => stages.some((other) => other.page === page && other.heading === title);
@@ -82,7 +82,7 @@ export function stagePage(name: string): StagedPage {
   if (!found) throw new Error(`there is no stage ${name}`);
   const { page } = found;
   const stage = found.text.replaceAll(/^@page (.*)#(.*)\n/gm, (_, other: string, heading: string) => {
-    const text = sections(read(`docs/operating/${other}`)).get(heading);
+    const text = sections(read(`docs/${other}`)).get(heading);
     if (text === undefined) throw new Error(`${other} has no heading "${heading}"`);
     return blocksIn(text, "sh").join("");
   });

@@ -22,6 +22,12 @@ end() {
 trap 'set +e; end 2> /dev/null' EXIT
 `;
 
+/** The pages that give an operator commands to run, as paths below `docs`. */
+export const runbooks = (): string[] =>
+  ["operating", "server"].flatMap((folder) =>
+    fs.readdirSync(path.join(repoRoot, "docs", folder)).map((page) => `${folder}/${page}`),
+  );
+
 export function codeBlocks(page: string, language: string): readonly string[] {
   return blocksIn(fs.readFileSync(path.join(repoRoot, page), "utf8"), language);
 }

@@ -20,7 +20,7 @@ export const canMount = (type: "xfs" | "btrfs" | "overlay"): boolean =>
 /** On an ext4 disk, etcd runs as this user and group. */
 export const SERVICE_ID = 65534;
 
-/** What docs/operating/space.md asks for, without the log. */
+/** What docs/server/space.md asks for, without the log. */
 export const QUOTAS_PER_DISK = 4;
 
 export interface SmallDisk extends Disposable {

@@ -245,7 +245,7 @@ function shown(path: string, { status, headers, body }: Answer): string {
   return json({ status, headers: kept.sort(), body: path === "/v3/maintenance/snapshot" ? "" : text });
 }
 
-/** Metric families that do not apply to this server; docs/operating/monitoring.md gives the reasons. */
+/** Metric families that do not apply to this server; docs/server/monitoring.md gives the reasons. */
 const ABSENT =
   /^(?:go_|etcd_grpc_proxy_|etcd_debugging_store_|etcd_debugging_disk_backend_commit_)|^(?:etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds|etcd_disk_wal_write_duration_seconds|etcd_mvcc_db_open_read_transactions|etcd_server_go_version|process_network_receive_bytes_total|process_network_transmit_bytes_total)$/;
 

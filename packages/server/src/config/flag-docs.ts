@@ -23,7 +23,7 @@ const GATES = `## Feature gates
 
 \`--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true\` sets gates. Alpha gates are off by default, beta gates on.
 \`AllAlpha\` and \`AllBeta\` apply to the gates that are not set otherwise. It is an error to set both a gate and its flag.
-The last two gates are those of 3.7: they take effect while the member [acts as 3.7](../operating/moving.md#choose-the-etcd-version).
+The last two gates are those of 3.7: they take effect while the member [acts as 3.7](../server/moving.md#choose-the-etcd-version).
 
 | gate | stage | description |
 |---|---|---|

@@ -1,4 +1,4 @@
-@shows continuous-backup.md#Remove old restore points
+@shows operating/continuous-backup.md#Remove old restore points
 cluster a
 etcdctl backup run repository --once
 

@@ -1,4 +1,4 @@
-@shows keys.md
+@shows operating/keys.md
 cluster a
 etcdctl put /config/app '{"timeout": 5}'
 etcdctl put /config/web/port 8080

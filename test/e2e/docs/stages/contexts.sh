@@ -1,4 +1,4 @@
-@shows contexts.md
+@shows operating/contexts.md
 cluster a
 unset ETCDCTL_ENDPOINTS
 

@@ -1,4 +1,4 @@
-@shows continuous-backup.md
+@shows operating/continuous-backup.md
 cluster a
 etcdctl put /config/color blue
 etcdctl backup run repository --once

@@ -1,4 +1,4 @@
-@shows keys.md#Copy keys
+@shows operating/keys.md#Copy keys
 cluster b
 cluster a
 etcdctl put /config/app '{"replicas": 2}'

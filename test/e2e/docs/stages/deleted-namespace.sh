@@ -1,4 +1,4 @@
-@shows deletions.md#Restore a Kubernetes namespace or object
+@shows operating/deletions.md#Restore a Kubernetes namespace or object
 cluster a
 # test/e2e/kubernetes has a real control plane. These are the writes of one that stores JSON.
 store() { etcdctl put /registry/$1 "{\"apiVersion\":\"$2\",\"kind\":\"$3\",\"metadata\":{\"uid\":\"$3\"${4:-}}}"; }

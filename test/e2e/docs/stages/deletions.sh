@@ -1,4 +1,4 @@
-@shows deletions.md
+@shows operating/deletions.md
 cluster a
 for i in $(seq 40); do echo "{\"key\":\"/apisix/routes/$i\",\"value\":\"route\"}"; done > routes.jsonl
 etcdctl import routes.jsonl

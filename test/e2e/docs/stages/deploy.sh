@@ -1,6 +1,6 @@
-@shows deploy.md
+@shows server/deploy.md
 ## Rehearse on one machine
-@page tls-and-auth.md#Issue certificates
+@page operating/tls-and-auth.md#Issue certificates
 
 #> "Authentication Enabled\n"
 #> "not a quorum of the 3 voting members"

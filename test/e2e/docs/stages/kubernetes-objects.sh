@@ -1,4 +1,4 @@
-@shows keys.md#Read Kubernetes objects
+@shows operating/keys.md#Read Kubernetes objects
 cluster a
 # A Deployment, and then a changed version of it, in the format of the API server.
 base64 -d << END | etcdctl put /registry/deployments/default/web

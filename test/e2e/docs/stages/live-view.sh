@@ -1,4 +1,4 @@
-@shows slow-cluster.md#See the load
+@shows operating/slow-cluster.md#See the load
 cluster a
 while etcdctl put /jobs/1 "$(date)"; do etcdctl put /config/color blue; done > writes.log 2>&1 &
 

@@ -1,4 +1,4 @@
-@shows locks.md
+@shows operating/locks.md
 cluster a
 
 #> "writing the report\n"

@@ -1,4 +1,4 @@
-@shows moving.md
+@shows server/moving.md
 # The members run the real etcd until a unit's drop-in names another program.
 ETCD=$ETCD_REAL_BIN/etcd
 cluster a b c

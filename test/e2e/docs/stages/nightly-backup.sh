@@ -1,4 +1,4 @@
-@shows nightly-backup.md
+@shows operating/nightly-backup.md
 cluster a
 etcdctl put /config/color blue
 

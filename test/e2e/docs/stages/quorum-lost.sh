@@ -1,4 +1,4 @@
-@shows recovery.md
+@shows operating/recovery.md
 link_data a b c
 cluster a b c
 HERE=b

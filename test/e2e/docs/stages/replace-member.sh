@@ -1,4 +1,4 @@
-@shows replace-member.md
+@shows operating/replace-member.md
 cluster a b c
 export ETCDCTL_ENDPOINTS=${CLIENT[a]},${CLIENT[b]}
 etcdctl put key value

@@ -1,4 +1,4 @@
-@shows restore-cluster.md#Restore to a point in time
+@shows operating/restore-cluster.md#Restore to a point in time
 cluster a
 etcdctl put /config/color blue
 etcdctl backup run repository --once

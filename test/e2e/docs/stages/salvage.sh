@@ -1,4 +1,4 @@
-@shows salvage.md
+@shows operating/salvage.md
 link_data a
 FLAGS=--quota-backend-bytes=1000000
 cluster a

@@ -1,4 +1,4 @@
-@shows slow-cluster.md
+@shows operating/slow-cluster.md
 cluster a b c
 etcdctl put key value
 # doctor exits with 1 if it finds a problem, which must not end the script.

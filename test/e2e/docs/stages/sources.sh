@@ -1,4 +1,4 @@
-@shows keys.md#Read a snapshot or a backup
+@shows operating/keys.md#Read a snapshot or a backup
 cluster a
 etcdctl put /config/color red
 etcdctl put /config/color blue

@@ -1,4 +1,4 @@
-@shows space.md
+@shows operating/space.md
 FLAGS="--quota-backend-bytes 8000000"
 cluster a
 etcdctl put /config/color blue

@@ -1,4 +1,4 @@
-@shows tls-and-auth.md
+@shows operating/tls-and-auth.md
 ## Users and roles
 as root put /config/color blue
 @block

@@ -1,4 +1,4 @@
-@shows deletions.md#Undo a change
+@shows operating/deletions.md#Undo a change
 cluster a
 etcdctl backup run repository --once
 etcdctl put /config/app '{"image": "app:1", "replicas": 2}'

@@ -1,4 +1,4 @@
-@shows salvage.md#Check a member for damage
+@shows operating/salvage.md#Check a member for damage
 link_data a
 cluster a
 for i in 1 2 3 4 5; do etcdctl put "key$i" "value $i"; done
@@ -16,8 +16,7 @@ etcdutl verify --data-dir row.etcd || true
 ## Save a stopped member
 mv a/var/lib/etcd/member/wal a/wal
 ln -s $HOME/a/wal a/var/lib/etcd/member/wal
-
-## Repair a damaged database
+@block
 etcdutl get offline.db key4
 [ ! -L a/var/lib/etcd.* ]
 [ ! -L a/var/lib/etcd.*/member/wal ]

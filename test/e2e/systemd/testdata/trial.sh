@@ -1,5 +1,5 @@
 # Runs in the virtual machine, once for each boot; the kernel's command line names the parts.
-# Follows docs/operating/deploy.md, moving.md and continuous-backup.md.
+# Follows docs/server/deploy.md, moving.md and docs/operating/continuous-backup.md.
 set -u
 cd /trial || exit
 export HOME=/root ETCDCTL_COMMAND_TIMEOUT=120s ETCDCTL_DIAL_TIMEOUT=120s

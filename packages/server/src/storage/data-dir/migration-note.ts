@@ -28,7 +28,7 @@ in the data directory (the one that contains "member"):
 This also removes this note. To continue with etcd-ts, do nothing.
 
 If etcd has already failed with "snapshot file doesn't exist" or "invalid database", nothing is lost: run the command now.
-If etcd has already run here, see "If you forgot migrate" in docs/operating/moving.md of etcd-ts.
+If etcd has already run here, see "If you forgot migrate" in docs/server/moving.md of etcd-ts.
 `;
 }
 
