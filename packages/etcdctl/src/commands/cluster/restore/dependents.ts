@@ -2,7 +2,15 @@
 import { type Report, sentence, warning } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { findPatronis, isOfScope, isReplica, mayUseCluster, type Patroni, type PatroniMember, progressOf } from "../../../hosts/patroni.ts";
+import {
+  findPatronis,
+  isOfScope,
+  isReplica,
+  mayUseCluster,
+  type Patroni,
+  type PatroniMember,
+  progressOf,
+} from "../../../hosts/patroni.ts";
 import { hostOf } from "../../../members/member-urls.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { dependentsOf, listServices, namesOf, showUnit, stopUnits, type Unit } from "../../../hosts/systemd.ts";
@@ -35,11 +43,16 @@ async function unitsNamed({ host }: Machine, name: string): Promise<Unit[]> {
   return [...(unit.isLoaded ? [unit] : []), ...instances.filter(({ isRunning }) => isRunning)];
 }
 
-/** Changes nothing. @param stopNames the values of --stop */
+/**
+ * Changes nothing.
+ * @param stopNames the values of --stop
+ * @param holder has the snapshot, if there is one yet
+ */
 export async function findDependents(
   machines: readonly Machine[],
   stopNames: readonly string[],
   access: ClusterAccess,
+  holder = machines[0] as Machine,
 ): Promise<AllDependents> {
   const surveys = await onAll(machines, async (machine) => {
     const named = new Map<string, Unit[]>();
@@ -52,7 +65,7 @@ export async function findDependents(
   if (unknown !== undefined) throw new HostError(`no host has the unit ${unknown}`);
 
   const local = surveys.flatMap(({ patronis }) => patronis);
-  const search = await findMembers(machines, access);
+  const search = await findMembers(machines, access, holder);
   const { members } = search;
   const addresses = machines.flatMap(({ address, data }) => [
     address,

@@ -23,7 +23,11 @@ interface Finding {
 }
 
 /** Copies a host's encryption configuration to the host that has the snapshot, until the result is disposed of. */
-async function copyConfig(from: Machine, file: string, to: Machine): Promise<AsyncDisposable & { readonly file: string }> {
+async function copyConfig(
+  from: Machine,
+  file: string,
+  to: Machine,
+): Promise<AsyncDisposable & { readonly file: string }> {
   const copy = `${WORK}/encryption-${randomUUID()}`;
   const { stdout } = await from.host.must(["cat", "--", file], `cannot read ${file}`);
   const remove = async (): Promise<void> => void (await to.host.uninterrupted.run(["rm", "-f", copy]));
@@ -36,7 +40,10 @@ async function findingsOn(machine: Machine, holder: Machine, apiServer?: Setting
   const file = apiServer?.file("encryption-provider-config") ?? "";
   const prefix = apiServer?.flag("etcd-prefix");
   await using copy = file && holder !== machine ? await copyConfig(machine, file, holder) : undefined;
-  const flags = [...(file ? [`--encryption-config=${copy?.file ?? file}`] : []), ...(prefix ? [`--etcd-prefix=${prefix}`] : [])];
+  const flags = [
+    ...(file ? [`--encryption-config=${copy?.file ?? file}`] : []),
+    ...(prefix ? [`--etcd-prefix=${prefix}`] : []),
+  ];
   const failure = "cannot check the encryption of the snapshot's Secrets";
   const { answer } = await askEtcdutl<EncryptionAnswer>(holder, ["check", "encryption", COPY, ...flags], { failure });
   return answer.groups.filter(({ state }) => state !== "readable").map((group) => ({ machine, file, group }));
@@ -62,7 +69,11 @@ function findingText({ machine: { address }, file, group }: Finding): string {
  * @param holder set if only this host has the snapshot
  * @throws HostError if an API server could not read the snapshot, unless the user accepts that
  */
-export async function checkSecrets(machines: readonly Machine[], acceptsLoss: boolean, holder?: Machine): Promise<Secrets> {
+export async function checkSecrets(
+  machines: readonly Machine[],
+  acceptsLoss: boolean,
+  holder?: Machine,
+): Promise<Secrets> {
   const check = (machine: Machine, apiServer?: Settings): Promise<Finding[] | HostError> =>
     orHostError(findingsOn(machine, holder ?? machine, apiServer));
   const all = machines.flatMap((machine) =>
@@ -98,7 +109,7 @@ export async function checkSecrets(machines: readonly Machine[], acceptsLoss: bo
     settings.doubt ? `on ${machine.address}, ${settings.doubt}` : [],
   );
   const reasons = all.length === 0 ? ["none of the hosts has an API server of this cluster"] : doubts;
-  const encrypted = reasons.length > 0 ? await check(machines[0] as Machine) : [];
+  const encrypted = reasons.length > 0 ? await check(machines.at(-1) as Machine) : [];
   const isUnchecked = Array.isArray(encrypted) && encrypted.length > 0;
   const isUnsure = isUnchecked || failures.length > 0 || findings.length > lost.length;
 

@@ -56,12 +56,13 @@ async function inCluster(machines: readonly Machine[], access: ClusterAccess): P
   return { ...none, failures: [new HostError(failure, sentence("This user may not read all keys. Add --user root."))] };
 }
 
-/** If the cluster does not answer, only the snapshot counts. */
-export async function findMembers(machines: readonly Machine[], access: ClusterAccess): Promise<FoundMembers> {
-  const [saved, live] = await Promise.all([
-    orHostError(inSnapshot(machines[0] as Machine)),
-    inCluster(machines, access),
-  ]);
+/** If the cluster does not answer, only the snapshot counts. @param holder searches its copy of that */
+export async function findMembers(
+  machines: readonly Machine[],
+  access: ClusterAccess,
+  holder: Machine,
+): Promise<FoundMembers> {
+  const [saved, live] = await Promise.all([orHostError(inSnapshot(holder)), inCluster(machines, access)]);
   if (saved instanceof HostError) return { ...live, failures: [saved, ...live.failures] };
   return { ...live, members: [...saved, ...live.members] };
 }

@@ -94,7 +94,8 @@ export async function preview(
   }: { readonly kept: readonly SavedPlan[]; readonly stopped: SavedPlan["units"]; readonly access: ClusterAccess },
 ): Promise<Preview> {
   const planning = choosePlan(machines, options, kept);
-  const finding = findDependents(machines, options.stopUnits, access);
+  // Each host reads its copy for one call at a time, so the plan and the searches run on different hosts.
+  const finding = findDependents(machines, options.stopUnits, access, machines[1]);
   const checking = checkSecrets(machines, options.allowsUnreadableSecrets);
   // The dry run comes first, because it explains a damaged snapshot best.
   await onAll<Promise<unknown>, unknown>([planning, finding, checking], (step) => step);
