@@ -41,7 +41,7 @@ async function onFreePorts(): Promise<NodeJS.ProcessEnv> {
 it("all shell blocks of README.md work in order", async () => {
   const output = await runScript(async (folder) => {
     for (const name of fs.readdirSync(repoRoot)) {
-      if (!/^\.|\.(etcd|log|tgz)$/.test(name)) fs.symlinkSync(path.join(repoRoot, name), path.join(folder, name));
+      if (!/^\.|\.(etcd|db|log|tgz)$/.test(name)) fs.symlinkSync(path.join(repoRoot, name), path.join(folder, name));
     }
     const canInstall = hasRegistry(folder);
     const script = [
@@ -49,9 +49,12 @@ it("all shell blocks of README.md work in order", async () => {
       // On Windows, npm puts the programs into the prefix itself.
       "PATH=$PWD/global/bin:$PWD/global:$PATH",
       ...codeBlocks("README.md", "sh"),
+      'etcdctl get /demo/color --print-value-only | sed "s/^/after the restore: /"',
+      "ls default.etcd",
     ]
       .join("\n")
       .replaceAll(/^npm start/gm, "serve npm start")
+      .replace(/^etcdutl /m, "stop\n$&")
       .replaceAll(/^npm install/gm, canInstall ? "npm install" : "# npm install")
       .replaceAll(/^etcd[cu]tl(?= )/gm, canInstall ? "$&-ts" : "bin/$&");
     const env = { ...(await onFreePorts()), npm_config_prefix: path.join(folder, "global") };
@@ -60,6 +63,8 @@ it("all shell blocks of README.md work in order", async () => {
   expect(output).toMatch(/exit code 0$/);
   expect(output).toMatch(/^\/demo\/color\nblue$/m);
   expect(output).toMatch(/^released .* of 1 members$/m);
+  expect(output).toMatch(/^after the restore: blue$/m);
+  expect(output).toMatch(/^member\.replaced-/m);
 }, 900_000);
 
 it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {

@@ -1,4 +1,4 @@
-// Reads the file of saved contexts; docs/operating/contexts.md has its format.
+// Reads the file of saved contexts; docs/reference/contexts.md has its format.
 import fs from "node:fs";
 import path from "node:path";
 import { type Io, SettingError, terminalText } from "@etcd-ts/cli";
