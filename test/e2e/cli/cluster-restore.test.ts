@@ -239,7 +239,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     const words = ["--dry-run", "--cacert=missing.crt"];
     expect((await restore(words)).stdout).toMatch(/The final check runs as root on m1.*\nNo member/);
     hosts().write("m1/no-etcdctl", "view");
-    expect((await restore(words)).stdout).toContain("but none answers there");
+    expect((await restore(words)).stdout).toContain("but none answers at those endpoints");
   });
 
   it("takes the data directory from the settings, and says three times that nothing has checked the Secrets", async () => {
