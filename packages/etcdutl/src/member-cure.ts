@@ -34,6 +34,6 @@ export const addCommand = (known: Membership): string =>
     `--peer-urls=${known.member?.peerUrls.join() ?? "PEER_URL"}`,
   );
 
-/** Comes before the single steps, wherever a member or the quorum may be lost. */
+/** Comes before the manual procedure, wherever a member or the quorum may be lost. */
 export const WITH_SSH =
-  "With SSH, `etcdctl cluster doctor HOST...` chooses between `cluster join` for a lost member and `cluster recover` for a lost quorum. The single steps follow.";
+  "With SSH, `etcdctl cluster doctor HOST...` chooses between `cluster join` for a lost member and `cluster recover` for a lost quorum. The manual procedure follows.";

@@ -4,6 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { withRestored } from "../harness/advice.ts";
+import { kubeadmRestore } from "../harness/doc-blocks.ts";
 import { realBin, repoRoot, runFile, until } from "../harness/processes.ts";
 import { registryEnvironment } from "../harness/tarballs.ts";
 import { hasKubernetes } from "../kubernetes/control-plane.ts";
@@ -159,7 +160,7 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
     it.each(["healthy", "restarted without a quorum"])(
       "the steps for kubeadm restore a control plane that is %s",
       async (state) => {
-        const [plan, stop, start, check] = blocksOf("restore-kubernetes.md", "The single steps");
+        const { plan, stop, start, check } = kubeadmRestore();
         await sh(`kubectl delete configmaps --selector test --wait; kubectl create configmap saved; kubectl label configmap saved test=yes
         etcdctl context add k8s --from kubeadm --replace; etcdctl --context k8s snapshot save --compress backup.db.gz
         kubectl delete configmap saved; kubectl create configmap later; kubectl label configmap later test=yes`);
@@ -171,8 +172,8 @@ describe.skipIf(!canRun)("in containers", { timeout: 2 * STEP_MS_MAX }, () => {
           await eventually("crictl ps -q --name '^etcd$' | grep .");
         }
         const alone = state === "healthy" ? "" : " --initial-cluster node1=https://192.0.2.10:2380";
-        const dryRun = plan?.replace("--dry-run", `--dry-run${alone}`);
-        const restored = await sh(["exec 2>&1", dryRun, stop, dryRun?.replace("--dry-run", ""), start].join("\n"));
+        const dryRun = plan.replace("--dry-run", `--dry-run${alone}`);
+        const restored = await sh(["exec 2>&1", dryRun, stop, dryRun.replace("--dry-run", ""), start].join("\n"));
         // On a busy machine, `doctor` may find the disk slow.
         expect(await sh(`${withRestored(check, restored)} || true`)).toContain(RESTORED);
         expect(await eventually("kubectl get configmaps --selector test -o name")).toBe("configmap/saved");

@@ -1,16 +1,13 @@
 /** Follows the manual's restore on three nodes with the files of the real kubeadm. The test stands in for the kubelet. */
 import fs from "node:fs";
-import path from "node:path";
 import { expect, it } from "vitest";
 import { parse } from "yaml";
 import { followAdvice, serves, withRestored } from "../harness/advice.ts";
-import { freePort, Member, must, realBin, repoRoot, runFile, temporaryFolder } from "../harness/processes.ts";
+import { kubeadmRestore } from "../harness/doc-blocks.ts";
+import { freePort, Member, must, realBin, runFile, temporaryFolder } from "../harness/processes.ts";
 import { ControlPlane, hasKubernetes } from "../kubernetes/control-plane.ts";
 
-const page = fs.readFileSync(path.join(repoRoot, "docs/operating/restore-kubernetes.md"), "utf8");
-const [plan, stop, start, check] = [...page.split("## The single steps")[1]!.matchAll(/```bash\n(.*?)```/gs)].map(
-  ([, block]) => block,
-) as [string, string, string, string];
+const { plan, stop, start, check } = kubeadmRestore();
 
 interface Node {
   name: string;

@@ -7,9 +7,9 @@ import { repoRoot } from "../harness/processes.ts";
 const read = (page: string): string => fs.readFileSync(path.join(repoRoot, "docs", page), "utf8");
 
 it.each([
-  ["operating/recovery.md", "1. Find the newest data directory", "etcd"],
-  ["operating/recovery.md", "4. Start the cluster", "etcd"],
-  ["operating/replace-member.md", "2. Start the new member", "etcd"],
+  ["operating/without-ssh.md", "1. Find the newest data directory", "etcd"],
+  ["operating/without-ssh.md", "4. Start the cluster", "etcd"],
+  ["operating/without-ssh.md", "2. Start the new member", "etcd"],
 ])("a machine that was disabled after a lost quorum is enabled by %s, %s", (page, heading, unit) => {
   const section = read(page)
     .split(/^##+ /m)

@@ -112,7 +112,7 @@ it.each([
   "operating/containers.md",
   "operating/defragment.md",
   "server/moving.md",
-  "operating/restart.md",
+  "operating/without-ssh.md",
   "operating/salvage.md",
 ])("%s uses the shared check before it stops a member", (page) => {
   const text = fs.readFileSync(path.join(folder, page), "utf8");
@@ -124,9 +124,9 @@ it.each([
   ["operating/containers.md", "on etcd1 "],
   ["operating/keys.md", "`import` also reads"],
   ["operating/deletions.md", "If your application still"],
-  ["operating/recovery.md", "The report ends with two restore commands"],
+  ["operating/without-ssh.md", "The report ends with two restore commands"],
   ["operating/restore-kubernetes.md", "Each node needs"],
-  ["operating/restore-cluster.md", "Then go on with [step 4]"],
+  ["operating/without-ssh.md", "Then continue with [step 4]"],
   ["operating/salvage.md", "Run the restore command from the report"],
   ["operating/deletions.md", "If the preview is right"],
 ])("%s warns of old leader keys in the section before %j", (page, step) => {
@@ -136,7 +136,7 @@ it.each([
   expect(before?.split(/^##+ /m).at(-1)).toContain("#leader-keys-and-locks");
 });
 
-it.each(["server/moving.md", "operating/replace-member.md"])(
+it.each(["server/moving.md", "operating/without-ssh.md"])(
   "%s has a check that also finds a stopped member on loopback",
   (page) => {
     expect(fs.readFileSync(path.join(folder, page), "utf8")).toContain("#check-members-that-listen-only-on-loopback");

@@ -39,6 +39,23 @@ export function blocksIn(text: string, language: string): string[] {
   );
 }
 
+/** Returns the blocks of the manual restore of a kubeadm node, with the tools under their `-ts` names. */
+export function kubeadmRestore(): Record<"plan" | "stop" | "start" | "check", string> {
+  const text = fs.readFileSync(path.join(repoRoot, "docs/operating/without-ssh.md"), "utf8");
+  const blocks = [...text.matchAll(/^```(?:ba)?sh\n(.*?)^```$/gms)].map(([, block]) => `${block}`);
+  const blockWith = (words: string): string => {
+    const block = blocks.find((each) => each.includes(words));
+    if (block === undefined) throw new Error(`without-ssh.md has no block with "${words}"`);
+    return block;
+  };
+  return {
+    plan: blockWith("--replace --dry-run"),
+    stop: blockWith("stop kubelet"),
+    start: blockWith("start kubelet"),
+    check: blockWith("--context k8s doctor"),
+  };
+}
+
 /** Replaces each port of 127.0.0.1 by a free one. */
 export async function onFreePorts(script: string): Promise<string> {
   const pattern = /(?<=127\.0\.0\.1:)\d+/g;

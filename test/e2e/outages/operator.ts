@@ -109,7 +109,7 @@ export class Operator {
     await this.#choose(sides, namedIn(clusters.flatMap(({ names }) => names).join(" ")));
   }
 
-  /** docs/operating/recovery.md */
+  /** docs/operating/without-ssh.md */
   async #compareAll(): Promise<void> {
     const site = this.#site;
     this.#hasCompared = true;
@@ -185,7 +185,7 @@ export class Operator {
     await this.#choose([theirs, own], [...serving, machine]);
   }
 
-  /** docs/operating/replace-member.md. A member that is no longer listed is added. */
+  /** docs/operating/without-ssh.md. A member that is no longer listed is added. */
   async #join(machine: Machine, serving: readonly Machine[], printed?: string): Promise<void> {
     const { name, peerUrl } = machine;
     const ctl = `etcdctl-ts --endpoints=${serving.map(({ url }) => url)}`;

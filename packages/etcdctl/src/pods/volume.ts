@@ -88,7 +88,7 @@ export function layoutOf({ pod, container, settings, expand }: EtcdPod): Layout 
     const isClaim = pod.spec.volumes?.some((each) => each.name === mount?.name && each.persistentVolumeClaim);
     const title = `${dir} of pod/${pod.metadata.name}`;
     if (!mount || !isClaim) {
-      const advice = "Follow docs/operating/replace-member.md of etcd-ts, and delete the pod to start the new member.";
+      const advice = "Follow docs/operating/without-ssh.md of etcd-ts, and delete the pod to start the new member.";
       throw new HostError(`${title} is not on a volume claim, so new data would not outlive the pod`, sentence(advice));
     }
     if (!isBelow(dir, mount)) throw new HostError(`${title} is spread over several volumes`, SEE_MANUAL_PROCEDURE);

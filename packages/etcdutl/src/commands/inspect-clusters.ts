@@ -52,7 +52,7 @@ export function choiceStep(sides: readonly Side[]): NextStep | undefined {
   const text = [
     `${rivals.length} clusters have data, and each may have writes that another lacks. You must choose one.`,
     "Neither the number of machines nor the revision tells which one your clients need.",
-    "With SSH, `etcdctl cluster recover HOST...` offers that choice. The single steps follow.",
+    "With SSH, `etcdctl cluster recover HOST...` offers that choice. The manual procedure follows.",
     "Keep etcd stopped. Save each cluster with the commands below, and compare the files with etcdutl's diff --keys.",
     "Then move the directory `member` and any separate WAL away on the machines that you give up, and run inspect on the directories of your choice:",
   ];

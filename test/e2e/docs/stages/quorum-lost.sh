@@ -1,4 +1,4 @@
-@shows operating/recovery.md
+@shows operating/without-ssh.md#Recover from a lost quorum
 link_data a b c
 cluster a b c
 HERE=b

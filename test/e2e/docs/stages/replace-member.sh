@@ -1,11 +1,11 @@
-@shows operating/replace-member.md
+@shows operating/without-ssh.md#Replace a member
 cluster a b c
 export ETCDCTL_ENDPOINTS=${CLIENT[a]},${CLIENT[b]}
 etcdctl put key value
 crash c
 rm -r c
 
-## 1. Replace it
+## 1. Remove the member, and add it again
 etcdctl member replace c --dry-run
 etcdctl member replace "$(etcdctl member list | grep ', b, ' | cut -d, -f1)" || echo "exit code $?"
 {

@@ -1,4 +1,4 @@
-@shows operating/restore-cluster.md#Restore to a point in time
+@shows operating/restore-cluster.md
 cluster a
 etcdctl put /config/color blue
 etcdctl backup run repository --once
@@ -6,7 +6,8 @@ etcdctl put /config/color green
 etcdctl del --prefix /config/
 etcdctl backup run repository --once
 
-## Which backup do you have?
+## Restore to a point in time
+@block
 etcdutl get restore.db /config/color
 etcdutl snapshot restore repository --rev 3 --data-dir a/var/lib/etcd --replace --dry-run
 

@@ -1,4 +1,4 @@
-@shows operating/restore-cluster.md#Restore into new directories
+@shows operating/without-ssh.md#Restore into new directories
 cluster a b c
 etcdctl put /config/color blue
 etcdctl snapshot save --compress backup.db.gz

@@ -29,7 +29,7 @@ export const steps = [
 /** A placeholder, because a member does not tell its data directory, and the distributions differ. */
 export const DATA_DIR = "DATA_DIR";
 export const INSPECT = `etcdutl inspect ${DATA_DIR}`;
-/** These come before the single steps, which need no SSH. */
+/** These come before the manual procedure, which needs no SSH. */
 export const JOIN = "`etcdctl cluster join HOST`";
 export const IF_LOST = `If they or their disks are lost for good, run \`etcdctl cluster recover HOST...\`. Without SSH, stop all members, and run \`${INSPECT}\``;
 /** Prints the command for each machine, and changes nothing. */

@@ -194,7 +194,7 @@ export function obstaclesToJoin(
   if (settings.isOn("enable-v2") && !dropsV2) {
     texts.push(
       `enable-v2 is set in ${settings.originOf("enable-v2")} on ${address}, and this command copies no keys of the v2 API. ` +
-        "Remove that setting, or follow the manual procedure in docs/operating/replace-member.md of etcd-ts.",
+        "Remove that setting, or follow the manual procedure in docs/operating/without-ssh.md of etcd-ts.",
     );
   }
   return texts.map((text) => ({ text, weight: settings.weight }));

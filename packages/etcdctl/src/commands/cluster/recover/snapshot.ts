@@ -61,7 +61,20 @@ export async function downloadReport({ address, host }: Machine, file: string): 
   if (user === "" || user === "root") return commandLine(download("cat", file));
 
   // sudo may ask for a password, and the terminal that this needs would change the bytes.
-  const handOver = shellCommand(["ssh", "-t", "--", address, "sudo", "install", "-m", "600", "-o", user, file, `.${name}`]);
+  const handOver = shellCommand([
+    "ssh",
+    "-t",
+    "--",
+    address,
+    "sudo",
+    "install",
+    "-m",
+    "600",
+    "-o",
+    user,
+    file,
+    `.${name}`,
+  ]);
   return commandLine(`${handOver} && ${download(`cat .${name} && rm .${name}`)}`);
 }
 
@@ -78,18 +91,26 @@ export async function objectionToLoss(
   const { address } = source.machine;
   const others = machinesOf(hosts.filter((each) => each !== source));
   const ofKeys = [
-    sentence("Compare the snapshot with your latest backup, as with `etcdutl diff`, and restore the better one with `etcdctl cluster restore`. To download it, run:"),
+    sentence(
+      "Compare the snapshot with your latest backup, as with `etcdutl diff`, and restore the better one with `etcdctl cluster restore`. To download it, run:",
+    ),
     await downloadReport(source.machine, file),
     others.length > 0 && [
       sentence(`The other hosts may have those keys, but lack the last writes of ${address}. To use their data, run:`),
       commandLine(invocation.with({ hosts: others })),
     ],
   ];
-  const ofV2 = sentence("Only etcd's --force-new-cluster keeps keys of the v2 API: see docs/operating/recovery.md of etcd-ts.");
+  const ofV2 = sentence(
+    "Only etcd's --force-new-cluster keeps keys of the v2 API: see docs/operating/without-ssh.md of etcd-ts.",
+  );
   return {
     kind: "loss",
     fact: `the snapshot of the newest data, ${address}:${file}, may lack keys`,
-    betterWay: [sentence(loss), doubts.slice(0, 5).map((doubt) => sentence(doubt, { lead: "- " })), v2Keys > 0 ? ofV2 : ofKeys],
+    betterWay: [
+      sentence(loss),
+      doubts.slice(0, 5).map((doubt) => sentence(doubt, { lead: "- " })),
+      v2Keys > 0 ? ofV2 : ofKeys,
+    ],
     condition: "Keys may be missing or outdated afterwards.",
   };
 }
