@@ -16,7 +16,9 @@ const { values } = parseCommandLine(import.meta.url, {
 });
 
 ensure({ installOnly: true });
-const { simulate }: { simulate(seed: number): Promise<void> } = await importSource("test/e2e/outage-simulation/scenario.ts");
+const { simulate }: { simulate(seed: number): Promise<void> } = await importSource(
+  "test/e2e/outage-simulation/scenario.ts",
+);
 
 const first = Number(values.seed ?? values.from);
 const count = values.seed === undefined ? Number(values.seeds) : 1;

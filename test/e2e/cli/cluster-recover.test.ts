@@ -1,7 +1,7 @@
 /** `etcdctl cluster doctor` and `cluster recover` beside each kind of server, with stand-ins for ssh and systemd. */
 import fs from "node:fs";
 import { describe, expect, it } from "vitest";
-import { ourBin, realBin } from "../harness/processes.ts";
+import { ourBin, realBin, runFile, until } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
 
 describe.runIf(process.platform === "linux")("cluster recover", () => {
@@ -48,4 +48,44 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
       },
     );
   }
+
+  it.skipIf(!realBin)(
+    "offers a choice between an old member with a purged WAL and a restored one with its IDs",
+    async () => {
+      await using hosts = await StandInHosts.start(3, realBin, ["--snapshot-count=20", "--max-wals=1"]);
+      const { cluster } = hosts;
+      const [a, b, old] = cluster.slots;
+      const client = await cluster.client;
+      const wals = () => fs.readdirSync(`${old!.dataDir}/member/wal`).filter((name) => name.endsWith(".wal"));
+      const backup = hosts.path("backup.db");
+      expect(
+        (await hosts.etcdctl(["snapshot", "save", backup], { env: { ETCDCTL_ENDPOINTS: a!.endpoint } })).code,
+      ).toBe(0);
+      for (let i = 0; i < 50; i++) await client.put("large", "x".repeat(1_400_000));
+      for (let i = 0; i < 45; i++) await client.put("large", "");
+      await old!.member!.stop();
+      await cluster.restart(old!);
+      await until("etcd has purged its first WAL file", async () => !wals()[0]!.startsWith("0000000000000000-"));
+      for (const slot of cluster.slots) await cluster.kill(slot);
+
+      const initial = a!.flags.slice(0, 2).concat(a!.flags.slice(4, 6));
+      for (const { name, dataDir, peerUrl } of [a!, b!]) {
+        fs.rmSync(dataDir, { recursive: true });
+        const own = [`--name=${name}`, `--data-dir=${dataDir}`, `--initial-advertise-peer-urls=${peerUrl}`];
+        expect((await runFile(`${realBin}/etcdutl`, ["snapshot", "restore", backup, ...own, ...initial])).code).toBe(0);
+      }
+      await Promise.all([a!, b!].map((slot) => cluster.restart(slot)));
+      const env = { ETCDCTL_ENDPOINTS: a!.endpoint };
+      expect((await hosts.etcdctl(["put", "acknowledged", "yes"], { env })).code).toBe(0);
+      for (const slot of [a!, b!]) await cluster.kill(slot);
+      fs.rmSync(hosts.path("m2"), { recursive: true });
+
+      const { next } = JSON.parse((await hosts.etcdctl(["cluster", "doctor", "m1", "m3", "-w=json"])).stdout);
+      expect([next.kind, next.commands[1]]).toEqual(["choose", "etcdctl cluster recover --from=m1 m1 m3"]);
+      const { code, stderr } = await hosts.sh(next.commands[1]);
+      expect(code, stderr).toBe(0);
+      const served = await hosts.etcdctl(["get", "", "--prefix"], { env: { ETCDCTL_ENDPOINTS: old!.endpoint } });
+      expect(served.stdout).toBe("acknowledged\nyes\n");
+    },
+  );
 });

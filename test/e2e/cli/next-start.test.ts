@@ -1,8 +1,10 @@
 /** The check of a member's next start, on real files and a real TLS port. The host's part runs in this process. */
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import https from "node:https";
 import type { AddressInfo } from "node:net";
+import { renderReport } from "@etcd-ts/cli";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { requireStart } from "../../../packages/etcdctl/src/commands/cluster/restore/preflight.ts";
 import * as tls from "../../../packages/etcdctl/src/agent/tls.ts";
@@ -94,6 +96,28 @@ describe.runIf(process.platform === "linux")("the check of the next start", () =
     const asClient = { "peer-client-cert-file": good.certFile, "peer-client-key-file": good.keyFile };
     expect(await textsOf([machineOf(onlyServer, asClient), machineOf(good)])).toBe("");
     expect(await textsOf([machineOf(expired, { "listen-peer-urls": "http://a:1" })])).toBe("");
+  });
+
+  it("names an expired CA, and a clock that differs from this machine's", async () => {
+    const old = await Authority.create(folder.path, "old", EXPIRED);
+    const machine = machineOf(await old.issue("of-old", "x"), { "peer-trusted-ca-file": old.caFile });
+    expect(await textsOf([machine])).toMatch(/^The CA in a:\S+old.crt expired at 2001-/);
+
+    const ahead = machineOf(good);
+    Reflect.set(ahead.host, "run", async (words: string[]) => {
+      const result = await run(words);
+      return { ...result, stdout: result.stdout.replace(/"nowMs":\d+/, '"nowMs":4e12') };
+    });
+    expect(await textsOf([ahead])).toMatch(/^The clock of a says 2096-.* Correct the clock that is wrong.$/);
+  });
+
+  it("prints a command that renews a certificate, if the CA's key is beside it", async () => {
+    const own = await Authority.create(folder.path, "own");
+    own.saveKey();
+    const machine = machineOf(await own.issue("renewed", "x", EXPIRED), { "peer-trusted-ca-file": own.caFile });
+    const [obstacle] = await obstaclesInFiles([{ machine, peerUrls: [URL] }]);
+    execFileSync("sh", ["-c", renderReport({ columns: undefined }, obstacle?.details)], { stdio: "pipe" });
+    expect([obstacle?.text, await textsOf([machine])]).toEqual([expect.stringContaining("To renew it"), ""]);
   });
 
   it("finds members that would refuse each other", async () => {

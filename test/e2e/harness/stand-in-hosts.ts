@@ -71,8 +71,8 @@ export class StandInHosts implements AsyncDisposable {
     this.#root = path.join(cluster.folder.path, "hosts");
   }
 
-  static async start(count: number, bin = ourBin): Promise<StandInHosts> {
-    const hosts = new StandInHosts(await TestCluster.start({ bins: Array(count).fill(bin) }));
+  static async start(count: number, bin = ourBin, flags: readonly string[] = []): Promise<StandInHosts> {
+    const hosts = new StandInHosts(await TestCluster.start({ bins: Array(count).fill(bin), flags }));
     await once(hosts.#control.listen(0, "127.0.0.1"), "listening");
     for (const [name, text] of Object.entries(standIns(hosts.#root)))
       hosts.write(`bin/${name}`, `#!/bin/sh\n${text}\n`);

@@ -88,7 +88,11 @@ class Scenario {
         other.clusterId === disk.clusterId &&
         lastTermOf(other) > (entry?.term ?? 0) &&
         !writesOn(other).includes(write);
-      return entry !== undefined && entry.index > provenIndexOf(disk) && disks.some(overrules);
+      const lacking = disks.filter((other) => other.clusterId === disk.clusterId && !writesOn(other).includes(write));
+      // So it is if only a damaged database shows the commit, and a majority has been rolled back.
+      const isOutvoted =
+        disk.isDamaged && 2 * lacking.length > disk.db.members.filter((each) => !each.isLearner).length;
+      return entry !== undefined && entry.index > provenIndexOf(disk) && (disks.some(overrules) || isOutvoted);
     };
     const all = disks.flatMap((disk) => writesOn(disk).filter((write) => !isOverruled(write, disk)));
     return new Set(all).intersection(this.#world.acknowledged);

@@ -13,7 +13,8 @@ export interface MissingMount {
 /** A unit that a package ships counts only if it is enabled. */
 const UNITS = "{etc,run}/systemd/system/{,*.wants/,*.requires/}*.mount";
 
-const isMissingFile = (error: unknown): boolean => /^ENO(?:ENT|TDIR)$/.test((error as NodeJS.ErrnoException).code ?? "");
+const isMissingFile = (error: unknown): boolean =>
+  /^ENO(?:ENT|TDIR)$/.test((error as NodeJS.ErrnoException).code ?? "");
 
 function unlessMissing<T>(read: () => T): T | undefined {
   try {

@@ -12,7 +12,9 @@ const DIAL_TIMEOUT_MS = 5_000;
 const DIRECT = { isDirect: true } as const;
 
 /** The certificates are in PEM. */
-export type Loaded = { readonly cert: string; readonly ca: string; readonly caKeyFile?: string | undefined } | { readonly problem: string };
+export type Loaded =
+  | { readonly cert: string; readonly ca: string; readonly caKeyFile?: string | undefined }
+  | { readonly problem: string };
 
 export interface Account {
   readonly user: string;

@@ -64,9 +64,9 @@ const overruled = (flags: readonly string[], args: readonly string[]): string[] 
 const GLOBAL_FLAGS = globalFlags().map((each): string => each.name());
 
 const typedFlags = ({ flags }: CommandContext): string[] =>
-  GLOBAL_FLAGS
-    .filter((name) => flags.isTyped(name) && !WITHHELD.includes(name))
-    .map((name) => `--${name}=${name === "endpoints" ? flags.list(name).join() : flags.text(name)}`);
+  GLOBAL_FLAGS.filter((name) => flags.isTyped(name) && !WITHHELD.includes(name)).map(
+    (name) => `--${name}=${name === "endpoints" ? flags.list(name).join() : flags.text(name)}`,
+  );
 
 /** Returns the typed flags that say how to reach the cluster, for a printed command. They have no password. */
 export const flagsToRepeat = (context: CommandContext): string[] => [
@@ -265,8 +265,12 @@ export class ClusterAccess {
       this.#viewAt(this.#onHost(machine, files), urls),
     );
     const views = await Promise.all([...onHost, this.viewFromHere(urls)]);
-    return views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ??
-views.find((view) => view?.members.length) ?? views.find((view) => view?.isLoginRefused) ?? views[0];
+    return (
+      views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ??
+      views.find((view) => view?.members.length) ??
+      views.find((view) => view?.isLoginRefused) ??
+      views[0]
+    );
   }
 
   /** Chooses the first route by which all members answer, or else the one by which most do. */
@@ -401,7 +405,8 @@ views.find((view) => view?.members.length) ?? views.find((view) => view?.isLogin
     const { host, tools, settings } = machine;
     const own = settings.flag("advertise-client-urls");
     const endpoints =
-      (machine.runner.clientFiles && !this.isRestricted ? own : this.#known.join() || this.#given.join() || own) || "https://127.0.0.1:2379";
+      (machine.runner.clientFiles && !this.isRestricted ? own : this.#known.join() || this.#given.join() || own) ||
+      "https://127.0.0.1:2379";
     const certificates = [`--cacert=${caFile}`, `--cert=${certFile}`, `--key=${keyFile}`].filter(
       (flag) => !flag.endsWith("="),
     );

@@ -18,7 +18,9 @@ export function missingMountReport(
   mayServeCurrentData: boolean,
 ): { readonly text: string; readonly details: Report } {
   const fact = `The disk that ${declaredIn} on ${address} mounts at ${mountPoint} is not mounted.`;
-  const mount = declaredIn.endsWith(".mount") ? ["systemctl", "start", path.posix.basename(declaredIn)] : ["mount", mountPoint];
+  const mount = declaredIn.endsWith(".mount")
+    ? ["systemctl", "start", path.posix.basename(declaredIn)]
+    : ["mount", mountPoint];
   const ifGone = sentence("If that disk is gone for good, remove its entry instead.", { lead: "  " });
   if (writtenDir === undefined)
     return { text: `${fact} It may have etcd's data. Mount it, as root there:`, details: [commandLine(mount), ifGone] };
@@ -35,7 +37,10 @@ export function missingMountReport(
     text: `${fact} etcd has written to ${writtenDir} meanwhile. Stop etcd, move those files aside, and mount the disk, as root there:`,
     details: [
       commandLine(`${runner.stopCommand} && ${move} && ${shellCommand(mount)}`),
-      sentence(`Never copy them onto the disk. \`${shellCommand(["etcdutl", "inspect", dataDir, aside])}\` compares both.`, { lead: "  " }),
+      sentence(
+        `Never copy them onto the disk. \`${shellCommand(["etcdutl", "inspect", dataDir, aside])}\` compares both.`,
+        { lead: "  " },
+      ),
       ifGone,
     ],
   };

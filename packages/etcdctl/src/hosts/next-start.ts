@@ -10,7 +10,16 @@ import { askEtcdutl, directoryFlags, type Machine } from "./machine.ts";
 import type { Obstacle } from "./obstacles.ts";
 import { readSettings } from "./settings.ts";
 import { errorsOf, onAll } from "./steps.ts";
-import { faultTowards, opensslRenewal, ownFaults, peerTlsOf, rolesOf, type TlsFacts, type TlsFault, tlsPathsOf } from "./tls-check.ts";
+import {
+  faultTowards,
+  opensslRenewal,
+  ownFaults,
+  peerTlsOf,
+  rolesOf,
+  type TlsFacts,
+  type TlsFault,
+  tlsPathsOf,
+} from "./tls-check.ts";
 
 /** Reports force-new-cluster, with which the member would remove all others from the cluster. */
 export function checkForceNewCluster(
@@ -57,7 +66,9 @@ export async function checkDataDirSetting(machine: Machine): Promise<Obstacle[]>
 /** systemd shows a unit as it was last loaded. It also asks for a reload after a change of another unit. */
 export function editedUnit({ address, runner: { unit } }: Machine): Obstacle[] {
   const text = `systemd on ${address} needs a reload, and may have old settings of the unit ${unit.name}. Run as root there:`;
-  return unit.needsReload ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger", key: "reload" }] : [];
+  return unit.needsReload
+    ? [{ text, details: commandLine("systemctl daemon-reload"), weight: "danger", key: "reload" }]
+    : [];
 }
 
 export function faultsOfSettings({

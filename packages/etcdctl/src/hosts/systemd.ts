@@ -16,7 +16,18 @@ const PROCESS = ["Type", "RemainAfterExit", "MainPID", "WorkingDirectory", "Exec
 const VARIABLES = ["Environment", "EnvironmentFiles", "UnsetEnvironment"];
 const EXIT = ["Result", "ExecMainCode", "ExecMainStatus", "MemoryMax"];
 const FILES = ["FragmentPath", "DropInPaths"];
-const PROPERTIES = [STATE, EXIT, FILES, ACCOUNT, PROCESS, VARIABLES, OWN_ROOT, PREPARING, STOPPED_WITH, STARTING].flat();
+const PROPERTIES = [
+  STATE,
+  EXIT,
+  FILES,
+  ACCOUNT,
+  PROCESS,
+  VARIABLES,
+  OWN_ROOT,
+  PREPARING,
+  STOPPED_WITH,
+  STARTING,
+].flat();
 
 export interface Kill {
   readonly signal: number;
@@ -89,7 +100,11 @@ export async function showUnit(host: Host, name: string): Promise<Unit> {
   // These are the codes CLD_KILLED and CLD_DUMPED.
   const isKilled = /^[23]$/.test(value("ExecMainCode")) && value("Result") !== "success";
   const isOutOfMemory = value("Result") === "oom-kill";
-  const kill = { signal: Number(value("ExecMainStatus")), isOutOfMemory, memoryMax: Number(value("MemoryMax")) || undefined };
+  const kill = {
+    signal: Number(value("ExecMainStatus")),
+    isOutOfMemory,
+    memoryMax: Number(value("MemoryMax")) || undefined,
+  };
   return {
     name: shortName(value("Id") || name),
     isLoaded: value("LoadState") === "loaded",

@@ -68,7 +68,8 @@ const dateText = (ms: number): string => new Date(ms).toISOString().replace(".00
 const asksPeers = ({ settings }: TlsFacts): boolean =>
   settings.flag("peer-trusted-ca-file") !== "" || settings.isOn("peer-client-cert-auth");
 
-const isValidAt = ({ notBeforeMs, notAfterMs }: Certificate, ms: number): boolean => notBeforeMs <= ms && ms <= notAfterMs;
+const isValidAt = ({ notBeforeMs, notAfterMs }: Certificate, ms: number): boolean =>
+  notBeforeMs <= ms && ms <= notAfterMs;
 
 /** A file may keep an expired CA beside its successor. Clients may have another CA than the server, but peers do not. */
 function expiredCaOf(facts: TlsFacts, role: TlsRole): Certificate | undefined {

@@ -57,7 +57,9 @@ async function warningsOn(host: HostState): Promise<string[]> {
   const timeText = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+/, "");
 
   const ofUnit = [
-    isRunning(host) && unit.restarts > 0 && `systemd has restarted etcd ${unit.restarts} times. \`journalctl -u ${unit.name}\` says why.`,
+    isRunning(host) &&
+      unit.restarts > 0 &&
+      `systemd has restarted etcd ${unit.restarts} times. \`journalctl -u ${unit.name}\` says why.`,
     unit.needsReload && !host.isUnitEdited && "systemd needs a reload, because another unit has changed.",
   ];
   return [
@@ -69,12 +71,18 @@ async function warningsOn(host: HostState): Promise<string[]> {
 
 /** Returns the hosts that lack the disk space for the copy that a start would make. */
 async function roomForCopies(diagnosis: Diagnosis): Promise<Cause[]> {
-  const found = await onAll(diagnosis.kind === "start" ? diagnosis.toCopy : [], async ({ machine }): Promise<Cause[]> => {
-    const { address, host, dataDir } = machine;
-    const [freeBytes = Number.POSITIVE_INFINITY, bytes] = await Promise.all([freeBytesOn(host, dataDir), bytesToCopy(machine)]);
-    const text = `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}.`;
-    return freeBytes < bytes ? [{ host: address, text, needs: "disk space" }] : [];
-  });
+  const found = await onAll(
+    diagnosis.kind === "start" ? diagnosis.toCopy : [],
+    async ({ machine }): Promise<Cause[]> => {
+      const { address, host, dataDir } = machine;
+      const [freeBytes = Number.POSITIVE_INFINITY, bytes] = await Promise.all([
+        freeBytesOn(host, dataDir),
+        bytesToCopy(machine),
+      ]);
+      const text = `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}.`;
+      return freeBytes < bytes ? [{ host: address, text, needs: "disk space" }] : [];
+    },
+  );
   return found.flat();
 }
 
@@ -91,7 +99,9 @@ function stepFor(diagnosis: Diagnosis, causes: readonly Cause[], context: StepCo
       ? `Free disk space on ${needing("disk space")}, but delete nothing below \`member\`.`
       : `Fix the causes that are listed for ${needing("fix")}.`;
   // Hosts that could not be examined may change the diagnosis.
-  const isComplete = causes.every(({ host, needs }) => !needs || context.outage.hosts.some(({ machine }) => machine.address === host));
+  const isComplete = causes.every(
+    ({ host, needs }) => !needs || context.outage.hosts.some(({ machine }) => machine.address === host),
+  );
   if (diagnosis.kind !== "start" || !isComplete) return step(kind, `${first} Then run:`, doctorCommand(context));
   return { kind, parts: [{ text: `${first} Then:` }, ...next.parts] };
 }
@@ -101,7 +111,9 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
   const { reached, unreached } = await session.logIn(operands);
   const examined = await onAll(reached, (each) => orHostError(examineHost(session, each, unit)));
   const machines = examined.flatMap((each) => (each instanceof HostError ? [] : each));
-  const failed = reached.flatMap((each, i) => (examined[i] instanceof HostError ? { ...each, error: examined[i] } : []));
+  const failed = reached.flatMap((each, i) =>
+    examined[i] instanceof HostError ? { ...each, error: examined[i] } : [],
+  );
 
   const access = await ClusterAccess.open(session, machines);
   const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
@@ -110,24 +122,43 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
 
   const findingOf = async ({ address }: (typeof operands)[number]): Promise<Finding> => {
     const host = outage.hosts.find(({ machine }) => machine.address === address);
-    if (host) return { row: { ...rowOf(host, outage), freeBytes: await freeBytesOn(host.machine.host, host.machine.dataDir) }, causes: [] };
+    if (host)
+      return {
+        row: { ...rowOf(host, outage), freeBytes: await freeBytesOn(host.machine.host, host.machine.dataDir) },
+        causes: [],
+      };
     const without = failed.find(({ operand }) => operand.address === address);
     const { error } = without ?? unreached.find(({ operand }) => operand.address === address)!;
-    if (!without) return { row: { host: address, state: "unreachable" }, causes: [{ ...causeOf(address, error), needs: undefined }] };
+    if (!without)
+      return {
+        row: { host: address, state: "unreachable" },
+        causes: [{ ...causeOf(address, error), needs: undefined }],
+      };
     const found = await orHostError(withoutTools(without, unit));
-    const { row, causes }: Finding = found instanceof HostError ? { row: { host: address, state: "unknown" }, causes: [] } : found;
+    const { row, causes }: Finding =
+      found instanceof HostError ? { row: { host: address, state: "unknown" }, causes: [] } : found;
     return { row, causes: [causeOf(address, error), ...causes] };
   };
   const findings = await onAll(operands, findingOf);
   const rows = findings.map(({ row }) => row);
-  const all = [...findings.flatMap((each) => each.causes), ...(await findCauses(outage)), ...(await roomForCopies(diagnosis))];
+  const all = [
+    ...findings.flatMap((each) => each.causes),
+    ...(await findCauses(outage)),
+    ...(await roomForCopies(diagnosis)),
+  ];
   const next = stepFor(diagnosis, all, { operands, invocation, outage, access });
   const causes = withoutRepetitions(all);
 
-  const ofHosts = await onAll(outage.hosts, async (host) => (await warningsOn(host)).map((text) => ({ text, host: host.machine.address })));
+  const ofHosts = await onAll(outage.hosts, async (host) =>
+    (await warningsOn(host)).map((text) => ({ text, host: host.machine.address })),
+  );
   const warnings = [
-    ...[...Map.groupBy(ofHosts.flat(), ({ text }) => text)].map(([text, same]) => `on ${same.map(({ host }) => host).join(", ")}, ${text}`),
-    ...(outage.clusters[0]?.hasKeys === false ? ["the cluster has never had a key. If you expect some, etcd has started on empty disks."] : []),
+    ...[...Map.groupBy(ofHosts.flat(), ({ text }) => text)].map(
+      ([text, same]) => `on ${same.map(({ host }) => host).join(", ")}, ${text}`,
+    ),
+    ...(outage.clusters[0]?.hasKeys === false
+      ? ["the cluster has never had a key. If you expect some, etcd has started on empty disks."]
+      : []),
   ];
   return {
     isFailure: next.kind !== "none",
@@ -154,7 +185,9 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
       next: {
         kind: next.kind,
         text: renderReport({}, stepReport(next)).trimEnd(),
-        commands: next.parts.flatMap(({ command = [] }) => (typeof command === "string" || command.length === 0 ? command : shellCommand(command))),
+        commands: next.parts.flatMap(({ command = [] }) =>
+          typeof command === "string" || command.length === 0 ? command : shellCommand(command),
+        ),
       },
     },
   };

@@ -1,11 +1,16 @@
 // Compares the data of the members: always their revisions, and on request the hashes of their keys.
 import { setTimeout as delay } from "node:timers/promises";
-import { type HashKVResponse, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
-import { askForStatus, otherMemberIn } from "../../members/own-answer.ts";
+import { type StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../../context.ts";
-import { errorText, isRpcError, isTimeout } from "../../errors.ts";
 import type { MemberMeasurements } from "./measurements.ts";
-import { type Compared, compareHashes, type Comparison, type Difference, pairsOf, statusOf } from "../../members/hashes.ts";
+import {
+  type Compared,
+  compareHashes,
+  type Comparison,
+  type Difference,
+  pairsOf,
+  statusOf,
+} from "../../members/hashes.ts";
 import { areLevel, progressOf, proveBehind } from "./progress.ts";
 
 /** Under constant writes, the members are asked until a round falls between two writes. */

@@ -82,7 +82,10 @@ export class FakePods implements Network {
     this.calls.push(args.join(" "));
     if (args.includes("snapshot")) fs.writeFileSync(args[args.indexOf("save") + 1] ?? "", "snapshot");
     const endpoints = options.env?.["ETCDCTL_ENDPOINTS"];
-    return runEtcdctl({ cluster: this.cluster, host: undefined, hasLogin: false }, [`--endpoints=${endpoints}`, ...args]);
+    return runEtcdctl({ cluster: this.cluster, host: undefined, hasLogin: false }, [
+      `--endpoints=${endpoints}`,
+      ...args,
+    ]);
   };
 
   #checkMember([, , dataDir = ""]: readonly string[]): Result {

@@ -42,13 +42,16 @@ export const recordFileOf = ({ dataDir }: Pick<Machine, "dataDir">): string =>
   `${WORK}/recovery${path.posix.resolve("/", dataDir).replace(/[^\w.]/g, "-")}.json`;
 
 /** Prints the name and the content of each, in two lines. */
-const READ_ALL = 'for file in "$1"/recovery*.json; do [ ! -e "$file" ] || { echo "$file"; tr -d "\\n" <"$file" && echo; } || exit; done';
+const READ_ALL =
+  'for file in "$1"/recovery*.json; do [ ! -e "$file" ] || { echo "$file"; tr -d "\\n" <"$file" && echo; } || exit; done';
 
 function parseRecord({ address }: Host, file: string, text: string): RecoveryRecord {
   if (file.endsWith("/recovery.json")) {
     throw new HostError(
       `release 0.16.0 has left a recovery unfinished on ${address}`,
-      sentence(`Finish it with \`cluster recover\` of that release. If it is long past, delete ${file} and ${PLAN} on each host.`),
+      sentence(
+        `Finish it with \`cluster recover\` of that release. If it is long past, delete ${file} and ${PLAN} on each host.`,
+      ),
     );
   }
   const record = answerOf<Partial<RecoveryRecord> | null>({ stdout: text });
@@ -68,7 +71,9 @@ export async function readRecords(host: Host): Promise<RecoveryRecord[]> {
 type Place = Pick<Machine, "host" | "dataDir">;
 
 export const readRecord = async (place: Place): Promise<RecoveryRecord | undefined> =>
-  (await readRecords(place.host)).find(({ units }) => recordFileOf({ dataDir: units.dataDir ?? "" }) === recordFileOf(place));
+  (await readRecords(place.host)).find(
+    ({ units }) => recordFileOf({ dataDir: units.dataDir ?? "" }) === recordFileOf(place),
+  );
 
 export const saveRecord = (place: Place, record: RecoveryRecord): Promise<void> =>
   saveState(place.host, recordFileOf(place), record);

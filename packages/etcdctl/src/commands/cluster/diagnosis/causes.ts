@@ -102,7 +102,11 @@ async function ownObstacles(host: HostState, outage: Outage): Promise<Obstacle[]
 }
 
 /** @param suspects hosts whose own fault is listed, which explains their failed handshakes too */
-async function handshakeObstacles(host: HostState, outage: Outage, suspects: readonly HostState[]): Promise<Obstacle[]> {
+async function handshakeObstacles(
+  host: HostState,
+  outage: Outage,
+  suspects: readonly HostState[],
+): Promise<Obstacle[]> {
   const cluster = clusterOf(host, outage);
   if (!cluster || suspects.includes(host)) return [];
   const others = cluster.hosts.filter((each) => each !== host && isRunning(each) && !suspects.includes(each));
@@ -128,13 +132,18 @@ function mountCauses(host: HostState, outage: Outage): Cause[] {
   }));
 }
 
-function stateCauses({ machine, view, status, readError, hasDamagedWal, newPeerUrls }: HostState, isExplained: boolean): Cause[] {
+function stateCauses(
+  { machine, view, status, readError, hasDamagedWal, newPeerUrls }: HostState,
+  isExplained: boolean,
+): Cause[] {
   const { address: host, data } = machine;
   const [failure] = data.isRunning && !status && !isExplained ? (view?.failures ?? []) : [];
   const texts = [
-    failure !== undefined && `etcd on ${host} is running, but ${view?.isLoginRefused ? "refuses the login" : "does not answer"} at ${failure}`,
+    failure !== undefined &&
+      `etcd on ${host} is running, but ${view?.isLoginRefused ? "refuses the login" : "does not answer"} at ${failure}`,
     hasDamagedWal && `The WAL on ${host} is damaged or incomplete, so that member would not start again.`,
-    newPeerUrls && `The member list has ${data.member?.peerURLs} for ${host}, but its address has changed to ${newPeerUrls}.`,
+    newPeerUrls &&
+      `The member list has ${data.member?.peerURLs} for ${host}, but its address has changed to ${newPeerUrls}.`,
   ];
   return [
     ...(readError && !hasDamagedWal ? [{ ...causeOf(host, readError), needs: undefined }] : []),
@@ -168,10 +177,14 @@ export async function findCauses(outage: Outage): Promise<Cause[]> {
     const edits = host.isUnitEdited && clusterOf(host, outage) ? editedUnit(machine) : [];
     const obstacles = [...inFiles, ...(await handshakeObstacles(host, outage, suspects))];
     return [
-      ...obstacles.map((each): Cause => ({ ...each, host: address, needs: stops(each, situation) ? "fix" : undefined })),
+      ...obstacles.map(
+        (each): Cause => ({ ...each, host: address, needs: stops(each, situation) ? "fix" : undefined }),
+      ),
       ...stateCauses(host, obstacles.length > 0),
       ...(await fullDisk(machine.host, walDir || dataDir)),
-      ...(isRunning(host) ? await restartsMeanwhile(machine) : exitCauses(address, lastLog, runner.unit, copy?.sizeBytes)),
+      ...(isRunning(host)
+        ? await restartsMeanwhile(machine)
+        : exitCauses(address, lastLog, runner.unit, copy?.sizeBytes)),
       ...(await ownedByRoot(host)),
       ...edits.map((each): Cause => ({ ...each, host: address, needs: "fix" })),
     ];

@@ -113,12 +113,12 @@ function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: 
   return { kind: "join", cluster, host, reason };
 }
 
-/** Returns the host whose hash differs from that of a quorum that agrees. */
-function contradictedIn(cluster: FoundCluster): HostState | undefined {
+/** Returns the hosts whose hashes differ from that of a quorum that agrees. */
+export function contradictedIn(cluster: FoundCluster): HostState[] {
   const { hosts, differentHashes = [] } = cluster;
   const rivalsOf = (id: string): string[] =>
     differentHashes.flatMap((pair) => (pair.includes(id) ? pair.filter((each) => each !== id) : []));
-  return hosts.find(({ machine }) => {
+  return hosts.filter(({ machine }) => {
     const rivals = rivalsOf(idOf(machine));
     const agreeingWith = (id: string): string[] => rivals.filter((other) => !rivalsOf(id).includes(other));
     return rivals.some((id) => agreeingWith(id).length >= quorumOf(votersIn(cluster).length));
@@ -147,7 +147,7 @@ function withLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
   const urgent = lost.find((host) => memberFor(cluster, host)?.isLearner === false) ?? lost[0];
   if (urgent) return joinOf(cluster, outage, urgent, "lost");
 
-  const contradicted = contradictedIn(cluster);
+  const [contradicted] = contradictedIn(cluster);
   if (contradicted) return joinOf(cluster, outage, contradicted, "different");
   const down = missing.filter((each) => !isServing(each));
   if (alarms.includes("CORRUPT")) {

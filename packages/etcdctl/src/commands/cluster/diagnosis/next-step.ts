@@ -6,7 +6,7 @@ import { hostOf } from "../../../members/member-urls.ts";
 import type { HostOptions } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
 import { PLAN } from "../common/state-files.ts";
-import type { Choice, Diagnosis, Join, Recover } from "./diagnose.ts";
+import { type Choice, contradictedIn, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
 import {
   type FoundCluster,
   type HostState,
@@ -56,9 +56,9 @@ export function doctorCommand({ invocation, operands, outage }: StepContext): st
   return invocation.with({ command: "doctor", hosts: [...operands, ...added] });
 }
 
-const endpointsOf = ({ hosts, missing, members }: FoundCluster, except?: HostState): string[] => {
+const endpointsOf = ({ hosts, missing, members }: FoundCluster, except: readonly HostState[] = []): string[] => {
   const voters = members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
-  const own = hosts.filter((host) => host !== except && voters.includes(idOf(host.machine)));
+  const own = hosts.filter((host) => !except.includes(host) && voters.includes(idOf(host.machine)));
   return [...own, ...missing].flatMap(({ status }) => (status?.leader === undefined ? [] : status.endpoint));
 };
 
@@ -116,7 +116,7 @@ function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepC
     reason === "different" || reason === "damaged WAL" || outage.clusters.length > 1 || outage.hosts.some(isRival);
   const explicit = replaces && {
     flags: reason === "learner" ? [] : ["--replace"],
-    endpoints: endpointsOf(cluster, host),
+    endpoints: endpointsOf(cluster, [host, ...contradictedIn(cluster)]),
   };
   const command = invocation.with({ command: "join", hosts: [host.machine], ...explicit });
 

@@ -73,7 +73,14 @@ export class HostTarget implements JoinTarget {
     const foreignMembers = view.foreignMembers.filter(
       ({ id, endpoint }) => !access.isRestricted || id === apart || endpoints.includes(endpoint),
     );
-    return { view: { ...view, foreignMembers }, candidate: machine, isNamed: access.hasGivenEndpoints, replaces };
+    const trusted = replaces ? endpoints : [];
+    return {
+      view: { ...view, foreignMembers },
+      candidate: machine,
+      isNamed: access.hasGivenEndpoints,
+      replaces,
+      trusted,
+    };
   }
 
   async prepare(): Promise<StepTexts> {

@@ -29,12 +29,14 @@ interface Decision {
   readonly view: View;
   readonly candidate: Candidate;
   readonly plan: JoinPlan;
+  readonly trusted: Examined["trusted"];
 }
 
 const decide = ({ view, candidate, ...choices }: Examined): Decision => ({
   view,
   candidate,
   plan: planJoin(view, candidate, choices),
+  trusted: choices.trusted,
 });
 
 interface Joined {
@@ -55,8 +57,8 @@ class Join {
   }
 
   get #voters(): MemberStatus[] {
-    const { view, plan } = this.#decision;
-    return sourcesOf(view, plan.old).flatMap(({ status }) => status ?? []);
+    const { view, plan, trusted } = this.#decision;
+    return sourcesOf(view, plan.old, trusted).flatMap(({ status }) => status ?? []);
   }
 
   #admit(upTo: Admission["upTo"], old = this.#decision.plan.old): Promise<string | null> {
@@ -131,8 +133,10 @@ class Join {
 
     const { view, plan } = this.#decision;
     const { old, name, step } = plan;
-    const isOldLeft = old && serves(old) && (await target.access.view()).members.some((each) => each.id === old.id && serves(each));
-    if (step !== "add" || isOldLeft) throw new HostError(`${name} still answers, although etcd on ${address} has stopped`);
+    const isOldLeft =
+      old && serves(old) && (await target.access.view()).members.some((each) => each.id === old.id && serves(each));
+    if (step !== "add" || isOldLeft)
+      throw new HostError(`${name} still answers, although etcd on ${address} has stopped`);
     session.say(sentence(`${old ? `Removing the member ${old.id}, and adding` : "Adding"} ${name} as a learner`));
     const id = (await this.#admit("addition")) ?? "";
     this.#setState(`${name} is a learner, and etcd on ${address} is stopped.`);

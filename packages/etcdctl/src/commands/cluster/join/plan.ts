@@ -45,15 +45,19 @@ export interface JoinChoices {
   readonly isNamed: boolean;
   /** The user gives up the candidate's member, even if it serves, or has writes that the cluster lacks. */
   readonly replaces?: boolean | undefined;
+  /** The endpoints of the members to copy, where another one may have the same IDs and other data. */
+  readonly trusted?: readonly string[] | undefined;
 }
 
 const hasCorruptAlarm = ({ alarms }: View, member: MemberView | undefined): boolean =>
   alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === member?.id);
 
-/** Returns the other voters that serve. The first is the best one to copy: it has no CORRUPT alarm, and it does not lead. */
-export function sourcesOf(view: View, old: MemberView | undefined): MemberView[] {
+/** Returns the other voters that serve. The first is the best one to copy: it has no CORRUPT alarm, is trusted, and does not lead. */
+export function sourcesOf(view: View, old: MemberView | undefined, trusted: readonly string[] = []): MemberView[] {
   const rankOf = (member: MemberView): number =>
-    2 * Number(hasCorruptAlarm(view, member)) + Number(member.id === view.leader);
+    4 * Number(hasCorruptAlarm(view, member)) +
+    2 * Number(!trusted.includes(member.status?.endpoint ?? "")) +
+    Number(member.id === view.leader);
   return votersOf(view)
     .filter((member) => serves(member) && member.id !== old?.id)
     .sort((a, b) => rankOf(a) - rankOf(b));

@@ -55,10 +55,13 @@ async function joinWarnings([source, ...others]: readonly HostState[], access: C
   };
   const obstacles = [
     ...(await obstaclesToStart(targets, initialClusterOf(machines))),
-    ...machines.slice(1).flatMap((machine) => obstaclesToJoin({ members: [peerOf(machine)] }, machine, { dropsV2: true })),
+    ...machines
+      .slice(1)
+      .flatMap((machine) => obstaclesToJoin({ members: [peerOf(machine)] }, machine, { dropsV2: true })),
   ];
   if (source.copy?.isAuthEnabled && !access.hasLogin) {
-    const text = "Authentication is on, and --user is missing. A join needs root's password, or a client certificate for root.";
+    const text =
+      "Authentication is on, and --user is missing. A join needs root's password, or a client certificate for root.";
     obstacles.push({ text, weight: "doubt" });
   }
   return (
@@ -77,12 +80,16 @@ function lossesReport({ outage }: Examined, cluster: FoundCluster): Report {
   const unproven = hosts.filter((host) => host !== source && (host.copy?.isUnproven || source.copy?.isUnproven));
   const losses = [
     leftOut.length > 0 && `Writes that only ${membersText(leftOut)} have.`,
-    rivals.length + unproven.length > 0 && `Writes that only ${addressesOf([...rivals, ...unproven])} may have. They stay in the old data there.`,
+    rivals.length + unproven.length > 0 &&
+      `Writes that only ${addressesOf([...rivals, ...unproven])} may have. They stay in the old data there.`,
     `Keys with leases of up to ${SHORT_LEASE_SECONDS_MAX} s, such as leader keys and locks.`,
     "The history, so clients that watch must read all keys again.",
     alarms.size > 0 && `The alarm ${[...alarms].join(" and ")}.`,
   ];
-  return [sentence("The recovered cluster will lack:"), losses.map((text) => text !== false && sentence(text, { lead: "- " }))];
+  return [
+    sentence("The recovered cluster will lack:"),
+    losses.map((text) => text !== false && sentence(text, { lead: "- " })),
+  ];
 }
 
 /** Says what only a person may accept. @throws HostError with --yes */
@@ -105,16 +112,27 @@ export async function describeRecovery(
   const { address } = cluster.source.machine;
   for (const objection of objections) raise(session, objection);
   const doubts = await requireSourceStart(cluster.source.machine, voters.length > 1);
-  const [dependents, obstacles] = await Promise.all([findDependents(machines, stopUnits, access), joinWarnings(voters, access)]);
+  const [dependents, obstacles] = await Promise.all([
+    findDependents(machines, stopUnits, access),
+    joinWarnings(voters, access),
+  ]);
 
   const steps = [
     `Stop ${machines.map(({ runner, address }) => `${runner.title} on ${address}`).join(", ")}.`,
     `Compare the data on ${addressesOf(cluster.hosts)}, and restore the newest, which is now on ${address}, as a cluster of one.`,
-    ...(voters.length > 1 ? [`Join ${addressesOf(voters.slice(1))} to it. Until the first has joined, only one disk has the new writes.`] : []),
+    ...(voters.length > 1
+      ? [`Join ${addressesOf(voters.slice(1))} to it. Until the first has joined, only one disk has the new writes.`]
+      : []),
   ];
   session.say(
     steps.map((step, i) => sentence(step, { lead: `${i + 1}. ` })),
-    dependents.hosts.map((each) => each.held.length + each.restarted.length + each.unrelated.length > 0 && [sentence(`${each.machine.address}:`), dependentsReport(each)]),
+    dependents.hosts.map(
+      (each) =>
+        each.held.length + each.restarted.length + each.unrelated.length > 0 && [
+          sentence(`${each.machine.address}:`),
+          dependentsReport(each),
+        ],
+    ),
     sentence("Each host keeps its old data."),
     lossesReport(examined, cluster),
     doubts,
@@ -130,7 +148,11 @@ export async function describeRecovery(
 }
 
 /** Asks about the objections that the operator has not seen yet. */
-export async function confirmFurther(session: Session, now: readonly Objection[], accepted: readonly Objection[]): Promise<void> {
+export async function confirmFurther(
+  session: Session,
+  now: readonly Objection[],
+  accepted: readonly Objection[],
+): Promise<void> {
   for (const objection of now.filter(({ kind }) => !accepted.some((each) => each.kind === kind))) {
     raise(session, objection);
     await session.confirm(`${objection.condition} Continue?`);
@@ -138,10 +160,17 @@ export async function confirmFurther(session: Session, now: readonly Objection[]
 }
 
 /** @throws HostError unless the operator agrees, and a recovery is still the next step */
-export async function confirmRecovery(session: Session, described: Described, options: RecoverOptions): Promise<Described> {
+export async function confirmRecovery(
+  session: Session,
+  described: Described,
+  options: RecoverOptions,
+): Promise<Described> {
   const { cluster, objections } = described.decision;
   const leftOut = "Are the voters that are left out gone for good, and can etcd not start there?";
-  const conditions = [...objections.map(({ condition }) => condition), ...(missingVoters(cluster).length > 0 ? [leftOut] : [])];
+  const conditions = [
+    ...objections.map(({ condition }) => condition),
+    ...(missingVoters(cluster).length > 0 ? [leftOut] : []),
+  ];
   await session.confirm([...conditions, "Continue?"].join(" "));
   if (session.isUnattended) return described;
 

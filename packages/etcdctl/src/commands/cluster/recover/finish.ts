@@ -51,7 +51,9 @@ export async function startSource(session: Session, restored: Restored): Promise
     await saveRecord(machine, { ...record, isBlocked: false });
   }
 
-  session.stateOnFailure = sentence(`${address} is restored, and was started. To resume the recovery, run the same command again.`);
+  session.stateOnFailure = sentence(
+    `${address} is restored, and was started. To resume the recovery, run the same command again.`,
+  );
   const access = examined.inventory.access.for(members.map((each) => each.machine));
   await awaitWhileRunning(session, { machine, id: "", watch }, () => reasonToWait(access));
   session.say(sentence(`${address} serves the recovered data.`));
@@ -72,7 +74,9 @@ export async function joinOthers(session: Session, serving: Serving): Promise<Jo
 
   for (const voter of serving.toJoin) {
     const result = await orHostError(join(voter)).finally(() => {
-      session.stateOnFailure = sentence("The recovered cluster serves, but not all hosts have joined. To resume, run the same command again.");
+      session.stateOnFailure = sentence(
+        "The recovered cluster serves, but not all hosts have joined. To resume, run the same command again.",
+      );
     });
     session.signal.throwIfAborted();
     if (result instanceof HostError) failures.push({ voter, error: result });

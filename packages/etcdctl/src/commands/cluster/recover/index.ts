@@ -23,7 +23,8 @@ async function recover(session: Session, examined: Examined, options: RecoverOpt
   if (diagnosis.kind === "finish recovery" || diagnosis.kind === "restore source") {
     const text = [sentence("This command would resume the unfinished recovery."), UNCHANGED];
     if (session.isDryRun) return { text, json: { dryRun: true, isResumed: true } };
-    if (diagnosis.kind === "restore source") return recover(session, await redoRestore(session, examined, diagnosis), options);
+    if (diagnosis.kind === "restore source")
+      return recover(session, await redoRestore(session, examined, diagnosis), options);
     return finish(session, await resumeRestored(session, examined, diagnosis, options), options);
   }
 

@@ -9,7 +9,13 @@ import { removeCopy } from "../common/state-files.ts";
 import type { Diagnosis, FinishRecovery } from "../diagnosis/diagnose.ts";
 import { type HostState, machinesOf, positionOf } from "../diagnosis/facts.ts";
 import { raisedBump } from "../restore/bump.ts";
-import { type AllDependents, elsewhereReport, findDependents, stopDependents, withEarlier } from "../restore/dependents.ts";
+import {
+  type AllDependents,
+  elsewhereReport,
+  findDependents,
+  stopDependents,
+  withEarlier,
+} from "../restore/dependents.ts";
 import { checkSecrets, type Secrets } from "../restore/encryption.ts";
 import { conditionsOf } from "../restore/index.ts";
 import { makePlan, replaceMember, targetOf } from "../restore/member.ts";
@@ -81,7 +87,8 @@ export async function prepareRestore(
 
   const salvaged = await salvageNewest(session, cluster);
   const doubtful = mayLackKeys(salvaged) ? await keepSnapshot(source) : undefined;
-  if (doubtful) await confirmFurther(session, [await objectionToLoss(salvaged, cluster, doubtful, options.invocation)], []);
+  if (doubtful)
+    await confirmFurther(session, [await objectionToLoss(salvaged, cluster, doubtful, options.invocation)], []);
 
   const planning = planFor(source, stopped.inventory.machines);
   const checking = checkClients(hosts, stopped, options);
@@ -103,19 +110,30 @@ export async function prepareRestore(
   };
   const all = await onAll(hosts, async (host): Promise<Voter> => {
     const role = host === cluster.source ? "source" : voters.includes(host) ? "voter" : "learner";
-    if (!host.record) throw new HostError(`${host.machine.address}:${recordFileOf(host.machine)} has been deleted during this run`);
+    if (!host.record)
+      throw new HostError(`${host.machine.address}:${recordFileOf(host.machine)} has been deleted during this run`);
     const record = { ...host.record, planned: { restore, role, position: positionOf(host, stopped.outage) } } as const;
     await saveRecord(host.machine, record);
     return { machine: host.machine, stateBefore: host.copy ? "old" : "none", record };
   });
   await stopDependents(dependents.hosts, (line) => session.say(line));
   const members = all.slice(0, 1);
-  return { examined: stopped, restore, isResumed: false, members, toJoin: all.slice(1, voters.length), dependents, secrets };
+  return {
+    examined: stopped,
+    restore,
+    isResumed: false,
+    members,
+    toJoin: all.slice(1, voters.length),
+    dependents,
+    secrets,
+  };
 }
 
 async function replaceSource(session: Session, source: Machine, { plan }: SourceRestore): Promise<string | undefined> {
   const { address } = source;
-  session.stateOnFailure = sentence("The recovery is not finished, and etcd cannot start on these hosts. Run the same command again.");
+  session.stateOnFailure = sentence(
+    "The recovery is not finished, and etcd cannot start on these hosts. Run the same command again.",
+  );
   session.say(sentence(`Restoring ${address}`));
   const { earlierKeptDir, keptDir, droppedKeys } = await replaceMember(withName(source), plan.anyMachine);
   await removeCopy(source.host);
@@ -147,7 +165,8 @@ export async function redoRestore(
   }
   await replaceSource(session, machine, restore);
   const now = await examineAgain(session, examined);
-  if (now.diagnosis.kind === "restore source") throw new HostError(`the restored member on ${machine.address} cannot be read`);
+  if (now.diagnosis.kind === "restore source")
+    throw new HostError(`the restored member on ${machine.address} cannot be read`);
   return now;
 }
 
@@ -170,7 +189,11 @@ export async function resumeRestored(
   await removeCopy(first.host);
   if (!cluster.hasLeader) await stopDependents(dependents.hosts, (line) => session.say(line));
 
-  const voterOf = ({ machine, record }: HostState, stateBefore: Voter["stateBefore"]): Voter => ({ machine, record, stateBefore });
+  const voterOf = ({ machine, record }: HostState, stateBefore: Voter["stateBefore"]): Voter => ({
+    machine,
+    record,
+    stateBefore,
+  });
   return {
     examined,
     restore,

@@ -20,7 +20,16 @@ async function block(session: Session, { machine, record }: HostState, found: De
   const { held, restarted } = withEarlier(found, record?.units);
   const running = data.isRunning ? namesOf([runner.unit, ...(await dependentsOf(host, [runner.unit], "stopped"))]) : [];
   const ran = [...new Set([...(record?.units.ran ?? []), ...running])];
-  const units = { member: identityOf(machine).name, host: address, unit: runner.unit.name, dataDir, walDir, held, restarted, ran };
+  const units = {
+    member: identityOf(machine).name,
+    host: address,
+    unit: runner.unit.name,
+    dataDir,
+    walDir,
+    held,
+    restarted,
+    ran,
+  };
   await saveRecord(machine, { ...record, isBlocked: true, units });
   session.say(await blockStart(machine, "recover", recordFileOf(machine)));
 }
@@ -77,7 +86,9 @@ export async function rollBack(session: Session, { outage }: Examined): Promise<
     sentence(`No member was restored.${started.length > 0 ? ` etcd was started again on ${started.join(", ")}.` : ""}`),
     failed.length > 0 && sentence(`etcd may be blocked from starting on ${failed.join(", ")}. Run this command again.`),
     left.length > 0 && [
-      sentence("These are stopped. A start can remove the last writes of a damaged member, so first run `etcdctl cluster doctor`, or this command again:"),
+      sentence(
+        "These are stopped. A start can remove the last writes of a damaged member, so first run `etcdctl cluster doctor`, or this command again:",
+      ),
       startLines(left),
     ],
   ];

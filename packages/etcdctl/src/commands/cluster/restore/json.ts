@@ -8,7 +8,12 @@ import type { Preview } from "./plan.ts";
 
 const summary = ({ revision, currentKeys }: DataSummary) => ({ revision, currentKeys });
 
-export function dataJson({ plan, isResumed, clients, secrets }: Pick<Preview, "plan" | "isResumed" | "clients" | "secrets">) {
+export function dataJson({
+  plan,
+  isResumed,
+  clients,
+  secrets,
+}: Pick<Preview, "plan" | "isResumed" | "clients" | "secrets">) {
   return {
     restored: plan.anyMachine.restored,
     isResumed,
@@ -21,7 +26,9 @@ export function dataJson({ plan, isResumed, clients, secrets }: Pick<Preview, "p
 
 export function checksJson(machines: readonly Machine[], restart: Restart, findings: readonly Finding[]) {
   return {
-    apiServersUnknown: [...machines.filter(lacksKubectl), ...withLooseApiServer(machines)].map(({ address }) => address),
+    apiServersUnknown: [...machines.filter(lacksKubectl), ...withLooseApiServer(machines)].map(
+      ({ address }) => address,
+    ),
     startFirst: restart.first.map(({ host, units }) => ({ host, units })),
     findings: findings.map(({ step, severity, member, text }) => ({ step, severity, member, text })),
   };

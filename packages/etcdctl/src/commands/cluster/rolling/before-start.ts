@@ -39,7 +39,9 @@ export async function prepareWithoutLeader(
   const [cluster] = outage.clusters;
   const isUnsafe =
     ["split brain", "finish restore", "finish recovery", "restore source"].includes(diagnosis.kind) ||
-    (diagnosis.kind !== "start" && cluster !== undefined && forgetfulVoters(cluster, outage).some((host) => host.copy || isRunning(host)));
+    (diagnosis.kind !== "start" &&
+      cluster !== undefined &&
+      forgetfulVoters(cluster, outage).some((host) => host.copy || isRunning(host)));
   if (isUnsafe) {
     const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
     throw new HostError("a start of these members could lose writes", stepReport(next));
@@ -50,7 +52,8 @@ export async function prepareWithoutLeader(
   const precautions = precautionsFor(cluster, outage);
   const { toStop, toCopy, first } = precautions;
   const listed = outage.hosts.filter((host) => !toStop.includes(host));
-  const isFit = (host: (typeof listed)[number]): boolean => canStart(host, cluster) && (first.length === 0 || first.includes(host));
+  const isFit = (host: (typeof listed)[number]): boolean =>
+    canStart(host, cluster) && (first.length === 0 || first.includes(host));
   const stopsAll = hasPrecautions(precautions) && !(diagnosis.kind === "start" && diagnosis.mayBeServing);
   if (hasPrecautions(precautions) && !stopsAll) {
     const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
@@ -83,15 +86,20 @@ export async function requireRoomForCopies({ toCopy }: Preparation): Promise<voi
     if (freeBytes === undefined || freeBytes >= bytes) return;
     throw new HostError(
       `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}`,
-      sentence("The start may overwrite writes that only this host has. Free disk space there, and repeat this command."),
+      sentence(
+        "The start may overwrite writes that only this host has. Free disk space there, and repeat this command.",
+      ),
     );
   });
 }
 
 export const preparationReport = ({ leftStopped, toCopy, later }: Preparation): Report => [
   leftStopped.length > 0 &&
-    sentence(`etcd on ${addresses(leftStopped)} has lost its data, and could elect a member that lacks writes. It is stopped first, and stays stopped.`),
-  toCopy.length > 0 && sentence(`The start may overwrite writes that only ${addresses(toCopy)} has, so that data is copied first.`),
+    sentence(
+      `etcd on ${addresses(leftStopped)} has lost its data, and could elect a member that lacks writes. It is stopped first, and stays stopped.`,
+    ),
+  toCopy.length > 0 &&
+    sentence(`The start may overwrite writes that only ${addresses(toCopy)} has, so that data is copied first.`),
   later.length > 0 && sentence(`etcd on ${addresses(later)} starts when the others have elected a leader.`),
 ];
 

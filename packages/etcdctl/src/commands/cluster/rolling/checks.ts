@@ -131,9 +131,7 @@ async function unreachableReport(view: View, machines: readonly Machine[]): Prom
       "The members are running, and may be serving clients although this command cannot reach them. `etcdctl cluster doctor` finds the cause.",
     ),
     units.length > 0 && sentence("If no client can reach them either, stop them as root, and repeat this command:"),
-    units.map(({ address, runner }) =>
-      commandLine(runner.stopCommand, `  on ${terminalText(address)}: `),
-    ),
+    units.map(({ address, runner }) => commandLine(runner.stopCommand, `  on ${terminalText(address)}: `)),
   ];
 }
 

@@ -42,8 +42,7 @@ export interface ServedData extends Pick<OldData, "members" | "own"> {
   readonly v2Keys: readonly string[];
 }
 
-export const generateToken = (): string =>
-  `${datedName("restored-", Date.now())}-${crypto.randomUUID().slice(0, 8)}`;
+export const generateToken = (): string => `${datedName("restored-", Date.now())}-${crypto.randomUUID().slice(0, 8)}`;
 
 /** Matches a token that no cluster had before its commands were printed. */
 export const GENERATED_TOKEN = /^restored-\d{8}T\d{6}Z-[0-9a-f]{8}/;
