@@ -1,6 +1,6 @@
 // Compares the data of the members: always their revisions, and on request the hashes of their keys.
 import { setTimeout as delay } from "node:timers/promises";
-import { type StatusResponse } from "@etcd-ts/client/wire";
+import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../../context.ts";
 import type { MemberMeasurements } from "./measurements.ts";
 import {

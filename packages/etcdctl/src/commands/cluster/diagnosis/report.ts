@@ -1,5 +1,5 @@
 // The table of hosts, as `cluster doctor` and `cluster recover` print it.
-import { alignColumns, humanBytes, type Report, table, terminalText } from "@etcd-ts/cli";
+import { alignColumns, humanBytes, type Report, table } from "@etcd-ts/cli";
 import { idOf } from "../common/members.ts";
 import { type HostState, isServing, type MissingMember, type Outage, revisionOf } from "./facts.ts";
 

@@ -1,15 +1,6 @@
 // Restores all members of a cluster over SSH. Each member's old data is kept.
-import {
-  commandLine,
-  type DataSummary,
-  keyCountText,
-  type Report,
-  report,
-  sentence,
-  terminalText,
-  warning,
-} from "@etcd-ts/cli";
-import { hasApiServer, lacksKubectl, withLooseApiServer } from "../../../hosts/api-server.ts";
+import { commandLine, keyCountText, type Report, report, sentence, terminalText, warning } from "@etcd-ts/cli";
+import { hasApiServer } from "../../../hosts/api-server.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
@@ -24,7 +15,6 @@ import { connectHosts, type Inventory, type HostOptions } from "../common/connec
 import { requireDirectories } from "./preflight.ts";
 import { type Preview, type PreviewOptions, preview, previewReport } from "./plan.ts";
 import { idOf } from "../common/members.ts";
-import { deletionsOf } from "./encryption.ts";
 import { refuseRepetition, refuseRunningPatroni } from "./unattended.ts";
 import {
   COPY,
