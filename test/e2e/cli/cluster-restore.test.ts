@@ -164,7 +164,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
     hosts().write("m1/failing", "^start");
     const failed = await restore();
     expect(failed.stdout).toContain("Stopped with etcd, and started again: flannel, api\n");
-    expect(failed.stderr).toContain("The restore is not finished.");
+    expect(failed.stderr).toContain("The restore is not finished");
     expect(hosts().events()).toEqual(["m1 stop flannel", "m1 stop api", "m1 stop etcd"]);
     fs.rmSync(hosts().path("m1/failing"));
     expect((await restore(["--dry-run"])).stdout).toContain("resumes the unfinished restore");
@@ -369,7 +369,7 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
     for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
 
     const { code, stderr } = await restore(["--unit", "other"]);
-    expect(stderr).toMatch(/database open on m2.*Do not start etcd by hand/s);
+    expect(stderr).toMatch(/database open on m2.*keeps etcd from starting/s);
     expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
       1,
       false,

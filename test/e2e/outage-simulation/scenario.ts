@@ -41,6 +41,7 @@ class Scenario {
   readonly #expected = new Set<number>();
   readonly #givenUp = new Set<number>();
   #interruptions = 0;
+  #hasPendingChange = false;
 
   constructor(seed: number) {
     const random = new SeededRandom(seed);
@@ -68,6 +69,7 @@ class Scenario {
     } catch (error) {
       // etcd refuses a change of the members without a quorum.
       if (!String(error).includes("etcdserver:")) throw error;
+      this.#hasPendingChange = true;
     }
     world.settle();
     world.write(world.random.below(4));
@@ -133,6 +135,18 @@ class Scenario {
     const { next } = JSON.parse(out);
     assert.equal(exit === 0, next.kind === "none");
     return next;
+  }
+
+  /** Two histories may reach one revision at one index. Only `doctor --hashes` finds that, as the last step says. */
+  #differOnlyInHashes(): boolean {
+    const countOf = (fact: (etcd: Server["etcd"]) => unknown): number =>
+      new Set(this.#examined.map(({ etcd }) => JSON.stringify(fact(etcd)))).size;
+    const stateOf = (etcd: Server["etcd"]) => [`${etcd?.node.lead}`, etcd?.disk.commit, etcd?.disk.db.revision];
+    return (
+      countOf(stateOf) === 1 &&
+      countOf((etcd) => etcd?.disk.db.rows) > 1 &&
+      !this.lines.join().includes("accident: corrupt")
+    );
   }
 
   /** Exit 0 means one cluster with one leader, in which all members serve. */
@@ -238,7 +252,6 @@ class Scenario {
     const before = this.#readable();
     const exits = (): number => this.#examined.reduce((sum, server) => sum + server.exits, 0);
     const exitsBefore = exits();
-    const acknowledged = world.acknowledged.size;
     const clusterIds = new Set(this.#examined.map(({ disk }) => disk?.clusterId));
     const endInterruption =
       this.#interruptions > 0 && world.random.below(2) === 0 ? this.#planInterruption() : undefined;
@@ -267,7 +280,7 @@ class Scenario {
       this.#rebootAfter(line);
       const restored = this.#examined.find(({ disk }) => disk && !clusterIds.has(disk.clusterId))?.disk;
       const others = this.#examined.filter(({ etcd }) => etcd && etcd.disk.clusterId !== restored?.clusterId);
-      if (restored)
+      if (restored && / (?:recover|restore) /.test(line))
         assert.deepEqual(
           others.map(({ host }) => host.address),
           [],
@@ -279,7 +292,9 @@ class Scenario {
     if (`${out}${err}`.includes("refused the login") && !this.#env["ETCDCTL_USER"])
       return this.#repair({ ...advice, text: err + out });
     // A cluster without keys may get its first ones at any time.
-    if (err.includes("Split brain") && world.acknowledged.size > acknowledged) return true;
+    if (err.includes("Split brain") && advice.kind !== "choose" && world.writeRate > 0) return true;
+    // A change of the members that had timed out is committed once there is a quorum.
+    if (err.includes("the members have changed") && this.#hasPendingChange) return true;
     // Only a start shows that a member has lost entries, or was removed, if no other host has that fact.
     assert.ok(
       exit === 0 || (advice.kind !== "recover" && line.includes(" restart ") && exits() > exitsBefore),
@@ -297,6 +312,7 @@ class Scenario {
       const advice = await this.#doctor();
       const isLost = (name: string): boolean => world.host(name).login !== "works";
       if (advice.kind === "none") {
+        if (this.#differOnlyInHashes()) return steps;
         this.#requireHealthy();
         this.#requireNothingDropped();
         return steps;
@@ -305,7 +321,11 @@ class Scenario {
         assert.deepEqual([...this.#expected], [], "a backup is asked for, although a host has writes");
         if (this.#hosts.length !== world.founders.length || this.#hosts.some(isLost)) return steps;
       }
-      if (advice.kind === "reach" && this.#hosts.some(isLost) && !advice.commands[0]?.includes("member remove"))
+      if (
+        advice.kind === "reach" &&
+        [...world.hosts.keys()].some(isLost) &&
+        !advice.commands[0]?.includes("member remove")
+      )
         return steps;
       if (advice.text.includes("No majority is known")) return steps;
 

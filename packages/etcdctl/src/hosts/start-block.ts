@@ -5,8 +5,10 @@ import type { Machine } from "./machine.ts";
 import { shell } from "./network.ts";
 import { errorsOf } from "./steps.ts";
 
-const BLOCK = 'mkdir -p "${1%/*}" && printf %s "$2" >"$1" && sync "$1" "${1%/*}" && systemctl daemon-reload';
-const UNBLOCK = '[ -e "$1" ] || exit 0; rm -f "$1" && { rmdir "${1%/*}" 2>/dev/null; systemctl daemon-reload; }';
+const BLOCK =
+  'dir=$(dirname "$1") && mkdir -p "$dir" && printf %s "$2" >"$1" && sync "$1" "$dir" && systemctl daemon-reload';
+const UNBLOCK =
+  '[ -e "$1" ] || exit 0; rm -f "$1" && { rmdir "$(dirname "$1")" 2>/dev/null; systemctl daemon-reload; }';
 
 const dropInOf = ({ runner }: Machine): string =>
   `/etc/systemd/system/${runner.unit.name}.service.d/etcd-ts-blocked.conf`;

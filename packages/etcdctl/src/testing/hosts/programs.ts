@@ -135,7 +135,7 @@ const SCRIPTS: Readonly<Record<string, Program>> = {
         .join(""),
     ),
   'printf %s "$2" >"$1"': (call, [file = "", content = ""]) => reloaded(call, store(call, file, content)),
-  'rmdir "${1%/*}"': (call, [file = ""]) =>
+  'rmdir "$(dirname "$1")"': (call, [file = ""]) =>
     call.host.files.has(file) ? reloaded(call, remove(call, [file])) : success(),
   'ln -f "$1" "$2"': (call, [from = "", to = ""]) => {
     const content = call.host.files.get(from);

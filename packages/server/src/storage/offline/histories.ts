@@ -24,6 +24,8 @@ export interface ComparedLog
 export interface Trace {
   readonly verified: Verified;
   readonly members: readonly Member[];
+  /** The IDs of former members. */
+  readonly removed: ReadonlySet<bigint>;
   /** Undefined if it cannot be read, or if there is nothing to compare it with. */
   readonly log: ComparedLog | undefined;
   /** The highest committed index that undamaged data shows. */
@@ -123,12 +125,17 @@ const hasNewestRowOf = (lower: Trace, { rows }: Trace): boolean =>
 const isRestoreBeside = (restored: Trace, other: Trace): boolean =>
   restored.log?.termOf(restored.log.lastIndex) === 1 && (restored.revision ?? 0) > 1 && other.log?.isFromEmpty === true;
 
+const hasRemoved = ({ removed }: Trace, { verified }: Trace): boolean => removed.has(verified.memberId ?? 0n);
+
 function areApart(a: Trace, b: Trace): boolean {
   const ids = [a.verified.clusterId, b.verified.clusterId];
   const haveOtherIds = ids.includes(undefined)
     ? a.members.length > 0 && b.members.length > 0 && !a.members.some(({ id }) => lists(b, id))
     : ids[0] !== ids[1];
   if (haveOtherIds || haveOtherEntries(a, b)) return true;
+  // A removed member applies nothing more, unless it was started with --force-new-cluster.
+  if (hasRemoved(a, b) && hasRemoved(b, a) && lists(a, a.verified.memberId) && lists(b, b.verified.memberId))
+    return true;
   if ([isRestoreBeside, hasMoreFromLess, hasReplacedCommitted].some((shows) => shows(a, b) || shows(b, a))) return true;
   // Where the logs agree, a row that differs is corruption, which etcd's hashes find.
   return !shareEntry(a, b) && haveOtherRows(a, b);

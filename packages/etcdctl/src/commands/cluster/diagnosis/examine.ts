@@ -97,6 +97,25 @@ function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefi
   };
 }
 
+/**
+ * Members that have lost entries may have elected one of their own, and then continue another history. A trace alone does
+ * not show that, because the hosts are read at different times.
+ */
+function splitAtOutdatedLeader(cluster: ComparedCluster, traced: readonly MemberReply[]): ComparedCluster[] {
+  const behind = cluster.copies.filter(({ problem }) => problem === "outdated");
+  const leader = behind.find(({ at }) => {
+    const { machine } = traced[at] as MemberReply;
+    const statuses = traced.flatMap(({ view }) => (view && memberOf(view, machine)?.status) ?? []);
+    return statuses.some(({ leader, isCaughtUp }) => leader === idOf(machine) && !isCaughtUp);
+  });
+  if (!leader) return [cluster];
+  const { base, ...facts } = cluster;
+  return [
+    { ...cluster, copies: cluster.copies.filter((copy) => !behind.includes(copy)) },
+    { ...facts, source: leader.at, copies: behind.map(({ problem, ...copy }) => copy) },
+  ];
+}
+
 async function traceOf(machine: Machine, revisions: readonly string[], reads = 1): Promise<string> {
   const { address, host, tools, dataDir, walDir = "", data } = machine;
   const result = await host.run([...tools.etcdutl, TRACE_ARGUMENT, dataDir, walDir, ...revisions]);
@@ -122,7 +141,7 @@ async function compare(session: Session, replies: readonly MemberReply[]) {
   });
   const answer = answerOf<ComparisonAnswer>(result);
   if (!answer) throw new HostError("cannot compare the data directories", errorsOf(result));
-  return { traced, clusters: answer.clusters, traces };
+  return { traced, clusters: answer.clusters.flatMap((each) => splitAtOutdatedLeader(each, traced)), traces };
 }
 
 /** Settings that differ from the member list are common after `member update`, so the old URLs must be seen to fail. */

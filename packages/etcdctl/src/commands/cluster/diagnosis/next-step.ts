@@ -1,5 +1,5 @@
 // Words a diagnosis as the next step for the operator, with its command.
-import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
+import { commandLine, EMPTY_REVISION, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Operand } from "../../../hosts/machine.ts";
 import { hostOf } from "../../../members/member-urls.ts";
@@ -112,8 +112,16 @@ function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepC
   // An etcd that has started without settings is a cluster of one, which a join recognizes by itself.
   const isRival = (each: HostState): boolean =>
     isRunning(each) && !canStart(each, cluster) && (each !== host || each.machine.data.members.length > 1);
+  const isOfEmptyCluster =
+    host.copy?.problem === "damaged" &&
+    cluster.hosts.includes(host) &&
+    cluster.hosts.some(({ status }) => status?.revision === EMPTY_REVISION);
   const replaces =
-    reason === "different" || reason === "damaged WAL" || outage.clusters.length > 1 || outage.hosts.some(isRival);
+    isOfEmptyCluster ||
+    reason === "different" ||
+    reason === "damaged WAL" ||
+    outage.clusters.length > 1 ||
+    outage.hosts.some(isRival);
   const explicit = replaces && {
     flags: reason === "learner" ? [] : ["--replace"],
     endpoints: endpointsOf(cluster, [host, ...contradictedIn(cluster)]),

@@ -44,7 +44,7 @@ export async function salvageNewest(session: Session, { source, base, hosts }: F
 /** Gives the snapshot a name under which it outlasts this run, and returns that. */
 export async function keepSnapshot({ host }: Machine): Promise<string> {
   const file = `${WORK}/${datedName("recovered-", Date.now())}.db`;
-  await host.must(shell('ln -f "$1" "$2" && sync "${2%/*}"', COPY, file), `cannot create ${file}`);
+  await host.must(shell('ln -f "$1" "$2" && sync "$3"', COPY, file, WORK), `cannot create ${file}`);
   return file;
 }
 
