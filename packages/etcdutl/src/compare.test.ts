@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
-import { TRACE_ARGUMENT } from "@etcd-ts/cli";
+import { TRACE_ARGUMENT } from "@etcd-ts/cli/operations";
 import { expect, it } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "./testing/harness.ts";
 

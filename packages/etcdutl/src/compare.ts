@@ -1,7 +1,8 @@
 // The two halves of `inspect`, for `etcdctl cluster`: each host traces its own directory, and one machine compares.
 import fs from "node:fs";
 import { text } from "node:stream/consumers";
-import { COMPARE_ARGUMENT, type ComparedCopy, type ComparisonAnswer, ERROR, SUCCESS } from "@etcd-ts/cli";
+import { ERROR, SUCCESS } from "@etcd-ts/cli";
+import { COMPARE_ARGUMENT, type ComparedCopy, type ComparisonAnswer } from "@etcd-ts/cli/operations";
 import {
   compareTraces,
   DataDirLockedError,

@@ -1,5 +1,6 @@
 // Writes the member that `etcdctl cluster join` has added, in the place of any old one, which is kept.
-import { ERROR, type JoinRequest, type ReplacedAnswer, SUCCESS } from "@etcd-ts/cli";
+import { ERROR, SUCCESS } from "@etcd-ts/cli";
+import type { JoinRequest, ReplacedAnswer } from "@etcd-ts/cli/operations";
 import { offlineErrorText, replaceMember } from "@etcd-ts/server/storage";
 import type { Tool } from "./context.ts";
 

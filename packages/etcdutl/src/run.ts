@@ -11,18 +11,11 @@ import {
   isCompletionRequest,
   isEtcdCommandLine,
   isTty,
-  COMPARE_ARGUMENT,
-  JOIN_ARGUMENT,
-  TRACE_ARGUMENT,
-  LINEAGE_ARGUMENT,
-  lastCopyAdvice,
   mistakeText,
   openColors,
   otherToolAdvice,
   plainText,
-  RECEIVE_ARGUMENT,
   renderReport,
-  SHA256_ARGUMENT,
   sentenceEndingIn,
   shortUsage,
   stackText,
@@ -33,6 +26,15 @@ import {
   usesOwnWords,
   writeCandidates,
 } from "@etcd-ts/cli";
+import {
+  COMPARE_ARGUMENT,
+  JOIN_ARGUMENT,
+  TRACE_ARGUMENT,
+  LINEAGE_ARGUMENT,
+  lastCopyAdvice,
+  RECEIVE_ARGUMENT,
+  SHA256_ARGUMENT,
+} from "@etcd-ts/cli/operations";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import { SERVE_ARGUMENT } from "@etcd-ts/sources";
 import type { CommandContext, ToolIo } from "./context.ts";

@@ -2,7 +2,8 @@
 import fs from "node:fs";
 import { pipeline } from "node:stream/promises";
 import { createZstdDecompress } from "node:zlib";
-import { ERROR, RECEIVE_ARGUMENT, SUCCESS } from "@etcd-ts/cli";
+import { ERROR, SUCCESS } from "@etcd-ts/cli";
+import { RECEIVE_ARGUMENT } from "@etcd-ts/cli/operations";
 import { offlineErrorText, SnapshotFacts } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 

@@ -1,5 +1,6 @@
 // Finds out which stored values an API server can read with its encryption configuration.
-import { type EncryptionGroup, fromBytes } from "@etcd-ts/cli";
+import { fromBytes } from "@etcd-ts/cli";
+import type { EncryptionGroup } from "@etcd-ts/cli/operations";
 import { type Encryption, IDENTITY, isKms, labelOf } from "./encryption.ts";
 import { placeOf } from "./keys.ts";
 

@@ -1,5 +1,11 @@
 /** What the tools on a host, and etcd's API, answer in the simulation. */
-import { JOIN_ARGUMENT, type JoinRequest, type PlanAnswer, type SalvageAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli";
+import {
+  JOIN_ARGUMENT,
+  type JoinRequest,
+  type PlanAnswer,
+  type SalvageAnswer,
+  TRACE_ARGUMENT,
+} from "@etcd-ts/cli/operations";
 import type { Request } from "../../../packages/etcdctl/src/agent/ask.ts";
 import { type MemberView, recordOf, type View } from "../../../packages/etcdctl/src/agent/view.ts";
 import { COPY } from "../../../packages/etcdctl/src/commands/cluster/common/state-files.ts";

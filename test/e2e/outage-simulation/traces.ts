@@ -1,6 +1,6 @@
 /** What `etcdutl` reads in a data directory, for a disk in memory. The real comparison gets the result. */
 import { crc32 } from "node:zlib";
-import type { MemberAnswer } from "@etcd-ts/cli";
+import type { MemberAnswer } from "@etcd-ts/cli/operations";
 import { memberJson } from "../../../packages/etcdutl/src/commands/check-member.ts";
 import { traceText } from "../../../packages/server/src/storage/offline/traces.ts";
 import type { Verified } from "../../../packages/server/src/storage/offline/verify/index.ts";

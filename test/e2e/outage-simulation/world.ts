@@ -1,5 +1,5 @@
 /** The hosts of the simulation, the etcd on each, the network between them, and the clients. */
-import type { ComparisonAnswer } from "@etcd-ts/cli";
+import type { ComparisonAnswer } from "@etcd-ts/cli/operations";
 import type { Result } from "../../../packages/etcdctl/src/hosts/execute.ts";
 import type { Handlers, Place } from "../../../packages/etcdctl/src/testing/hosts/agent.ts";
 import { FakeCluster } from "../../../packages/etcdctl/src/testing/hosts/cluster.ts";

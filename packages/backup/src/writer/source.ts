@@ -1,6 +1,6 @@
 // The calls of a backup beside its watch. Snapshots and hashes come from a healthy follower if the endpoints include one.
 import { createHash } from "node:crypto";
-import { EndingHash } from "@etcd-ts/cli";
+import { EndingHash } from "@etcd-ts/cli/operations";
 import type { CallOptions, Client } from "@etcd-ts/client";
 import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
 import { ALL_KEYS, type Source, type WatchClient } from "@etcd-ts/sources";

@@ -7,7 +7,6 @@ import {
   type Flags,
   type Io,
   isAboutUsage,
-  lastCopyAdvice,
   mistakeText,
   openColors,
   otherToolAdvice,
@@ -22,6 +21,7 @@ import {
   UnknownCommandError,
   usesOwnWords,
 } from "@etcd-ts/cli";
+import { lastCopyAdvice } from "@etcd-ts/cli/operations";
 import type { ErrorKind } from "@etcd-ts/client/wire";
 import { codeName } from "@etcd-ts/client/wire/internal";
 import { connectionErrorIn, errorText, isTransient, kindOf, rpcCodeOf } from "../errors.ts";

@@ -1,6 +1,7 @@
 // Runs etcdctl where it can reach the cluster: on this machine, or as root on a host, with that member's certificates.
 import { PassThrough } from "node:stream";
-import { aborted, type MemberAnswer, shellCommand } from "@etcd-ts/cli";
+import { aborted, shellCommand } from "@etcd-ts/cli";
+import type { MemberAnswer } from "@etcd-ts/cli/operations";
 import type { TlsPaths } from "@etcd-ts/client/net";
 import { credentialsFromFlags } from "../connect/passwords.ts";
 import type { CommandContext } from "../context.ts";

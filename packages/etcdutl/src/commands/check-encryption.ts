@@ -1,13 +1,5 @@
-import {
-  alignColumns,
-  type EncryptionAnswer,
-  ERROR,
-  ExitError,
-  encryptionFlag,
-  flag,
-  onlyArgument,
-  toBytes,
-} from "@etcd-ts/cli";
+import { alignColumns, ERROR, ExitError, encryptionFlag, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
+import type { EncryptionAnswer } from "@etcd-ts/cli/operations";
 import { eachKey, prefixSpan } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { isJson, printJson } from "../print.ts";

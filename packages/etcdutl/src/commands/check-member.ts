@@ -1,15 +1,6 @@
 // What `etcdctl cluster` must know about a data directory, also while its member runs.
-import {
-  ERROR,
-  ExitError,
-  flag,
-  type MemberAnswer,
-  OWN_VERSION,
-  report,
-  type StoppedAnswer,
-  sentence,
-  walDirFlag,
-} from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, OWN_VERSION, report, sentence, walDirFlag } from "@etcd-ts/cli";
+import type { MemberAnswer, StoppedAnswer } from "@etcd-ts/cli/operations";
 import {
   DataDirLockedError,
   findOldMember,

@@ -1,6 +1,7 @@
 // Reads the lineage of a stored snapshot. In a plain file, that takes a few pages.
 import path from "node:path";
-import { hexId, isBucketAddress, type Lineage, type LineageReader, SUCCESS } from "@etcd-ts/cli";
+import { hexId, isBucketAddress, SUCCESS } from "@etcd-ts/cli";
+import type { Lineage, LineageReader } from "@etcd-ts/cli/operations";
 import {
   currentRevision,
   indexOfDatabase,

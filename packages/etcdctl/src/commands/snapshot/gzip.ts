@@ -3,7 +3,7 @@
 import os from "node:os";
 import { promisify } from "node:util";
 import zlib from "node:zlib";
-import { gzipHeaderOf, type Lineage } from "@etcd-ts/cli";
+import { gzipHeaderOf, type Lineage } from "@etcd-ts/cli/operations";
 
 const BLOCK_BYTES = 1024 * 1024;
 /** The job often shares its machine with the member. One of Node's four threads also stays free for the disk. */

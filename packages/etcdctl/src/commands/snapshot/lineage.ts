@@ -1,5 +1,6 @@
 // Where `snapshot save` learns the lineage of the new snapshot, and that of a stored one.
-import { hexId, LINEAGE_ARGUMENT, type Lineage, type LineageReader } from "@etcd-ts/cli";
+import { hexId } from "@etcd-ts/cli";
+import { LINEAGE_ARGUMENT, type Lineage, type LineageReader } from "@etcd-ts/cli/operations";
 import type { CallOptions } from "@etcd-ts/client";
 import { Cluster, KV, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";

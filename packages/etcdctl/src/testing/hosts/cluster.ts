@@ -2,7 +2,7 @@
 import { buffer, text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
-import { COMPARE_ARGUMENT, type ComparisonAnswer } from "@etcd-ts/cli";
+import { COMPARE_ARGUMENT, type ComparisonAnswer } from "@etcd-ts/cli/operations";
 import type { ExecuteOptions, Input, Result } from "../../hosts/execute.ts";
 import { type Launcher, LoginError, type Network, UnreachableHostError } from "../../hosts/network.ts";
 import { HostError } from "../../hosts/steps.ts";

@@ -1,5 +1,5 @@
 // `inspect` and `salvage`, for hosts in memory.
-import type { ComparedCluster, ComparedCopy, ComparisonAnswer, SalvageAnswer } from "@etcd-ts/cli";
+import type { ComparedCluster, ComparedCopy, ComparisonAnswer, SalvageAnswer } from "@etcd-ts/cli/operations";
 import type { FakeCluster } from "./cluster.ts";
 import type { Data, FakeHost } from "./host.ts";
 

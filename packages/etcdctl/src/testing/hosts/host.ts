@@ -1,5 +1,5 @@
 // One host in memory: its units, its files, and its etcd. Tests change the fields.
-import type { EncryptionGroup } from "@etcd-ts/cli";
+import type { EncryptionGroup } from "@etcd-ts/cli/operations";
 import type { MemberProcess } from "../../agent/processes.ts";
 import type { MemberRecord } from "../../agent/view.ts";
 import type { SettingsAnswer } from "../../hosts/settings.ts";

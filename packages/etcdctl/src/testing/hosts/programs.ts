@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import os from "node:os";
 import { zstdDecompressSync } from "node:zlib";
-import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli";
+import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli/operations";
 import type { Result } from "../../hosts/execute.ts";
 import type { FakeCluster } from "./cluster.ts";
 import type { FakeHost } from "./host.ts";

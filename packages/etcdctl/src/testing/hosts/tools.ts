@@ -1,16 +1,16 @@
 // etcdctl and etcdutl, as far as the cluster commands use them, for hosts in memory.
+import { OWN_VERSION } from "@etcd-ts/cli";
 import {
   type DefragAnswer,
   JOIN_ARGUMENT,
   type JoinRequest,
   type MemberAnswer,
   type MemberState,
-  OWN_VERSION,
   type PlanAnswer,
   type ReplacedAnswer,
   type StoppedAnswer,
   TRACE_ARGUMENT,
-} from "@etcd-ts/cli";
+} from "@etcd-ts/cli/operations";
 import { flagsOf, peersIn } from "../../members/etcd-flags.ts";
 import { COPY } from "../../commands/cluster/common/state-files.ts";
 import { AGENT } from "../../agent/ask.ts";

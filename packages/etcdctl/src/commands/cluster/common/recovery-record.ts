@@ -1,6 +1,7 @@
 // What `cluster recover` keeps on each host until that host serves again. All else is read from the hosts anew.
 import path from "node:path";
-import { type PlanAnswer, sentence } from "@etcd-ts/cli";
+import { sentence } from "@etcd-ts/cli";
+import type { PlanAnswer } from "@etcd-ts/cli/operations";
 import { answerOf } from "../../../hosts/execute.ts";
 import { type Host, shell } from "../../../hosts/network.ts";
 import { HostError } from "../../../hosts/steps.ts";

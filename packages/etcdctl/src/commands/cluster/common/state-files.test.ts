@@ -2,7 +2,7 @@ import fs from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { Readable } from "node:stream";
 import { zstdDecompressSync } from "node:zlib";
-import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli";
+import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli/operations";
 import { expect, it } from "vitest";
 import type { Input } from "../../../hosts/execute.ts";
 import { Host } from "../../../hosts/network.ts";

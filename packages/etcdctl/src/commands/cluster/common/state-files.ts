@@ -4,17 +4,8 @@ import fs from "node:fs";
 import { PassThrough } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { constants, createZstdCompress } from "node:zlib";
-import {
-  ERROR,
-  ExitError,
-  isBucketAddress,
-  type PlanAnswer,
-  RECEIVE_ARGUMENT,
-  type Report,
-  SHA256_ARGUMENT,
-  sentence,
-  shellCommand,
-} from "@etcd-ts/cli";
+import { ERROR, ExitError, isBucketAddress, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import { type PlanAnswer, RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli/operations";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { answerOf } from "../../../hosts/execute.ts";

@@ -1,5 +1,5 @@
 // Gathers the facts of an outage. It changes nothing.
-import { COMPARE_ARGUMENT, type ComparedCluster, type ComparisonAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli";
+import { COMPARE_ARGUMENT, type ComparedCluster, type ComparisonAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli/operations";
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
 import { answerOf } from "../../../hosts/execute.ts";

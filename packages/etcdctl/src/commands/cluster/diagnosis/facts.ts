@@ -1,5 +1,5 @@
 // The facts about a cluster that its hosts and members show, even if it has no leader, or has split into several.
-import type { ComparedCluster, ComparedCopy } from "@etcd-ts/cli";
+import type { ComparedCluster, ComparedCopy } from "@etcd-ts/cli/operations";
 import type { MissingMount } from "../../../agent/mounts.ts";
 import type { MemberStatus, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";

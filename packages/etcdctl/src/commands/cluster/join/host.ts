@@ -1,5 +1,6 @@
 // How `cluster join` examines, stops, fills and starts the member of a host.
-import { JOIN_ARGUMENT, type JoinRequest, type ReplacedAnswer, sentence } from "@etcd-ts/cli";
+import { sentence } from "@etcd-ts/cli";
+import { JOIN_ARGUMENT, type JoinRequest, type ReplacedAnswer } from "@etcd-ts/cli/operations";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberView } from "../../../agent/view.ts";

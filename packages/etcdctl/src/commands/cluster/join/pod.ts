@@ -2,7 +2,8 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { JOIN_ARGUMENT, type JoinRequest, type MemberAnswer, type Report, sentence, warning } from "@etcd-ts/cli";
+import { type Report, sentence, warning } from "@etcd-ts/cli";
+import { JOIN_ARGUMENT, type JoinRequest, type MemberAnswer } from "@etcd-ts/cli/operations";
 import type { MemberView, View, ViewRequest } from "../../../agent/view.ts";
 import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { answerOf, type Result } from "../../../hosts/execute.ts";

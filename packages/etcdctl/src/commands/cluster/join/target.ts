@@ -1,5 +1,6 @@
 // All that differs between the join of a host and that of a pod. index.ts has the steps, and plan.ts the decisions.
-import type { JoinRequest, Report } from "@etcd-ts/cli";
+import type { Report } from "@etcd-ts/cli";
+import type { JoinRequest } from "@etcd-ts/cli/operations";
 import type { MemberView, View } from "../../../agent/view.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Result } from "../../../hosts/execute.ts";

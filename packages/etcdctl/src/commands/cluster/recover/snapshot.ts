@@ -1,6 +1,7 @@
 // Writes a snapshot from the newest data directory. It stays on that host.
 import { PassThrough } from "node:stream";
-import { commandLine, type Report, type SalvageAnswer, sentence, shellCommand } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence, shellCommand } from "@etcd-ts/cli";
+import type { SalvageAnswer } from "@etcd-ts/cli/operations";
 import { datedName } from "@etcd-ts/formats/publish";
 import { requireFreeSpace } from "../../../hosts/free-space.ts";
 import { askEtcdutl, directoryFlags, type Machine } from "../../../hosts/machine.ts";

@@ -1,5 +1,5 @@
 // One host makes the plan of a restore, but the new revision must exceed that of every host.
-import type { DataSummary, PlanAnswer } from "@etcd-ts/cli";
+import type { DataSummary, PlanAnswer } from "@etcd-ts/cli/operations";
 import { plannedFlag } from "./member.ts";
 
 /** As much as etcdutl adds to the old data of the host that makes the plan. */

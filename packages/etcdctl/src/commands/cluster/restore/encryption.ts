@@ -1,6 +1,7 @@
 // An API server that cannot read one Secret never becomes ready.
 import { randomUUID } from "node:crypto";
-import { commandLine, type EncryptionAnswer, type EncryptionGroup, type Report, sentence, warning } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence, warning } from "@etcd-ts/cli";
+import type { EncryptionAnswer, EncryptionGroup } from "@etcd-ts/cli/operations";
 import { apiServersOn } from "../../../hosts/api-server.ts";
 import type { Settings } from "../../../hosts/settings.ts";
 import { askEtcdutl, type Machine } from "../../../hosts/machine.ts";

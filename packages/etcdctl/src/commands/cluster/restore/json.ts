@@ -1,5 +1,5 @@
 // The fields that the JSON results of a restore and of a recovery share. docs/reference/formats.md lists them.
-import type { DataSummary } from "@etcd-ts/cli";
+import type { DataSummary } from "@etcd-ts/cli/operations";
 import { lacksKubectl, withLooseApiServer } from "../../../hosts/api-server.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Finding } from "../../doctor/finding.ts";

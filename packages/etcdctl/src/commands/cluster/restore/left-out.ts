@@ -1,5 +1,6 @@
 // Old voters that a restore leaves out could keep serving as a second cluster, which is a split brain.
-import { type AnyMachinePlan, sentence } from "@etcd-ts/cli";
+import { sentence } from "@etcd-ts/cli";
+import type { AnyMachinePlan } from "@etcd-ts/cli/operations";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { askHost } from "../../../agent/ask.ts";

@@ -1,5 +1,6 @@
 // The calls of `etcdutl snapshot restore` on a host.
-import { type AnyMachinePlan, type MemberState, type PlanAnswer, type ReplacedAnswer, sentence } from "@etcd-ts/cli";
+import { sentence } from "@etcd-ts/cli";
+import type { AnyMachinePlan, MemberState, PlanAnswer, ReplacedAnswer } from "@etcd-ts/cli/operations";
 import { flagsOf } from "../../../members/etcd-flags.ts";
 import { linesOf } from "../../../hosts/execute.ts";
 import { askEtcdutl, chownNewDirectories, type Machine } from "../../../hosts/machine.ts";

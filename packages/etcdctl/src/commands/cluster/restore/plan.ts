@@ -1,15 +1,6 @@
 // All that a restore does before its confirmation prompt. The cluster keeps running, and only the copies are written.
-import {
-  alignColumns,
-  blankLine,
-  commandLine,
-  type DataSummary,
-  MEMBER_STATES,
-  type Report,
-  sentence,
-  table,
-  warning,
-} from "@etcd-ts/cli";
+import { alignColumns, blankLine, commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
+import { type DataSummary, MEMBER_STATES } from "@etcd-ts/cli/operations";
 import { lacksKubectl } from "../../../hosts/api-server.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { warningsAbout } from "../../../hosts/examine.ts";

@@ -1,5 +1,6 @@
 // Only the running cluster shows that a restore has worked.
-import { type AnyMachinePlan, commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence, table, warning } from "@etcd-ts/cli";
+import type { AnyMachinePlan } from "@etcd-ts/cli/operations";
 import {
   awaitApiServer,
   hasApiServer,

@@ -1,5 +1,6 @@
 // Defragments one stopped member at a time, so that clients move to the others instead of waiting.
-import { commandLine, type DefragAnswer, humanBytes, sentence } from "@etcd-ts/cli";
+import { commandLine, humanBytes, sentence } from "@etcd-ts/cli";
+import type { DefragAnswer } from "@etcd-ts/cli/operations";
 import { awaitApiServer, hasApiServer } from "../../../hosts/api-server.ts";
 import { askEtcdutl } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";

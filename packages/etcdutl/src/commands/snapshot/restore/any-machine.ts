@@ -1,5 +1,6 @@
 // `--any-machine`: one command that restores whichever member a machine has. `etcdctl cluster restore` runs it.
-import { ERROR, ExitError, MEMBER_STATES, type MemberState, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
+import { MEMBER_STATES, type MemberState } from "@etcd-ts/cli/operations";
 import { type Member, parseInitialCluster } from "@etcd-ts/server/storage";
 import { isJson, printJson } from "../../../print.ts";
 import { isOfThisMachine } from "../../../this-machine.ts";

@@ -1,15 +1,7 @@
 // The restore command for each machine of a cluster. They share one token and one revision.
 import fs from "node:fs";
-import {
-  type AnyMachinePlan,
-  badArgs,
-  blankLine,
-  commandLine,
-  type Report,
-  renderReport,
-  report,
-  sentence,
-} from "@etcd-ts/cli";
+import { badArgs, blankLine, commandLine, type Report, renderReport, report, sentence } from "@etcd-ts/cli";
+import type { AnyMachinePlan } from "@etcd-ts/cli/operations";
 import { isJson, printJson } from "../../../print.ts";
 import { type RestoreFlags, restoreCommandLine, restoreFlagWords } from "../../../restore-command.ts";
 import { droppedJson } from "./json.ts";

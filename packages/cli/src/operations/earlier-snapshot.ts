@@ -3,11 +3,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { datedName, linkSafely, renameSafely, syncDirectory } from "@etcd-ts/formats/publish";
-import { EMPTY_REVISION } from "./etcd-defaults.ts";
-import { ExitError } from "./exit.ts";
-import type { Output } from "./io.ts";
+import { EMPTY_REVISION, ExitError, type Output, report, warning } from "../index.ts";
 import { breakBetween, type Lineage, lineageInGzipHeader, sharesMember } from "./lineage.ts";
-import { report, warning } from "./report.ts";
 
 /** With this argument, etcdutl sends the lineage of a snapshot to the etcdctl that has started it. */
 export const LINEAGE_ARGUMENT = "__lineage";

@@ -1,4 +1,4 @@
-import { type Io, usesOwnWords } from "./io.ts";
+import { type Io, usesOwnWords } from "../index.ts";
 
 type Streams = Pick<Io, "err" | "isOwnCommandLine">;
 

@@ -1,7 +1,7 @@
 // Says how to finish a replacement that has removed the old file, and could not rename the new one.
 import path from "node:path";
 import { lastCopyOf } from "@etcd-ts/formats/publish";
-import { moveCommand } from "./shell.ts";
+import { moveCommand } from "../index.ts";
 
 /** Returns whole lines; an empty text for any other error. */
 export function lastCopyAdvice(error: unknown): string {
