@@ -48,8 +48,7 @@ export const placeFor = (dataDir: string | undefined): PlaceChooser =>
 /** Creates a private folder, for a job that needs files with names. Disposing of it removes it. */
 export function temporaryFolderIn(parent: string): Disposable & { readonly path: string } {
   try {
-    const folder = fs.mkdtempSync(path.join(parent, ".etcdutl-"));
-    return { path: folder, [Symbol.dispose]: () => fs.rmSync(folder, { recursive: true, force: true }) };
+    return fs.mkdtempDisposableSync(path.join(parent, ".etcdutl-"));
   } catch (error) {
     throw cannotWriteTemporary(error, parent);
   }

@@ -1,6 +1,7 @@
 // Maps between pods and the addresses under which their members are known inside Kubernetes.
 import { parseEndpoint } from "@etcd-ts/client/net";
-import { type EtcdPod, hostOf } from "./settings.ts";
+import type { EtcdPod } from "./settings.ts";
+import { hostOf } from "../members/member-urls.ts";
 
 const DEFAULT_CLIENT_PORT = 2379;
 

@@ -5,6 +5,7 @@ import { HostError, onAll, orHostError } from "../hosts/steps.ts";
 import { peersIn } from "../members/etcd-flags.ts";
 import type { Kubectl } from "./kubectl.ts";
 import type { Container, Pod, VariableSource } from "./objects.ts";
+import { hostOf } from "../members/member-urls.ts";
 
 const REQUIRED = ["name", "data-dir", "initial-advertise-peer-urls", "advertise-client-urls"];
 /** With a wrong guess at one of these, a join would write to the wrong place, or harm the cluster. */
@@ -59,8 +60,6 @@ function withPeerUrls(found: SettingsAnswer): SettingsAnswer {
   if (!cluster || urls.length === 0) return found;
   return { ...found, entries: { "initial-advertise-peer-urls": { ...cluster, value: urls.join() }, ...found.entries } };
 }
-
-export const hostOf = (url: string): string => URL.parse(url)?.hostname.replace(/^\[|\]$/g, "") ?? "";
 
 export class SettingsReader {
   readonly #kubectl: Kubectl;

@@ -13,6 +13,7 @@ import type { Helper } from "./helper.ts";
 import { SEE_MANUAL_PROCEDURE } from "./kubectl.ts";
 import type { Mount } from "./objects.ts";
 import type { EtcdPod } from "./settings.ts";
+import { datedName } from "@etcd-ts/formats/publish";
 
 const STAGING = ".etcd-join-";
 
@@ -244,8 +245,7 @@ export class Volume {
   /** Puts the uploaded member in place. Returns the directory with the old files, if there were any. */
   async exchange(nowMs: number): Promise<string | undefined> {
     const { data, wal } = this.#layout;
-    const date = new Date(nowMs).toISOString().replace(/[-:]|\.\d+/g, "");
-    const kept = path.join(this.#workDir, `member.replaced-${date}`);
+    const kept = path.join(this.#workDir, datedName("member.replaced-", nowMs));
     const dirs = [this.#path(data.dir), wal?.inHelper(wal.dir) ?? "", this.#path(kept), this.#path(this.#workDir)];
     const { stdout } = await this.#helper.uninterrupted.must(
       shell(EXCHANGE, this.#staged, ...dirs),

@@ -3,6 +3,7 @@ import { hexId } from "@etcd-ts/cli";
 import { hasFirstMembers } from "./checks/restored.ts";
 import { type Judged, judgeMembers } from "./checks/restored-data.ts";
 import { type Examination, isUnlisted, type MemberMeasurements } from "./measurements.ts";
+import { hostOf } from "../../members/member-urls.ts";
 
 export interface Machine {
   readonly name: string;
@@ -20,15 +21,13 @@ const lacksQuorum = ({ outage }: MemberMeasurements): boolean =>
 const isSilentEndpoint = (member: MemberMeasurements): boolean =>
   member.id === undefined && (lacksQuorum(member) || ["tcp", "time-out"].includes(member.outage?.step ?? ""));
 
-const hostOf = (url = ""): string => url.replace(/^[a-z]+:\/\/|:\d+\/?$/g, "");
-
 /** Returns the entries that are only a second name of a machine which has not joined. */
 function secondNames(members: readonly MemberMeasurements[]): Set<MemberMeasurements> {
   const endpoints = new Set(members.filter(({ id }) => id === undefined));
   const second = new Set<MemberMeasurements>();
   let unmatched = 0;
   for (const member of members.filter(isUnjoined)) {
-    const own = [...endpoints].find(({ endpoint }) => member.peerUrls.map(hostOf).includes(hostOf(endpoint)));
+    const own = [...endpoints].find(({ endpoint }) => member.peerUrls.map(hostOf).includes(hostOf(endpoint ?? "")));
     if (own) {
       endpoints.delete(own);
       // Silence adds nothing to what the member list says, but an answer or a TLS error does.
