@@ -82,6 +82,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   #output: OutputKind | ((flags: Flags, args: readonly string[]) => OutputKind) | undefined;
   /** The arguments before `--`. */
   #argsAmongFlags: readonly string[] = [];
+  /** By flag: the number of arguments before its last use. */
+  readonly #flagPositions = new Map<string, number>();
   #rangeAt: number | undefined;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
@@ -343,6 +345,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return args;
   }
 
+  /** Returns how many arguments precede the last use of a flag; 0 if it was not typed. */
+  argumentsBefore(name: string): number {
+    return this.#flagPositions.get(name) ?? 0;
+  }
+
   /** Returns the word of a command line that would name a subcommand. */
   commandWord(argv: readonly string[]): string | undefined {
     return argv[this.#firstWord(argv)];
@@ -415,6 +422,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   #set({ owner, flag }: { readonly owner: Command<Context>; readonly flag: Flag }, text: string): void {
     const name = flag.attributeName();
+    this.#flagPositions.set(name, this.#argsAmongFlags.length);
     if (flag.needsValue && text.trim() === "") throw badArgs(`--${name} is empty: give it a value, or leave it out`);
     // Repeating a list flag appends to it; the first use replaces the default.
     const isFirst = owner.getOptionValueSource(name) === "default";

@@ -75,6 +75,15 @@ describe.skipIf(process.platform === "win32")("with endpoints that name pods", (
     expect(namespacesOf(contextOf("revert", { ETCDCTL_NAMESPACE: "app" }))).toEqual(["", "shop"]);
   });
 
+  it.each(["-n other", "--namespace=other", "--kube-context west"])(
+    "lock does not take %s away from its command",
+    async (flag) => {
+      const argv = `--context= --endpoints=sts/etcd -n shop lock deploy helm uninstall app ${flag}`.split(" ");
+      const err = expect.stringContaining("lock NAME -- COMMAND");
+      expect(await etcdctl(argv, { env })).toMatchObject({ exit: 128, err });
+    },
+  );
+
   it("other endpoints need no kubectl, even if the current context names pods", () => {
     expect(contextOf("get --endpoints=a:2379", { PATH: "/nonexistent" }).kubeScope()).toBeUndefined();
   });
