@@ -78,6 +78,16 @@ describe.runIf(process.platform === "linux")("the endpoints of a StatefulSet", {
     await until("no kubectl is left", () => kubectls().length === 0);
   });
 
+  it("pass the flags after -- to the command of a lock", async () => {
+    const { code, stdout } = await ctl("lock", "deploy", ...SET, "--", "echo", "app", "-n", "other");
+    expect([code, stdout]).toEqual([0, "app -n other\n"]);
+  });
+
+  it("are named as a pod in the refusal of defrag MEMBER", async () => {
+    const [flag = ""] = /--endpoints=\S+/.exec((await ctl(...SET, "defrag", "m2")).stderr) ?? [];
+    expect((await ctl(flag, "-n=shop", "defrag")).stdout).toMatch(/^Finished defragmenting .*m2\.etcd\.invalid.*\n$/);
+  });
+
   it("keep a watch going when its pod is replaced, and leave no kubectl after SIGKILL", async () => {
     const args = ["--endpoints=pod/etcd-2", "watch", "key", "--rev=1"];
     const watch = spawn(path.join(ourBin, "etcdctl"), args, {
@@ -115,5 +125,16 @@ describe.runIf(process.platform === "linux")("the endpoints of a StatefulSet", {
       2,
       expect.stringMatching(/etcd does not run in pod\/etcd-1.*try: kubectl .* get pods/s),
     ]);
+  });
+
+  it("lead doctor to commands for the pod that is down", async () => {
+    pods.api.stopped.add(1);
+    await cluster.slots[1]!.member?.stop();
+    await until("the others serve", async () => (await ctl("--endpoints=pod/etcd-0", "get", "key")).code === 0);
+
+    const { stdout } = await ctl(...SET, "doctor", "--interval=100ms", "--command-timeout=3s", "-w=json");
+    expect(stdout).toContain('"kubectl --context=staging --namespace=shop logs --tail=50 pod/etcd-1"');
+    expect(stdout).toMatch(/--kube-namespace=shop [^`]*cluster join pod\/etcd-1`/);
+    expect(stdout).not.toMatch(/systemctl|journalctl|SSH/);
   });
 });

@@ -90,6 +90,11 @@ export class Tunnel implements AsyncDisposable {
     this.#bypassed.add(key);
   }
 
+  /** The first words of a kubectl command for these pods. */
+  get kubectlWords(): string[] {
+    return this.#kubectl.wordsOf([]);
+  }
+
   /** Returns `pod/NAME` if the URL leads to one pod. */
   podEndpointAt(url: string): string | undefined {
     const [first, second] = podsAt(parseEndpoint(url, false).host, this.pods);

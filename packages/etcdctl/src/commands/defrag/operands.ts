@@ -2,8 +2,10 @@
 import { badArgs, terminalText } from "@etcd-ts/cli";
 import { parseEndpoint } from "@etcd-ts/client/net";
 import { Cluster, type Member } from "@etcd-ts/client/wire";
+import { namesPods } from "../../connect/pod-endpoints.ts";
 import type { CommandContext } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";
+import { directUrls } from "../../members/member-urls.ts";
 
 /** Returns the words by which an operator may name a member, in lower case. */
 function namesOf({ id, name, clientUrls, peerUrls }: Member): readonly string[] {
@@ -24,7 +26,9 @@ export async function refuseNamedMember(context: CommandContext, args: readonly 
   for (const word of args.flatMap((each) => each.split(","))) {
     const member = members.find((each) => namesOf(each).includes(word.toLowerCase()));
     if (!member) continue;
-    const flag = `--endpoints=${member.clientUrls[0] ?? "URL"}`;
+    const urls = directUrls(member, members);
+    const pod = [...urls, ...member.peerUrls].map(context.endpointFor).find((each) => namesPods([each]));
+    const flag = `--endpoints=${pod ?? urls[0] ?? "URL"}`;
     throw badArgs(terminalText(`unexpected argument "${word}": to defragment that member, use ${flag}`));
   }
 }

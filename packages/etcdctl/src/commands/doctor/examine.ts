@@ -144,6 +144,7 @@ export async function examine(
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs,
     isKubeadm: isKubeadmCertificate(context.flags.string("cert"), tls?.cert),
+    kubectlWords: (await context.tunnel())?.kubectlWords,
     certificates: [...clientCertificate(context, connected, caFile), ...certificates],
     unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked, ...uncheckedLinks({ members, nowMs })],
   };

@@ -29,6 +29,8 @@ export interface Examination {
   readonly restored?: RestoredCluster | undefined;
   /** Whether the members are known to run as kubeadm's static pods. */
   readonly isKubeadm?: boolean;
+  /** If the endpoints name pods: the first words of a kubectl command for them. */
+  readonly kubectlWords?: readonly string[] | undefined;
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
 }

@@ -1,6 +1,7 @@
 // The commands that start a member and show its log. They depend on what runs etcd, which no member tells.
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
+import { shellCommand } from "@etcd-ts/cli";
 import { DISTRIBUTIONS } from "../../contexts/kubernetes-nodes.ts";
 import type { Examination } from "./measurements.ts";
 
@@ -30,7 +31,22 @@ const KUBEADM: ServiceCommands = {
   recentLog: `tail -n 50 ${POD_LOGS}`,
 };
 
-export const serviceCommands = ({ isKubeadm }: Examination): ServiceCommands => (isKubeadm ? KUBEADM : SYSTEMD);
+/** A placeholder, which advice.ts replaces if a finding is about one pod. */
+export const ANY_POD = "pod/NAME";
+
+/** Kubernetes starts a pod again by itself, so its events show what prevents that. */
+const podCommands = (kubectl: string): ServiceCommands => ({
+  start: `${kubectl} describe ${ANY_POD}`,
+  status: `${kubectl} logs --tail=50 ${ANY_POD}`,
+  settings: `${kubectl} get --output=yaml ${ANY_POD}`,
+  wholeLog: `${kubectl} logs ${ANY_POD}`,
+  recentLog: `${kubectl} logs --tail=50 ${ANY_POD}`,
+});
+
+export function serviceCommands({ isKubeadm, kubectlWords }: Examination): ServiceCommands {
+  if (kubectlWords) return podCommands(shellCommand(kubectlWords));
+  return isKubeadm ? KUBEADM : SYSTEMD;
+}
 
 /**
  * Returns whether the client certificate is one that kubeadm makes for an etcd that it runs. The directory alone does
