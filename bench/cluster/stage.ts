@@ -1,7 +1,6 @@
 /** Three hosts with data, an operator's machine, and a client that keeps writing. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import fs from "node:fs";
 import path from "node:path";
 import readline from "node:readline";
 import { startMachines } from "../../test/e2e/harness/machines.ts";
@@ -105,7 +104,6 @@ export class Stage implements Disposable {
     const moments = [startMs, ...this.#writesMs.filter((ms) => ms > startMs && ms < endMs), endMs];
     const outageMs = Math.max(...moments.slice(1).map((ms, i) => ms - moments[i]!));
     await Promise.all(hosts.map(({ sh }) => sh(REMOVE_KEPT)));
-    for (const file of fs.globSync(`${folder}/recovered-*`)) fs.rmSync(file);
     return { seconds: (endMs - startMs) / 1000, questionSeconds, outageSeconds: outageMs / 1000 };
   }
 

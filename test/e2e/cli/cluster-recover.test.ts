@@ -81,8 +81,9 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
       fs.rmSync(hosts.path("m2"), { recursive: true });
 
       const { next } = JSON.parse((await hosts.etcdctl(["cluster", "doctor", "m1", "m3", "-w=json"])).stdout);
-      expect([next.kind, next.commands[1]]).toEqual(["choose", "etcdctl cluster recover --from=m1 m1 m3"]);
-      const { code, stderr } = await hosts.sh(next.commands[1]);
+      const choices = ["m1", "m3"].map((name) => `etcdctl cluster recover --from=${name} m1 m3`);
+      expect([next.kind, next.commands.toSorted()]).toEqual(["choose", choices]);
+      const { code, stderr } = await hosts.sh(choices[0]!);
       expect(code, stderr).toBe(0);
       const served = await hosts.etcdctl(["get", "", "--prefix"], { env: { ETCDCTL_ENDPOINTS: old!.endpoint } });
       expect(served.stdout).toBe("acknowledged\nyes\n");
