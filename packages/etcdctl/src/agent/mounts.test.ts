@@ -40,6 +40,22 @@ it.each<[string, Record<string, string>, object, string[]]>([
     {},
     ["@/data @/data/etcd"],
   ],
+  [
+    "a directory above a disk that is mounted",
+    {
+      "etc/fstab": "/dev/b @/data xfs noauto\n/dev/c @/data/etcd xfs\n",
+      "proc/self/mounts": "/dev/a / ext4\n/dev/c @/data/etcd xfs\n",
+      "data/etcd/member/snap/db": "",
+    },
+    {},
+    [],
+  ],
+  [
+    "a directory below a disk that is mounted",
+    { "etc/fstab": "/dev/c @/data/etcd xfs\n", "proc/self/mounts": "/dev/a / ext4\n/dev/b @/data xfs\n" },
+    {},
+    ["@/data/etcd"],
+  ],
   ["the directory member", { "etc/fstab": "/dev/b @/data/etcd/member xfs\n" }, {}, ["@/data/etcd/member"]],
   ["a separate WAL", { "etc/fstab": "/dev/b @/w\\040l xfs\n", "w l/0.wal": "" }, { walDir: "@/w l" }, ["@/w l @/w l"]],
   ["a link to the disk", { "etc/fstab": "/dev/b @/disk xfs\n" }, { dataDir: "@/link", link: "disk/etcd" }, ["@/disk"]],

@@ -74,8 +74,12 @@ export function missingMountsIn(root: string, { dataDir, walDir }: MountsRequest
     // An entry for another path is not resolved, because it may be on a server that does not answer.
     const isNamed = where !== undefined && [dataDir, walDir].some((dir) => contains(path.resolve(where), dir));
     const mountPoint = isNamed ? resolved(where) : path.resolve(where ?? "/");
-    const place = places.find(({ files }) => contains(mountPoint, files));
-    if (!place || mounted.includes(mountPoint) || missing.has(mountPoint)) continue;
+    // Files on a disk that is mounted at or below this mount point are where they belong.
+    const disks = mounted.filter((each) => contains(mountPoint, each));
+    const place = places.find(
+      ({ files }) => contains(mountPoint, files) && !disks.some((disk) => contains(disk, files)),
+    );
+    if (!place || missing.has(mountPoint)) continue;
     const hidden = contains(mountPoint, place.home) ? place.home : mountPoint;
     const hasFiles = Boolean(unlessMissing(() => fs.readdirSync(place.files))?.length);
     missing.set(mountPoint, { mountPoint, declaredIn, writtenDir: hasFiles ? hidden : undefined });
