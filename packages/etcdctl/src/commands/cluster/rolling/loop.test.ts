@@ -502,3 +502,12 @@ describe("cluster restart", () => {
     expect(host("a").programs.filter((each) => each.startsWith("timeout"))).toEqual([]);
   });
 });
+
+it("cluster restart stops no members together if the majority has returned during the question", async () => {
+  cluster = new FakeCluster("abcde");
+  cluster.kill("c", "d", "e");
+  cluster.host("c").data!.isUnproven = true;
+  cluster.after["question"] = () => cluster.launch(cluster.host("d"));
+  const { exit, err } = await cluster.run("restart a b c d e");
+  expect([exit, err, cluster.events]).toEqual([1, expect.stringContaining("has a leader again"), []]);
+});

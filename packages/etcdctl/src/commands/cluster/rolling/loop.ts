@@ -85,6 +85,9 @@ const hostJson = ({ machine, dependents }: RestartTarget) => ({
   restartedUnits: namesOf(dependents),
 });
 
+const hasLeaderWithKeys = ({ members, leader }: View): boolean =>
+  members.some(({ id, status }) => id === leader && (status?.revision ?? 0) > EMPTY_REVISION);
+
 export class Rolling<Work> {
   readonly #session: Session;
   #inventory: Inventory;
@@ -114,6 +117,9 @@ export class Rolling<Work> {
     await session.confirm(
       `${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Continue?`,
     );
+    // The majority may have returned while the prompt waited.
+    if (this.#preparation.stoppedFirst.length > 0 && hasLeaderWithKeys(await this.#inventory.access.view()))
+      throw new HostError("the cluster has a leader again", sentence("Run `etcdctl cluster doctor` on all its hosts."));
     if (this.#preparation !== NO_PREPARATION) {
       session.stateOnFailure = sentence("Members may be stopped. To resume, run the same command again.");
       await prepare(session, this.#preparation);
@@ -160,10 +166,7 @@ export class Rolling<Work> {
     const view = await this.#firstView();
     const stopped = machines.filter(({ data }) => !data.isRunning);
     if (stopped.length === 0) requireLogin(view);
-    const isLeading = view.members.some(
-      ({ id, status }) => id === view.leader && (status?.revision ?? 0) > EMPTY_REVISION,
-    );
-    const isServing = stopped.length === 0 ? view.leader !== undefined : isLeading;
+    const isServing = stopped.length === 0 ? view.leader !== undefined : hasLeaderWithKeys(view);
     if (
       this.#job.startsStopped &&
       machines.length > 1 &&
