@@ -1,5 +1,6 @@
 // `cluster doctor` on hosts in memory: the causes and the facts that test/e2e/outage-simulation does not model.
 import { beforeEach, expect, it } from "vitest";
+import { type Handlers, VERBS } from "../../testing/hosts/agent.ts";
 import { FakeCluster } from "../../testing/hosts/cluster.ts";
 import { DATA_DIR } from "../../testing/hosts/host.ts";
 import { WORK } from "./common/state-files.ts";
@@ -172,6 +173,21 @@ it.each<[string, () => unknown, string, RegExp?]>([
     "restart: restart --keep-copy b",
   ],
   [
+    "nothing links a serving member to a stopped one",
+    () => [cluster.kill("b"), setData("a", { isUnproven: true })],
+    "restart: restart --keep-copy b",
+  ],
+  [
+    "the kubelet would start an empty member again",
+    () => [each("abc", (name) => host(name).useKubeadm()), cluster.kill("a", "c"), wipe("b")],
+    "restart: restart a b c",
+  ],
+  [
+    "one runs on an empty disk, and the quorum needs another that does not answer",
+    () => [wipe("b"), cluster.launch(host("b")), set("c", { isSilent: true })],
+    "recover: recover a b c",
+  ],
+  [
     "there is no room for the copy of that member",
     () => [cluster.kill("b"), setData("b", { isUnproven: true }), set("b", { freeKb: 100_000 })],
     "make room: restart --keep-copy b",
@@ -220,6 +236,37 @@ it("cluster doctor starts no member beside hosts that it has not examined, and t
   cluster.kill("a");
   each("bc", (name) => setData(name, { revision: 1 }));
   expect((await doctor("a")).step).toBe("reach: doctor a b c");
+});
+
+it("cluster doctor takes no status from a member of another cluster that has the same member IDs", async () => {
+  cluster.kill("a");
+  const history = { ...cluster.history, id: "2" };
+  each("bc", (name) => setData(name, { history }));
+  const { causes } = await doctor("a");
+  expect(causes).toMatch(/member b /);
+  expect(causes).not.toMatch(/serves/);
+});
+
+it("cluster doctor compares the data of serving members only if their raft indexes differ", async () => {
+  const isRead = () => host("a").programs.some((line) => line.includes("__trace"));
+  await doctor();
+  expect(isRead()).toBe(false);
+
+  const view: Handlers["view"] = (place, request) => {
+    const answer = VERBS.view(place, request);
+    Object.assign(answer.members.find(({ id }) => id === "b")?.status ?? {}, { raftIndex: 2 });
+    return answer;
+  };
+  Object.assign(cluster, { verbs: { ...VERBS, view } });
+  await doctor();
+  expect(isRead()).toBe(true);
+});
+
+it("cluster restart starts the log with the later term first, although the others are longer", async () => {
+  cluster.kill("a", "b", "c");
+  each("ab", (name) => setData(name, { revision: 120, hasServed: false }));
+  const { out } = await cluster.run("restart --dry-run a b c");
+  expect(out).toContain("etcd on b starts when the others have elected a leader");
 });
 
 it("cluster doctor prints the stops for members that run without answering", async () => {

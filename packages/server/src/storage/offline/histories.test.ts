@@ -107,6 +107,7 @@ test.each<[string, Directory, Directory]>([
   ["more committed entries", { log: "2a 2b" }, { log: "2a" }],
   ["a longer end that may have been acknowledged", { log: "2a 2b", commit: 10 }, { log: "2a" }],
   ["a later term, although its log is shorter", { log: "2a 3c", commit: 10 }, { log: "2a 2b 2d", commit: 10 }],
+  ["committed entries beyond the end of a log with a later term", LATER, { log: "2a 9b", commit: 10 }],
   ["more entries, although it is a learner", { log: "2a 2b", state: "learner" }, { log: "2a" }],
   ["more entries, although it is damaged", { log: "2a 2b", state: "damaged" }, { log: "2a" }],
   ["the same entries as a damaged one", { log: "2a" }, { log: "2a", state: "damaged" }],
