@@ -30,7 +30,7 @@ export interface Join {
 export interface Recover {
   readonly kind: "recover";
   readonly cluster: FoundCluster;
-  /** What would be possible without the blocks of an interrupted recovery. */
+  /** What would be possible if an interrupted recovery did not keep etcd from starting. */
   readonly start?: Start | undefined;
 }
 
@@ -99,29 +99,31 @@ function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: 
   const learner = old?.isLearner ? undefined : cluster.members.find(({ isLearner }) => isLearner);
   if (learner) {
     const own = hostOf(learner);
-    const isAccused = own?.view?.alarms.some(({ alarm, memberId }) => alarm === "CORRUPT" && memberId === learner.id);
-    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own) && !isAccused;
+    const hasCorruptAlarm = own?.view?.alarms.some(
+      ({ alarm, memberId }) => alarm === "CORRUPT" && memberId === learner.id,
+    );
+    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own) && !hasCorruptAlarm;
     return canPromote
       ? { kind: "join", cluster, host: own, reason: "learner" }
       : (startWithLeader(cluster) ?? removalOf(learner));
   }
 
-  const isTolerated =
+  const acceptsDownVoter =
     serving.length >= quorumOf(others.length + 1) && serving.every(({ version }) => toleratesDownVoters(version));
   const obstacle = down.find(hostOf) ?? down[0];
-  if (obstacle && !isTolerated) return startWithLeader(cluster) ?? removalOf(obstacle);
+  if (obstacle && !acceptsDownVoter) return startWithLeader(cluster) ?? removalOf(obstacle);
   return { kind: "join", cluster, host, reason };
 }
 
 /** Returns the hosts whose hashes differ from that of a quorum that agrees. */
-export function contradictedIn(cluster: FoundCluster): HostState[] {
+export function hostWithMinorityHash(cluster: FoundCluster): HostState[] {
   const { hosts, differentHashes = [] } = cluster;
-  const rivalsOf = (id: string): string[] =>
+  const differingFrom = (id: string): string[] =>
     differentHashes.flatMap((pair) => (pair.includes(id) ? pair.filter((each) => each !== id) : []));
   return hosts.filter(({ machine }) => {
-    const rivals = rivalsOf(idOf(machine));
-    const agreeingWith = (id: string): string[] => rivals.filter((other) => !rivalsOf(id).includes(other));
-    return rivals.some((id) => agreeingWith(id).length >= quorumOf(votersIn(cluster).length));
+    const differing = differingFrom(idOf(machine));
+    const agreeingWith = (id: string): string[] => differing.filter((other) => !differingFrom(id).includes(other));
+    return differing.some((id) => agreeingWith(id).length >= quorumOf(votersIn(cluster).length));
   });
 }
 
@@ -147,8 +149,8 @@ function withLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
   const urgent = lost.find((host) => memberFor(cluster, host)?.isLearner === false) ?? lost[0];
   if (urgent) return joinOf(cluster, outage, urgent, "lost");
 
-  const [contradicted] = contradictedIn(cluster);
-  if (contradicted) return joinOf(cluster, outage, contradicted, "different");
+  const [inMinority] = hostWithMinorityHash(cluster);
+  if (inMinority) return joinOf(cluster, outage, inMinority, "different");
   const down = missing.filter((each) => !isServing(each));
   if (alarms.includes("CORRUPT")) {
     if (down.length > 0) return { kind: "unexamined", reason: "down", members: down };
@@ -177,10 +179,10 @@ export function recoveryOf(cluster: FoundCluster, { hosts, unexamined }: Outage,
 
 /** Returns whether a recovery may have restored a host, whose cluster the old members must not come up beside. */
 export function mayHaveRestored(outage: Outage): boolean {
-  const isUntouchedSource = (host: HostState): boolean =>
+  const isUnrestoredSource = (host: HostState): boolean =>
     host.record?.planned?.role === "source" && host.record.planned.position === positionOf(host, outage);
   return (
-    outage.hosts.some(({ record }) => record?.isBlocked && record.planned) && !outage.hosts.some(isUntouchedSource)
+    outage.hosts.some(({ record }) => record?.isBlocked && record.planned) && !outage.hosts.some(isUnrestoredSource)
   );
 }
 
@@ -217,10 +219,10 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
 
   const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
   const isUnstarted = cluster.members.length === 1 && recorded.some((host) => isVoter(host) && host.record?.isBlocked);
-  const isWhole = votersIn(cluster).every(({ id }) =>
+  const doAllVotersServe = votersIn(cluster).every(({ id }) =>
     cluster.hosts.some((host) => isServing(host) && idOf(host.machine) === id),
   );
-  const canJoin = isWhole && toJoin.length > 0 && ["join", "start", "healthy"].includes(next.kind);
+  const canJoin = doAllVotersServe && toJoin.length > 0 && ["join", "start", "healthy"].includes(next.kind);
   return restore && (isUnstarted || canJoin) ? { kind: "finish recovery", cluster, restore, toJoin } : next;
 }
 
@@ -232,7 +234,7 @@ function isRestoreUnfinished({ plan, clusters }: Outage): boolean {
 }
 
 /** Members that refuse the login do not tell whether they have a leader. That matters only if they could have one. */
-function mayServeBehindLogin(cluster: FoundCluster, { hosts }: Outage): boolean {
+function mayHaveUnseenLeader(cluster: FoundCluster, { hosts }: Outage): boolean {
   const voters = votersIn(cluster);
   const running = hosts.filter((host) => isRunning(host) && voters.some(({ id }) => id === idOf(host.machine)));
   const answering = missingVoters(cluster).filter(({ answers }) => answers);
@@ -245,7 +247,7 @@ export function diagnose(outage: Outage): Diagnosis {
   const unmounted = hosts.filter(({ missingMounts }) => missingMounts.length > 0);
   if (unmounted.length > 0) return { kind: "unmounted", hosts: unmounted };
   if (isRestoreUnfinished(outage)) return { kind: "finish restore" };
-  if (outage.clusters.some((cluster) => mayServeBehindLogin(cluster, outage)))
+  if (outage.clusters.some((cluster) => mayHaveUnseenLeader(cluster, outage)))
     return { kind: "login refused", hosts: hosts.filter(({ view }) => view?.isLoginRefused) };
 
   const source = hosts.find(({ record, copy }) => record?.isBlocked && record.planned?.role === "source" && !copy);

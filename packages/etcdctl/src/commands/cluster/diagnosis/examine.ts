@@ -116,6 +116,7 @@ function splitAtOutdatedLeader(cluster: ComparedCluster, traced: readonly Member
   ];
 }
 
+/** Returns the summary of a data directory that the comparison needs: IDs, and checksums of raft entries and revisions. */
 async function traceOf(machine: Machine, revisions: readonly string[], reads = 1): Promise<string> {
   const { address, host, tools, dataDir, walDir = "", data } = machine;
   const result = await host.run([...tools.etcdutl, TRACE_ARGUMENT, dataDir, walDir, ...revisions]);

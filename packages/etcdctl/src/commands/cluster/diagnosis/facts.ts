@@ -38,7 +38,7 @@ export interface MissingMember {
   readonly status: MemberStatus | undefined;
 }
 
-/** The hosts that have one history. Their IDs do not tell, because members on empty disks get the old ones again. */
+/** The hosts whose raft logs continue each other. Their IDs do not tell, because members on empty disks get the old ones again. */
 export interface FoundCluster extends Pick<ComparedCluster, "id" | "hasKeys" | "members"> {
   readonly hosts: readonly HostState[];
   /** The one with the newest data. */
@@ -85,7 +85,7 @@ export function standsFor({ data, settings }: Machine, { id, name, peerURLs }: M
   );
 }
 
-/** Returns a text that changes with each entry that the host's log gets; undefined if it has no keys. */
+/** Returns the cluster ID with the term and index of the host's last raft entry; undefined if it has no keys. */
 export function positionOf(host: HostState, { clusters }: Outage): string | undefined {
   const cluster = clusters.find(({ hosts, hasKeys }) => hasKeys && hosts.includes(host));
   return cluster && `${cluster.id}/${host.copy?.lastTerm}/${host.copy?.lastIndex}`;

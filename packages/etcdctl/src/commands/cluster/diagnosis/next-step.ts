@@ -6,7 +6,7 @@ import { hostOf } from "../../../members/member-urls.ts";
 import type { HostOptions } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
 import { PLAN } from "../common/state-files.ts";
-import { type Choice, contradictedIn, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
+import { type Choice, hostWithMinorityHash, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
 import {
   type FoundCluster,
   type HostState,
@@ -124,7 +124,7 @@ function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepC
     outage.hosts.some(isRival);
   const explicit = replaces && {
     flags: reason === "learner" ? [] : ["--replace"],
-    endpoints: endpointsOf(cluster, [host, ...contradictedIn(cluster)]),
+    endpoints: endpointsOf(cluster, [host, ...hostWithMinorityHash(cluster)]),
   };
   const command = invocation.with({ command: "join", hosts: [host.machine], ...explicit });
 

@@ -18,7 +18,7 @@ export interface Precautions {
   readonly toStop: readonly HostState[];
   /** The start may overwrite their data, and nothing shows that another member has it. */
   readonly toCopy: readonly HostState[];
-  /** A bare quorum, in which only the longest log can win. Empty if any quorum has that log. */
+  /** Exactly a quorum, started first, so that only the most up-to-date log can win. Empty if any quorum has that log. */
   readonly first: readonly HostState[];
 }
 
@@ -50,11 +50,11 @@ export function canStart(host: HostState, { hosts, members }: FoundCluster): boo
 }
 
 /** Returns the hosts that would vote for a member which lacks writes that they have acknowledged. */
-export function forgetfulVoters(cluster: FoundCluster, outage: Outage): HostState[] {
-  const hasForgotten = (host: HostState): boolean =>
+export function votersWithDataLoss(cluster: FoundCluster, outage: Outage): HostState[] {
+  const hasLostData = (host: HostState): boolean =>
     !cluster.hosts.includes(host) || host.copy?.problem === "outdated" || hasExitedOnLostEntries(host);
   const mayVote = ({ machine }: HostState): boolean => votersIn(cluster).some((voter) => standsFor(machine, voter));
-  return cluster.hasKeys ? outage.hosts.filter((host) => hasForgotten(host) && mayVote(host)) : [];
+  return cluster.hasKeys ? outage.hosts.filter((host) => hasLostData(host) && mayVote(host)) : [];
 }
 
 const compareLogs = ({ copy: a }: HostState, { copy: b }: HostState): number =>
@@ -66,20 +66,20 @@ const startableVoters = (cluster: FoundCluster): HostState[] =>
     .filter((host) => canStart(host, cluster) && votersIn(cluster).some(({ id }) => id === idOf(host.machine)))
     .sort((a, b) => compareLogs(b, a));
 
-const runningElsewhere = (cluster: FoundCluster): number =>
+const unexaminedRunningCount = (cluster: FoundCluster): number =>
   missingVoters(cluster).filter(({ answers }) => answers).length;
 
 export function precautionsFor(cluster: FoundCluster, outage: Outage): Precautions {
   const voters = startableVoters(cluster);
   const [longest] = voters;
-  const needed = quorumOf(votersIn(cluster).length) - runningElsewhere(cluster);
+  const needed = quorumOf(votersIn(cluster).length) - unexaminedRunningCount(cluster);
   // A member stores its commit index late, so the end of the longest log may have been acknowledged.
   const behind = voters.filter((each) => longest && compareLogs(each, longest) < 0);
   const isAtRisk = (host: HostState): boolean =>
     host !== longest && Boolean(host.copy?.isUnproven || longest?.copy?.isUnproven);
   return {
     // A unit that keeps failing starts etcd again by itself.
-    toStop: forgetfulVoters(cluster, outage).filter((host) => isRunning(host) || host.machine.runner.unit.isRunning),
+    toStop: votersWithDataLoss(cluster, outage).filter((host) => isRunning(host) || host.machine.runner.unit.isRunning),
     toCopy: cluster.hosts.filter((host) => canStart(host, cluster) && isAtRisk(host)),
     first: needed > 0 && behind.length >= needed ? voters.slice(0, needed) : [],
   };
@@ -89,15 +89,15 @@ export function precautionsFor(cluster: FoundCluster, outage: Outage): Precautio
 export function startWithoutLeader(cluster: FoundCluster, outage: Outage): Start | undefined {
   const quorum = quorumOf(votersIn(cluster).length);
   const voters = startableVoters(cluster);
-  if (voters.length === 0 || voters.length + runningElsewhere(cluster) < quorum) return undefined;
+  if (voters.length === 0 || voters.length + unexaminedRunningCount(cluster) < quorum) return undefined;
 
   const precautions = precautionsFor(cluster, outage);
   const startable = cluster.hosts.filter((host) => canStart(host, cluster));
   const stopped = startable.filter((host) => !isRunning(host));
-  const silent = voters.filter((host) => isRunning(host) && !host.status);
+  const unresponsive = voters.filter((host) => isRunning(host) && !host.status);
   // Those that run may only be waiting for the others, and the cluster could not do without them afterwards.
   const hosts = stopped.length > 0 && !hasPrecautions(precautions) ? stopped : startable;
-  const mayBeServing = hosts.some(isRunning) && silent.length + runningElsewhere(cluster) >= quorum;
+  const mayBeServing = hosts.some(isRunning) && unresponsive.length + unexaminedRunningCount(cluster) >= quorum;
   return { kind: "start", cluster, hosts, mayBeServing, ...precautions };
 }
 
@@ -108,8 +108,8 @@ export function startWithLeader(cluster: FoundCluster): Start | undefined {
   const hosts = stopped.length > 0 ? stopped : idle;
   if (hosts.length === 0) return undefined;
 
-  // The leader overwrites whatever differs. The links between copies lead to the newest one, which may be stopped.
-  const isLeaderLinked = cluster.hosts.every((host) => !isServing(host) || !host.copy?.isUnproven);
-  const toCopy = hosts.filter(({ copy }) => copy?.isUnproven || !isLeaderLinked);
+  // The leader overwrites whatever differs. `isUnproven` compares each copy with the newest, which may be stopped.
+  const isLeaderProven = cluster.hosts.every((host) => !isServing(host) || !host.copy?.isUnproven);
+  const toCopy = hosts.filter(({ copy }) => copy?.isUnproven || !isLeaderProven);
   return { kind: "start", cluster, hosts, toStop: [], toCopy, first: [], mayBeServing: false };
 }

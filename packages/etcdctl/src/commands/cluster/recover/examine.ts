@@ -113,10 +113,10 @@ function objectionsTo({ cluster, start }: Recover, { clusters }: Outage, { invoc
 
   const { machine, copy, view } = cluster.source;
   // Some releases raise the alarm without naming a member.
-  const isAccused = [...(view?.alarms ?? []), ...(copy?.alarms ?? [])].some(
+  const hasCorruptAlarm = [...(view?.alarms ?? []), ...(copy?.alarms ?? [])].some(
     ({ alarm, memberId }) => alarm === "CORRUPT" && [idOf(machine), "0"].includes(memberId),
   );
-  if (isAccused) {
+  if (hasCorruptAlarm) {
     objections.push({
       kind: "corrupt",
       fact: `a CORRUPT alarm is raised against ${machine.address}, which has the newest data`,

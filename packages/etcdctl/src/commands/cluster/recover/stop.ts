@@ -70,7 +70,7 @@ async function rollBackHost(state: HostState): Promise<RolledBack | undefined> {
   return { host: host.address, isStarted, units: [...left, ...(await inactiveOf(host, held))] };
 }
 
-/** Ends the blocks of this run, and those of an earlier one that is known not to have restored its source. */
+/** Lets etcd start again where this run has prevented that, or an earlier one that is known not to have restored its source. */
 export async function rollBack(session: Session, { outage }: Examined): Promise<void> {
   const mustStayBlocked = ({ record }: HostState): boolean =>
     record?.planned !== undefined && record.isBlocked && mayHaveRestored(outage);

@@ -11,7 +11,7 @@ import { diagnose } from "../diagnosis/diagnose.ts";
 import { examineOutage } from "../diagnosis/examine.ts";
 import { isRunning, machinesOf } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
-import { canStart, forgetfulVoters, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
+import { canStart, votersWithDataLoss, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
 import { readRecord } from "../common/recovery-record.ts";
 
 export interface Preparation {
@@ -41,7 +41,7 @@ export async function prepareWithoutLeader(
     ["split brain", "finish restore", "finish recovery", "restore source"].includes(diagnosis.kind) ||
     (diagnosis.kind !== "start" &&
       cluster !== undefined &&
-      forgetfulVoters(cluster, outage).some((host) => host.copy || isRunning(host)));
+      votersWithDataLoss(cluster, outage).some((host) => host.copy || isRunning(host)));
   if (isUnsafe) {
     const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
     throw new HostError("a start of these members could lose writes", stepReport(next));
@@ -52,7 +52,7 @@ export async function prepareWithoutLeader(
   const precautions = precautionsFor(cluster, outage);
   const { toStop, toCopy, first } = precautions;
   const listed = outage.hosts.filter((host) => !toStop.includes(host));
-  const isFit = (host: (typeof listed)[number]): boolean =>
+  const startsFirst = (host: (typeof listed)[number]): boolean =>
     canStart(host, cluster) && (first.length === 0 || first.includes(host));
   const stopsAll = hasPrecautions(precautions) && !(diagnosis.kind === "start" && diagnosis.mayBeServing);
   if (hasPrecautions(precautions) && !stopsAll) {
@@ -63,7 +63,7 @@ export async function prepareWithoutLeader(
     leftStopped: machinesOf(toStop),
     stoppedFirst: stopsAll ? machinesOf(listed.filter(isRunning)) : [],
     toCopy: machinesOf([...toCopy, ...unreadable]),
-    later: diagnosis.kind === "start" ? machinesOf(listed.filter((host) => !isFit(host))) : [],
+    later: diagnosis.kind === "start" ? machinesOf(listed.filter((host) => !startsFirst(host))) : [],
   };
 }
 
