@@ -413,7 +413,7 @@ it.each<[string, string, () => unknown]>([
 ])("cluster recover lets the operator choose between its restored source and %s", async (_, line, change) => {
   cluster = new FakeCluster("abcde");
   lose(line.endsWith("b") ? "cde" : "bcde");
-  await interruptRecovery(line, /rmdir "\$\{1/);
+  await interruptRecovery(line, /rmdir "\$\(dirname/);
   change();
   expect([(await cluster.run("recover a b --yes")).err, writes()]).toEqual([
     expect.stringContaining("Split brain"),
@@ -423,7 +423,7 @@ it.each<[string, string, () => unknown]>([
 
 it("cluster recover lifts no block while it cannot see the host that an earlier run has restored", async () => {
   cluster.kill("a", "b", "c");
-  await interruptRecovery("recover a b c", /rmdir "\$\{1/);
+  await interruptRecovery("recover a b c", /rmdir "\$\(dirname/);
   lose("a");
   expect((await cluster.run("recover b c", { answer: "n" })).exit).toBe(1);
   expect(each("bc", (name) => host(name).isBlocked("etcd"))).toEqual([true, true]);
