@@ -46,14 +46,17 @@ async function inCluster(machines: readonly Machine[], access: ClusterAccess): P
   const [newest] = voters.toSorted((a, b) => b.revision - a.revision);
   const hasLeader = view?.leader !== undefined;
   const none = { members: [], failures: [], hasLeader, isIncomplete: false };
-  if (!newest) return none;
-
   const failure = "cannot search the running cluster for Patroni";
+  const refused = {
+    ...none,
+    failures: [new HostError(failure, sentence("This user may not read all keys. Add --user root."))],
+  };
+  if (!newest) return view?.isLoginRefused ? refused : none;
+
   const request = { endpoint: newest.endpoint, timeoutMs: hasLeader ? PAGE_TIMEOUT_MS : 0 };
   const found = await orHostError(access.ask("patroniMembers", failure, request));
   if (found instanceof HostError) return { ...none, failures: [found], isIncomplete: hasLeader };
-  if (found) return { ...none, members: found };
-  return { ...none, failures: [new HostError(failure, sentence("This user may not read all keys. Add --user root."))] };
+  return found ? { ...none, members: found } : refused;
 }
 
 /** If the cluster does not answer, only the snapshot counts. @param holder searches its copy of that */

@@ -335,6 +335,12 @@ it.each<[string, () => unknown]>([
   expect([exit, out], err).toEqual([0, expect.stringMatching(/Warning: .* Patroni .*: db \(shop\)/)]);
 });
 
+it("cluster restore warns that it cannot search for Patroni if the members refuse the login", async () => {
+  cluster.needsLogin = true;
+  const { out } = await restore("a b c --dry-run");
+  expect(out).toMatch(/Warning: cannot search the running cluster for Patroni.*Add --user root/s);
+});
+
 it("cluster recover searches the survivor for Patroni before it stops anything, and no snapshot yet", async () => {
   cluster.kill("b", "c");
   for (const name of "bc") host(name).disks.clear();
