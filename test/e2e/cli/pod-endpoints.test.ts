@@ -134,7 +134,10 @@ describe.runIf(process.platform === "linux")("the endpoints of a StatefulSet", {
 
     const { stdout } = await ctl(...SET, "doctor", "--interval=100ms", "--command-timeout=3s", "-w=json");
     expect(stdout).toContain('"kubectl --context=staging --namespace=shop logs --tail=50 pod/etcd-1"');
-    expect(stdout).toMatch(/--kube-namespace=shop [^`]*cluster join pod\/etcd-1`/);
     expect(stdout).not.toMatch(/systemctl|journalctl|SSH/);
+
+    const [, join = ""] = /`etcdctl ([^`]*cluster join pod\/etcd-1)`/.exec(stdout) ?? [];
+    const planned = await ctl(...join.split(" "), "--dry-run");
+    expect(planned.code, planned.stdout + planned.stderr).toBe(0);
   });
 });
