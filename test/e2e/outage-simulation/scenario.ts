@@ -13,7 +13,7 @@ const STEPS_MAX = 6;
 const ACCIDENTS = { ...HARMLESS, ...LOSSES, ...OTHERS };
 /** The ways in which a step says that it may drop writes of an examined host. */
 const ANNOUNCED =
-  /Nothing shows that|give up the writes|Writes that only .* may have|may lack keys|may overwrite writes/;
+  /may have writes that the (?:other members|cluster) lack|give up the writes|Writes that only .* may have|may lack keys|may overwrite writes/;
 
 /** Any file can stand for the backup, because the hosts look up its content. */
 const BACKUP = `${import.meta.dirname}/testdata/backup.txt`;

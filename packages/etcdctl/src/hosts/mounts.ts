@@ -21,7 +21,9 @@ export function missingMountReport(
   const mount = declaredIn.endsWith(".mount")
     ? ["systemctl", "start", path.posix.basename(declaredIn)]
     : ["mount", mountPoint];
-  const ifGone = sentence("If that disk is gone for good, remove its entry instead.", { lead: "  " });
+  const ifGone = sentence(`If that disk is gone for good, remove its entry from ${declaredIn} instead.`, {
+    lead: "  ",
+  });
   if (writtenDir === undefined)
     return { text: `${fact} It may have etcd's data. Mount it, as root there:`, details: [commandLine(mount), ifGone] };
   if (mayServeCurrentData) {
@@ -31,12 +33,14 @@ export function missingMountReport(
     return { text, details: undefined };
   }
 
+  // If the disk cannot be mounted, the files must stay where they are.
+  const trial = `${shellCommand(mount)} && ${shellCommand(["umount", mountPoint])}`;
   const aside = `${mountPoint}.before-mount`;
   const move = `${shellCommand(["mkdir", "-m", "700", aside])} && ${shellCommand(["mv", writtenDir])}/* ${shellCommand([aside])}`;
   return {
     text: `${fact} etcd has written to ${writtenDir} meanwhile. Stop etcd, move those files aside, and mount the disk, as root there:`,
     details: [
-      commandLine(`${runner.stopCommand} && ${move} && ${shellCommand(mount)}`),
+      commandLine(`${runner.stopCommand} && ${trial} && ${move} && ${shellCommand(mount)}`),
       sentence(
         `Never copy them onto the disk. \`${shellCommand(["etcdutl", "inspect", dataDir, aside])}\` compares both.`,
         { lead: "  " },

@@ -159,7 +159,7 @@ it.each<[string, () => unknown, string, RegExp?]>([
     "etcd has written below a mount point",
     () => [wipe("b"), cluster.launch(host("b")), unmount("b", DATA_DIR)],
     "fix: doctor a b c",
-    /systemctl stop etcd && mkdir .* && mv \/var\/lib\/etcd\/\* \/var\/lib\/etcd.before-mount && mount /,
+    /systemctl stop etcd && mount \S+ && umount \S+ && mkdir .* && mv \/var\/lib\/etcd\/\* \/var\/lib\/etcd.before-mount && mount /,
   ],
   [
     "a member serves the cluster's data below a mount point",
@@ -326,3 +326,8 @@ it.each(["restart a b c", "recover a b c", "join b", `restore ${import.meta.file
     expect([exit, err, cluster.events]).toEqual([1, expect.stringContaining("is not mounted on b"), []]);
   },
 );
+
+it("cluster defrag goes on beside a stale mount entry, because it changes only the files in use", async () => {
+  unmount("b", DATA_DIR);
+  expect((await cluster.run("defrag a b c --pause=0s")).exit).toBe(0);
+});

@@ -29,6 +29,8 @@ export interface ConnectHooks {
   requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
   /** The cluster is not expected to answer, so no time is spent on finding a route to it. */
   readonly isDown?: boolean;
+  /** The command only rewrites the files that etcd is using, wherever they are. */
+  readonly ignoresMounts?: boolean;
 }
 
 export async function connectHosts(
@@ -47,7 +49,7 @@ export async function connectHosts(
   });
   const machines = steps.requireHosts?.(examined, unreached) ?? examined;
   for (const machine of machines) requireUnit(machine);
-  await requireMounted(machines);
+  await requireMounted(machines.filter(({ data }) => !(steps.ignoresMounts && data.isRunning)));
 
   const access = await ClusterAccess.open(session, machines);
   if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await access.chooseRoute();

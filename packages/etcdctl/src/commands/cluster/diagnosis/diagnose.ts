@@ -214,7 +214,9 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
   const recorded = outage.hosts.filter((host) => restoreOf(host, cluster) && host.record?.planned?.role !== "learner");
   // A learner that an interrupted join has left must be promoted before another can be added.
   const isAdded = (host: HostState): number => Number(memberFor(cluster, host) !== undefined);
-  const toJoin = recorded.filter((host) => !isVoter(host)).sort((a, b) => isAdded(b) - isAdded(a));
+  // A repeated run may list further hosts. If they had keys, this would be a split brain.
+  const further = outage.hosts.filter(({ record, readError }) => !record && !readError);
+  const toJoin = [...recorded, ...further].filter((host) => !isVoter(host)).sort((a, b) => isAdded(b) - isAdded(a));
   const [restore] = recorded.flatMap((host) => restoreOf(host, cluster) ?? []);
 
   const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
@@ -226,11 +228,11 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
   return restore && (isUnstarted || canJoin) ? { kind: "finish recovery", cluster, restore, toJoin } : next;
 }
 
-function isRestoreUnfinished({ plan, clusters }: Outage): boolean {
+function isRestoreUnfinished({ plan, clusters, hosts }: Outage): boolean {
   if (!plan) return false;
   const restored = clusters.find(({ id }) => id === clusterIdOf(plan.plan))?.hosts ?? [];
   const started = restored.filter((host) => isRunning(host) || (host.copy?.lastTerm ?? 0) > 1);
-  return started.length < plan.plan.anyMachine.members.length;
+  return started.length < Math.min(hosts.length, plan.plan.anyMachine.members.length);
 }
 
 /** Members that refuse the login do not tell whether they have a leader. That matters only if they could have one. */
@@ -251,6 +253,7 @@ export function diagnose(outage: Outage): Diagnosis {
     return { kind: "login refused", hosts: hosts.filter(({ view }) => view?.isLoginRefused) };
 
   const source = hosts.find(({ record, copy }) => record?.isBlocked && record.planned?.role === "source" && !copy);
+  if (source?.readError) return { kind: "unreadable", hosts: [source] };
   if (source?.record?.planned) return { kind: "restore source", host: source, restore: source.record.planned.restore };
 
   const recovered = outage.clusters.find((cluster) => hosts.some((host) => restoreOf(host, cluster)));

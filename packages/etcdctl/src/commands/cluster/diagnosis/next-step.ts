@@ -83,7 +83,7 @@ function startStep(start: Start, { invocation, outage }: StepContext): Step {
     toStop.length > 0 &&
       `The command first stops etcd on ${addressesOf(toStop)}, which has lost its data, and could elect a member that lacks writes.`,
     toCopy.length > 0 &&
-      `Nothing shows that the other members have all writes of ${addressesOf(toCopy)}, and a start may overwrite those, so the command first copies that data.`,
+      `${addressesOf(toCopy)} may have writes that the other members lack, and a start may overwrite those, so the command first copies that data.`,
     !isCompared && "Its data was not compared with that of the running members, whose hosts were not examined.",
     toCopy.length === 0 && isCompared && "A start loses nothing.",
     `If etcd exits again, and you cannot fix its error, ${cure}.`,
@@ -130,7 +130,7 @@ function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepC
 
   const isUnproven =
     host.readError || (cluster.hosts.includes(host) && cluster.hosts.some(({ copy }) => copy?.isUnproven));
-  const doubt = isUnproven ? "Nothing shows that the cluster has all writes of that host. " : "";
+  const doubt = isUnproven ? "That host may have writes that the cluster lacks. " : "";
   const kept = "Its old data is kept on that host, but not merged";
   const texts: Readonly<Record<Join["reason"], string>> = {
     lost: `Replace the member on ${address}, with a copy of the cluster's data. ${doubt}${kept}:`,
@@ -170,7 +170,7 @@ function recoverStep({ cluster }: Recover, { invocation, outage }: StepContext):
   const cause =
     cluster.members.length === 1
       ? "The only member cannot start on its data"
-      : "The members that can start are no quorum";
+      : "Too few members have intact data for a quorum";
   return step("recover", `${cause}, so ${recover}`, command);
 }
 

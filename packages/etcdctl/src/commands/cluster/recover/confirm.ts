@@ -83,7 +83,7 @@ function lossesReport({ outage }: Examined, cluster: FoundCluster): Report {
     rivals.length + unproven.length > 0 &&
       `Writes that only ${addressesOf([...rivals, ...unproven])} may have. They stay in the old data there.`,
     `Keys with leases of up to ${SHORT_LEASE_SECONDS_MAX} s, such as leader keys and locks.`,
-    "The history, so clients that watch must read all keys again.",
+    "Old revisions, so clients that watch must read all keys again.",
     alarms.size > 0 && `The alarm ${[...alarms].join(" and ")}.`,
   ];
   return [
@@ -121,7 +121,9 @@ export async function describeRecovery(
     `Stop ${machines.map(({ runner, address }) => `${runner.title} on ${address}`).join(", ")}.`,
     `Compare the data on ${addressesOf(cluster.hosts)}, and restore the newest, which is now on ${address}, as a cluster of one.`,
     ...(voters.length > 1
-      ? [`Join ${addressesOf(voters.slice(1))} to it. Until the first has joined, only one disk has the new writes.`]
+      ? [
+          `Join ${addressesOf(voters.slice(1))} to it. Until a second member has joined, only one disk has the new writes.`,
+        ]
       : []),
   ];
   session.say(

@@ -444,3 +444,22 @@ it("cluster recover prints the result of a recovery that was interrupted after t
   expect((await recover("recover a --yes")).out).toMatch(/revision 100.*Left out: b, c/s);
   expectRecovered("a", "revision 100 of a");
 });
+
+it("cluster recover joins further empty hosts that a repeated run lists", async () => {
+  lose("bc");
+  await interruptRecovery("recover a", /rmdir "\$\(dirname/);
+  wipe("bc");
+  set("bc", { login: "works" });
+  await recover("recover a b c --yes");
+  expectRecovered("abc", "revision 100 of a");
+});
+
+it("cluster recover does not restore its source again if it cannot read what that has", async () => {
+  wipe("bc");
+  await interruptRecovery("recover a b c", /rmdir "\$\(dirname/);
+  set("a", { failing: /__trace/ });
+  expect([(await cluster.run("recover a b c --yes")).err, writes()]).toEqual([
+    expect.stringContaining("cannot be read"),
+    ["write a"],
+  ]);
+});

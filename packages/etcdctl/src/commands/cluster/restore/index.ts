@@ -28,7 +28,7 @@ import {
   removeCopy,
 } from "../common/state-files.ts";
 import { blockStart, unblockStart } from "../../../hosts/start-block.ts";
-import { removeRecord } from "../common/recovery-record.ts";
+import { readRecord, recordFileOf, removeRecord } from "../common/recovery-record.ts";
 import { checksJson, dataJson } from "./json.ts";
 
 const UNCHANGED = "No member was stopped or restored.";
@@ -196,8 +196,10 @@ class ClusterRestore {
     // If an earlier run has restored a member, even from another snapshot, the old ones must not start beside it.
     if (old.length === targets.length && !replacesPlan) {
       await onAll(this.#machines, async (machine) => {
-        await removeState(machine.host.uninterrupted);
-        await unblockStart({ ...machine, host: machine.host.uninterrupted });
+        const each = { ...machine, host: machine.host.uninterrupted };
+        await removeState(each.host);
+        if ((await readRecord(each))?.isBlocked) await blockStart(each, "recover", recordFileOf(each));
+        else await unblockStart(each);
       });
       this.#hasBegun = false;
       const starts = clients.hosts.map(({ machine: { address, runner }, restarted, held }) => ({

@@ -61,7 +61,9 @@ export async function prepareWithoutLeader(
   }
   return {
     leftStopped: machinesOf(toStop),
-    stoppedFirst: stopsAll ? machinesOf(listed.filter(isRunning)) : [],
+    stoppedFirst: stopsAll
+      ? machinesOf(listed.filter((host) => isRunning(host) || host.machine.runner.unit.isRunning))
+      : [],
     toCopy: machinesOf([...toCopy, ...unreadable]),
     later: diagnosis.kind === "start" ? machinesOf(listed.filter((host) => !startsFirst(host))) : [],
   };

@@ -59,6 +59,6 @@ function defragJob(session: Session, { machines, access }: Inventory): Job<Defra
 
 export async function defragmentCluster(session: Session, options: RollingOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
-  const inventory = await connectHosts(session, options);
+  const inventory = await connectHosts(session, options, { ignoresMounts: true });
   return new Rolling(session, inventory, defragJob(session, inventory), options).run();
 }
