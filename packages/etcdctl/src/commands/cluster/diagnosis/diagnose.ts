@@ -91,9 +91,10 @@ function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: 
   const down = others.filter((member) => !statusOf(member));
   const stopsQuorum = old !== undefined && !old.isLearner && serving.length < quorumOf(others.length + 1);
   if (stopsQuorum || serving.length < quorumOf(others.length)) {
-    // A restart of a member that runs would cost the quorum too.
+    // A restart of a member that runs would cost the quorum too. Members start one at a time, and each needs a quorum.
+    const isOneShort = serving.length + 1 >= quorumOf(votersIn(cluster).length);
     const start = startWithLeader(cluster);
-    return start && !start.hosts.some(isRunning) ? start : recoveryOf(cluster, outage);
+    return start && isOneShort && !start.hosts.some(isRunning) ? start : recoveryOf(cluster, outage);
   }
 
   const learner = old?.isLearner ? undefined : cluster.members.find(({ isLearner }) => isLearner);
