@@ -57,6 +57,7 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
       const [a, b, old] = cluster.slots;
       const client = await cluster.client;
       const wals = () => fs.readdirSync(`${old!.dataDir}/member/wal`).filter((name) => name.endsWith(".wal"));
+      await client.put("early", "1");
       const backup = hosts.path("backup.db");
       expect(
         (await hosts.etcdctl(["snapshot", "save", backup], { env: { ETCDCTL_ENDPOINTS: a!.endpoint } })).code,
@@ -77,7 +78,8 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
       await Promise.all([a!, b!].map((slot) => cluster.restart(slot)));
       const env = { ETCDCTL_ENDPOINTS: a!.endpoint };
       expect((await hosts.etcdctl(["put", "acknowledged", "yes"], { env })).code).toBe(0);
-      for (const slot of [a!, b!]) await cluster.kill(slot);
+      // A stop writes the row to the database, where it differs from the old member's.
+      for (const slot of [b!, a!]) await slot.member!.stop();
       fs.rmSync(hosts.path("m2"), { recursive: true });
 
       const { next } = JSON.parse((await hosts.etcdctl(["cluster", "doctor", "m1", "m3", "-w=json"])).stdout);
@@ -86,7 +88,7 @@ describe.runIf(process.platform === "linux")("cluster recover", () => {
       const { code, stderr } = await hosts.sh(choices[0]!);
       expect(code, stderr).toBe(0);
       const served = await hosts.etcdctl(["get", "", "--prefix"], { env: { ETCDCTL_ENDPOINTS: old!.endpoint } });
-      expect(served.stdout).toBe("acknowledged\nyes\n");
+      expect(served.stdout).toBe("acknowledged\nyes\nearly\n1\n");
     },
   );
 });
