@@ -39,6 +39,8 @@ export class FakeCluster implements Network {
   needsLogin = false;
   readonly verbs: Handlers = VERBS;
   nowMs = 0;
+  /** No member leads before this time. */
+  electionEndMs = 0;
   #interruption = new AbortController();
 
   /** @param names one letter for each member, which is also its host and its ID. The last one leads. */
@@ -166,6 +168,7 @@ export class FakeCluster implements Network {
 
   /** Returns the host of a voter that reaches a majority. It stays the same for as long as it does. */
   leaderOf(history: History): FakeHost | undefined {
+    if (this.nowMs < this.electionEndMs) return undefined;
     const voterIds = history.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
     const voters = this.running(history).filter(({ data }) => voterIds.includes(data?.memberId ?? ""));
     const able = voters.filter(

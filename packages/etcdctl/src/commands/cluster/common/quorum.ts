@@ -4,11 +4,17 @@ import type { MemberView, View } from "../../../agent/view.ts";
 
 /** With fewer, stopping one costs the quorum. */
 export const VOTERS_MIN = 3;
+/** Time for an election, and for a member that has started to connect and to answer. */
+export const SETTLE_WAIT_MS = 30_000;
 
 export const titleOf = ({ id, name }: Pick<MemberView, "id" | "name">): string => name || id;
 export const votersOf = ({ members }: Pick<View, "members">): MemberView[] =>
   members.filter(({ isLearner }) => !isLearner);
 export const serves = ({ status }: MemberView): boolean => status?.leader !== undefined;
+
+/** A majority of the voters answers, and none of them leads. */
+export const mayBeElecting = (view: View): boolean =>
+  view.leader === undefined && votersOf(view).filter(({ status }) => status).length >= quorumOf(votersOf(view).length);
 
 /** Returns undefined if the metrics of neither member show its connections. */
 function areLinked(a: MemberView, b: MemberView): boolean | undefined {

@@ -19,7 +19,7 @@ import {
 } from "./plan.ts";
 import type { Examined, JoinTarget, StepTexts } from "./target.ts";
 import { awaitServing, awaitWhileRunning, type Watched } from "../common/stop-start.ts";
-import { serves, titleOf } from "../common/quorum.ts";
+import { mayBeElecting, SETTLE_WAIT_MS, serves, titleOf } from "../common/quorum.ts";
 
 const UNCHANGED = sentence("Nothing was changed.");
 /** A snapshot is of no use if the leader or the members change while it is taken. */
@@ -38,6 +38,10 @@ const decide = ({ view, candidate, ...choices }: Examined): Decision => ({
   plan: planJoin(view, candidate, choices),
   trusted: choices.trusted,
 });
+
+/** The member that is to be replaced may have led until a moment ago. */
+const afterElection = (session: Session, examine: () => Promise<Examined>): Promise<Examined> =>
+  session.wait(examine, ({ view }) => mayBeElecting(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
 
 interface Joined {
   readonly id: string;
@@ -203,7 +207,7 @@ class Join {
 
 /** Joins a host as a step of a recovery, which has asked already. Returns the directory with its old data. */
 export async function joinRecovered(session: Session, target: JoinTarget): Promise<string | undefined> {
-  const decision = decide(await target.examine());
+  const decision = decide(await afterElection(session, () => target.examine()));
   if (decision.plan.step === "nothing") return void (await target.finish?.());
 
   const join = new Join(session, target, decision);
@@ -215,7 +219,7 @@ export async function joinRecovered(session: Session, target: JoinTarget): Promi
 export async function joinCluster(session: Session, open: () => Promise<JoinTarget>): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const target = await open();
-  const examined = await target.examine();
+  const examined = await afterElection(session, () => target.examine());
   const listed = decide(examined);
   const first =
     listed.plan.step === "nothing" && target.examineVote ? decide(await target.examineVote(examined)) : listed;

@@ -22,6 +22,16 @@ it("cluster join replaces a member, keeps its data, leaves no copy, and then cha
   expect([[...host.disks.values()].includes(old!), host.files.size, voters()]).toEqual([true, 0, ["b", "c", "a"]]);
 });
 
+it("cluster join waits for the election that follows the stop of a leader", async () => {
+  cluster.electionEndMs = 10_000;
+  expect([(await cluster.run("join a")).exit, cluster.events]).toEqual([0, JOINED]);
+});
+
+it("cluster join refuses at once if too few voters answer for an election", async () => {
+  cluster.kill("b");
+  expect([(await cluster.run("join a")).exit, cluster.nowMs]).toEqual([1, 0]);
+});
+
 it("cluster join opens no more than four sessions at once, because a hardened sshd allows few", async () => {
   expect((await cluster.run("join a")).exit).toBe(0);
   expect(host.sessions.max).toBeLessThanOrEqual(4);

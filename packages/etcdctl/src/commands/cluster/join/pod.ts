@@ -28,10 +28,8 @@ import { minorOf } from "../../../members/members.ts";
 import { forgetsLearners } from "../../member/learner-update.ts";
 import { type Candidate, sourcesOf } from "./plan.ts";
 import type { Examined, JoinTarget, NewMember, StepTexts } from "./target.ts";
-import { isConnected, titleOf, votersOf } from "../common/quorum.ts";
+import { isConnected, SETTLE_WAIT_MS, titleOf, votersOf } from "../common/quorum.ts";
 
-/** For an election, or for a member that starts to answer. */
-const SETTLING_WAIT_MS = 30_000;
 const SEE_RESTORE = "follow docs/operating/containers.md of etcd-ts to inspect the volumes, and to restore.";
 /** Bitnami's images of later releases never run `member update`. */
 const WITH_MEMBER_UPDATE = /^3\.(?:4\.|5\.(?:\d|1[0-7])\b)/;
@@ -179,7 +177,7 @@ export class PodTarget implements JoinTarget {
     return this.#session.wait(
       () => this.#examineOnce({ withMetrics: true }),
       ({ view }) => isStarting(view) && `etcd in ${this.#address} to answer: it is connected to its peers`,
-      { timeoutMs: SETTLING_WAIT_MS },
+      { timeoutMs: SETTLE_WAIT_MS },
     );
   }
 
@@ -302,7 +300,7 @@ export class PodTarget implements JoinTarget {
     const examined = await this.#session.wait(
       () => this.#examineOnce(),
       ({ view }) => view.leader === undefined && "a leader",
-      { timeoutMs: SETTLING_WAIT_MS },
+      { timeoutMs: SETTLE_WAIT_MS },
     );
     await this.#hold.requireHeld();
     return examined;

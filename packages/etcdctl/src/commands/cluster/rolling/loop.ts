@@ -23,7 +23,7 @@ import type { Inventory, HostOptions } from "../common/connect.ts";
 import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks.ts";
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf, memberOf, requireLogin } from "../common/members.ts";
-import { haveUnknownLinks, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
+import { haveUnknownLinks, SETTLE_WAIT_MS, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
 import {
   NO_PREPARATION,
   preparationReport,
@@ -32,9 +32,6 @@ import {
   requireRoomForCopies,
   requireUnblocked,
 } from "./before-start.ts";
-
-/** Time for the last member's peer connections, and for an election. */
-const SETTLE_WAIT_MS = 30_000;
 
 export const UNCHANGED = sentence("No member was stopped.");
 
