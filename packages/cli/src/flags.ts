@@ -31,6 +31,11 @@ export class Flags<Known extends Flag = AnyFlag> {
     return this.#find(name).owner.getOptionValueSource(name) === "cli";
   }
 
+  /** Returns whether an argument was meant as the value of a boolean flag, as in `--prev-kv true`. */
+  isStrayBoolean(position: number): boolean {
+    return this.#command.isStrayBoolean(position);
+  }
+
   bool(name: NameOf<Known, "bool">): boolean {
     return this.#value(name) as boolean;
   }

@@ -129,6 +129,7 @@ test("role grant-permission and revoke-permission parse ranges the same way", as
   expect(await granted("")).toEqual([2, "\0", ""]);
   expect(await granted("", "z")).toEqual([2, "\0", "z"]);
   expect(await granted("", "--prefix")).toEqual([2, "\0", "\0"]);
+  expect(await granted("", "--prefix", "true")).toEqual([2, "\0", "\0"]);
   expect((await permission("grant-permission", "r", "read", "k")).out).toBe("Role r updated\n");
   expect((await permission("revoke-permission", "r", "k")).out).toBe("Permission of key k is revoked from role r\n");
   const { out } = await permission("revoke-permission", "r", "p/", "--prefix");

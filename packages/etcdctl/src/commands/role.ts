@@ -119,8 +119,9 @@ function permissionRange(flags: Flags, args: readonly string[]): { key: string; 
   const [key = "", end] = args;
   const prefix = flags.bool("prefix");
   const fromKey = flags.bool("from-key");
-  // `"" "" --prefix` is a known spelling of all keys.
-  if (end !== undefined && (key !== "" || end !== "")) {
+  // `"" "" --prefix` and `"" --prefix true` are known spellings of all keys.
+  const isIgnored = key === "" && (end === "" || (end === "true" && (prefix || fromKey)));
+  if (end !== undefined && !isIgnored) {
     if (prefix || fromKey) throw badArgs(`unexpected endkey argument with --${prefix ? "prefix" : "from-key"} flag`);
     return { key: key || "\0", rangeEnd: end };
   }

@@ -64,3 +64,18 @@ test("put refuses a third argument, also in a transaction, and the quotes that i
   const value = new TextEncoder().encode("two words");
   expect(calls[0]?.request).toMatchObject({ success: [{ request: { value: { value: Buffer.from(value) } } }] });
 });
+
+test.each([
+  ["k v --prev-kv true", "v"],
+  ["k v --insecure-skip-tls-verify false --prev-kv true", "v"],
+  ["k v ", "v"],
+  ["k --prev-kv true", "true"],
+  ["k is true", undefined],
+  ["k is true --prev-kv", undefined],
+  ["k is --prev-kv=true true", undefined],
+  ["--prev-kv true k v", undefined],
+])("put %j stores the value %j", async (words, value) => {
+  const { exit, calls } = await etcdctl(["put", ...words.split(" ")], { answers });
+  const stored = calls.map(({ request }) => Buffer.from(request["value"] as Uint8Array).toString());
+  expect([exit, stored]).toEqual(value === undefined ? [128, []] : [0, [value]]);
+});
