@@ -31,6 +31,12 @@ export async function blockStart(machine: Machine, command: "restore" | "recover
   return result.code !== 0 && [warning(text), errorsOf(result)];
 }
 
+/** Returns whether the drop-in keeps the unit from starting because of this file. */
+export async function isBlockedBy(machine: Machine, stateFile: string): Promise<boolean> {
+  const { stdout } = await machine.host.run(["cat", dropInOf(machine)]);
+  return stdout.includes(`=!${stateFile}\n`) && machine.host.succeeds(["test", "-e", stateFile]);
+}
+
 export async function unblockStart(machine: Machine): Promise<void> {
   await machine.host.must(shell(UNBLOCK, dropInOf(machine)), `cannot remove ${dropInOf(machine)}`);
 }

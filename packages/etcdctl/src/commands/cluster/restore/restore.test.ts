@@ -207,6 +207,16 @@ it("cluster restore keeps etcd from starting between its stop and its start, als
   expect([(await restore()).exit, all().flatMap(({ files }) => [...files.keys()])]).toEqual([0, []]);
 });
 
+it("cluster restart of one host names the restore that blocks it, until the plan is deleted", async () => {
+  await restoreAllButC();
+  const err = expect.stringContaining("an unfinished `cluster restore` keeps etcd from starting on a");
+  expect([await cluster.run("restart a"), cluster.events]).toMatchObject([{ exit: 1, err }, []]);
+
+  for (const each of all()) each.files.delete(PLAN);
+  cluster.launch(host("b"));
+  expect([(await cluster.run("restart a")).exit, cluster.events]).toEqual([0, ["start etcd on a"]]);
+});
+
 it("cluster restore warns, and goes on, if it cannot write the drop-in for that", async () => {
   host("b").failing = /AssertPathExists/;
   expect(await restore()).toMatchObject({ exit: 0, out: expect.stringContaining("so do not reboot that host") });

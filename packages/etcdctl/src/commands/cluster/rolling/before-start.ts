@@ -3,9 +3,11 @@ import { humanBytes, type Report, sentence } from "@etcd-ts/cli";
 import { freeBytesOn } from "../../../hosts/free-space.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
+import { isBlockedBy } from "../../../hosts/start-block.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import type { HostOptions, Inventory } from "../common/connect.ts";
 import { bytesToCopy, copyMember } from "../common/data-copy.ts";
+import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { diagnose } from "../diagnosis/diagnose.ts";
 import { examineOutage } from "../diagnosis/examine.ts";
@@ -69,13 +71,17 @@ export async function prepareWithoutLeader(
   };
 }
 
-/** @throws HostError if an unfinished recovery keeps one of them from starting */
+/** @throws HostError if an unfinished recovery or restore keeps one of them from starting */
 export async function requireUnblocked(machines: readonly Machine[]): Promise<void> {
-  const records = await onAll(machines, readRecord);
-  const blocked = machines.filter((_, i) => records[i]?.isBlocked);
-  if (blocked.length === 0) return;
+  const blockers = await onAll(machines, async (machine) => {
+    if ((await readRecord(machine))?.isBlocked) return "recover";
+    return (await isBlockedBy(machine, PLAN)) ? "restore" : undefined;
+  });
+  const command = blockers.find(Boolean);
+  if (!command) return;
+  const blocked = machines.filter((_, i) => blockers[i] === command);
   throw new HostError(
-    `an unfinished \`cluster recover\` keeps etcd from starting on ${addresses(blocked)}`,
+    `an unfinished \`cluster ${command}\` keeps etcd from starting on ${addresses(blocked)}`,
     sentence("`etcdctl cluster doctor` on all hosts prints the command that finishes it."),
   );
 }
