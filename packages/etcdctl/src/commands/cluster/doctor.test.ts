@@ -309,12 +309,21 @@ it("cluster doctor without hosts takes those of the peer URLs, and logs in nowhe
   expect([exit, err, host("a").programs]).toEqual([1, expect.stringContaining("  etcdctl cluster doctor a b c\n"), []]);
 });
 
-it.each([
-  ["recovery.json", '{"units":[]}', /0\.16\.0 has left a recovery unfinished on b\nFinish it with/],
-  ["recovery-var-lib-etcd.json", '{"isBl', /b:\S+ is not the record of a recovery/],
-])("cluster doctor does not take a %s that it cannot use for none", async (name, text, error) => {
-  host("b").files.set(`${WORK}/${name}`, text);
-  expect(await cluster.run("doctor a b c")).toMatchObject({ exit: 1, err: expect.stringMatching(error) });
+it("cluster doctor does not take a record that it cannot read for none", async () => {
+  host("b").files.set(`${WORK}/recovery-var-lib-etcd.json`, '{"isBl');
+  const err = expect.stringMatching(/b:\S+ is not the record of a recovery/);
+  expect(await cluster.run("doctor a b c")).toMatchObject({ exit: 1, err });
+});
+
+it("cluster doctor diagnoses beside a record of 0.16.0, which stops a restart and a recovery", async () => {
+  host("b").files.set(`${WORK}/recovery.json`, '{"units":[]}');
+  const warnings = [expect.stringMatching(/^on b, release 0\.16\.0 has left a recovery unfinished\. Finish it/)];
+  expect(await doctor("a b c")).toMatchObject({ warnings, next: { kind: "none" } });
+
+  cluster.kill("a", "b", "c");
+  const err = expect.stringMatching(/0\.16\.0 has left a recovery unfinished on b\nFinish it with/);
+  for (const line of ["restart a b c", "recover a b c"])
+    expect(await cluster.run(line)).toMatchObject({ exit: 1, err });
 });
 
 it.each(["restart a b c", "recover a b c", "join b", `restore ${import.meta.filename} a b c`])(

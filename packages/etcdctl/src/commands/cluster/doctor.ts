@@ -11,6 +11,7 @@ import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
 import type { HostOptions } from "./common/connect.ts";
 import { bytesToCopy } from "./common/data-copy.ts";
+import { OLD_RECORD, OLD_RECORD_ADVICE } from "./common/recovery-record.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
 import { examineOutage } from "./diagnosis/examine.ts";
@@ -65,6 +66,8 @@ async function warningsOn(host: HostState): Promise<string[]> {
   return [
     ...warningsAbout(machine),
     ...("unit" in source ? ofUnit : []),
+    (await machine.host.succeeds(["test", "-e", OLD_RECORD])) &&
+      `release 0.16.0 has left a recovery unfinished. ${OLD_RECORD_ADVICE}`,
     isClockOff && `the clock says ${timeText(hostMs)}, but this machine's says ${timeText(beforeMs)}.`,
   ].filter((text) => typeof text === "string");
 }
@@ -116,7 +119,9 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
   );
 
   const access = await ClusterAccess.open(session, machines);
-  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
+  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed], {
+    skipsOldRecord: true,
+  });
   const diagnosis = diagnose(outage);
   if (["alarm", "remove", "new address"].includes(diagnosis.kind)) await access.chooseRoute();
 

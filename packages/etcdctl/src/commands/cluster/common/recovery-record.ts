@@ -46,15 +46,13 @@ export const recordFileOf = ({ dataDir }: Pick<Machine, "dataDir">): string =>
 const READ_ALL =
   'for file in "$1"/recovery*.json; do [ ! -e "$file" ] || { echo "$file"; tr -d "\\n" <"$file" && echo; } || exit; done';
 
+/** The record of release 0.16.0. */
+export const OLD_RECORD = `${WORK}/recovery.json`;
+export const OLD_RECORD_ADVICE = `Finish it with \`cluster recover\` of that release. If it is long past, delete ${OLD_RECORD} and ${PLAN} on each host.`;
+
 function parseRecord({ address }: Host, file: string, text: string): RecoveryRecord {
-  if (file.endsWith("/recovery.json")) {
-    throw new HostError(
-      `release 0.16.0 has left a recovery unfinished on ${address}`,
-      sentence(
-        `Finish it with \`cluster recover\` of that release. If it is long past, delete ${file} and ${PLAN} on each host.`,
-      ),
-    );
-  }
+  if (file === OLD_RECORD)
+    throw new HostError(`release 0.16.0 has left a recovery unfinished on ${address}`, sentence(OLD_RECORD_ADVICE));
   const record = answerOf<Partial<RecoveryRecord> | null>({ stdout: text });
   if (record?.units?.ran && record.isBlocked !== undefined) return record as RecoveryRecord;
   throw new HostError(
@@ -63,16 +61,23 @@ function parseRecord({ address }: Host, file: string, text: string): RecoveryRec
   );
 }
 
+export interface ReadOptions {
+  /** For a command that changes nothing. */
+  readonly skipsOldRecord?: boolean;
+}
+
 /** @throws HostError if one cannot be read or understood */
-export async function readRecords(host: Host): Promise<RecoveryRecord[]> {
+export async function readRecords(host: Host, { skipsOldRecord }: ReadOptions = {}): Promise<RecoveryRecord[]> {
   const { stdout } = await host.must(shell(READ_ALL, WORK), `cannot read the files in ${WORK}`);
-  return [...stdout.matchAll(/(.+)\n(.*)\n/g)].map(([, file = "", text = ""]) => parseRecord(host, file, text));
+  return [...stdout.matchAll(/(.+)\n(.*)\n/g)]
+    .filter(([, file]) => !(skipsOldRecord && file === OLD_RECORD))
+    .map(([, file = "", text = ""]) => parseRecord(host, file, text));
 }
 
 type Place = Pick<Machine, "host" | "dataDir">;
 
-export const readRecord = async (place: Place): Promise<RecoveryRecord | undefined> =>
-  (await readRecords(place.host)).find(
+export const readRecord = async (place: Place, options: ReadOptions = {}): Promise<RecoveryRecord | undefined> =>
+  (await readRecords(place.host, options)).find(
     ({ units }) => recordFileOf({ dataDir: units.dataDir ?? "" }) === recordFileOf(place),
   );
 

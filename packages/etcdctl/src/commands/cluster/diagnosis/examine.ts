@@ -9,7 +9,7 @@ import type { Session, Unreached } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import type { Inventory } from "../common/connect.ts";
 import { idOf, memberOf } from "../common/members.ts";
-import { readRecord } from "../common/recovery-record.ts";
+import { type ReadOptions, readRecord } from "../common/recovery-record.ts";
 import { readPlans } from "../common/state-files.ts";
 import {
   type FoundCluster,
@@ -211,6 +211,7 @@ export async function examineOutage(
   session: Session,
   inventory: Inventory,
   unexamined: readonly Unreached[] = [],
+  options: ReadOptions = {},
 ): Promise<Outage> {
   const replies = await askMembers(session, inventory);
   const [{ traced, clusters: compared, traces }, [plan]] = await Promise.all([
@@ -241,7 +242,7 @@ export async function examineOutage(
       lastLog: machine.data.isRunning ? "" : await machine.runner.lastLog(machine.host),
       newPeerUrls: hasPeers ? await newPeerUrlsOf(machine, members) : undefined,
       isUnitEdited: "unit" in machine.runner.source && (await mayBeEdited(machine.host, machine.runner.unit)),
-      record: await readRecord(machine),
+      record: await readRecord(machine, options),
     };
   });
 
