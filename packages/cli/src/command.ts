@@ -84,8 +84,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
   #argsAmongFlags: readonly string[] = [];
   /** By flag: the number of arguments before its last use. */
   readonly #flagPositions = new Map<string, number>();
-  /** The positions of the arguments `true` and `false` that directly follow a boolean flag. */
-  readonly #strayBooleans = new Set<number>();
+  /** The positions of the arguments `true` that directly follow a boolean flag. A `false` there would mean the opposite of what happens. */
+  readonly #strayTrues = new Set<number>();
   #rangeAt: number | undefined;
   /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
@@ -338,7 +338,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     const rest = argv.toReversed();
     const args: string[] = [];
     this.#argsAmongFlags = args;
-    this.#strayBooleans.clear();
+    this.#strayTrues.clear();
     for (let word = rest.pop(); word !== undefined; word = rest.pop()) {
       if (word === "--") return [...args, ...rest.reverse()];
       if (word.startsWith("--")) this.#readLong(word, rest);
@@ -353,9 +353,9 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return this.#flagPositions.get(name) ?? 0;
   }
 
-  /** Returns whether an argument was meant as the value of a boolean flag, as in `--prev-kv true`. */
-  isStrayBoolean(position: number): boolean {
-    return this.#strayBooleans.has(position);
+  /** Returns whether an argument only repeats the value of a boolean flag, as in `--prev-kv true`. */
+  isStrayTrue(position: number): boolean {
+    return this.#strayTrues.has(position);
   }
 
   /** Returns the word of a command line that would name a subcommand. */
@@ -392,8 +392,8 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     if (name === "") throw new FlagError(`bad flag syntax: ${hideSecretArguments([word])[0]}`, this);
     const found = this.findFlag(name);
     if (!found) throw new FlagError(`unknown flag: ${name}`, this);
-    if (value === undefined && found.flag.type === "bool" && /^(?:true|false)$/i.test(rest.at(-1) ?? ""))
-      this.#strayBooleans.add(this.#argsAmongFlags.length);
+    if (value === undefined && found.flag.type === "bool" && /^true$/i.test(rest.at(-1) ?? ""))
+      this.#strayTrues.add(this.#argsAmongFlags.length);
     const text = value ?? (found.flag.type === "bool" ? "true" : rest.pop());
     if (text === undefined) throw new FlagError(`flag needs an argument: ${word}`, this);
     this.#set(found, text);

@@ -31,9 +31,9 @@ export class Flags<Known extends Flag = AnyFlag> {
     return this.#find(name).owner.getOptionValueSource(name) === "cli";
   }
 
-  /** Returns whether an argument was meant as the value of a boolean flag, as in `--prev-kv true`. */
-  isStrayBoolean(position: number): boolean {
-    return this.#command.isStrayBoolean(position);
+  /** Returns whether an argument only repeats the value of a boolean flag, as in `--prev-kv true`. */
+  isStrayTrue(position: number): boolean {
+    return this.#command.isStrayTrue(position);
   }
 
   bool(name: NameOf<Known, "bool">): boolean {

@@ -51,7 +51,7 @@ export async function putRequest(
   const missing = badArgs("put command needs 1 argument and input from stdin or 2 arguments");
   if (key === undefined) throw missing;
   // Neither an empty "$FLAGS" nor the word in `--prev-kv true` is a part of the value.
-  if (args.some((word, i) => i >= 2 && word !== "" && !flags.isStrayBoolean(i))) {
+  if (args.some((word, i) => i >= 2 && word !== "" && !flags.isStrayTrue(i))) {
     // The message repeats no argument, because the value may be a secret.
     throw badArgs(
       `put takes a key and one value, but got ${args.length} arguments: use quotes, as in put key "two words"`,

@@ -67,7 +67,7 @@ test("put refuses a third argument, also in a transaction, and the quotes that i
 
 test.each([
   ["k v --prev-kv true", "v"],
-  ["k v --insecure-skip-tls-verify false --prev-kv true", "v"],
+  ["k v --insecure-skip-tls-verify false --prev-kv true", undefined],
   ["k v ", "v"],
   ["k --prev-kv true", "true"],
   ["k is true", undefined],
