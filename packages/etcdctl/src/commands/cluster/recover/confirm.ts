@@ -79,7 +79,7 @@ function lossesReport({ outage }: Examined, cluster: FoundCluster): Report {
   const rivals = outage.clusters.filter((other) => other !== cluster).flatMap((other) => other.hosts);
   const unproven = hosts.filter((host) => host !== source && (host.copy?.isUnproven || source.copy?.isUnproven));
   const losses = [
-    leftOut.length > 0 && `Writes that only ${membersText(leftOut)} have.`,
+    leftOut.length > 0 && `Writes that are only on ${membersText(leftOut)}.`,
     rivals.length + unproven.length > 0 &&
       `Writes that only ${addressesOf([...rivals, ...unproven])} may have. They stay in the old data there.`,
     `Keys with leases of up to ${SHORT_LEASE_SECONDS_MAX} s, such as leader keys and locks.`,

@@ -36,7 +36,7 @@ async function dataReport(
     holder && (await downloadReport(holder, snapshot)),
     leftOut.length > 0 &&
       sentence(
-        `Left out: ${leftOut.join(", ")}. Keep etcd from starting there on its old data, and take them out of your endpoints, which are now ${endpoints}. ` +
+        `Left out: ${leftOut.join(", ")}. Keep etcd from starting there on its old data, and change your endpoints to ${endpoints}. ` +
           `Add each one, or its replacement, with \`${join}\`.`,
       ),
   ];
