@@ -1,7 +1,7 @@
 # Backs up the etcd of a kubeadm control plane into S3. A pod runs beside each member: one writes, the others stand by.
 # In a clone of the repository, build the image and push it to your registry. Then create the Secret, and apply this file:
 #
-#   IMAGE=registry.example.com/etcd-ts:0.16.0
+#   IMAGE=registry.example.com/etcd-ts:0.17.0
 #   docker buildx build --push --tag $IMAGE .
 #   kubectl -n kube-system create secret generic etcd-backup \
 #     --from-literal=ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379 \
