@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { type Ended, ourBin, type RunOptions } from "../harness/processes.ts";
+import { type Ended, ourBin, run, type RunOptions, until } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import type { Slot } from "../harness/test-cluster.ts";
 
@@ -127,6 +127,9 @@ describe.runIf(process.platform === "linux")("cluster restart", () => {
     const learner = await hosts.cluster.addMember(ourBin, { isLearner: true });
     await hosts.cluster.launch(learner);
     await hosts.addHost(learner);
+    await until("the learner has stored its name", async () =>
+      (await run("etcdutl", ["check", "member", "--data-dir", learner.dataDir])).stdout.includes("(m4)"),
+    );
     await (await hosts.cluster.client).maintenance.alarm(AlarmAction.Activate, AlarmType.NoSpace, leader.id!);
     const { code, stdout, stderr } = await restart([leader.name, learner.name]);
     expect([code, hosts.events().map((event) => event.slice(0, 2))], stderr).toEqual([
