@@ -306,6 +306,6 @@ export function etcdutl(world: World, server: Server, args: readonly string[]): 
   if (second === "member") return answer(memberAnswerOf(server.disk, isRunning));
   if (second === "restore") return restore(world, server, args);
   if (command === TRACE_ARGUMENT) return success(server.disk ? traceOf(server.disk, isRunning, world.needsLogin) : "");
-  if (command === "salvage") return salvage(world, server, args);
+  if (command === "salvage" && !args.includes("--help")) return salvage(world, server, args);
   return command === JOIN_ARGUMENT ? writeJoined(world, server, JSON.parse(second)) : undefined;
 }

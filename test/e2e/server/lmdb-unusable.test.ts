@@ -45,6 +45,8 @@ it("the tools restore, defragment, migrate and save a stock member without the p
 
   const salvage = await run("etcdutl", ["salvage", at("data"), "--output", at("salvaged.db")], installed);
   expect([salvage.code, salvage.stderr]).toEqual([1, expect.stringMatching(/^Error: lmdb has no native module.*\n$/)]);
+  // `cluster recover` asks this before it stops a member.
+  expect((await run("etcdutl", ["salvage", "--help"], installed)).code).toBe(1);
   const server = await run("etcd", [dataDir], installed);
   expect([server.code, lastLine(server.stderr)]).toEqual([1, expect.stringContaining("lmdb has no native module")]);
 

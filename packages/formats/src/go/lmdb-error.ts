@@ -18,5 +18,5 @@ export function lmdbErrorText(
   if (platform === "win32-arm64") {
     return "lmdb has no native module for Windows on ARM: use Node for x64, which Windows emulates, and install again with it";
   }
-  return `lmdb has no native module for ${platform} in node_modules: install again on this machine, without --omit=optional`;
+  return `lmdb has no native module for ${platform} in node_modules: install again on this machine, with access to the registry and without --omit=optional`;
 }

@@ -136,6 +136,7 @@ export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly 
   }
   if (second === "restore") return restore(cluster, host, dataDir, args);
   if (command === TRACE_ARGUMENT) return success(host.disks.has(second) ? host.address : "");
+  if (args.includes("--help")) return success();
   if (command === "salvage") return answer(salvage(host, flagIn(args, "output"), flagIn(args, "database")));
   if (command === "get") return memberKeys(cluster);
   if (command === "migrate") return answer({ isChanged: true });

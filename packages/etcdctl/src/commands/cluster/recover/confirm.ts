@@ -16,6 +16,7 @@ import { obstaclesToJoin, quotaOf } from "../join/plan.ts";
 import { type AllDependents, dependentsReport, findDependents } from "../restore/dependents.ts";
 import { obstaclesToStart, requireStart } from "../restore/preflight.ts";
 import { type Decision, decide, type Examined, examineAgain, type Objection, type RecoverOptions } from "./examine.ts";
+import { requireSalvage } from "./snapshot.ts";
 
 export interface Described {
   readonly examined: Examined;
@@ -112,6 +113,7 @@ export async function describeRecovery(
   const { address } = cluster.source.machine;
   for (const objection of objections) raise(session, objection);
   const doubts = await requireSourceStart(cluster.source.machine, voters.length > 1);
+  await requireSalvage(cluster.source.machine);
   const [dependents, obstacles] = await Promise.all([
     findDependents(machines, stopUnits, access),
     joinWarnings(voters, access),

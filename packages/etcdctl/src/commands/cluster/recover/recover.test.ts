@@ -190,6 +190,12 @@ it.each<[string, () => unknown, string, RegExp]>([
     /b cannot be read, and may be the newest/,
   ],
   [
+    "the source's tools lack lmdb",
+    () => [wipe("bc"), set("a", { failing: /salvage/ })],
+    "a b c",
+    /installed tools cannot write a snapshot on a/,
+  ],
+  [
     "the source would remove the others",
     () => [wipe("bc"), Object.assign(host("a").flags, { "force-new-cluster": "true" })],
     "a b c",

@@ -14,6 +14,12 @@ import type { Objection } from "./examine.ts";
 
 const BASE = `${WORK}/base.db`;
 
+/** `salvage` loads lmdb before it reads its flags, and npm may have left that package out. @throws HostError then */
+export async function requireSalvage({ host, tools }: Machine): Promise<void> {
+  const failure = `the ${tools.isUploaded ? "copy of this machine's tools" : "installed tools"} cannot write a snapshot`;
+  await host.must([...tools.etcdutl, "salvage", "--help"], failure);
+}
+
 /** Writes it to the place where a restore expects its copy. */
 export async function salvageNewest(session: Session, { source, base, hosts }: FoundCluster): Promise<SalvageAnswer> {
   const { machine } = source;
