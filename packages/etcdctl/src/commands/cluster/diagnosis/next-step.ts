@@ -62,11 +62,15 @@ const endpointsOf = ({ hosts, missing, members }: FoundCluster, except: readonly
   return [...own, ...missing].flatMap(({ status }) => (status?.leader === undefined ? [] : status.endpoint));
 };
 
+/** Returns whether the user's endpoints may lead to an etcd of another cluster. */
+const hasStranger = (cluster: FoundCluster, { hosts }: Outage): boolean =>
+  hosts.some((host) => isRunning(host) && !canStart(host, cluster));
+
 /** Returns a step whose command calls etcd's API. @param text ends where "Run" would follow */
 function callStep(kind: Step["kind"], text: string, cluster: FoundCluster, args: string[], context: StepContext): Step {
   const { access, invocation, outage } = context;
   if (!access.isLocal) return step(kind, `${text} Run ${access.laterLocation}:`, access.text(...args));
-  const isClear = access.hasGivenEndpoints && outage.hosts.every((host) => canStart(host, cluster) || !isRunning(host));
+  const isClear = access.hasGivenEndpoints && !hasStranger(cluster, outage);
   return step(kind, `${text} Run:`, invocation.etcdctl(args, isClear ? undefined : endpointsOf(cluster)));
 }
 
@@ -74,7 +78,9 @@ function startStep(start: Start, { invocation, outage }: StepContext): Step {
   const { cluster, hosts, toStop, toCopy } = start;
   const listed = outage.hosts.filter((host) => hosts.includes(host) || toStop.includes(host));
   const flags = cluster.hasLeader && toCopy.length > 0 ? ["--keep-copy"] : [];
-  const command = invocation.with({ command: "restart", hosts: machinesOf(listed), flags });
+  const endpoints = cluster.hasLeader && hasStranger(cluster, outage) ? endpointsOf(cluster) : [];
+  const explicit = endpoints.length > 0 && { endpoints };
+  const command = invocation.with({ command: "restart", hosts: machinesOf(listed), flags, ...explicit });
 
   const isCompared = !cluster.missing.some(({ answers }) => answers) || cluster.hosts.some(isServing);
   const cure = cluster.hasLeader ? "replace that member with `etcdctl cluster join`" : "use `etcdctl cluster recover`";
