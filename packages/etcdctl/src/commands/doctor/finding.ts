@@ -31,6 +31,8 @@ export const DATA_DIR = "DATA_DIR";
 export const INSPECT = `etcdutl inspect ${DATA_DIR}`;
 /** These come before the manual procedure, which needs no SSH. */
 export const JOIN = "`etcdctl cluster join HOST`";
+/** A plain join leaves a member that serves as it is. */
+export const JOIN_SERVING = "`etcdctl cluster join --replace HOST`";
 export const IF_LOST = `If they or their disks are lost for good, run \`etcdctl cluster recover HOST...\`. Without SSH, stop all members, and run \`${INSPECT}\``;
 /** Prints the command for each machine, and changes nothing. */
 export const restoreCommands = (snapshot: string): string =>

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { examined } from "../../../testing/examination.ts";
 import type { Difference } from "../../../members/hashes.ts";
+import { findingsOf } from "../advice.ts";
 import { checkData } from "./data.ts";
 import { checkDamage } from "./storage.ts";
 
@@ -37,4 +38,15 @@ test("checkDamage() blames no member for a disagreement without a majority", () 
     undefined,
     expect.stringContaining("it is unknown which member is wrong"),
   ]);
+});
+
+test("doctor advises a join that replaces a serving member with other data, and none for a pod", () => {
+  const flags = { changed: () => false, string: () => "", list: () => [], text: () => "", isTyped: () => false };
+  const command = { name: () => "doctor", localFlags: [], findFlag: () => undefined };
+  const context = { flags, command, io: { env: {} }, savedContext: () => undefined, endpointFor: () => "pod/etcd-1" };
+  const adviceWith = (more: object) =>
+    findingsOf(context as never, examined({}, { differences: againstB, ...more })).find(({ step }) => step === "data");
+
+  expect(adviceWith({})?.text).toContain("Then run `etcdctl cluster join --replace HOST`, or without SSH replace it");
+  expect(adviceWith({ kubectlWords: ["kubectl"] })?.text).toMatch(/others lack\. Then replace it$/);
 });

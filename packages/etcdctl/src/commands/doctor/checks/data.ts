@@ -1,7 +1,7 @@
 // Checks that the members have the same data.
 import { hexId, shellCommand } from "@etcd-ts/cli";
 import { quorumOf } from "../../../members/members.ts";
-import { type Finding, JOIN } from "../finding.ts";
+import { type Finding, JOIN_SERVING } from "../finding.ts";
 import { type Examination, type MemberMeasurements, wasRepaired } from "../measurements.ts";
 import type { Difference } from "../../../members/hashes.ts";
 import { isContested } from "./sides.ts";
@@ -38,12 +38,12 @@ export function checkData(examination: Examination): readonly Finding[] {
     const differs = `its data differs from that of ${namesOf(agreeing)}: ${proof.evidence}. `;
     const replace = `etcdctl member replace ${hexId(id)} --dry-run`;
     if (proof.by === "hash") {
-      const text = `${differs}Save a snapshot of this member, which may have writes that the others lack. Then run ${JOIN}, or without SSH replace it`;
+      const text = `${differs}Save a snapshot of this member, which may have writes that the others lack. Then run ${JOIN_SERVING}, or without SSH replace it`;
       return [{ ...finding, member: name, text, next: replace }];
     }
     const text =
       `${differs}Each side may have writes that the other lacks, so you must choose. Save a snapshot of it and of another member, and compare them. ` +
-      `If the others have lost data, as on empty disks, restore its snapshot. Otherwise run ${JOIN}, or without SSH replace it: \`${replace}\``;
+      `If the others have lost data, as on empty disks, restore its snapshot. Otherwise run ${JOIN_SERVING}, or without SSH replace it: \`${replace}\``;
     const next = shellCommand(["etcdctl", "snapshot", "save", `${hexId(id)}.db`, "--endpoints", member.endpoint ?? ""]);
     return [{ ...finding, member: name, text, next }];
   });
