@@ -69,7 +69,7 @@ describe.runIf(process.platform === "linux")("the endpoints of a StatefulSet", {
   it("serve commands that call each member, with calls of kubectl that only read and forward", async () => {
     const status = await ctl(...SET, "endpoint", "status", "--cluster", "-w=json");
     expect([status.code, JSON.parse(status.stdout).length], status.stderr).toEqual([0, 6]);
-    const saved = await ctl("snapshot", "save", "backup.db", "--endpoints=statefulset/etcd", "--namespace=shop");
+    const saved = await ctl("snapshot", "save", "backup.db", "--endpoints=statefulset.apps/etcd", "--namespace=shop");
     expect(saved.code, saved.stderr).toBe(0);
     await must("etcdutl", ["snapshot", "restore", "backup.db", "--data-dir=restored"], { bin: realBin ?? ourBin, cwd });
 

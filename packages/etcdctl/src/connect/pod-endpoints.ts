@@ -4,7 +4,7 @@ import { badArgs, ERROR, ExitError, type Flags, type Io, terminalText } from "@e
 export const KUBE_FLAGS = ["kube-namespace", "kube-context"] as const;
 export const NO_KUBECTL = "cannot reach a pod, because kubectl is not installed, or not on the PATH";
 
-const KIND = /^\s*(?:(statefulsets?|sts)|pods?)\//;
+const KIND = /^\s*(?:(statefulsets?(?:\.apps)?|sts)|pods?)\//;
 const NAME = /^[a-z\d][a-z\d.-]*$/;
 /** A call may have to wait for kubectl to start again, and for its login to Kubernetes. */
 const TUNNEL_TIMEOUT = "15s";

@@ -64,7 +64,7 @@ function checkedKey({ flags }: CommandContext, args: readonly string[]): string 
   if (flags.list("replace").length > 0 && !given("namespace", "object"))
     throw badArgs("--replace requires --deletion, --namespace or --object");
   if (given("namespace", "object") && (args.length > 0 || flags.bool("prefix")))
-    throw badArgs("--namespace and --object take no key");
+    throw badArgs("--namespace and --object take no key; for the namespace of etcd's pods, use --kube-namespace");
   const key =
     rescueFlag && !flags.bool("prefix") ? "" : onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
   if (given("rev") && flags.number("rev") <= 0) throw badArgs("--rev must be a positive revision number");
