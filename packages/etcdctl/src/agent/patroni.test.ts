@@ -1,3 +1,4 @@
+import { EtcdError } from "@etcd-ts/client";
 import type { RangeRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import type { CommandContext } from "../context.ts";
@@ -27,4 +28,11 @@ it("patroniMembers() reads only the values of keys that have the form of a membe
   const members = await patroniMembers({ endpoint: "a", timeoutMs: 0 }, context);
   expect(members).toEqual([{ namespace: "/pg/", scope: "shop", name: "db1", hasLease: true }]);
   expect(read).toEqual(Object.keys(STORED).slice(0, 2));
+});
+
+it("patroniMembers() takes a password that has changed since the snapshot for a refusal, and not for a failure", async () => {
+  const searchWith = (error: Error) =>
+    patroniMembers({ endpoint: "a", timeoutMs: 0 }, { connect: () => Promise.reject(error) } as never);
+  expect(await searchWith(new EtcdError("AuthFailed"))).toBeNull();
+  await expect(searchWith(new Error("timed out"))).rejects.toThrow("timed out");
 });

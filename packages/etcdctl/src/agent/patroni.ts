@@ -3,8 +3,8 @@ import { keyAndEnd, scanPages } from "@etcd-ts/client/internal";
 import { KV } from "@etcd-ts/client/wire";
 import { toBytes } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
-import { isRefused } from "../errors.ts";
 import { type PatroniMember, parseMember, parseMemberKey } from "../hosts/patroni.ts";
+import { refusesLogin } from "./view.ts";
 
 /** Each waits for a round trip, and an application may have thousands of keys of the same form. */
 const READS_AT_ONCE = 100;
@@ -40,6 +40,6 @@ async function search(request: PatroniSearch, context: CommandContext): Promise<
   return members;
 }
 
-/** Returns null if the user may not read the keys. */
+/** Returns null if the user may not read the keys, or has the snapshot's password and not the cluster's. */
 export const patroniMembers = (request: PatroniSearch, context: CommandContext): Promise<PatroniMember[] | null> =>
-  search(request, context).catch((error: unknown) => (isRefused(error) ? null : Promise.reject(error)));
+  search(request, context).catch((error: unknown) => (refusesLogin(error) ? null : Promise.reject(error)));

@@ -82,6 +82,7 @@ const isLeader = ({ status }: MemberReply): boolean => status.leader === status.
 
 /** Without a login, etcd takes the common name of a client certificate for the user. */
 const needsLogin = (error: unknown): boolean => isRefused(error) || kindOf(error) === "UserNotFound";
+export const refusesLogin = (error: unknown): boolean => needsLogin(error) || kindOf(error) === "AuthFailed";
 
 const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: true } as const;
 
@@ -113,7 +114,7 @@ class StatusClient implements AsyncDisposable {
       const endpoints = [...new Set([...this.#endpoints, endpoint])];
       this.login ??= this.#context.connect({ endpoints, cluster: "any", isProbe: true });
       return this.login.then(call).catch((again: unknown) => {
-        this.isLoginRefused ||= needsLogin(again) || kindOf(again) === "AuthFailed";
+        this.isLoginRefused ||= refusesLogin(again);
         throw again;
       });
     }

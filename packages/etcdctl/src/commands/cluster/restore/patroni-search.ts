@@ -49,7 +49,12 @@ async function inCluster(machines: readonly Machine[], access: ClusterAccess): P
   const failure = "cannot search the running cluster for Patroni";
   const refused = {
     ...none,
-    failures: [new HostError(failure, sentence("This user may not read all keys. Add --user root."))],
+    failures: [
+      new HostError(
+        failure,
+        sentence("It has refused the login, or this user may not read all keys. The search needs --user root."),
+      ),
+    ],
   };
   if (!newest) return view?.isLoginRefused ? refused : none;
 

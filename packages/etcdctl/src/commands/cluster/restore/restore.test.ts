@@ -348,7 +348,7 @@ it.each<[string, () => unknown]>([
 it("cluster restore warns that it cannot search for Patroni if the members refuse the login", async () => {
   cluster.needsLogin = true;
   const { out } = await restore("a b c --dry-run");
-  expect(out).toMatch(/Warning: cannot search the running cluster for Patroni.*Add --user root/s);
+  expect(out).toMatch(/Warning: cannot search the running cluster for Patroni.*needs --user root/s);
 });
 
 it("cluster recover searches the survivor for Patroni before it stops anything, and no snapshot yet", async () => {
