@@ -191,7 +191,13 @@ it.each<[string, () => unknown, string, RegExp?]>([
     "there is no room for the copy of that member",
     () => [cluster.kill("b"), setData("b", { isUnproven: true }), set("b", { freeKb: 100_000 })],
     "make room: restart --keep-copy b",
-    /a copy of its member needs/,
+    /a copy of its member needs \d+ MB more\.$/,
+  ],
+  [
+    "there is no room for that copy, and all members are down",
+    () => [cluster.kill(..."abc"), setData("b", { isUnproven: true, revision: 90 }), set("b", { freeKb: 100_000 })],
+    "make room: restart a b c",
+    /needs \d+ MB more\. If the other members are a quorum/,
   ],
 ])("cluster doctor names the cause and the step if %s", async (_, change, expected, cause = /^/) => {
   change();

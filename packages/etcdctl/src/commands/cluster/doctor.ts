@@ -1,5 +1,5 @@
 // Finds out why a cluster is down, from its hosts. It changes nothing, and ends with one next step.
-import { blankLine, humanBytes, renderReport, sentence, shellCommand, warning } from "@etcd-ts/cli";
+import { blankLine, renderReport, sentence, shellCommand, warning } from "@etcd-ts/cli";
 import { ClusterAccess } from "../../hosts/cluster-access.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { freeBytesOn } from "../../hosts/free-space.ts";
@@ -10,7 +10,7 @@ import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
 import type { HostOptions } from "./common/connect.ts";
-import { bytesToCopy } from "./common/data-copy.ts";
+import { lackOfRoom, RESTART_OTHERS } from "./common/data-copy.ts";
 import { OLD_RECORD, OLD_RECORD_ADVICE } from "./common/recovery-record.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
@@ -74,18 +74,12 @@ async function warningsOn(host: HostState): Promise<string[]> {
 
 /** Returns the hosts that lack the disk space for the copy that a start would make. */
 async function roomForCopies(diagnosis: Diagnosis): Promise<Cause[]> {
-  const found = await onAll(
-    diagnosis.kind === "start" ? diagnosis.toCopy : [],
-    async ({ machine }): Promise<Cause[]> => {
-      const { address, host, dataDir } = machine;
-      const [freeBytes = Number.POSITIVE_INFINITY, bytes] = await Promise.all([
-        freeBytesOn(host, dataDir),
-        bytesToCopy(machine),
-      ]);
-      const text = `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}.`;
-      return freeBytes < bytes ? [{ host: address, text, needs: "disk space" }] : [];
-    },
-  );
+  if (diagnosis.kind !== "start") return [];
+  const wayOn = diagnosis.cluster.hasLeader ? "" : ` ${RESTART_OTHERS}`;
+  const found = await onAll(diagnosis.toCopy, async ({ machine }): Promise<Cause[]> => {
+    const fact = await lackOfRoom(machine);
+    return fact ? [{ host: machine.address, text: `${fact}.${wayOn}`, needs: "disk space" }] : [];
+  });
   return found.flat();
 }
 

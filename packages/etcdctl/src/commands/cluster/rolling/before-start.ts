@@ -1,12 +1,11 @@
 // What a restart does before it starts members that are down, so that no acknowledged write is overwritten.
-import { humanBytes, type Report, sentence } from "@etcd-ts/cli";
-import { freeBytesOn } from "../../../hosts/free-space.ts";
+import { type Report, sentence } from "@etcd-ts/cli";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { isBlockedBy } from "../../../hosts/start-block.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import type { HostOptions, Inventory } from "../common/connect.ts";
-import { bytesToCopy, copyMember } from "../common/data-copy.ts";
+import { copyMember, lackOfRoom, RESTART_OTHERS } from "../common/data-copy.ts";
 import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { diagnose } from "../diagnosis/diagnose.ts";
@@ -89,14 +88,14 @@ export async function requireUnblocked(machines: readonly Machine[]): Promise<vo
 /** @throws HostError unless each host has the disk space for its copy */
 export async function requireRoomForCopies({ toCopy }: Preparation): Promise<void> {
   await onAll(toCopy, async (machine) => {
-    const { address, host, dataDir } = machine;
-    const [freeBytes, bytes] = await Promise.all([freeBytesOn(host, dataDir), bytesToCopy(machine)]);
-    if (freeBytes === undefined || freeBytes >= bytes) return;
+    const fact = await lackOfRoom(machine);
+    if (!fact) return;
     throw new HostError(
-      `${address}:${dataDir} has ${humanBytes(freeBytes)} free, and a copy of its member needs ${humanBytes(bytes)}`,
+      fact,
       sentence(
         "The start may overwrite writes that only this host has. Free disk space there, and repeat this command.",
       ),
+      sentence(RESTART_OTHERS),
     );
   });
 }
