@@ -162,16 +162,17 @@ function majorityBehind<T extends Trace>(newest: T, cluster: readonly T[]): T[] 
       each.verified.lastIndex < newest.provenIndex &&
       cluster.find(({ verified }) => verified.memberId === each.verified.memberId) === each,
   );
-  // The voters are those of their own time, because the cluster may have grown or shrunk since.
-  return behind.filter(({ members, verified }) => {
-    const voters = members.filter(({ isLearner }) => !isLearner);
+  const votersOf = ({ members }: T): Member[] => members.filter(({ isLearner }) => !isLearner);
+  const isInMajority = (one: T, voters: readonly Member[], counts: (peer: T) => boolean): boolean => {
     const peers = behind.filter((each) => voters.some(({ id }) => id === each.verified.memberId));
+    return peers.includes(one) && peers.filter(counts).length >= quorumOf(voters.length);
+  };
+  // The cluster may have grown or shrunk since, so the voters of their own time count too.
+  return behind.filter((one) => {
+    const voters = votersOf(one);
     const hasSameVoters = (peer: T): boolean =>
-      peer.members.filter(({ isLearner }) => !isLearner).length === voters.length &&
-      voters.every(({ id }) => lists(peer, id));
-    return (
-      peers.some((peer) => peer.verified === verified) && peers.filter(hasSameVoters).length >= quorumOf(voters.length)
-    );
+      votersOf(peer).length === voters.length && voters.every(({ id }) => lists(peer, id));
+    return isInMajority(one, voters, hasSameVoters) || isInMajority(one, votersOf(newest), () => true);
   });
 }
 

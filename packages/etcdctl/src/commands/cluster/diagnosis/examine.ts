@@ -99,14 +99,22 @@ function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefi
 
 /**
  * Members that have lost entries may have elected one of their own, and then continue another history. A trace alone does
- * not show that, because the hosts are read at different times.
+ * not show that, because the hosts are read at different times, unless the member that is ahead has stopped.
  */
 function splitAtOutdatedLeader(cluster: ComparedCluster, traced: readonly MemberReply[]): ComparedCluster[] {
-  const behind = cluster.copies.filter(({ problem }) => problem === "outdated");
-  const leader = behind.find(({ at }) => {
-    const { machine } = traced[at] as MemberReply;
-    const statuses = traced.flatMap(({ view }) => (view && memberOf(view, machine)?.status) ?? []);
-    return statuses.some(({ leader, isCaughtUp }) => leader === idOf(machine) && !isCaughtUp);
+  const machineAt = (at: number): Machine => (traced[at] as MemberReply).machine;
+  const behind = cluster.copies.filter(
+    ({ at, problem, isUnproven }) => problem === "outdated" || (isUnproven && isServing(traced[at] as MemberReply)),
+  );
+  const stopped = cluster.copies.map(({ at }) => machineAt(at).data).filter(({ isRunning }) => !isRunning);
+  const isSourceStopped = !machineAt(cluster.source).data.isRunning;
+  const leader = behind.find(({ at, problem }) => {
+    const isBehind = (status: MemberStatus): boolean =>
+      !status.isCaughtUp ||
+      (problem === "outdated" && isSourceStopped) ||
+      stopped.some(({ revision = 0 }) => revision > status.revision);
+    const statuses = traced.flatMap(({ view }) => (view && memberOf(view, machineAt(at))?.status) ?? []);
+    return statuses.some((status) => status.leader === idOf(machineAt(at)) && isBehind(status));
   });
   if (!leader) return [cluster];
   const { base, ...facts } = cluster;
