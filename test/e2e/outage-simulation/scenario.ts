@@ -250,6 +250,8 @@ class Scenario {
     const world = this.#world;
     if (this.#call(line)) return true;
     const before = this.#readable();
+    // A choice also gives up the writes that the other cluster's later term has overruled since an earlier step.
+    const stored = new Set(this.#examined.flatMap(({ disk }) => writesOn(disk))).intersection(this.#expected);
     const exits = (): number => this.#examined.reduce((sum, server) => sum + server.exits, 0);
     const exitsBefore = exits();
     const clusterIds = new Set(this.#examined.map(({ disk }) => disk?.clusterId));
@@ -270,7 +272,7 @@ class Scenario {
       // A cluster that is given up takes writes until the command stops it.
       const lost =
         advice.kind === "choose"
-          ? before.union(this.#readable().difference(served))
+          ? before.union(this.#readable().union(stored).difference(served))
           : before.difference(served).union(before.difference(this.#readable()));
       for (const write of lost) this.#giveUp(write);
     }
