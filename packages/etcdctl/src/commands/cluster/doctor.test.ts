@@ -346,3 +346,14 @@ it("cluster defrag goes on beside a stale mount entry, because it changes only t
   unmount("b", DATA_DIR);
   expect((await cluster.run("defrag a b c --pause=0s")).exit).toBe(0);
 });
+
+it("cluster doctor examines the hosts again if a member starts while its data is read", async () => {
+  cluster.kill("b");
+  const startsAtTrace = (line: string) => {
+    if (line.includes("__trace") && !host("b").process) cluster.launch(host("b"));
+    return false;
+  };
+  set("b", { failing: { test: startsAtTrace } });
+  const { exit, out } = await cluster.run("doctor a b c");
+  expect([exit, out]).toEqual([0, expect.stringContaining("All members serve")]);
+});

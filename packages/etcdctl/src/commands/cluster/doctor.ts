@@ -4,8 +4,8 @@ import { ClusterAccess } from "../../hosts/cluster-access.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { freeBytesOn } from "../../hosts/free-space.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
-import { type Machine, requireUnit } from "../../hosts/machine.ts";
-import type { Outcome, Reached, Session } from "../../hosts/session.ts";
+import { isStopped, type Machine, requireUnit } from "../../hosts/machine.ts";
+import type { Outcome, Reached, Session, Unreached } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
@@ -15,7 +15,7 @@ import { OLD_RECORD, OLD_RECORD_ADVICE } from "./common/recovery-record.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
 import { examineOutage } from "./diagnosis/examine.ts";
-import { type HostState, isRunning } from "./diagnosis/facts.ts";
+import { type HostState, isRunning, type Outage } from "./diagnosis/facts.ts";
 import { doctorCommand, nextStep, type Step, type StepContext, step, stepReport } from "./diagnosis/next-step.ts";
 import { hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
 
@@ -103,19 +103,39 @@ function stepFor(diagnosis: Diagnosis, causes: readonly Cause[], context: StepCo
   return { kind, parts: [{ text: `${first} Then:` }, ...next.parts] };
 }
 
-export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {
-  const { operands, unit, invocation } = options;
-  const { reached, unreached } = await session.logIn(operands);
+async function examineHosts(
+  session: Session,
+  { reached, unreached }: { readonly reached: readonly Reached[]; readonly unreached: readonly Unreached[] },
+  unit: string | undefined,
+  earlier?: ClusterAccess,
+): Promise<{ access: ClusterAccess; outage: Outage; failed: (Reached & Unreached)[] }> {
   const examined = await onAll(reached, (each) => orHostError(examineHost(session, each, unit)));
   const machines = examined.flatMap((each) => (each instanceof HostError ? [] : each));
   const failed = reached.flatMap((each, i) =>
     examined[i] instanceof HostError ? { ...each, error: examined[i] } : [],
   );
 
-  const access = await ClusterAccess.open(session, machines);
+  const access = earlier?.for(machines) ?? (await ClusterAccess.open(session, machines));
   const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed], {
     skipsOldRecord: true,
   });
+  return { access, outage, failed };
+}
+
+/** The data of a member that starts while it is read would pass for damaged, or for newer than the cluster's. */
+async function hasAnyStarted({ hosts }: Outage): Promise<boolean> {
+  const stopped = hosts.filter((host) => host.copy && !isRunning(host));
+  return (await onAll(stopped, ({ machine }) => orHostError(isStopped(machine)))).includes(false);
+}
+
+export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {
+  const { operands, unit, invocation } = options;
+  const logins = await session.logIn(operands);
+  const { unreached } = logins;
+  const first = await examineHosts(session, logins, unit);
+  const { access, outage, failed } = (await hasAnyStarted(first.outage))
+    ? await examineHosts(session, logins, unit, first.access)
+    : first;
   const diagnosis = diagnose(outage);
   if (["alarm", "remove", "new address"].includes(diagnosis.kind)) await access.chooseRoute();
 
