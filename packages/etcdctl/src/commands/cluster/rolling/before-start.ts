@@ -1,5 +1,6 @@
 // What a restart does before it starts members that are down, so that no acknowledged write is overwritten.
 import { type Report, sentence } from "@etcd-ts/cli";
+import type { View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { isBlockedBy } from "../../../hosts/start-block.ts";
@@ -68,6 +69,33 @@ export async function prepareWithoutLeader(
     toCopy: machinesOf([...toCopy, ...unreadable]),
     later: diagnosis.kind === "start" ? machinesOf(listed.filter((host) => !startsFirst(host))) : [],
   };
+}
+
+/**
+ * A stopped member with the IDs of a cluster that serves may be from before its restore, and would take that cluster over.
+ * @throws HostError with doctor's step, if the listed hosts or the revisions show that
+ */
+export async function requireSameHistory(
+  session: Session,
+  inventory: Inventory,
+  { operands, invocation }: HostOptions,
+  { members }: View,
+): Promise<void> {
+  const { machines, access } = inventory;
+  const served = Math.max(...members.map(({ status }) => status?.revision ?? 0));
+  const stopped = machines.filter(({ data }) => !data.isRunning);
+  const canCompare = stopped.length > 0 && stopped.length < machines.length;
+  if (!canCompare && stopped.every(({ data }) => (data.revision ?? 0) <= served)) return;
+
+  const outage = await examineOutage(session, inventory);
+  const diagnosis = diagnose(outage);
+  const servesLess = diagnosis.kind === "unexamined" && diagnosis.reason === "serve less";
+  if (diagnosis.kind !== "split brain" && !servesLess) return;
+  throw new HostError(
+    `a start of etcd on ${addresses(stopped)} could lose writes`,
+    stepReport(nextStep(diagnosis, { operands, invocation, outage, access })),
+    servesLess && sentence("If that advises this start, repeat this command with all hosts."),
+  );
 }
 
 /** @throws HostError if an unfinished recovery or restore keeps one of them from starting */

@@ -511,3 +511,13 @@ it("cluster restart stops no members together if the majority has returned durin
   const { exit, err } = await cluster.run("restart a b c d e");
   expect([exit, err, cluster.events]).toEqual([1, expect.stringContaining("has a leader again"), []]);
 });
+
+it.each([
+  ["b", 120, /on b could lose writes.*serve a lower revision.*cluster doctor b a c\n/s],
+  ["a b c", 120, /on b could lose writes.*Split brain/s],
+  ["a b c", 80, /on b could lose writes.*Split brain/s],
+])("cluster restart %s starts no member at revision %d from before a restore", async (hosts, revision, error) => {
+  cluster.kill("b");
+  Object.assign(host("b").data!, { history: { ...cluster.history }, revision });
+  await expectEnd(`restart --yes ${hosts}`, error);
+});

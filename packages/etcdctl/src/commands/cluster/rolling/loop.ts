@@ -30,6 +30,7 @@ import {
   prepare,
   prepareWithoutLeader,
   requireRoomForCopies,
+  requireSameHistory,
   requireUnblocked,
 } from "./before-start.ts";
 
@@ -164,11 +165,9 @@ export class Rolling<Work> {
     const stopped = machines.filter(({ data }) => !data.isRunning);
     if (stopped.length === 0) requireLogin(view);
     const isServing = stopped.length === 0 ? view.leader !== undefined : hasLeaderWithKeys(view);
-    if (
-      this.#job.startsStopped &&
-      machines.length > 1 &&
-      !(isServing && machines.every((each) => memberOf(view, each)))
-    )
+    if (this.#job.startsStopped && isServing && machines.every((each) => memberOf(view, each)))
+      await requireSameHistory(this.#session, this.#inventory, this.#options, view);
+    else if (this.#job.startsStopped && machines.length > 1)
       this.#preparation = await prepareWithoutLeader(this.#session, this.#inventory, this.#options);
     if (this.#options.keepsCopy)
       this.#preparation = { ...this.#preparation, toCopy: [...new Set([...this.#preparation.toCopy, ...stopped])] };
