@@ -95,6 +95,16 @@ async function ofFiles(): Promise<void> {
   await logs(await Member.launch({ bin: disk.bin, dataDir: `${site.cwd}/volume/etcd` }), "no space left on device");
 }
 
+async function ofAlarm(): Promise<void> {
+  await using site = await Site.create(1);
+  const [a] = site.all as Three;
+  await site.start();
+  const { header } = await call(a.url, "maintenance/status");
+  await call(a.url, "maintenance/alarm", { action: "ACTIVATE", alarm: "CORRUPT", memberID: header.member_id });
+  await expect(call(a.url, "kv/put", { key: btoa("k") })).rejects.toThrow("etcdserver: corrupt cluster");
+  seen.add("etcdserver: corrupt cluster");
+}
+
 async function ofOwner(): Promise<void> {
   await using site = await Site.create(1);
   const [a] = site.all as Three;
@@ -125,7 +135,7 @@ async function ofOwner(): Promise<void> {
 it.skipIf(!realBin || !hasSmallDisks || process.getuid?.() !== 0)(
   "etcd prints each message of recovery.md",
   async () => {
-    await Promise.all([ofMembership(), ofCertificates(true), ofCertificates(false), ofFiles(), ofOwner()]);
+    await Promise.all([ofMembership(), ofCertificates(true), ofCertificates(false), ofFiles(), ofAlarm(), ofOwner()]);
     const page = fs.readFileSync(`${repoRoot}/docs/operating/recovery.md`, "utf8");
     const cells = page.split("## etcd's messages")[1]?.match(/^\| `[^|]*/gm) ?? [];
     // A message has one row for each of its causes.
