@@ -70,7 +70,7 @@ describe.runIf(process.platform === "linux")("the resident tools", () => {
       stdout: text,
       stderr: "no\n",
     });
-    expect((await host.run(["no-such-program"])).code).toBe(127);
+    expect((await host.run(["/no-such-program"])).code).toBe(127);
     expect((await host.run(["flock", "/work", ...tools.etcdutl, "defrag"])).stdout).toMatch(/\[defrag\].*lock:\/work/);
     expect((await host.run(["ctl", "get"])).stdout).toBe("get,,given");
     expect((await host.run(["cat"], Readable.from(["piece"]))).stdout).toBe("piece");
