@@ -54,7 +54,7 @@ export async function putRequest(
   if (args.some((word, i) => i >= 2 && word !== "" && !flags.isStrayTrue(i))) {
     // The message repeats no argument, because the value may be a secret.
     throw badArgs(
-      `put takes a key and one value, but got ${args.length} arguments: use quotes, as in put key "two words"`,
+      `put takes a key and one value, but got ${args.length} arguments: use quotes, as in put key "two words", or = after a flag, as in --prev-kv=false`,
     );
   }
   const ignoreValue = flags.bool("ignore-value");

@@ -65,6 +65,14 @@ test("put refuses a third argument, also in a transaction, and the quotes that i
   expect(calls[0]?.request).toMatchObject({ success: [{ request: { value: { value: Buffer.from(value) } } }] });
 });
 
+test("put shows how a boolean flag takes its value, and that form works", async () => {
+  const refused = await etcdctl(["put", "k", "v", "--prev-kv", "false"], { answers });
+  expect(refused).toMatchObject({ exit: 128, calls: [], err: expect.stringContaining("as in --prev-kv=false") });
+
+  const accepted = await etcdctl(["put", "k", "v", "--prev-kv=false"], { answers });
+  expect(accepted).toMatchObject({ exit: 0, calls: [{ request: { value: Buffer.from("v"), prevKv: false } }] });
+});
+
 test.each([
   ["k v --prev-kv true", "v"],
   ["k v --insecure-skip-tls-verify false --prev-kv true", undefined],
