@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { AlarmAction, AlarmType } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { type Ended, ourBin, run, type RunOptions, until } from "../harness/processes.ts";
+import { type Ended, ourBin, realBin, run, runFile, type RunOptions, until } from "../harness/processes.ts";
 import { StandInHosts } from "../harness/stand-in-hosts.ts";
 import type { Slot } from "../harness/test-cluster.ts";
 
@@ -146,6 +146,39 @@ it.runIf(process.platform === "linux")("cluster restart names the outage of a cl
   expect(stderr).toContain("With one voter, the cluster serves no request while a voter is stopped. Continue?");
   expect([code, hosts.events()]).toEqual([0, ["m1 stop etcd", "m1 start etcd"]]);
 });
+
+it.runIf(process.platform === "linux" && realBin)(
+  "cluster restart starts a member that is down, but not beside a restored cluster with a higher revision",
+  async () => {
+    await using hosts = await StandInHosts.start(3, realBin);
+    const { cluster } = hosts;
+    const [a, b, old] = cluster.slots;
+    const env = { ETCDCTL_ENDPOINTS: a!.endpoint };
+    const backup = hosts.path("backup.db");
+    await (await cluster.client).put("early", "1");
+    expect((await hosts.etcdctl(["snapshot", "save", backup], { env })).code).toBe(0);
+    // Each election raises the term, which a restore resets.
+    for (const slot of [a, b, a, b, a, b, a]) await cluster.moveLeader(slot!);
+    await old!.member!.stop();
+    const started = await hosts.etcdctl(["cluster", "restart", "--yes", old!.name]);
+    expect([started.code, hosts.events()], started.stderr).toEqual([0, ["m3 start etcd"]]);
+
+    for (const slot of cluster.slots) await cluster.kill(slot);
+    const shared = [...a!.flags.slice(0, 2), ...a!.flags.slice(4, 6), "--bump-revision=1000", "--mark-compacted"];
+    for (const { name, dataDir, peerUrl } of [a!, b!]) {
+      fs.rmSync(dataDir, { recursive: true });
+      const own = [`--name=${name}`, `--data-dir=${dataDir}`, `--initial-advertise-peer-urls=${peerUrl}`];
+      expect((await runFile(`${realBin}/etcdutl`, ["snapshot", "restore", backup, ...own, ...shared])).code).toBe(0);
+    }
+    await Promise.all([a!, b!].map((slot) => cluster.restart(slot)));
+    expect((await hosts.etcdctl(["put", "acknowledged", "yes"], { env })).code).toBe(0);
+
+    const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "--yes", old!.name]);
+    expect([code, hosts.events()], stderr).toEqual([1, ["m3 start etcd"]]);
+    expect(stderr).toMatch(/on m3 could lose writes.* are behind these hosts/s);
+    expect((await hosts.etcdctl(["get", "acknowledged"], { env })).stdout).toBe("acknowledged\nyes\n");
+  },
+);
 
 it.runIf(process.platform === "linux")(
   "cluster restart keeps its release if --run upgrades the tools that run it",

@@ -84,6 +84,7 @@ function view(world: World, place: Place, { more = [], apart }: Request<"view">)
       version: world.host(hostOfMember(member)).version,
       leader: etcd.node.lead === 0n ? undefined : hex(etcd.node.lead),
       revision: db.revision,
+      raftTerm: etcd.node.term,
       raftIndex: etcd.disk.commit,
       dbSize: 1000,
       isCaughtUp: found.every(({ disk }) => disk.db.index <= db.index),

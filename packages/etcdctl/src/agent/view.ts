@@ -30,6 +30,7 @@ export interface MemberStatus {
   /** Undefined if it has none. */
   readonly leader: string | undefined;
   readonly revision: number;
+  readonly raftTerm: number;
   readonly raftIndex: number;
   readonly dbSize: number;
   /** It has applied, within the command timeout, what was committed when the members first answered. */
@@ -217,6 +218,7 @@ export async function view(request: ViewRequest, context: CommandContext): Promi
       version: status.version,
       leader: status.leader === 0n ? undefined : hexId(status.leader),
       revision: status.header?.revision ?? 0,
+      raftTerm: Number(status.raftTerm),
       raftIndex: Number(status.raftIndex),
       dbSize: status.dbSize,
       isCaughtUp: await catchesUp(endpoint, status),

@@ -15,6 +15,7 @@ export function viewOf(names: string, changes: Readonly<Record<string, Change>> 
       version: "3.5.30",
       leader: names[0],
       revision: 100,
+      raftTerm: 2,
       raftIndex: 1,
       dbSize: 1,
       isCaughtUp: true,

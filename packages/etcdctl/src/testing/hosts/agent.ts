@@ -62,7 +62,8 @@ function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view"
       version: host.process?.version ?? "",
       leader: leader && peers.includes(leader) ? history?.leader : undefined,
       revision: host.data?.revision ?? 0,
-      raftIndex: 1,
+      raftTerm: 2,
+      raftIndex: host.data?.revision ?? 0,
       dbSize: 1000,
       isCaughtUp: !host.isLagging,
       peers: peers

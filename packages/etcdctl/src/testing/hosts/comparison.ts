@@ -36,6 +36,7 @@ export function compare(cluster: FakeCluster, traces: string): ComparisonAnswer 
           isUnproven: data.isUnproven === true,
           lastTerm: data.hasServed ? 2 : 1,
           lastIndex: data.revision ?? 0,
+          ...data.logEnd,
           alarms: data.history.alarms,
           isAuthEnabled: cluster.needsLogin,
         })),

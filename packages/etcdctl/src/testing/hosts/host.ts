@@ -30,6 +30,8 @@ export interface Data {
   hash?: number;
   /** Nothing links its history to that of the others. */
   isUnproven?: boolean;
+  /** By default, the log ends at the index that equals its revision. */
+  logEnd?: { lastTerm: number; lastIndex: number };
   /** The snapshot from which it was restored. */
   readonly origin?: string | undefined;
 }

@@ -206,7 +206,7 @@ function unexaminedStep({ reason, members }: Of<"unexamined">, context: StepCont
   const texts: Readonly<Record<typeof reason, string>> = {
     "may have keys": `The newest data may be on a host that was not examined. If all disks are gone for good, restore a backup with \`etcdctl cluster restore\`. Otherwise: ${access}`,
     "still running": `${names} is still running, and may have newer data. Check its peer connectivity. ${access}`,
-    "serve less": `${names} serve a lower revision than these hosts have, so they may have lost their data. ${access}`,
+    "serve less": `${names} are behind these hosts, so they may have been restored, or have lost their data. ${access}`,
     down: `The cluster serves without ${names}. If that host is gone for good, run \`etcdctl cluster join\` on its replacement. Otherwise bring it back, and run:`,
     "not checked": `All members serve, but not all hosts were examined. ${access}`,
   };

@@ -1,6 +1,6 @@
 // What a restart does before it starts members that are down, so that no acknowledged write is overwritten.
 import { type Report, sentence } from "@etcd-ts/cli";
-import type { View } from "../../../agent/view.ts";
+import type { MemberStatus, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { isBlockedBy } from "../../../hosts/start-block.ts";
@@ -9,9 +9,9 @@ import type { HostOptions, Inventory } from "../common/connect.ts";
 import { copyMember, lackOfRoom, RESTART_OTHERS } from "../common/data-copy.ts";
 import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
-import { diagnose } from "../diagnosis/diagnose.ts";
+import { diagnose, type Diagnosis } from "../diagnosis/diagnose.ts";
 import { examineOutage } from "../diagnosis/examine.ts";
-import { isRunning, machinesOf } from "../diagnosis/facts.ts";
+import { type HostState, isRunning, machinesOf } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { canStart, votersWithDataLoss, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
 import { readRecord } from "../common/recovery-record.ts";
@@ -71,31 +71,49 @@ export async function prepareWithoutLeader(
   };
 }
 
+/** In one history, only the uncommitted entries of an earlier term can reach further than the cluster that serves. */
+function isAhead({ machine, copy }: HostState, statuses: readonly MemberStatus[]): boolean {
+  const highest = (field: "revision" | "raftTerm" | "raftIndex"): number =>
+    Math.max(...statuses.map((status) => status[field]));
+  const hasNewerLog = copy && (copy.lastTerm - highest("raftTerm") || copy.lastIndex - highest("raftIndex")) > 0;
+  return hasNewerLog || (machine.data.revision ?? 0) > highest("revision");
+}
+
 /**
  * A stopped member with the IDs of a cluster that serves may be from before its restore, and would take that cluster over.
- * @throws HostError with doctor's step, if the listed hosts or the revisions show that
+ * @throws HostError with doctor's step, if the comparison shows that, or if the member is ahead of the cluster
  */
 export async function requireSameHistory(
   session: Session,
   inventory: Inventory,
   { operands, invocation }: HostOptions,
-  { members }: View,
+  view: View,
 ): Promise<void> {
   const { machines, access } = inventory;
-  const served = Math.max(...members.map(({ status }) => status?.revision ?? 0));
   const stopped = machines.filter(({ data }) => !data.isRunning);
-  const canCompare = stopped.length > 0 && stopped.length < machines.length;
-  if (!canCompare && stopped.every(({ data }) => (data.revision ?? 0) <= served)) return;
+  if (stopped.length === 0) return;
 
   const outage = await examineOutage(session, inventory);
+  const refusal = (diagnosis: Diagnosis, more?: Report): HostError =>
+    new HostError(
+      `a start of etcd on ${addresses(stopped)} could lose writes`,
+      stepReport(nextStep(diagnosis, { operands, invocation, outage, access })),
+      more,
+    );
   const diagnosis = diagnose(outage);
-  const servesLess = diagnosis.kind === "unexamined" && diagnosis.reason === "serve less";
-  if (diagnosis.kind !== "split brain" && !servesLess) return;
-  throw new HostError(
-    `a start of etcd on ${addresses(stopped)} could lose writes`,
-    stepReport(nextStep(diagnosis, { operands, invocation, outage, access })),
-    servesLess && sentence("If that advises this start, repeat this command with all hosts."),
-  );
+  if (diagnosis.kind === "split brain") throw refusal(diagnosis);
+  if (stopped.length < machines.length) return;
+
+  const isAnyAhead = ({ members }: View): boolean => {
+    const statuses = members.flatMap(({ status }) => status ?? []);
+    return outage.hosts.some((host) => isAhead(host, statuses));
+  };
+  // A member that keeps restarting may have got further entries since the first view.
+  if (isAnyAhead(view) && isAnyAhead(await access.view()))
+    throw refusal(
+      { kind: "unexamined", reason: "serve less", members: outage.clusters.flatMap(({ missing }) => missing) },
+      sentence("If that advises this start, repeat this command with all hosts."),
+    );
 }
 
 /** @throws HostError if an unfinished recovery or restore keeps one of them from starting */

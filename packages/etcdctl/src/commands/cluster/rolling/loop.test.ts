@@ -513,11 +513,27 @@ it("cluster restart stops no members together if the majority has returned durin
 });
 
 it.each([
-  ["b", 120, /on b could lose writes.*serve a lower revision.*cluster doctor b a c\n/s],
+  ["b", 120, /on b could lose writes.*are behind these hosts.*cluster doctor b a c\n/s],
   ["a b c", 120, /on b could lose writes.*Split brain/s],
   ["a b c", 80, /on b could lose writes.*Split brain/s],
 ])("cluster restart %s starts no member at revision %d from before a restore", async (hosts, revision, error) => {
   cluster.kill("b");
   Object.assign(host("b").data!, { history: { ...cluster.history }, revision });
   await expectEnd(`restart --yes ${hosts}`, error);
+});
+
+it.each([
+  [{ lastTerm: 3, lastIndex: 50 }, 1],
+  [{ lastTerm: 2, lastIndex: 101 }, 1],
+  [{ lastTerm: 2, lastIndex: 100 }, 0],
+  [{ lastTerm: 1, lastIndex: 500 }, 0],
+])("cluster restart of one member with a lower revision, whose log ends at %j, exits with %d", async (logEnd, code) => {
+  cluster.kill("b");
+  Object.assign(host("b").data!, { revision: 80, logEnd });
+  const { exit, err } = await cluster.run("restart --yes b");
+  expect([exit, err.includes("could lose writes"), host("b").process === undefined]).toEqual([
+    code,
+    code === 1,
+    code === 1,
+  ]);
 });
