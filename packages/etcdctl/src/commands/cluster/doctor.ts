@@ -4,7 +4,7 @@ import { ClusterAccess } from "../../hosts/cluster-access.ts";
 import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { freeBytesOn } from "../../hosts/free-space.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
-import { isStopped, type Machine, requireUnit } from "../../hosts/machine.ts";
+import { type Machine, requireUnit } from "../../hosts/machine.ts";
 import type { Outcome, Reached, Session, Unreached } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
@@ -14,7 +14,7 @@ import { lackOfRoom, RESTART_OTHERS } from "./common/data-copy.ts";
 import { OLD_RECORD, OLD_RECORD_ADVICE } from "./common/recovery-record.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
-import { examineOutage } from "./diagnosis/examine.ts";
+import { examineOutage, hasAnyStarted } from "./diagnosis/examine.ts";
 import { type HostState, isRunning, type Outage } from "./diagnosis/facts.ts";
 import { doctorCommand, nextStep, type Step, type StepContext, step, stepReport } from "./diagnosis/next-step.ts";
 import { hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
@@ -120,12 +120,6 @@ async function examineHosts(
     skipsOldRecord: true,
   });
   return { access, outage, failed };
-}
-
-/** The data of a member that starts while it is read would pass for damaged, or for newer than the cluster's. */
-async function hasAnyStarted({ hosts }: Outage): Promise<boolean> {
-  const stopped = hosts.filter((host) => host.copy && !isRunning(host));
-  return (await onAll(stopped, ({ machine }) => orHostError(isStopped(machine)))).includes(false);
 }
 
 export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {

@@ -3,7 +3,7 @@ import { COMPARE_ARGUMENT, type ComparedCluster, type ComparisonAnswer, TRACE_AR
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
 import { answerOf } from "../../../hosts/execute.ts";
-import type { Machine } from "../../../hosts/machine.ts";
+import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import { missingMountsOn } from "../../../hosts/mounts.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll, orHostError } from "../../../hosts/steps.ts";
@@ -14,6 +14,7 @@ import { readPlans } from "../common/state-files.ts";
 import {
   type FoundCluster,
   type HostState,
+  isRunning,
   isServing,
   type Member,
   type MissingMember,
@@ -282,4 +283,10 @@ export async function examineOutage(
   const keyless = compared.find(viewOf) ?? compared[0];
   const clusters = await onAll(withKeys.length > 0 || !keyless ? withKeys : [keyless], describe);
   return { hosts, unexamined, clusters, plan };
+}
+
+/** The data of a member that starts while it is read would pass for damaged, or for newer than the cluster's. */
+export async function hasAnyStarted({ hosts }: Outage): Promise<boolean> {
+  const stopped = hosts.filter((host) => host.copy && !isRunning(host));
+  return (await onAll(stopped, ({ machine }) => orHostError(isStopped(machine)))).includes(false);
 }

@@ -10,8 +10,8 @@ import { copyMember, lackOfRoom, RESTART_OTHERS } from "../common/data-copy.ts";
 import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { diagnose, type Diagnosis } from "../diagnosis/diagnose.ts";
-import { examineOutage } from "../diagnosis/examine.ts";
-import { type HostState, isRunning, machinesOf } from "../diagnosis/facts.ts";
+import { examineOutage, hasAnyStarted } from "../diagnosis/examine.ts";
+import { type HostState, isRunning, machinesOf, type Outage } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { canStart, votersWithDataLoss, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
 import { readRecord } from "../common/recovery-record.ts";
@@ -30,6 +30,12 @@ export const NO_PREPARATION: Preparation = { leftStopped: [], stoppedFirst: [], 
 
 const addresses = (machines: readonly Machine[]): string => machines.map(({ address }) => address).join(", ");
 
+/** Returns the refusal, unless the facts that it rests on have changed. */
+async function unlessStarted(outage: Outage, refusal: HostError): Promise<HostError> {
+  if (!(await hasAnyStarted(outage))) return refusal;
+  return new HostError("a member has started while its data was read", sentence("Repeat this command."));
+}
+
 /** @throws HostError with doctor's step, if a start of these hosts could lose writes */
 export async function prepareWithoutLeader(
   session: Session,
@@ -46,7 +52,7 @@ export async function prepareWithoutLeader(
       votersWithDataLoss(cluster, outage).some((host) => host.copy || isRunning(host)));
   if (isUnsafe) {
     const next = nextStep(diagnosis, { operands, invocation, outage, access: inventory.access });
-    throw new HostError("a start of these members could lose writes", stepReport(next));
+    throw await unlessStarted(outage, new HostError("a start of these members could lose writes", stepReport(next)));
   }
 
   const unreadable = outage.hosts.filter((host) => host.readError && !isRunning(host));
@@ -101,7 +107,7 @@ export async function requireSameHistory(
       more,
     );
   const diagnosis = diagnose(outage);
-  if (diagnosis.kind === "split brain") throw refusal(diagnosis);
+  if (diagnosis.kind === "split brain") throw await unlessStarted(outage, refusal(diagnosis));
   if (stopped.length < machines.length) return;
 
   const isAnyAhead = ({ members }: View): boolean => {

@@ -537,3 +537,15 @@ it.each([
     code === 1,
   ]);
 });
+
+it("cluster restart reports no split brain from data that it has read while the member started", async () => {
+  cluster.kill("b");
+  Object.assign(host("b").data!, { history: { ...cluster.history } });
+  const startsAtTrace = (line: string) => {
+    if (line.includes("__trace") && !host("b").process) cluster.launch(host("b"));
+    return false;
+  };
+  Object.assign(host("b"), { failing: { test: startsAtTrace } });
+  const { exit, err } = await cluster.run("restart --yes a b c");
+  expect([exit, err]).toEqual([1, expect.stringMatching(/a member has started.*Repeat this command/s)]);
+});
