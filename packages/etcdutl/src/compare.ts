@@ -52,8 +52,8 @@ const copyJson = (copy: TracedCopy): ComparedCopy => ({
   isAuthEnabled: copy.isAuthEnabled,
 });
 
-export function compare(traces: readonly string[]): ComparisonAnswer {
-  const clusters = compareTraces(traces).map(({ clusterId, copies, source, base }) => ({
+export function compare(traces: readonly string[], earlierCommits: readonly number[]): ComparisonAnswer {
+  const clusters = compareTraces(traces, earlierCommits).map(({ clusterId, copies, source, base }) => ({
     id: clusterId === undefined ? undefined : hex(clusterId),
     source: source.at,
     base: base && { copy: base.at, database: base.verified.database },
@@ -65,10 +65,11 @@ export function compare(traces: readonly string[]): ComparisonAnswer {
 }
 
 export async function answerComparison(io: ToolIo): Promise<number> {
-  const [argument, dataDir = "", walDir = "", ...revisions] = io.argv;
+  const [argument, ...words] = io.argv;
+  const [dataDir = "", walDir = "", ...revisions] = words;
   try {
     if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir, revisions.map(Number)));
-    else io.out.write(JSON.stringify(compare((await text(io.input.pieces())).split("\n"))));
+    else io.out.write(JSON.stringify(compare((await text(io.input.pieces())).split("\n"), words.map(Number))));
     return SUCCESS;
   } catch (error) {
     io.err.write(`Error: ${offlineErrorText(error)}\n`);

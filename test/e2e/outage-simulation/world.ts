@@ -267,8 +267,8 @@ export class World extends FakeCluster {
     return etcdutl(this, this.server(host.address), args) ?? super.etcdutl(host, args);
   }
 
-  override compare(traces: string): ComparisonAnswer {
-    return compare(traces.split("\n"));
+  override compare(traces: string, earlierCommits: readonly number[]): ComparisonAnswer {
+    return compare(traces.split("\n"), earlierCommits);
   }
 
   override doctor(place: Place, restored: string): Result {

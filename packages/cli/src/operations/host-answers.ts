@@ -128,7 +128,10 @@ export interface DefragAnswer {
  * the comparison, or nothing.
  */
 export const TRACE_ARGUMENT = "__trace";
-/** With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. */
+/**
+ * With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. For each line, a further argument has
+ * the commit index that its member had reported before any directory was read, or 0.
+ */
 export const COMPARE_ARGUMENT = "__compare";
 
 /** One data directory. */

@@ -142,7 +142,7 @@ export class FakeCluster implements Network {
     return runEtcdutl(this, host, args);
   }
 
-  compare(traces: string): ComparisonAnswer {
+  compare(traces: string, _earlierCommits: readonly number[]): ComparisonAnswer {
     return compare(this, traces);
   }
 
@@ -181,7 +181,8 @@ export class FakeCluster implements Network {
 
   readonly here: Launcher = async (words, { env = {}, input = [], output, signal } = {}) => {
     signal?.throwIfAborted();
-    if (words[1] === COMPARE_ARGUMENT) return success(JSON.stringify(this.compare(await textOf(input))));
+    if (words[1] === COMPARE_ARGUMENT)
+      return success(JSON.stringify(this.compare(await textOf(input), words.slice(2).map(Number))));
     const caller = { cluster: this, host: undefined, hasLogin: Boolean(env["ETCDCTL_USER"]) };
     const result =
       this.isOutOfReach && !words.includes("dial")

@@ -14,6 +14,8 @@ interface Directory {
   readonly rows?: string;
   readonly state?: "damaged" | "learner";
   readonly hasUnappliedWrites?: boolean;
+  /** Set for a running member. */
+  readonly earlierCommit?: number;
 }
 
 /** The directories are those of the first members of five. */
@@ -28,10 +30,11 @@ function compare(directories: readonly Directory[]) {
       return { id: BigInt(i), name: "", isLearner: directories[i]?.state === "learner", peerUrls: [], clientUrls: [] };
     });
     const position = { consistentIndex: applied, lastIndex, lastTerm: termOf(lastIndex), commit };
+    const judgement = directory.earlierCommit === undefined ? { state } : undefined;
     return traceText({
       dataDir: "",
       walDir: "",
-      verified: { ...position, memberId: BigInt(at), clusterId: 1n, judgement: { state } } as Verified,
+      verified: { ...position, memberId: BigInt(at), clusterId: 1n, judgement } as Verified,
       members,
       removed: new Set(),
       log: {
@@ -53,7 +56,10 @@ function compare(directories: readonly Directory[]) {
       isAuthEnabled: false,
     });
   });
-  return compareTraces(traces);
+  return compareTraces(
+    traces,
+    directories.map(({ earlierCommit = 0 }) => earlierCommit),
+  );
 }
 
 const LATER = { log: "3p 3q", first: 100 };
@@ -123,4 +129,19 @@ test.each<[string, Directory, Directory]>([
   ],
 ])("compareTraces() takes the directory with %s for the newest", (_, newer, older) => {
   expect([compare([newer, older]), compare([older, newer])].map(([cluster]) => cluster?.source.at)).toEqual([0, 1]);
+});
+
+test.each<[string, Directory]>([
+  ["has stopped cleanly", { log: "2a" }],
+  ["was the leader, and has an uncommitted entry", { log: "2a 2x", commit: 10 }],
+  ["has no entry or row in common with the others", { log: "2z", first: 5, rows: "." }],
+])("compareTraces() allows for the time between the traces of running members, beside one that %s", (_, stopped) => {
+  const outcomeWith = (earlierCommit: number) => {
+    const [early, late] = ["2a 3b", "2a 3b 3c"].map((log) => ({ log, earlierCommit }));
+    const clusters = compare([stopped, early!, early!, late!]);
+    return { count: clusters.length, hasOutdated: clusters[0]?.copies.some(({ problem }) => problem === "outdated") };
+  };
+  const healthy = { count: 1, hasOutdated: false };
+  expect(outcomeWith(11)).toEqual(healthy);
+  expect(outcomeWith(12)).not.toEqual(healthy);
 });

@@ -30,6 +30,8 @@ export interface Trace {
   readonly log: ComparedLog | undefined;
   /** The highest committed index that undamaged data shows. */
   readonly provenIndex: number;
+  /** Set only for a running member: an index that it had committed before any of the directories was read. */
+  readonly earlierCommit?: number;
   /** The revision at the consistent index; undefined if the database is damaged. */
   readonly revision: number | undefined;
   /** Whether the files show that no key was ever written. */
@@ -156,10 +158,14 @@ function unprovenIn<T extends Trace>([newest, ...others]: readonly T[]): T[] {
 
 /** Each committed entry is in the logs of a majority. Returns the majority that lacks one, if there is one. */
 function majorityBehind<T extends Trace>(newest: T, cluster: readonly T[]): T[] {
+  // A running member may have been read before the newest one got its last entries.
+  const committed = cluster.some((each) => each !== newest && each.earlierCommit !== undefined)
+    ? Math.max(...cluster.map(({ provenIndex, earlierCommit = provenIndex }) => Math.min(provenIndex, earlierCommit)))
+    : newest.provenIndex;
   const behind = cluster.filter(
     (each) =>
       !isDamaged(each) &&
-      each.verified.lastIndex < newest.provenIndex &&
+      each.verified.lastIndex < committed &&
       cluster.find(({ verified }) => verified.memberId === each.verified.memberId) === each,
   );
   const votersOf = ({ members }: T): Member[] => members.filter(({ isLearner }) => !isLearner);

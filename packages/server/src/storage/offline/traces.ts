@@ -106,9 +106,15 @@ export async function traceOfRunning(dir: MemberDirs, revisions: readonly number
   return traceOf(await foundIn(dir, verified, revision, async () => log), revisions);
 }
 
-/** Directories that have never had data are in none of the clusters. */
-export function compareTraces(traces: readonly string[]): TracedCluster[] {
-  const found = traces.map(parseTrace);
+/**
+ * Directories that have never had data are in none of the clusters.
+ * @param earlierCommits the commit index that each running member had reported before the first trace began
+ */
+export function compareTraces(traces: readonly string[], earlierCommits: readonly number[]): TracedCluster[] {
+  const found = traces.map(parseTrace).map((trace, at) => {
+    const isRunning = trace.verified.judgement === undefined;
+    return isRunning ? { ...trace, earlierCommit: earlierCommits[at] ?? 0 } : trace;
+  });
   const whole = compareClusters(found);
   const traced = (copy: Copy): TracedCopy => {
     const at = found.findIndex(({ verified }) => verified === copy.verified);
