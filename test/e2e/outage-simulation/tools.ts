@@ -85,7 +85,7 @@ function view(world: World, place: Place, { more = [], apart }: Request<"view">)
       leader: etcd.node.lead === 0n ? undefined : hex(etcd.node.lead),
       revision: db.revision,
       raftTerm: etcd.node.term,
-      raftIndex: etcd.disk.commit,
+      raftIndex: etcd.node.basicStatus().commit,
       dbSize: 1000,
       isCaughtUp: found.every(({ disk }) => disk.db.index <= db.index),
       peers: db.members.filter(isUp).map(({ id }) => hex(id)),

@@ -130,7 +130,7 @@ export interface DefragAnswer {
 export const TRACE_ARGUMENT = "__trace";
 /**
  * With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. For each line, a further argument has
- * the commit index that its member had reported before any directory was read, or 0.
+ * the commit index that its member had reported before any directory was read, or `Infinity` if it had no leader.
  */
 export const COMPARE_ARGUMENT = "__compare";
 

@@ -14,7 +14,7 @@ interface Directory {
   readonly rows?: string;
   readonly state?: "damaged" | "learner";
   readonly hasUnappliedWrites?: boolean;
-  /** Set for a running member. */
+  /** Set for a member that takes writes. */
   readonly earlierCommit?: number;
 }
 
@@ -30,11 +30,10 @@ function compare(directories: readonly Directory[]) {
       return { id: BigInt(i), name: "", isLearner: directories[i]?.state === "learner", peerUrls: [], clientUrls: [] };
     });
     const position = { consistentIndex: applied, lastIndex, lastTerm: termOf(lastIndex), commit };
-    const judgement = directory.earlierCommit === undefined ? { state } : undefined;
     return traceText({
       dataDir: "",
       walDir: "",
-      verified: { ...position, memberId: BigInt(at), clusterId: 1n, judgement } as Verified,
+      verified: { ...position, memberId: BigInt(at), clusterId: 1n, judgement: { state } } as Verified,
       members,
       removed: new Set(),
       log: {
@@ -58,7 +57,7 @@ function compare(directories: readonly Directory[]) {
   });
   return compareTraces(
     traces,
-    directories.map(({ earlierCommit = 0 }) => earlierCommit),
+    directories.map(({ earlierCommit = Number.POSITIVE_INFINITY }) => earlierCommit),
   );
 }
 

@@ -30,8 +30,8 @@ export interface Trace {
   readonly log: ComparedLog | undefined;
   /** The highest committed index that undamaged data shows. */
   readonly provenIndex: number;
-  /** Set only for a running member: an index that it had committed before any of the directories was read. */
-  readonly earlierCommit?: number;
+  /** For a member that takes writes: the index that it had committed before any of the directories was read. */
+  readonly earlierCommit?: number | undefined;
   /** The revision at the consistent index; undefined if the database is damaged. */
   readonly revision: number | undefined;
   /** Whether the files show that no key was ever written. */
@@ -159,9 +159,9 @@ function unprovenIn<T extends Trace>([newest, ...others]: readonly T[]): T[] {
 /** Each committed entry is in the logs of a majority. Returns the majority that lacks one, if there is one. */
 function majorityBehind<T extends Trace>(newest: T, cluster: readonly T[]): T[] {
   // A running member may have been read before the newest one got its last entries.
-  const committed = cluster.some((each) => each !== newest && each.earlierCommit !== undefined)
-    ? Math.max(...cluster.map(({ provenIndex, earlierCommit = provenIndex }) => Math.min(provenIndex, earlierCommit)))
-    : newest.provenIndex;
+  const committed = Math.max(
+    ...cluster.map(({ provenIndex, earlierCommit = provenIndex }) => Math.min(provenIndex, earlierCommit)),
+  );
   const behind = cluster.filter(
     (each) =>
       !isDamaged(each) &&

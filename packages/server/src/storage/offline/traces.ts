@@ -108,13 +108,10 @@ export async function traceOfRunning(dir: MemberDirs, revisions: readonly number
 
 /**
  * Directories that have never had data are in none of the clusters.
- * @param earlierCommits the commit index that each running member had reported before the first trace began
+ * @param earlierCommits the commit index of each member before the first trace began; Infinity unless it takes writes
  */
 export function compareTraces(traces: readonly string[], earlierCommits: readonly number[]): TracedCluster[] {
-  const found = traces.map(parseTrace).map((trace, at) => {
-    const isRunning = trace.verified.judgement === undefined;
-    return isRunning ? { ...trace, earlierCommit: earlierCommits[at] ?? 0 } : trace;
-  });
+  const found = traces.map((text, at) => ({ ...parseTrace(text), earlierCommit: earlierCommits[at] }));
   const whole = compareClusters(found);
   const traced = (copy: Copy): TracedCopy => {
     const at = found.findIndex(({ verified }) => verified === copy.verified);

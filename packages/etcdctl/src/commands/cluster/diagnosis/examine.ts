@@ -144,7 +144,7 @@ async function compare(session: Session, replies: readonly MemberReply[]) {
   const traced = replies.filter((_, i) => isTrace(traces[i]));
   if (traced.length === 0) return { traced, clusters: [], traces };
 
-  const commits = traced.map(({ status }) => String(status?.raftIndex ?? 0));
+  const commits = traced.map(({ status }) => String(status?.leader ? status.raftIndex : Number.POSITIVE_INFINITY));
   const words = [...session.context.io.sibling("etcdutl"), COMPARE_ARGUMENT, ...commits];
   const result = await session.network.here(words, {
     input: [traces.filter(isTrace).join("\n")],
