@@ -11,7 +11,7 @@ import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { diagnose, type Diagnosis } from "../diagnosis/diagnose.ts";
 import { examineOutage, hasAnyStarted } from "../diagnosis/examine.ts";
-import { type HostState, isRunning, machinesOf, type Outage } from "../diagnosis/facts.ts";
+import { type HostState, isRunning, isServing, machinesOf, type Outage } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { canStart, votersWithDataLoss, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
 import { readRecord } from "../common/recovery-record.ts";
@@ -108,7 +108,7 @@ export async function requireSameHistory(
     );
   const diagnosis = diagnose(outage);
   if (diagnosis.kind === "split brain") throw await unlessStarted(outage, refusal(diagnosis));
-  if (stopped.length < machines.length) return;
+  if (outage.hosts.some(isServing)) return;
 
   const isAnyAhead = ({ members }: View): boolean => {
     const statuses = members.flatMap(({ status }) => status ?? []);

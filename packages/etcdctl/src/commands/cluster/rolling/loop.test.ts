@@ -549,3 +549,11 @@ it("cluster restart reports no split brain from data that it has read while the 
   const { exit, err } = await cluster.run("restart --yes a b c");
   expect([exit, err]).toEqual([1, expect.stringMatching(/a member has started.*Repeat this command/s)]);
 });
+
+it("cluster restart starts no old member if the only running host that is listed does not serve", async () => {
+  cluster = new FakeCluster("abcde");
+  cluster.kill("b");
+  for (const name of "ade") host("c").cutFrom.add(name);
+  Object.assign(host("b").data!, { revision: 120 });
+  await expectEnd("restart --yes b c", /on b could lose writes.*are behind these hosts/s);
+});
