@@ -1,5 +1,5 @@
 // `cluster doctor` on hosts in memory: the causes and the facts that test/e2e/outage-simulation does not model.
-import { beforeEach, expect, it } from "vitest";
+import { beforeEach, expect, it, vi } from "vitest";
 import { type Handlers, VERBS } from "../../testing/hosts/agent.ts";
 import { FakeCluster } from "../../testing/hosts/cluster.ts";
 import { DATA_DIR } from "../../testing/hosts/host.ts";
@@ -356,4 +356,15 @@ it("cluster doctor examines the hosts again if a member starts while its data is
   set("b", { failing: { test: startsAtTrace } });
   const { exit, out } = await cluster.run("doctor a b c");
   expect([exit, out]).toEqual([0, expect.stringContaining("All members serve")]);
+});
+
+it("cluster doctor gives the comparison the commit index of each member that has a leader", async () => {
+  const compare = vi.spyOn(cluster, "compare");
+  cluster.kill("b");
+  await doctor();
+  expect(compare).toHaveBeenLastCalledWith(expect.any(String), [100, Infinity, 100]);
+
+  cluster.kill("c");
+  await doctor();
+  expect(compare).toHaveBeenLastCalledWith(expect.any(String), [Infinity, Infinity, Infinity]);
 });
