@@ -34,6 +34,7 @@ import {
   lastCopyAdvice,
   RECEIVE_ARGUMENT,
   SHA256_ARGUMENT,
+  STEP_ARGUMENT,
 } from "@etcd-ts/cli/operations";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import { SERVE_ARGUMENT } from "@etcd-ts/sources";
@@ -68,6 +69,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     return await (await import("./compare.ts")).answerComparison(io);
   if (io.argv[0] === RECEIVE_ARGUMENT || io.argv[0] === SHA256_ARGUMENT)
     return await (await import("./snapshot-copy.ts")).answerAboutCopy(io);
+  if (io.argv[0] === STEP_ARGUMENT) return await (await import("./restore-step.ts")).takeStep(io, runCli);
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {
     const found = completing(program, io.argv.slice(1, -1), io.argv.at(-1) ?? "");

@@ -65,12 +65,59 @@ export interface PlanAnswer {
   readonly oldData?: DataSummary | undefined;
 }
 
-/** The dry run of the plan's command. */
+/** A member as a cluster lists it. Its ID is in hexadecimal. */
+export interface ListedMember {
+  readonly id: string;
+  readonly name: string;
+  readonly isLearner: boolean;
+  readonly peerUrls: readonly string[];
+  readonly clientUrls: readonly string[];
+}
+
+/** What a host must know of a snapshot that it does not have yet. */
+export interface SnapshotOutline {
+  readonly members: readonly ListedMember[];
+  /** Of the restored database. */
+  readonly databaseBytes: number;
+  /** 0 if the snapshot is not packed. */
+  readonly unpackedBytes: number;
+}
+
+/** With this argument, a {@link RestoreStep} and the command line of a restore, etcdutl takes only that step of it. */
+export const STEP_ARGUMENT = "__step";
+
+export type RestoreStep =
+  /** Prints a {@link PlanAnswer}, with the snapshot's `outline`. */
+  | { readonly name: "plan" }
+  /** Prints a {@link MemberState}. */
+  | { readonly name: "state" }
+  /** Also checks the old data, and with an outline the room. `copyBytes` is the size of a snapshot that has yet to arrive. */
+  | { readonly name: "check"; readonly outline: SnapshotOutline | undefined; readonly copyBytes: number }
+  /** Prints a {@link BuiltAnswer}. Of the steps after the plan, only this one reads the snapshot. */
+  | { readonly name: "build"; readonly isBeforeStop: boolean }
+  /** Prints a {@link ReplacedAnswer}. */
+  | { readonly name: "exchange" }
+  /** Removes what was built. It needs no command line. */
+  | { readonly name: "discard"; readonly dataDir: string };
+
+/** A host's member, compared with a plan. */
 export interface MemberState {
   readonly name: string;
   readonly dataDir: string;
   /** `served` means that etcd has run on the plan's result. */
   readonly state: "old" | "none" | "restored" | "served";
+  /** The ID in its WAL, if that can be read. */
+  readonly memberId?: string | undefined;
+  /** An exchange has moved the old member away, and was then cut off. */
+  readonly isInterrupted?: boolean | undefined;
+  /** The disk has room for the new member only once no etcd runs on it. */
+  readonly needsStopToBuild?: boolean | undefined;
+}
+
+export interface BuiltAnswer {
+  /** Nothing was built, for lack of room beside a running member. */
+  readonly needsStopToBuild?: boolean | undefined;
+  readonly droppedKeys?: number | undefined;
 }
 
 /** Each continues a sentence that names the member. */
@@ -81,11 +128,9 @@ export const MEMBER_STATES = {
   served: "is restored already",
 } as const;
 
-/** The plan's command. */
 export interface ReplacedAnswer {
   readonly keptDir?: string | undefined;
   readonly earlierKeptDir?: string | undefined;
-  readonly droppedKeys?: number | undefined;
 }
 
 /** With this argument and a {@link JoinRequest}, etcdutl writes a new member, and prints a {@link ReplacedAnswer}. */
@@ -103,13 +148,7 @@ export interface JoinRequest {
   readonly clusterId: string;
   readonly memberId: string;
   /** As the cluster lists them, with the new one. */
-  readonly members: readonly {
-    readonly id: string;
-    readonly name: string;
-    readonly isLearner: boolean;
-    readonly peerUrls: readonly string[];
-    readonly clientUrls: readonly string[];
-  }[];
+  readonly members: readonly ListedMember[];
 }
 
 /** With this argument and a path, etcdutl writes its input to that file. The input is compressed with zstd. */

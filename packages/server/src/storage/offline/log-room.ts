@@ -16,7 +16,7 @@ import type { Owner } from "./ownership.ts";
 import { nearestExisting } from "./space.ts";
 
 /** The current segment, and the next one. */
-const LOG_ROOM_BYTES = 2 * SEGMENT_BYTES;
+export const LOG_ROOM_BYTES = 2 * SEGMENT_BYTES;
 const FULL_DISK_BYTES = 2 ** 20;
 
 export interface LogPlan extends Pick<JobOptions, "freeBytes"> {
@@ -32,7 +32,7 @@ export interface LogPlan extends Pick<JobOptions, "freeBytes"> {
   readonly isDryRun: boolean;
 }
 
-const diskOf = (file: string): number => fs.statSync(nearestExisting(file)).dev;
+export const diskOf = (file: string): number => fs.statSync(nearestExisting(file)).dev;
 
 /** Under a project quota, a directory reports the size of its project as that of the disk. */
 function isInOtherProject(file: string, dir: string): boolean {

@@ -7,6 +7,8 @@
  * in one of the two places at every step. It must not lie in the log's directory, which etcd deletes if it has no log.
  *
  * `snap` is always the last part to arrive. So a run was interrupted if both of its dated folders have a `snap`.
+ *
+ * The new database may also be built while the old member runs. It then waits in `member.restoring` for a later run.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -24,6 +26,9 @@ import { giveTreeTo, type Owner } from "./ownership.ts";
 
 const STAGING = "member.restoring";
 const LOG_STAGING = "wal.restoring";
+
+/** Returns whether this is the name of a database that waits for its exchange. */
+export const isBuiltName = (name: string): boolean => /^restored-[0-9a-f]+\.db$/.test(name);
 
 /** Returns whether a directory must keep its name: it is a link or a mount point. */
 function isAnchored(dir: string): boolean {
@@ -49,6 +54,7 @@ export class MemberSwap {
   /** The parent of `staging` and `kept`. */
   readonly #home: string;
   readonly #isWhole: boolean;
+  #isExchanged = false;
 
   constructor({ dataDir, walDir }: MemberDirs, nowMs: number) {
     this.paths = dataDirPaths(dataDir, walDir);
@@ -70,8 +76,17 @@ export class MemberSwap {
 
   #runs(): string[] {
     return namesIn(this.staging)
-      .filter((name) => !isLockFile(name))
+      .filter((name) => !isLockFile(name) && !isBuiltName(name))
       .sort();
+  }
+
+  /** Returns where the database of this cluster waits for its exchange. */
+  builtFile(clusterId: bigint): string {
+    return path.join(this.staging, `restored-${clusterId.toString(16)}.db`);
+  }
+
+  builtFiles(): string[] {
+    return namesIn(this.staging).flatMap((name) => (isBuiltName(name) ? path.join(this.staging, name) : []));
   }
 
   #snapOf(run: string): string {
@@ -142,10 +157,10 @@ export class MemberSwap {
   }
 
   /** Removes the work of all runs. Unless the exchange is done, an empty `snap` stays as the sign of an interrupted one. */
-  async removeStaged(files: FileSystem, { isDone = false } = {}): Promise<void> {
+  async removeStaged(files: FileSystem): Promise<void> {
     for (const run of this.#runs()) {
       const snap = this.#snapOf(run);
-      if (isDone || !pathExists(path.join(this.#home, KEPT + run)))
+      if (this.#isExchanged || !pathExists(path.join(this.#home, KEPT + run)))
         await files.removeTree(path.join(this.staging, run));
       else for (const name of namesIn(snap)) await files.removeTree(path.join(snap, name));
     }
@@ -184,6 +199,7 @@ export class MemberSwap {
       });
     } else await this.#exchangeContent(fresh, files);
     await files.syncDirectory(this.#home);
+    this.#isExchanged = true;
   }
 
   async #exchangeContent(fresh: DataDirPaths, files: FileSystem): Promise<void> {

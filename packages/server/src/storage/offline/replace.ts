@@ -28,7 +28,7 @@ import {
 import { NoSpaceError, nearestExisting } from "./space.ts";
 import { databaseIn, hasServed, hasUnusedRestore, refuseWrongLevel } from "./nearby-members.ts";
 import { v2KeysOf } from "./v2-keys.ts";
-import { pathExists, requireListable } from "../file-system.ts";
+import { type FileSystem, pathExists, requireListable } from "../file-system.ts";
 
 export interface Replaced extends Restored {
   /** The folder with the old member; undefined if there was none. */
@@ -135,10 +135,10 @@ export async function requireStopped({ dataDir, walDir }: MemberDirs): Promise<v
   if (pathExists(paths.memberDir)) await refuseIfInUse(paths);
 }
 
-type ReplaceOptions = Omit<RestoreOptions, "isDryRun">;
+export type ReplaceOptions = Omit<RestoreOptions, "isDryRun">;
 
 /** What is known of the directory before anything in it changes. */
-interface Replacing {
+export interface Replacing {
   readonly options: ReplaceOptions;
   readonly swap: MemberSwap;
   readonly old: OldMember | undefined;
@@ -147,7 +147,7 @@ interface Replacing {
   readonly earlierKeptDir: string | undefined;
 }
 
-function survey(options: ReplaceOptions, nowMs: number): Replacing {
+export function survey(options: ReplaceOptions, nowMs: number): Replacing {
   const swap = new MemberSwap(options, nowMs);
   const old = oldMemberOf(swap);
   return {
@@ -163,7 +163,7 @@ function survey(options: ReplaceOptions, nowMs: number): Replacing {
 const earlierKeptDirOf = ({ memberDir }: OldMember, swap: MemberSwap): string | undefined =>
   hasUnusedRestore(memberDir) ? swap.earlierKept().findLast(hasServed) : undefined;
 
-const roomFor = (swap: MemberSwap): Room => ({
+export const roomFor = (swap: MemberSwap): Room => ({
   dir: path.dirname(swap.staging),
   count: 1,
   isForStoppedMember: true,
@@ -188,6 +188,12 @@ function resultOf(
   };
 }
 
+export const isRunning = (dirs: MemberDirs): Promise<boolean> =>
+  requireStopped(dirs).then(
+    () => false,
+    (error: unknown) => error instanceof DataDirLockedError,
+  );
+
 /** Makes the checks of {@link replaceMember}, and returns its expected result. It works while etcd runs. */
 export async function checkReplacement(options: ReplaceOptions, nowMs: number): Promise<Replaced> {
   const replacing = survey(options, nowMs);
@@ -195,56 +201,78 @@ export async function checkReplacement(options: ReplaceOptions, nowMs: number): 
   requireCreatable(swap.staging);
   const checked = await checkSnapshot(options, { ...roomFor(swap), isPreview: true });
 
-  const isRunning = await requireStopped(options).then(
-    () => false,
-    (error: unknown) => error instanceof DataDirLockedError,
-  );
-  const writtenBytes = checked.dbSize + swap.logCopyBytes();
   const shortage = checkLogRoom(replacing, {
-    writtenBytes,
-    isRunning,
+    writtenBytes: checked.dbSize + swap.logCopyBytes(),
+    isRunning: await isRunning(options),
     isDryRun: true,
     wasFull: isFullFor(owner, swap.paths.walDir),
   });
   return resultOf(replacing, checked, { hasKept: old !== undefined, shortage });
 }
 
-/** Builds the new member before it touches the old one, and deletes nothing of that. */
-export async function replaceMember(options: ReplaceOptions, nowMs: number): Promise<Replaced> {
-  const replacing = survey(options, nowMs);
-  const { swap, old, owner } = replacing;
-  const { paths } = swap;
-  await requireStopped(options);
-  const { files, signal } = jobOf(options);
+/**
+ * Runs a job under the lock of the staging directory, and removes the work of earlier jobs and of this one.
+ * @param built a database that the job needs
+ */
+export async function inStaging<T>(
+  { swap, owner }: Pick<Replacing, "swap" | "owner">,
+  { files, built }: { readonly files: FileSystem; readonly built?: string | undefined },
+  job: () => Promise<T>,
+): Promise<T> {
   const made: string[] = [];
-  for (let dir = path.resolve(swap.staging); !pathExists(dir); dir = path.dirname(dir)) made.push(dir);
+  for (let dir = path.resolve(swap.staging, ".."); !pathExists(dir); dir = path.dirname(dir)) made.push(dir);
   await files.makeDirectory(swap.staging, 0o700);
   for (const dir of made) giveTo(owner, dir);
   // The old member is not locked. An etcd that waited for that lock would go on with the old database and the new log.
   const lock = await lockDataDir({ memberDir: swap.staging, walDir: swap.staging });
-  let isDone = false;
   try {
     await swap.removeStaged(files);
-    const wasFull = isFullFor(owner, paths.walDir);
-    const restored = await writeMember({ ...options, ...swap.staged }, roomFor(swap));
+    for (const file of swap.builtFiles()) if (file !== built) await files.remove(file);
+    return await job();
+  } finally {
+    // The result stands, and the next run removes what is left.
+    await swap.removeStaged(files).catch(() => {});
+    await lock.release();
+    for (const dir of [swap.staging, ...made]) await fs.promises.rmdir(dir).catch(() => {});
+  }
+}
+
+/**
+ * Has the new member written beside the stopped old one, and then exchanges them. It deletes nothing of the old one.
+ * @param built a database that `write` needs
+ */
+export async function exchangeMembers<T>(
+  replacing: Replacing,
+  write: (staged: ReplaceOptions) => Promise<T>,
+  built?: string,
+): Promise<{ readonly written: T; readonly hasKept: boolean; readonly shortage: string | undefined }> {
+  const { options, swap, old, owner } = replacing;
+  await requireStopped(options);
+  const { files, signal } = jobOf(options);
+  return inStaging(replacing, { files, built }, async () => {
+    giveTo(owner, swap.staging);
+    const wasFull = isFullFor(owner, swap.paths.walDir);
+    const written = await write({ ...options, ...swap.staged });
     const shortage = checkLogRoom(replacing, { writtenBytes: swap.logCopyBytes(), wasFull, isDryRun: false });
     const fresh = dataDirPaths(swap.staged.dataDir, swap.staged.walDir);
     if (options.backend === "lmdb") await writeMigrationNote({ ...fresh, walDir: options.walDir }, options.logger);
     if (old) for (const dir of [fresh.memberDir, fresh.walDir]) copyAccess(old, owner, dir);
     await swap.prepare(files, owner);
+
     await requireStopped(options);
     signal?.throwIfAborted();
     await swap.exchange(files).catch((error: unknown) => {
       throw exchangeFailure(error, swap, old !== undefined);
     });
-    isDone = true;
-    return resultOf(replacing, restored, { hasKept: fs.existsSync(swap.kept), shortage });
-  } finally {
-    // The result stands, and the next run removes what is left.
-    await swap.removeStaged(files, { isDone }).catch(() => {});
-    await lock.release();
-    for (const dir of [swap.staging, ...made]) await fs.promises.rmdir(dir).catch(() => {});
-  }
+    return { written, hasKept: fs.existsSync(swap.kept), shortage };
+  });
+}
+
+/** Builds the new member before it touches the old one. */
+export async function replaceMember(options: ReplaceOptions, nowMs: number): Promise<Replaced> {
+  const replacing = survey(options, nowMs);
+  const exchanged = await exchangeMembers(replacing, (staged) => writeMember(staged, roomFor(replacing.swap)));
+  return resultOf(replacing, exchanged.written, exchanged);
 }
 
 /**
@@ -262,7 +290,7 @@ function lockedOutOwner({ memberDir, database = memberDir }: OldMember): Owner |
  * Throws if etcd could not start on the result. On a disk that was full before, the old member cannot run either, so the
  * restore goes on, and this returns what is left to do.
  */
-function checkLogRoom(
+export function checkLogRoom(
   { options, swap, old, owner }: Replacing,
   state: {
     readonly writtenBytes: number;

@@ -24,7 +24,7 @@ import { isDamage, openStore } from "../convert/store.ts";
 const PAGE_BYTES = 4096;
 /** Allowance for branches, the root, a log and a snapshot. */
 const MARGIN = 1.02;
-const MARGIN_BYTES = 128 * 1024;
+export const MARGIN_BYTES = 128 * 1024;
 /** Size of a row in `live` or `past`, and of its record for sorting, without the user key. */
 const INDEX_ROW_BYTES = 49;
 const SORT_ROW_BYTES = 52;

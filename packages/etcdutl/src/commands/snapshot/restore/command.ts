@@ -15,11 +15,12 @@ import { droppedKeysOf, leasesReport } from "./leases.ts";
 import { revisionLines } from "./revision.ts";
 import { runningLogWarning } from "./places.ts";
 import { type OldData, readOldData } from "./old-data.ts";
-import { isPrintedCommand, type RestoreContext, readOptions } from "./options.ts";
+import { isPrintedCommand, type Options, type RestoreContext, readOptions } from "./options.ts";
 import { leavesOutHistory } from "./plan.ts";
 import { restoreInPlace } from "./replace.ts";
 import { warnOfLogRoom } from "./size.ts";
 import { planFor, type Restore, storageOptions } from "./source.ts";
+import { answerStep, type SnapshotOpener } from "./steps.ts";
 import { reportContent, warnOfLostMembers } from "./warning.ts";
 import type { Chosen } from "../../../repository/moment.ts";
 import { SALVAGED_FILE } from "../../../salvage-command.ts";
@@ -76,18 +77,28 @@ const oldDataOf = ({ io, options }: RestoreContext): Promise<OldData | undefined
     throw error;
   });
 
+const printsForAll = ({ mode, printsCommands }: Options): boolean => mode === "all" && printsCommands;
+
 async function restore(context: RestoreContext): Promise<void> {
   const { options } = context;
-  const onlyPrints = options.mode === "all" && options.printsCommands;
-  if (onlyPrints && isElsewhere(options.snapshotName)) return printUnchecked(context);
+  if (printsForAll(options) && isElsewhere(options.snapshotName)) return printUnchecked(context);
 
   const old = options.mode === "replace" ? await oldDataOf(context) : undefined;
   const named = await withOwnMember(options, old);
-  const execute = async (file: string, point?: Chosen): Promise<void> => {
-    const source = { file, point, old };
-    return EXECUTE[options.mode]({ ...context, ...source, options: named, plan: await planFor(named, source) });
-  };
+  const open: SnapshotOpener = (use) =>
+    withSource(context, async (file, point) => {
+      const source = { file, point, old };
+      return use({ ...context, ...source, options: named, plan: await planFor(named, source) });
+    });
 
+  const step = context.io.restoreStep;
+  if (step && step.name !== "plan") return answerStep({ ...context, options: named }, step, { old, open });
+  return open(EXECUTE[options.mode]);
+}
+
+function withSource(context: RestoreContext, execute: (file: string, point?: Chosen) => Promise<void>): Promise<void> {
+  const { options } = context;
+  const onlyPrints = printsForAll(options);
   const { snapshotName: source, dataDir, walDir } = options;
   if (isCopiedDirectory(source)) {
     const target = onlyPrints ? undefined : { dataDir, walDir };

@@ -1,5 +1,6 @@
 // The data that `snapshot restore --replace` sets aside, and the commands that must not replace it.
 import { ERROR, ExitError, report, warning } from "@etcd-ts/cli";
+import type { MemberState } from "@etcd-ts/cli/operations";
 import {
   type Access,
   accessOf,
@@ -84,11 +85,20 @@ const hasRunOnResult = (context: Restore, old: OldData, start: bigint): boolean 
   old.lastIndex > context.plan.members.urlsByName.size && isResult(context, old, start);
 
 /** Returns whether both the WAL, which names the member, and the database come from this very command. */
-export function isRestoredAlready(context: Restore, local: LocalMember): boolean {
+function isRestoredAlready(context: Restore, local: LocalMember): boolean {
   const { options, plan, old } = context;
   const start = (options.snapshotRevision ?? 0n) + plan.bump.value;
   const id = computeMemberId(local.peerUrls.value.split(","), { token: plan.token.value });
   return old?.own?.id === id && (old.revision ?? 0) >= start && isResult(context, old, start);
+}
+
+/** Compares this machine's member with the result of a printed command. */
+export function stateOfMember(context: Restore): MemberState["state"] {
+  const { plan, old } = context;
+  if (!old) return "none";
+  if (!plan.local || !isRestoredAlready(context, plan.local)) return "old";
+  // The restore writes one entry for each member.
+  return old.lastIndex > plan.members.urlsByName.size ? "served" : "restored";
 }
 
 /** Refuses a printed command that meets another snapshot, its own result, or a cluster that has been restored since. */

@@ -1,4 +1,5 @@
 // `snapshot restore --replace`: restores a stopped member where it stands.
+import fs from "node:fs";
 import {
   answersYes,
   canAsk,
@@ -10,6 +11,7 @@ import {
   report,
   sentence,
 } from "@etcd-ts/cli";
+import type { SnapshotOutline } from "@etcd-ts/cli/operations";
 import {
   type CheckedSnapshot,
   checkReplacement,
@@ -20,14 +22,14 @@ import {
   RestoreRefusal,
 } from "@etcd-ts/server/storage";
 import { revisionOf } from "../../../database.ts";
-import { isJson, printJson } from "../../../print.ts";
+import { hex, isJson, printJson } from "../../../print.ts";
 import { runJob } from "../../../run-job.ts";
 import { checkAdvice, checkCommand, numberedSteps, restoredText } from "./check.ts";
 import { printOwnMember, refuseUnusedPlace } from "./any-machine.ts";
 import { checkPlaces, type Places } from "./places.ts";
 import { printCommands, requireSnapshotFile } from "./commands.ts";
-import type { LocalMember } from "./members.ts";
-import { checkAgainstOldData, isRestoredAlready } from "./old-data.ts";
+import { type LocalMember, snapshotMembers } from "./members.ts";
+import { checkAgainstOldData, stateOfMember } from "./old-data.ts";
 import { type Restore, type Storage, storageOptions } from "./source.ts";
 import { type Comparison, compare, startCountingOld } from "./comparison.ts";
 import { droppedJson, replacedJson } from "./json.ts";
@@ -40,11 +42,10 @@ export type Replacement = Restore & { readonly snapshotRevision: number };
 
 export async function restoreInPlace(context: Restore): Promise<void> {
   const { members, local, printsCommands } = context.plan;
-  if (context.options.isForAnyMachine && local && !printsCommands && isRestoredAlready(context, local)) {
-    // The restore writes one entry for each member.
-    const hasRun = (context.old?.lastIndex ?? 0) > members.urlsByName.size;
-    return printOwnMember(context, local, hasRun ? "served" : "restored");
-  }
+  const state = stateOfMember(context);
+  const isRestored = state === "restored" || state === "served";
+  if (context.options.isForAnyMachine && local && !printsCommands && isRestored)
+    return printOwnMember(context, local, state);
   const revision = revisionOf(context.file);
   // The restore explains a snapshot that cannot be read.
   if (revision !== undefined) checkAgainstOldData(context, revision);
@@ -146,6 +147,14 @@ async function requireYes({ io, options, old }: Replacement): Promise<void> {
     throw new ExitError(ERROR, "nothing was changed");
 }
 
+function outlineOf({ options, plan, file }: Restore, { dbSize }: CheckedSnapshot): SnapshotOutline {
+  return {
+    members: snapshotMembers(plan.lists).map((member) => ({ ...member, id: hex(member.id) })),
+    databaseBytes: dbSize,
+    unpackedBytes: file === options.snapshotName ? 0 : fs.statSync(file).size,
+  };
+}
+
 async function printForEachMachine(context: Replacement): Promise<void> {
   const { options, old, plan } = context;
   requireSnapshotFile(options.snapshotName);
@@ -165,7 +174,11 @@ async function printForEachMachine(context: Replacement): Promise<void> {
     check: checkCommand(checked),
     restored: restoredText(checked),
     hasAlarms: checked.droppedAlarms !== undefined,
-    json: { ...compared.json, origins: { members: plan.members.origin } },
+    json: {
+      ...compared.json,
+      origins: { members: plan.members.origin },
+      outline: context.io.restoreStep && outlineOf(context, checked),
+    },
     preface: [
       compared.table,
       sentence(`The members come from ${plan.members.origin}. ${firstStep}`),

@@ -17,7 +17,7 @@ import {
 import { revisionOf } from "../../../database.ts";
 import type { Chosen } from "../../../repository/moment.ts";
 import { generateToken, type OldData } from "./old-data.ts";
-import type { Options, RestoreContext } from "./options.ts";
+import { isPrintedCommand, type Options, type RestoreContext } from "./options.ts";
 import { type Facts, type Plan, planRestore } from "./plan.ts";
 import { newRevision } from "./revision.ts";
 
@@ -87,8 +87,9 @@ export async function isOfKubernetes(file: string): Promise<boolean> {
 }
 
 /** Reads the facts that only some plans depend on. */
-async function readContent({ mode, bumpRevision }: Options, { file, old }: Source): Promise<Partial<Facts>> {
-  if (file === undefined) return {};
+async function readContent(options: Options, { file, old }: Source): Promise<Partial<Facts>> {
+  const { mode, bumpRevision } = options;
+  if (file === undefined || isPrintedCommand(options)) return {};
   if (mode === "single") return bumpRevision === undefined ? { isOfKubernetes: await isOfKubernetes(file) } : {};
   if (!old || !readFact(file, (store) => shortLeasesOf(store).size > 0)) return {};
   return { isAsNewAsOld: await isAsNew(file, old.servedFiles) };

@@ -24,7 +24,7 @@ export async function reportFindings(
   warnOfMembers(io, plan.lists);
   report(io.err, otherMachineWarning(context));
   await reportContent(context, found, isPlan);
-  report(io.err, found.shortage !== undefined && warning(`${found.shortage}.`), otherFilesRemark(found));
+  report(io.err, placeReport(found));
   if (!old) return;
   report(io.err, doubtsAbout({ members: snapshotMembers(plan.lists), access: accessOf(file) }, old.served));
   report(io.err, noKeysWarning(context, facts, isPlan ? undefined : (found.earlierKeptDir ?? found.keptDir)));
@@ -42,6 +42,11 @@ function noKeysWarning({ file, old }: Restore, facts: SnapshotFacts, keptDir: st
   );
 }
 
+export const placeReport = (found: Partial<Replaced>): Report => [
+  found.shortage !== undefined && warning(`${found.shortage}.`),
+  otherFilesRemark(found),
+];
+
 function otherFilesRemark({ otherFiles = [] }: Partial<Replaced>): Report {
   if (otherFiles.length === 0) return undefined;
   const more = otherFiles.length > NAMED_FILES_MAX ? ` and ${otherFiles.length - NAMED_FILES_MAX} more` : "";
@@ -50,7 +55,7 @@ function otherFilesRemark({ otherFiles = [] }: Partial<Replaced>): Report {
 }
 
 /** Only a warning, because a new machine may have a copy of another one's disk. */
-function otherMachineWarning({ old, plan: { local, members, printsCommands } }: Restore): Report {
+export function otherMachineWarning({ old, plan: { local, members, printsCommands } }: Restore): Report {
   const own = old?.served.own;
   if (!own || !local || printsCommands) return undefined;
   const isListed = members.urlsByName.get(own.name)?.join() === own.peerUrls.join();
