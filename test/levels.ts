@@ -5,7 +5,7 @@ export const QUICK_E2E: readonly string[] = [
   "test/e2e/docs/{demo,links,safe-to-paste}.test.ts",
   "test/e2e/cli/{cluster-join,durable-save,next-start,printed-flags}.test.ts",
   "test/e2e/harness/environment.test.ts",
-  "test/e2e/outage-simulation/simulation.test.ts",
+  "test/e2e/outage-simulation/*.test.ts",
 ];
 
 /** These walk the heap, which is slow in a large shared process. */

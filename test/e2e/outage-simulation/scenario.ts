@@ -226,7 +226,7 @@ class Scenario {
         return left < 0 && !isCtrlC;
       },
     };
-    for (const host of world.hosts.values()) host.lost = lost as unknown as RegExp;
+    for (const host of world.hosts.values()) host.lost = lost;
     return () => {
       for (const host of world.hosts.values()) host.lost = undefined;
       return left < 0;

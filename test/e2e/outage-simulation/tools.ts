@@ -1,14 +1,8 @@
 /** What the tools on a host, and etcd's API, answer in the simulation. */
-import {
-  JOIN_ARGUMENT,
-  type JoinRequest,
-  type PlanAnswer,
-  type SalvageAnswer,
-  TRACE_ARGUMENT,
-} from "@etcd-ts/cli/operations";
+import { JOIN_ARGUMENT, type JoinRequest, type SalvageAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli/operations";
 import type { Request } from "../../../packages/etcdctl/src/agent/ask.ts";
 import { type MemberView, recordOf, type View } from "../../../packages/etcdctl/src/agent/view.ts";
-import { COPY } from "../../../packages/etcdctl/src/commands/cluster/common/state-files.ts";
+import { COPY } from "../../../packages/etcdctl/src/commands/cluster/job/snapshot-copy.ts";
 import type { Result } from "../../../packages/etcdctl/src/hosts/execute.ts";
 import type { Survey } from "../../../packages/etcdctl/src/maintenance/survey.ts";
 import { peersIn } from "../../../packages/etcdctl/src/members/etcd-flags.ts";
@@ -16,6 +10,7 @@ import { pairsOf } from "../../../packages/etcdctl/src/members/hashes.ts";
 import { checkReplacement } from "../../../packages/etcdctl/src/members/replacement.ts";
 import { toleratesDownVoters } from "../../../packages/etcdctl/src/members/versions.ts";
 import { type Handlers, NO_ANSWER, type Place, VERBS } from "../../../packages/etcdctl/src/testing/hosts/agent.ts";
+import type { Restorer } from "../../../packages/etcdctl/src/testing/hosts/restore-steps.ts";
 import { answer, failure, flagIn, success } from "../../../packages/etcdctl/src/testing/hosts/tools.ts";
 import { ConfChangeType } from "../../../packages/server/src/pb/raftpb.ts";
 import type { Member } from "../../../packages/server/src/storage/index.ts";
@@ -248,41 +243,37 @@ function salvage(world: World, { host, disk }: Server, args: readonly string[]):
 }
 
 /** The members of a plan get the IDs after that of its cluster. */
-function restore(world: World, server: Server, args: readonly string[]): Result {
-  const snapshot = world.snapshots.get(server.host.files.get(COPY) ?? "");
-  if (!snapshot) return failure("Error: no snapshot");
-  const peers =
-    flagIn(args, "initial-cluster") || snapshot.members.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
-  const names = peersIn(peers).map(({ name }) => name);
-  const bump = flagIn(args, "bump-revision") || "1000000";
-  if (args.includes("--print-commands")) {
+export const restorerOf = (world: World): Restorer => ({
+  plan(host, args) {
+    const snapshot = world.snapshots.get(host.files.get(COPY) ?? "") as Database;
+    const peers =
+      flagIn(args, "initial-cluster") || snapshot.members.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
     const token = hex(world.newId() * 16n);
+    const bump = flagIn(args, "bump-revision") || "1000000";
     const flags = ["--initial-cluster", peers, "--initial-cluster-token", token, "--bump-revision", bump];
-    const anyMachine = { members: names, flags, restored: `${token}:1`, dropsShortLeases: true };
-    return answer<PlanAnswer>({ anyMachine, snapshotData: { revision: snapshot.revision } });
-  }
+    const members = peersIn(peers).map(({ name }) => name);
+    const anyMachine = { members, flags, restored: `${token}:1`, dropsShortLeases: true };
+    return { anyMachine, snapshotData: { revision: snapshot.revision } };
+  },
 
-  const { host, disk } = server;
-  const clusterId = BigInt(`0x${flagIn(args, "initial-cluster-token")}`);
-  if (args.includes("--dry-run")) {
-    const state = !disk
-      ? "none"
-      : disk.clusterId !== clusterId
-        ? "old"
-        : lastTermOf(disk) > 1 || server.etcd
-          ? "served"
-          : "restored";
-    return answer({ name: host.address, state });
-  }
-  const members = names.map((name, i) => ({ ...memberAt(name, clusterId + BigInt(i)), name }));
-  const memberId = clusterId + BigInt(names.indexOf(host.address));
-  const revision = snapshot.revision + Number(bump);
-  return replace(
-    world,
-    server,
-    restoredDisk({ ...snapshot, revision, compacted: revision }, members, { clusterId, memberId }),
-  );
-}
+  state({ address }, args) {
+    const { disk } = world.server(address);
+    const isRestored = disk && hex(disk.clusterId) === flagIn(args, "initial-cluster-token");
+    const state = !disk ? "none" : !isRestored ? "old" : lastTermOf(disk) > 1 ? "served" : "restored";
+    return { name: address, dataDir: "", state, memberId: disk && hex(disk.memberId) };
+  },
+
+  exchange({ address }, args, content) {
+    const snapshot = world.snapshots.get(content) as Database;
+    const names = peersIn(flagIn(args, "initial-cluster")).map(({ name }) => name);
+    const clusterId = BigInt(`0x${flagIn(args, "initial-cluster-token")}`);
+    const members = names.map((name, i) => ({ ...memberAt(name, clusterId + BigInt(i)), name }));
+    const memberId = clusterId + BigInt(names.indexOf(address));
+    const revision = snapshot.revision + Number(flagIn(args, "bump-revision"));
+    const disk = restoredDisk({ ...snapshot, revision, compacted: revision }, members, { clusterId, memberId });
+    return replace(world, world.server(address), disk);
+  },
+});
 
 function writeJoined(world: World, server: Server, request: JoinRequest): Result {
   const snapshot = world.snapshots.get(server.host.files.get(request.snapshot) ?? "");
@@ -305,7 +296,6 @@ export function etcdutl(world: World, server: Server, args: readonly string[]): 
   const [command, second = ""] = args.filter((word) => !word.startsWith("--"));
   const isRunning = server.etcd !== undefined;
   if (second === "member") return answer(memberAnswerOf(server.disk, isRunning));
-  if (second === "restore") return restore(world, server, args);
   if (command === TRACE_ARGUMENT) return success(server.disk ? traceOf(server.disk, isRunning, world.needsLogin) : "");
   if (command === "salvage" && !args.includes("--help")) return salvage(world, server, args);
   return command === JOIN_ARGUMENT ? writeJoined(world, server, JSON.parse(second)) : undefined;

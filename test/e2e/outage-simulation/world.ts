@@ -18,7 +18,7 @@ import {
   hostOfMember,
   memberAt,
 } from "./member.ts";
-import { doctorAnswer, etcdutl, snapshotAnswer, verbsOf } from "./tools.ts";
+import { doctorAnswer, etcdutl, restorerOf, snapshotAnswer, verbsOf } from "./tools.ts";
 
 /** Enough for a leader to step down, and for another election. */
 const SETTLE_TICKS = 5 * ELECTION_TICKS;
@@ -40,6 +40,7 @@ export class World extends FakeCluster {
   readonly servers = new Map<string, Server>();
   readonly founders: readonly Member[];
   override readonly verbs: Handlers = verbsOf(this);
+  override readonly restorer = restorerOf(this);
   /** The writes that a client was told are stored. */
   readonly acknowledged = new Set<number>();
   /** Snapshots, by the content of their files. */

@@ -1,42 +1,58 @@
-// Keeps a unit from starting, also after a reboot, while its data must not be served.
+// Keeps units from starting, also after a reboot, for as long as a file exists.
 import path from "node:path";
-import { type Report, warning } from "@etcd-ts/cli";
+import type { Result } from "./execute.ts";
 import type { Machine } from "./machine.ts";
 import { shell } from "./network.ts";
-import { errorsOf } from "./steps.ts";
 
-const BLOCK =
-  'dir=$(dirname "$1") && mkdir -p "$dir" && printf %s "$2" >"$1" && sync "$1" "$dir" && systemctl daemon-reload';
-const UNBLOCK =
-  '[ -e "$1" ] || exit 0; rm -f "$1" && { rmdir "$(dirname "$1")" 2>/dev/null; systemctl daemon-reload; }';
+const UNITS = "/etc/systemd/system";
+const DROP_IN = "etcd-ts-blocked.conf";
+const UNIT_TYPE = /\.(?:socket|timer|path|target|mount|automount|scope)$/;
 
-const dropInOf = ({ runner }: Machine): string =>
-  `/etc/systemd/system/${runner.unit.name}.service.d/etcd-ts-blocked.conf`;
+/** Its arguments are the assertion, the drop-in of etcd's unit, the content of a drop-in or nothing, and the drop-ins to keep. */
+const SET_BLOCKS = `assertion=$1 own=$2 content=$3 changed= code=0; shift 3
+for file in ${UNITS}/*.d/${DROP_IN}; do
+  for kept; do [ "$kept" != "$file" ] || continue 2; done
+  [ "$file" = "$own" ] || grep -qsxF -e "$assertion" "$file" || continue
+  changed=1
+  rm "$file" && { rmdir "\${file%/*}" 2>/dev/null; sync ${UNITS}; } || code=1
+done
+for file; do
+  [ -n "$content" ] && [ "$(cat "$file" 2>/dev/null)" != "$content" ] || continue
+  changed=1
+  mkdir -p "\${file%/*}" && printf '%s\\n' "$content" >"$file" && sync "$file" "\${file%/*}" ${UNITS} || code=1
+done
+[ -z "$changed" ] || systemctl daemon-reload || code=1
+exit $code`;
+
+type Place = Pick<Machine, "host" | "runner">;
+
+const dropInOf = (unit: string): string => `${UNITS}/${unit}${UNIT_TYPE.test(unit) ? "" : ".service"}.d/${DROP_IN}`;
+
+const assertionOf = (stateFile: string): string => `AssertPathExists=!${stateFile}`;
 
 /**
- * Returns a warning if the drop-in cannot be written, as on a read-only /etc, because the cluster must come back anyway.
- * @param stateFile the block ends when this file is deleted
+ * Blocks these units because of the file. It lifts the file's other blocks, and any other one of etcd's unit.
+ * @param options.onlyLifts it writes no drop-in that is missing
  */
-export async function blockStart(machine: Machine, command: "restore" | "recover", stateFile: string): Promise<Report> {
-  const { address, host, runner } = machine;
-  const dropIn = [
+export function setBlocks(
+  { host, runner }: Place,
+  stateFile: string,
+  units: readonly string[],
+  { onlyLifts = false }: { readonly onlyLifts?: boolean } = {},
+): Promise<Result> {
+  const lines = [
     "[Unit]",
-    `Description=${runner.unit.name}, blocked by an unfinished etcdctl cluster ${command}. For the next step, run etcdctl cluster doctor`,
+    "Description=%N, blocked by an unfinished restore or recovery of etcd. For the next step, run etcdctl cluster doctor",
     `RequiresMountsFor=${path.posix.dirname(stateFile)}`,
-    `AssertPathExists=!${stateFile}`,
-    "",
+    assertionOf(stateFile),
   ];
-  const result = await host.run(shell(BLOCK, dropInOf(machine), dropIn.join("\n")));
-  const text = `cannot keep ${runner.unit.name} from starting on ${address}, so do not reboot that host until this command has finished:`;
-  return result.code !== 0 && [warning(text), errorsOf(result)];
+  const content = onlyLifts ? "" : lines.join("\n");
+  const own = dropInOf(runner.unit.name);
+  return host.run(shell(SET_BLOCKS, assertionOf(stateFile), own, content, ...units.map(dropInOf)));
 }
 
-/** Returns whether the drop-in keeps the unit from starting because of this file. */
-export async function isBlockedBy(machine: Machine, stateFile: string): Promise<boolean> {
-  const { stdout } = await machine.host.run(["cat", dropInOf(machine)]);
-  return stdout.includes(`=!${stateFile}\n`) && machine.host.succeeds(["test", "-e", stateFile]);
-}
-
-export async function unblockStart(machine: Machine): Promise<void> {
-  await machine.host.must(shell(UNBLOCK, dropInOf(machine)), `cannot remove ${dropInOf(machine)}`);
+/** Returns whether the drop-in of etcd's unit names this file. */
+export async function isBlockedBy({ host, runner }: Place, stateFile: string): Promise<boolean> {
+  const { stdout } = await host.run(["cat", dropInOf(runner.unit.name)]);
+  return stdout.split("\n").includes(assertionOf(stateFile));
 }

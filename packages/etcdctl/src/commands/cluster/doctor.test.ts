@@ -3,7 +3,7 @@ import { beforeEach, expect, it, vi } from "vitest";
 import { type Handlers, VERBS } from "../../testing/hosts/agent.ts";
 import { FakeCluster } from "../../testing/hosts/cluster.ts";
 import { DATA_DIR } from "../../testing/hosts/host.ts";
-import { WORK } from "./common/state-files.ts";
+import { WORK } from "./job/snapshot-copy.ts";
 
 let cluster: FakeCluster;
 beforeEach(() => {
@@ -282,13 +282,13 @@ it("cluster doctor prints the stops for members that run without answering", asy
 });
 
 it("cluster doctor advises no start beside an unfinished restore, also if a disk is full", async () => {
-  host("c").lost = /--yes/;
+  host("c").lost = /"name":"exchange"/;
   await cluster.run(["restore", import.meta.filename, "a", "b", "c"]);
   set("c", { lost: undefined, freeKb: 0 });
   cluster.events.length = 0;
   expect((await doctor()).step).toBe("make room: doctor a b c");
   set("c", { freeKb: 1e7 });
-  expect((await doctor()).step).toBe("restore: restore SNAPSHOT a b c");
+  expect((await doctor()).step).toBe(`restore: restore ${import.meta.filename} a b c`);
 });
 
 it("cluster doctor reports the unit, the log and the disk of a host on which the tools cannot run", async () => {
@@ -317,19 +317,8 @@ it("cluster doctor without hosts takes those of the peer URLs, and logs in nowhe
 
 it("cluster doctor does not take a record that it cannot read for none", async () => {
   host("b").files.set(`${WORK}/recovery-var-lib-etcd.json`, '{"isBl');
-  const err = expect.stringMatching(/b:\S+ is not the record of a recovery/);
+  const err = expect.stringMatching(/b:\S+ is not the record of a restore or a recovery/);
   expect(await cluster.run("doctor a b c")).toMatchObject({ exit: 1, err });
-});
-
-it("cluster doctor diagnoses beside a record of 0.16.0, which stops a restart and a recovery", async () => {
-  host("b").files.set(`${WORK}/recovery.json`, '{"units":[]}');
-  const warnings = [expect.stringMatching(/^on b, release 0\.16\.0 has left a recovery unfinished\. Finish it/)];
-  expect(await doctor("a b c")).toMatchObject({ warnings, next: { kind: "none" } });
-
-  cluster.kill("a", "b", "c");
-  const err = expect.stringMatching(/0\.16\.0 has left a recovery unfinished on b\nFinish it with/);
-  for (const line of ["restart a b c", "recover a b c"])
-    expect(await cluster.run(line)).toMatchObject({ exit: 1, err });
 });
 
 it.each(["restart a b c", "recover a b c", "join b", `restore ${import.meta.filename} a b c`])(

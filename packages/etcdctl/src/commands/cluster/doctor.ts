@@ -11,13 +11,13 @@ import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
 import type { HostOptions } from "./common/connect.ts";
 import { lackOfRoom, RESTART_OTHERS } from "./common/data-copy.ts";
-import { OLD_RECORD, OLD_RECORD_ADVICE } from "./common/recovery-record.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
 import { examineOutage, hasAnyStarted } from "./diagnosis/examine.ts";
-import { type HostState, isRunning, type Outage } from "./diagnosis/facts.ts";
+import { type HostState, isRunning, machinesOf, type Outage } from "./diagnosis/facts.ts";
 import { doctorCommand, nextStep, type Step, type StepContext, step, stepReport } from "./diagnosis/next-step.ts";
-import { hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
+import { addressesOf, hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
+import { COPY, WORK } from "./job/snapshot-copy.ts";
 
 const USUAL_DATA_DIR = "/var/lib/etcd";
 /** A smaller difference may be the time that the call has taken. */
@@ -66,10 +66,19 @@ async function warningsOn(host: HostState): Promise<string[]> {
   return [
     ...warningsAbout(machine),
     ...("unit" in source ? ofUnit : []),
-    (await machine.host.succeeds(["test", "-e", OLD_RECORD])) &&
-      `release 0.16.0 has left a recovery unfinished. ${OLD_RECORD_ADVICE}`,
     isClockOff && `the clock says ${timeText(hostMs)}, but this machine's says ${timeText(beforeMs)}.`,
   ].filter((text) => typeof text === "string");
+}
+
+/** A killed run leaves its record, and a copy of the snapshot, which has all secrets. */
+async function leftoverWarnings({ outage, invocation }: StepContext): Promise<string[]> {
+  const haveCopies = await onAll(outage.hosts, ({ machine }) => machine.host.succeeds(["test", "-e", COPY]));
+  const hosts = outage.hosts.filter(({ record }, i) => record || haveCopies[i]);
+  if (hosts.length === 0) return [];
+  const command = shellCommand(invocation.with({ command: "unblock", hosts: machinesOf(hosts) }));
+  return [
+    `a cluster command has left files in ${WORK} on ${addressesOf(hosts)}. Unless it is still running, remove them with \`${command}\`.`,
+  ];
 }
 
 /** Returns the hosts that lack the disk space for the copy that a start would make. */
@@ -116,9 +125,7 @@ async function examineHosts(
   );
 
   const access = earlier?.for(machines) ?? (await ClusterAccess.open(session, machines));
-  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed], {
-    skipsOldRecord: true,
-  });
+  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
   return { access, outage, failed };
 }
 
@@ -159,7 +166,8 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
     ...(await findCauses(outage)),
     ...(await roomForCopies(diagnosis)),
   ];
-  const next = stepFor(diagnosis, all, { operands, invocation, outage, access });
+  const context = { operands, invocation, outage, access };
+  const next = stepFor(diagnosis, all, context);
   const causes = withoutRepetitions(all);
 
   const ofHosts = await onAll(outage.hosts, async (host) =>
@@ -169,6 +177,7 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
     ...[...Map.groupBy(ofHosts.flat(), ({ text }) => text)].map(
       ([text, same]) => `on ${same.map(({ host }) => host).join(", ")}, ${text}`,
     ),
+    ...(next.kind === "none" ? await leftoverWarnings(context) : []),
     ...(outage.clusters[0]?.hasKeys === false
       ? ["the cluster has never had a key. If you expect some, etcd has started on empty disks."]
       : []),

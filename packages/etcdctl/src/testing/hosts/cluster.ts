@@ -10,7 +10,8 @@ import { etcdctl, type Outcome } from "../harness.ts";
 import { DATA_DIR, FakeHost, type History, recordOf } from "./host.ts";
 import { runProgram, startUnit } from "./programs.ts";
 import { compare } from "./comparison.ts";
-import { doctor, failure, runEtcdctl, runEtcdutl, success } from "./tools.ts";
+import type { Restorer } from "./restore-steps.ts";
+import { doctor, failure, restorerOf, runEtcdctl, runEtcdutl, success } from "./tools.ts";
 import { type Handlers, type Place, VERBS } from "./agent.ts";
 
 const textOf = async (input: Input): Promise<string> =>
@@ -33,11 +34,14 @@ export class FakeCluster implements Network {
   /** The search of the running cluster for those keys times out, or is refused. */
   patroniSearch: "works" | "times out" | "refused" = "works";
   patroniSearches = 0;
+  /** The number of plans of restores so far. Each has other IDs. */
+  plans = 0;
   /** Answers of this machine fail, so that the commands must ask from a host. */
   isOutOfReach = false;
   /** The members tell their status only to a user. */
   needsLogin = false;
   readonly verbs: Handlers = VERBS;
+  readonly restorer: Restorer = restorerOf(this);
   nowMs = 0;
   /** No member leads before this time. */
   electionEndMs = 0;
@@ -80,19 +84,33 @@ export class FakeCluster implements Network {
       env: { ETCDCTL_ENDPOINTS, ...env },
       stdin: `${answer}\n`,
       now: () => this.nowMs,
-      onInput: () => this.#runHook("question"),
+      onInput: () => this.pass("question"),
       signal: this.#interruption.signal,
     });
+  }
+
+  /** Ends the command at the first call that matches, as `kill -9` does: no further call reaches a host. */
+  async killAt(call: RegExp, line: string | readonly string[]): Promise<void> {
+    let isKilled = false;
+    const test = (program: string): boolean => {
+      isKilled ||= call.test(program);
+      return isKilled;
+    };
+    for (const host of this.hosts.values()) host.lost = { test };
+    await this.run(line);
+    for (const host of this.hosts.values()) host.lost = undefined;
+    if (!isKilled) throw new Error(`no call matches ${call}`);
   }
 
   readonly interrupt = (): void => this.#interruption.abort("SIGINT");
 
   happen(event: string): void {
     this.events.push(event);
-    this.#runHook(event);
+    this.pass(event);
   }
 
-  #runHook(moment: string): void {
+  /** Runs the hook of a moment that changes no member, such as `build a`. */
+  pass(moment: string): void {
     const hook = this.after[moment];
     delete this.after[moment];
     hook?.();
@@ -131,6 +149,8 @@ export class FakeCluster implements Network {
     const host = this.host(address);
     this.kill(address);
     startUnit({ cluster: this, host }, "etcd");
+    for (const [name, unit] of host.units)
+      if (unit["UnitFileState"] === "enabled") startUnit({ cluster: this, host }, name);
   }
 
   copyData(host: FakeHost, copy: string): void {

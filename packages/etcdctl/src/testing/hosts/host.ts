@@ -51,7 +51,7 @@ export class FakeHost {
   login: "works" | "unreachable" | "denied" = "works";
   /** Programs whose command line matches exit with 1, or lose the connection. */
   failing: RegExp | undefined;
-  lost: RegExp | undefined;
+  lost: Pick<RegExp, "test"> | undefined;
   /** The command line of each program that has run. */
   readonly programs: string[] = [];
   /** The programs that run now, and the most that have run at once. Each takes a session of SSH. */
@@ -79,6 +79,9 @@ export class FakeHost {
   moreSettings: Partial<SettingsAnswer> = {};
   version = "3.5.30";
   readonly disks = new Map<string, Data>();
+  /** The member that waits for its exchange. */
+  built: { readonly token: string; readonly snapshot: string } | undefined;
+  needsStopToBuild = false;
   /** Set while etcd runs. */
   process: { readonly flags: Flags; readonly version: string; readonly dataDir: string } | undefined;
   processFacts: Partial<MemberProcess> = {};
@@ -138,7 +141,11 @@ export class FakeHost {
   }
 
   runPatroni({ isReplica = false, timeline = 1, store = "etcd3" } = {}): void {
-    Object.assign(this.unit("patroni"), { ActiveState: "active", ExecStart: "{ argv[]=/usr/bin/patroni /p.yml ; }" });
+    Object.assign(this.unit("patroni"), {
+      ActiveState: "active",
+      UnitFileState: "enabled",
+      ExecStart: "{ argv[]=/usr/bin/patroni /p.yml ; }",
+    });
     const config = { scope: "shop", name: this.address, [store]: { hosts: "a:2379" }, postgresql: { data_dir: "/pg" } };
     this.files.set("/p.yml", JSON.stringify(config));
     this.files.set("/pg/control", `Latest checkpoint location: 0/A0\nLatest checkpoint's TimeLineID: ${timeline}\n`);

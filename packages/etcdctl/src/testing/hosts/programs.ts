@@ -2,10 +2,11 @@
 import { hash } from "node:crypto";
 import os from "node:os";
 import { zstdDecompressSync } from "node:zlib";
-import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli/operations";
+import { RECEIVE_ARGUMENT, SHA256_ARGUMENT, STEP_ARGUMENT } from "@etcd-ts/cli/operations";
 import type { Result } from "../../hosts/execute.ts";
 import type { FakeCluster } from "./cluster.ts";
 import type { FakeHost } from "./host.ts";
+import { takeStep } from "./restore-steps.ts";
 import { failure, runEtcdctl, success } from "./tools.ts";
 
 export interface Call {
@@ -120,23 +121,27 @@ function remove({ host }: Call, files: readonly string[]): Result {
   return success();
 }
 
-function reloaded(call: Call, result: Result): Result {
-  void systemctl(call, ["daemon-reload"]);
-  return result;
-}
+const setBlocks: Program = (call, [assertion = "", own, content = "", ...kept]) => {
+  const { files } = call.host;
+  const before = JSON.stringify([...files]);
+  for (const [file, text] of files) {
+    const isLifted = file.endsWith(".conf") && (file === own || text.split("\n").includes(assertion));
+    if (isLifted && !kept.includes(file)) files.delete(file);
+  }
+  for (const file of content === "" ? [] : kept) files.set(file, content);
+  return JSON.stringify([...files]) === before ? success() : systemctl(call, ["daemon-reload"]);
+};
 
 /** Shell programs, by a part of their text. */
 const SCRIPTS: Readonly<Record<string, Program>> = {
   "etcd-ts-lock-held": holdLock,
-  "recovery*.json": ({ host }) =>
+  "recovery-*.json": ({ host }) =>
     success(
       [...host.files]
-        .flatMap(([file, text]) => (/\/recovery.*\.json$/.test(file) ? `${file}\n${text}\n` : []))
+        .flatMap(([file, text]) => (/\/(?:recovery-.*|plan)\.json$/.test(file) ? `${file}\n${text}\n` : []))
         .join(""),
     ),
-  'printf %s "$2" >"$1"': (call, [file = "", content = ""]) => reloaded(call, store(call, file, content)),
-  'rmdir "$(dirname "$1")"': (call, [file = ""]) =>
-    call.host.files.has(file) ? reloaded(call, remove(call, [file])) : success(),
+  "etcd-ts-blocked.conf": setBlocks,
   'ln -f "$1" "$2"': (call, [from = "", to = ""]) => {
     const content = call.host.files.get(from);
     return content === undefined ? failure() : store(call, to, content);
@@ -173,7 +178,8 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
     const [command, file = ""] = args;
     if (command === RECEIVE_ARGUMENT) return store(call, file, String(zstdDecompressSync(await call.read())));
     if (command === SHA256_ARGUMENT) return success(hash("sha256", host.files.get(file) ?? ""));
-    return host.system ? failure() : cluster.etcdutl(host, args);
+    if (host.system) return failure();
+    return command === STEP_ARGUMENT ? takeStep(call, JSON.parse(file), args.slice(2)) : cluster.etcdutl(host, args);
   },
   etcdutl: () => failure(),
   "/usr/bin/etcd": ({ host }) => success(`etcd Version: ${host.version}\n`),
@@ -192,6 +198,7 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   },
   stat: ({ host }, args) => success(host.files.get(`${args.at(-1)} stat`)),
   rm: remove,
+  mkdir: () => success(),
   realpath: (_, args) => success(args.slice(2).join("\n")),
   test: ({ host }, args) => succeedsIf(args.some((word) => host.files.has(word))),
   uname: ({ host }) => success(host.system ?? `${os.type()} ${os.machine()}`),

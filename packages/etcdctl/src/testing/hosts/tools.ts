@@ -5,20 +5,19 @@ import {
   JOIN_ARGUMENT,
   type JoinRequest,
   type MemberAnswer,
-  type MemberState,
   type PlanAnswer,
   type ReplacedAnswer,
   type StoppedAnswer,
   TRACE_ARGUMENT,
 } from "@etcd-ts/cli/operations";
 import { flagsOf, peersIn } from "../../members/etcd-flags.ts";
-import { COPY } from "../../commands/cluster/common/state-files.ts";
 import { AGENT } from "../../agent/ask.ts";
 import type { Result } from "../../hosts/execute.ts";
 import { historyAt, type Place } from "./agent.ts";
 import type { FakeCluster } from "./cluster.ts";
 import { salvage } from "./comparison.ts";
 import { type Data, type FakeHost, type History, recordOf } from "./host.ts";
+import type { Restorer } from "./restore-steps.ts";
 
 export const SNAPSHOT_REVISION = 50;
 
@@ -81,47 +80,43 @@ function replace(cluster: FakeCluster, host: FakeHost, dataDir: string, data: Da
   return answer<ReplacedAnswer>({ keptDir });
 }
 
-function plan(cluster: FakeCluster, old: Data | undefined, args: readonly string[]): Result {
+function plan(cluster: FakeCluster, old: Data | undefined, args: readonly string[]): PlanAnswer {
   const voters = old?.history.members.filter(({ isLearner }) => !isLearner) ?? [];
   const peers = flagIn(args, "initial-cluster") || voters.map(({ name, peerUrls }) => `${name}=${peerUrls}`).join();
   const bump = flagIn(args, "bump-revision") || "1000";
-  // A plan that is made after a restore must differ from the plan of that restore.
-  const restored = `r${[...cluster.hosts.values()].flatMap(({ disks }) => [...disks]).length}`;
+  const restored = `r${++cluster.plans}`;
   const flags = ["--initial-cluster", peers, "--initial-cluster-token", restored, "--bump-revision", bump];
   const members = peersIn(peers).map(({ name }) => name);
-  return answer<PlanAnswer>({
+  return {
     anyMachine: { members: members.sort(), flags, restored, dropsShortLeases: true },
     snapshotData: { revision: SNAPSHOT_REVISION },
     oldData: old && { revision: old.revision },
-  });
+  };
 }
 
 const historyOf = ({ hosts }: FakeCluster, id: string): History | undefined =>
   [...hosts.values()].flatMap(({ disks }) => [...disks.values()]).find(({ history }) => history.id === id)?.history;
 
-function restore(cluster: FakeCluster, host: FakeHost, dataDir: string, args: readonly string[]): Result {
-  const old = host.disks.get(dataDir);
-  if (args.includes("--print-commands")) return plan(cluster, old, args);
-  const name = host.flags["name"] ?? "";
-  const restored = flagIn(args, "initial-cluster-token");
-  if (args.includes("--dry-run")) {
-    const done = old?.hasServed ? "served" : "restored";
-    return answer<MemberState>({ name, dataDir, state: old?.history.id === restored ? done : old ? "old" : "none" });
-  }
+export const restorerOf = (cluster: FakeCluster): Restorer => ({
+  plan: (host, args) => plan(cluster, host.disks.get(flagIn(args, "data-dir")), args),
 
-  const members = peersIn(flagIn(args, "initial-cluster")).map((peer) =>
-    recordOf(peer.name, `${peer.name}-${restored}`),
-  );
-  const history = historyOf(cluster, restored) ?? { id: restored, restored, members, alarms: [] };
-  const revision = SNAPSHOT_REVISION + Number(flagIn(args, "bump-revision"));
-  return replace(cluster, host, dataDir, {
-    history,
-    memberId: `${name}-${restored}`,
-    revision,
-    origin: host.files.get(COPY),
-    hasServed: false,
-  });
-}
+  state(host, args) {
+    const dataDir = flagIn(args, "data-dir");
+    const old = host.disks.get(dataDir);
+    const done = old?.hasServed ? "served" : "restored";
+    const state = old?.history.id === flagIn(args, "initial-cluster-token") ? done : old ? "old" : "none";
+    return { name: host.flags["name"] ?? "", dataDir, state, memberId: old?.memberId };
+  },
+
+  exchange(host, args, origin) {
+    const restored = flagIn(args, "initial-cluster-token");
+    const members = peersIn(flagIn(args, "initial-cluster")).map(({ name }) => recordOf(name, `${name}-${restored}`));
+    const history = historyOf(cluster, restored) ?? { id: restored, restored, members, alarms: [] };
+    const revision = SNAPSHOT_REVISION + Number(flagIn(args, "bump-revision"));
+    const memberId = `${host.flags["name"]}-${restored}`;
+    return replace(cluster, host, flagIn(args, "data-dir"), { history, memberId, revision, origin, hasServed: false });
+  },
+});
 
 export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly string[]): Result {
   const dataDir = flagIn(args, "data-dir");
@@ -134,7 +129,6 @@ export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly 
     const group = { key: "aescbc:v1:old", state: "missing key", secrets: 1, otherObjects: 0, unreadable: ["/s"] };
     return answer({ groups: lacksKey ? [group] : host.encryption });
   }
-  if (second === "restore") return restore(cluster, host, dataDir, args);
   if (command === TRACE_ARGUMENT) return success(host.disks.has(second) ? host.address : "");
   if (args.includes("--help")) return success();
   if (command === "salvage") return answer(salvage(host, flagIn(args, "output"), flagIn(args, "database")));

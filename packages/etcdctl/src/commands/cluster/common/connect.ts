@@ -1,13 +1,14 @@
 // The first steps of each cluster command: it logs in, locks and examines the hosts, and finds a route to the cluster.
 import { commandLine, sentence } from "@etcd-ts/cli";
+import { askHost } from "../../../agent/ask.ts";
 import { OtherDirectoryError } from "../../../hosts/owner.ts";
-import { HostError } from "../../../hosts/steps.ts";
+import { HostError, onAll } from "../../../hosts/steps.ts";
 import { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { type Machine, type Operand, requireUnit } from "../../../hosts/machine.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
 import type { Host } from "../../../hosts/network.ts";
 import type { Invocation } from "./invocation.ts";
-import type { StoppedUnits } from "./state-files.ts";
+import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { requireMounted } from "../../../hosts/mounts.ts";
 
 export interface HostOptions {
@@ -23,8 +24,8 @@ export interface Inventory {
 }
 
 export interface ConnectHooks {
-  /** Runs before anything is copied to the hosts. Returns the units that an earlier run has recorded. */
-  afterLogin?(hosts: readonly Host[]): Promise<readonly StoppedUnits[]>;
+  /** Runs before anything is copied to the host. Returns what an earlier run has recorded about it. */
+  afterLogin?(host: Host): Promise<readonly SavedHostFacts[]>;
   /** Throws with advice for hosts that are lost. Returns those to work on. Without it, each failed login ends the command. */
   requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
   /** The cluster is not expected to answer, so no time is spent on finding a route to it. */
@@ -40,9 +41,9 @@ export async function connectHosts(
 ): Promise<Inventory> {
   const { reached, unreached } = await session.logIn(options.operands);
   if (unreached[0] && !steps.requireHosts) throw unreached[0].error;
-  const noted = await steps.afterLogin?.(reached.map(({ host }) => host));
+  const noted = (await onAll(reached, async ({ host }) => (await steps.afterLogin?.(host)) ?? [])).flat();
 
-  const examined = await session.examine(reached, options.unit, noted ?? []).catch((error: unknown) => {
+  const examined = await session.examine(reached, options.unit, noted).catch((error: unknown) => {
     if (!(error instanceof OtherDirectoryError) || error.dataDir === undefined) throw error;
     const command = commandLine(options.invocation.with({ dataDir: error.dataDir }));
     throw new HostError(error.message, error.details, sentence("If you mean that one, run:"), command);
@@ -54,4 +55,13 @@ export async function connectHosts(
   const access = await ClusterAccess.open(session, machines);
   if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await access.chooseRoute();
   return { machines, access };
+}
+
+/** Returns the URLs that any host reaches, or this machine. It only connects, because a peer may demand a certificate. */
+export async function openUrls({ machines, access }: Inventory, urls: readonly string[]): Promise<string[]> {
+  const [dialled, fromHere] = await Promise.all([
+    onAll(machines, (machine) => askHost(machine, "dial", { urls })),
+    access.dialFromHere(urls),
+  ]);
+  return urls.filter((url, i) => fromHere.includes(url) || dialled.some((errors) => errors[i] === null));
 }

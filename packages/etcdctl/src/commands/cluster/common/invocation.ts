@@ -4,7 +4,7 @@ import type { CommandContext } from "../../../context.ts";
 import { flagsToRepeat } from "../../../hosts/cluster-access.ts";
 import type { Operand } from "../../../hosts/machine.ts";
 
-export type ClusterCommand = "doctor" | "recover" | "restore" | "restart" | "defrag" | "join";
+export type ClusterCommand = "doctor" | "recover" | "restore" | "restart" | "defrag" | "join" | "unblock";
 
 /** The operands of the typed command. */
 export interface TypedOperands {
@@ -26,6 +26,7 @@ export interface Changes {
   readonly flags?: readonly string[];
   readonly globalFlags?: readonly string[];
   readonly endpoints?: readonly string[];
+  readonly snapshot?: string;
   /** Added to those after `--`. */
   readonly restoreFlags?: readonly string[];
 }
@@ -67,11 +68,16 @@ export class Invocation {
       command,
       ...this.#flagsFor(command).filter(isRepeated),
       ...flags,
-      ...(command === "restore" ? [typed.snapshot ?? "SNAPSHOT"] : []),
+      ...(command === "restore" ? [changes.snapshot ?? typed.snapshot ?? "SNAPSHOT"] : []),
       ...(dataDir === "" ? [] : [dataDir]),
       ...hosts.map(({ text }) => (changes.dataDir === undefined ? text : text.replace(/:\/.*/s, ""))),
       ...(restoreFlags.length > 0 ? ["--", ...restoreFlags] : []),
     ];
+  }
+
+  /** Returns the typed flags that decide what the command does. */
+  get ownFlags(): string[] {
+    return this.#flagsFor(this.#context.command.name());
   }
 
   /** Returns the words of another command of etcdctl. */

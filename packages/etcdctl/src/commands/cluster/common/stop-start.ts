@@ -6,7 +6,7 @@ import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import type { StartWatch } from "../../../hosts/runner.ts";
 import type { Session } from "../../../hosts/session.ts";
-import { HostError, orHostError } from "../../../hosts/steps.ts";
+import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import { dependentsOf, inactiveOf, namesOf, startUnits, type Unit } from "../../../hosts/systemd.ts";
 import { isPatroni } from "../../../hosts/patroni.ts";
 import { serves } from "./quorum.ts";
@@ -16,6 +16,8 @@ import { requireLogin } from "./members.ts";
 const START_WAIT_MS = 300_000;
 /** For a lost connection to a host whose member is stopped. */
 const RECONNECT_WAIT_MS = 60_000;
+/** A kubelet starts etcd within seconds. If it does not, the others go on without it. */
+const KUBELET_WAIT_MS = 7_000;
 
 /** A member that is stopped and started again. */
 export interface RestartTarget {
@@ -41,12 +43,47 @@ export async function restartTargetOf(machine: Machine, otherWay?: Report): Prom
 }
 
 /** @throws HostError if etcd has outlived the stop */
-export async function stopMember(session: Session, machine: Machine): Promise<void> {
-  const { address, host, runner } = machine;
-  session.say(sentence(`Stopping ${runner.title} on ${address}`));
-  await runner.stop(host, { keepsData: true });
+export async function stopMember(
+  session: Session,
+  machine: Machine,
+  { keepsData = true }: { readonly keepsData?: boolean } = {},
+): Promise<void> {
+  const { address, host, runner, data } = machine;
+  if (runner.unit.isRunning || data.isRunning) session.say(sentence(`Stopping ${runner.title} on ${address}`));
+  await runner.stop(host, { keepsData });
   if (await isStopped(machine)) return;
   throw new HostError(`etcd still runs on ${address}, so the unit that was stopped is not etcd's. Name it with --unit`);
+}
+
+/**
+ * Starts members that are all stopped, also after Ctrl-C. A peer that is still down costs a starting member no time, unlike
+ * one that is starting too. Returns the errors of the hosts on which that has failed.
+ */
+export async function startMembers(
+  session: Session,
+  hosts: readonly { readonly machine: Machine; readonly units: readonly string[] }[],
+): Promise<ReadonlyMap<Machine, HostError>> {
+  const failures = new Map<Machine, HostError>();
+  const alone = hosts.filter(({ machine }) => machine.runner.startsAlone);
+  const start = async (each: (typeof hosts)[number]): Promise<void> => {
+    const machine = { ...each.machine, host: each.machine.host.uninterrupted };
+    session.say(sentence(`Starting ${each.units.join(", ")} on ${machine.address}`));
+    await startUnits(machine.host, each.units);
+    if (!alone.slice(0, -1).includes(each)) return;
+    const awaited = (stopped: boolean): string | false => stopped && `etcd on ${machine.address}`;
+    await session.wait(() => isStopped(machine), awaited, { timeoutMs: KUBELET_WAIT_MS, isUninterrupted: true });
+  };
+  const attempt = async (each: (typeof hosts)[number]): Promise<void> => {
+    const result = await orHostError(start(each));
+    if (result instanceof HostError) failures.set(each.machine, result);
+  };
+
+  await onAll(
+    hosts.filter((each) => !alone.includes(each)),
+    attempt,
+  );
+  for (const each of alone) await attempt(each);
+  return failures;
 }
 
 /** Keeps trying, because the member is down. */

@@ -3,7 +3,8 @@ import { UnreachableHostError } from "../../../hosts/network.ts";
 import { quorumOf } from "../../../members/members.ts";
 import { toleratesDownVoters } from "../../../members/versions.ts";
 import { idOf } from "../common/members.ts";
-import { clusterIdOf, type SourceRestore } from "../common/recovery-record.ts";
+import { clusterIdOf, type SourceRestore } from "../job/record.ts";
+import type { Job } from "../job/state.ts";
 import {
   type FoundCluster,
   type HostState,
@@ -57,7 +58,8 @@ export type Diagnosis =
   | { readonly kind: "unmounted" | "unreadable" | "login refused"; readonly hosts: readonly HostState[] }
   /** A recovery was cut off while it exchanged the data directory of its source. */
   | { readonly kind: "restore source"; readonly host: HostState; readonly restore: SourceRestore }
-  | { readonly kind: "election" | "finish restore" | "no keys" }
+  | { readonly kind: "finish restore"; readonly job: Job }
+  | { readonly kind: "election" | "no keys" }
   /** Hosts or members that were not examined decide what to do. */
   | {
       readonly kind: "unexamined";
@@ -178,30 +180,28 @@ export function recoveryOf(cluster: FoundCluster, { hosts, unexamined }: Outage,
   return { kind: "recover", cluster, start };
 }
 
-/** Returns whether a recovery may have restored a host, whose cluster the old members must not come up beside. */
-export function mayHaveRestored(outage: Outage): boolean {
-  const isUnrestoredSource = (host: HostState): boolean =>
-    host.record?.planned?.role === "source" && host.record.planned.position === positionOf(host, outage);
-  return (
-    outage.hosts.some(({ record }) => record?.isBlocked && record.planned) && !outage.hosts.some(isUnrestoredSource)
-  );
-}
-
 function withoutLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
   const start = startWithoutLeader(cluster, outage);
   if (start && !start.hosts.some(({ record }) => record?.isBlocked)) return start;
-  return recoveryOf(cluster, outage, mayHaveRestored(outage) ? undefined : start);
+  return recoveryOf(cluster, outage, outage.job?.phase === "irreversible" ? undefined : start);
 }
 
-/** Returns the restore of an unfinished recovery, if this host's record has one whose result is that cluster. */
-function restoreOf({ record }: HostState, { id }: FoundCluster): SourceRestore | undefined {
+/** Returns the restore in this host's record, if its result is that cluster. */
+function plannedRestoreOf({ record }: HostState, { id }: FoundCluster): SourceRestore | undefined {
   const restore = record?.planned?.restore;
   return restore && clusterIdOf(restore.plan) === id ? restore : undefined;
 }
 
+/** Like {@link plannedRestoreOf}, but only while the recovery has something left to do for this host. */
+function restoreOf(host: HostState, cluster: FoundCluster): SourceRestore | undefined {
+  const isVoter = votersIn(cluster).some(({ id }) => id === idOf(host.machine));
+  const isUnderWay = cluster.hosts.includes(host) && (!isVoter || votersIn(cluster).length === 1);
+  return host.record?.isBlocked || isUnderWay ? plannedRestoreOf(host, cluster) : undefined;
+}
+
 /** Returns whether the host has a member of the cluster that its record has planned. */
 export const isRecovered = (host: HostState, { clusters }: Outage): boolean =>
-  clusters.some((cluster) => cluster.hosts.includes(host) && restoreOf(host, cluster));
+  clusters.some((cluster) => cluster.hosts.includes(host) && plannedRestoreOf(host, cluster));
 
 /** Returns whether the recovery has compared this host's data, as it is now, and has restored the newest. */
 function isSuperseded(host: HostState, recovered: FoundCluster, outage: Outage): boolean {
@@ -216,7 +216,9 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
   // A learner that an interrupted join has left must be promoted before another can be added.
   const isAdded = (host: HostState): number => Number(memberFor(cluster, host) !== undefined);
   // A repeated run may list further hosts. If they had keys, this would be a split brain.
-  const further = outage.hosts.filter(({ record, readError }) => !record && !readError);
+  const further = outage.hosts.filter(
+    (host) => !restoreOf(host, cluster) && !host.record?.isBlocked && !host.readError,
+  );
   const toJoin = [...recorded, ...further].filter((host) => !isVoter(host)).sort((a, b) => isAdded(b) - isAdded(a));
   const [restore] = recorded.flatMap((host) => restoreOf(host, cluster) ?? []);
 
@@ -229,13 +231,6 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
   return restore && (isUnstarted || canJoin) ? { kind: "finish recovery", cluster, restore, toJoin } : next;
 }
 
-function isRestoreUnfinished({ plan, clusters, hosts }: Outage): boolean {
-  if (!plan) return false;
-  const restored = clusters.find(({ id }) => id === clusterIdOf(plan.plan))?.hosts ?? [];
-  const started = restored.filter((host) => isRunning(host) || (host.copy?.lastTerm ?? 0) > 1);
-  return started.length < Math.min(hosts.length, plan.plan.anyMachine.members.length);
-}
-
 /** Members that refuse the login do not tell whether they have a leader. That matters only if they could have one. */
 function mayHaveUnseenLeader(cluster: FoundCluster, { hosts }: Outage): boolean {
   const voters = votersIn(cluster);
@@ -246,10 +241,10 @@ function mayHaveUnseenLeader(cluster: FoundCluster, { hosts }: Outage): boolean 
 }
 
 export function diagnose(outage: Outage): Diagnosis {
-  const { hosts, unexamined } = outage;
+  const { hosts, unexamined, job } = outage;
   const unmounted = hosts.filter(({ missingMounts }) => missingMounts.length > 0);
   if (unmounted.length > 0) return { kind: "unmounted", hosts: unmounted };
-  if (isRestoreUnfinished(outage)) return { kind: "finish restore" };
+  if (job?.command === "restore" && job.phase !== "finished") return { kind: "finish restore", job };
   if (outage.clusters.some((cluster) => mayHaveUnseenLeader(cluster, outage)))
     return { kind: "login refused", hosts: hosts.filter(({ view }) => view?.isLoginRefused) };
 

@@ -1,16 +1,16 @@
 // Gathers the facts of an outage. It changes nothing.
-import { COMPARE_ARGUMENT, type ComparedCluster, type ComparisonAnswer, TRACE_ARGUMENT } from "@etcd-ts/cli/operations";
+import type { ComparedCluster } from "@etcd-ts/cli/operations";
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
-import { answerOf } from "../../../hosts/execute.ts";
 import { isStopped, type Machine } from "../../../hosts/machine.ts";
 import { missingMountsOn } from "../../../hosts/mounts.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
-import { errorsOf, HostError, onAll, orHostError } from "../../../hosts/steps.ts";
-import type { Inventory } from "../common/connect.ts";
+import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
+import { type Inventory, openUrls } from "../common/connect.ts";
 import { idOf, memberOf } from "../common/members.ts";
-import { type ReadOptions, readRecord } from "../common/recovery-record.ts";
-import { readPlans } from "../common/state-files.ts";
+import { compareTraces, traceOf } from "../common/traces.ts";
+import { readRecord } from "../job/record.ts";
+import { judgeJob } from "../job/state.ts";
 import {
   type FoundCluster,
   type HostState,
@@ -27,8 +27,6 @@ import { serves, votersOf } from "../common/quorum.ts";
 
 /** Several election timeouts of etcd's default. */
 const ELECTION_WAIT_MS = 5_000;
-/** A running member may overwrite a page, or purge a WAL file, while it is read. */
-const RUNNING_READS_MAX = 3;
 
 type MemberReply = Pick<HostState, "machine" | "view" | "status" | "hasDamagedWal">;
 
@@ -125,33 +123,18 @@ function splitAtOutdatedLeader(cluster: ComparedCluster, traced: readonly Member
   ];
 }
 
-/** Returns the summary of a data directory that the comparison needs: IDs, and checksums of raft entries and revisions. */
-async function traceOf(machine: Machine, revisions: readonly string[], reads = 1): Promise<string> {
-  const { address, host, tools, dataDir, walDir = "", data } = machine;
-  const result = await host.run([...tools.etcdutl, TRACE_ARGUMENT, dataDir, walDir, ...revisions]);
-  if (result.code === 0) return result.stdout;
-  if (data.isRunning && reads < RUNNING_READS_MAX) return traceOf(machine, revisions, reads + 1);
-  throw new HostError(`cannot read ${address}:${dataDir}`, errorsOf(result));
-}
-
 async function compare(session: Session, replies: readonly MemberReply[]) {
   const one = asOneCluster(replies);
   if (one) return { traced: replies, clusters: [one], traces: [] };
 
   const revisions = replies.flatMap(({ machine }) => machine.data.revision?.toString() ?? []);
   const traces = await onAll(replies, ({ machine }) => orHostError(traceOf(machine, revisions)));
-  const isTrace = (trace: unknown): boolean => typeof trace === "string" && trace !== "";
+  const isTrace = (trace: unknown): trace is string => typeof trace === "string" && trace !== "";
   const traced = replies.filter((_, i) => isTrace(traces[i]));
   if (traced.length === 0) return { traced, clusters: [], traces };
 
-  const commits = traced.map(({ status }) => String(status?.leader ? status.raftIndex : Number.POSITIVE_INFINITY));
-  const words = [...session.context.io.sibling("etcdutl"), COMPARE_ARGUMENT, ...commits];
-  const result = await session.network.here(words, {
-    input: [traces.filter(isTrace).join("\n")],
-    signal: session.signal,
-  });
-  const answer = answerOf<ComparisonAnswer>(result);
-  if (!answer) throw new HostError("cannot compare the data directories", errorsOf(result));
+  const commits = traced.map(({ status }) => (status?.leader ? status.raftIndex : Number.POSITIVE_INFINITY));
+  const answer = await compareTraces(session, traces.filter(isTrace), { commits, signal: session.signal });
   return { traced, clusters: answer.clusters.flatMap((each) => splitAtOutdatedLeader(each, traced)), traces };
 }
 
@@ -185,12 +168,10 @@ async function findMissing(
   const missing = members.filter((member) => !machines.some((machine) => standsFor(machine, member)));
   if (missing.length === 0) return [];
   const urls = missing.flatMap(({ peerURLs }) => peerURLs);
-  const [dialled, fromHere, far] = await Promise.all([
-    onAll(machines, (machine) => askHost(machine, "dial", { urls })),
-    access.dialFromHere(urls),
+  const [open, far] = await Promise.all([
+    openUrls({ machines, access }, urls),
     access.viewFromHere(missing.flatMap(({ clientURLs }) => clientURLs)),
   ]);
-  const open = [...fromHere, ...urls.filter((_, i) => dialled.some((errors) => errors[i] === null))];
   const views = [far, ...own.map(({ view }) => view)].filter((view) => view?.clusterId === id);
   return missing.map((member): MissingMember => {
     const status = views.flatMap(
@@ -221,13 +202,9 @@ export async function examineOutage(
   session: Session,
   inventory: Inventory,
   unexamined: readonly Unreached[] = [],
-  options: ReadOptions = {},
 ): Promise<Outage> {
   const replies = await askMembers(session, inventory);
-  const [{ traced, clusters: compared, traces }, [plan]] = await Promise.all([
-    compare(session, replies),
-    readPlans(inventory.machines.map(({ host }) => host)),
-  ]);
+  const { traced, clusters: compared, traces } = await compare(session, replies);
   const repliesIn = ({ copies }: ComparedCluster): MemberReply[] =>
     replies.filter((reply) => copies.some(({ at }) => traced[at] === reply));
   /** A member that serves has a newer list than any directory. */
@@ -252,7 +229,7 @@ export async function examineOutage(
       lastLog: machine.data.isRunning ? "" : await machine.runner.lastLog(machine.host),
       newPeerUrls: hasPeers ? await newPeerUrlsOf(machine, members) : undefined,
       isUnitEdited: "unit" in machine.runner.source && (await mayBeEdited(machine.host, machine.runner.unit)),
-      record: await readRecord(machine, options),
+      record: await readRecord(machine),
     };
   });
 
@@ -283,7 +260,7 @@ export async function examineOutage(
   const withKeys = compared.filter(({ hasKeys }) => hasKeys);
   const keyless = compared.find(viewOf) ?? compared[0];
   const clusters = await onAll(withKeys.length > 0 || !keyless ? withKeys : [keyless], describe);
-  return { hosts, unexamined, clusters, plan };
+  return { hosts, unexamined, clusters, job: await judgeJob(hosts) };
 }
 
 /** The data of a member that starts while it is read would pass for damaged, or for newer than the cluster's. */

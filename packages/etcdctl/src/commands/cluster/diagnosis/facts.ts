@@ -5,8 +5,8 @@ import type { MemberStatus, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Unreached } from "../../../hosts/session.ts";
 import type { HostError } from "../../../hosts/steps.ts";
-import type { RecoveryRecord } from "../common/recovery-record.ts";
-import type { SavedPlan } from "../common/state-files.ts";
+import type { JobRecord } from "../job/record.ts";
+import type { Job } from "../job/state.ts";
 
 export type Member = ComparedCluster["members"][number];
 
@@ -27,7 +27,7 @@ export interface HostState {
   readonly newPeerUrls: readonly string[] | undefined;
   /** systemd has not loaded a change of its unit, so its next start is unknown. */
   readonly isUnitEdited: boolean;
-  readonly record: RecoveryRecord | undefined;
+  readonly record: JobRecord | undefined;
 }
 
 /** A member that none of the examined hosts has. */
@@ -58,8 +58,8 @@ export interface Outage {
   readonly unexamined: readonly Unreached[];
   /** Those that have never had a key count only if there is no other. */
   readonly clusters: readonly FoundCluster[];
-  /** The newest that a `cluster restore` has left. */
-  readonly plan: SavedPlan | undefined;
+  /** The restore or recovery of which a host has a record. */
+  readonly job: Job | undefined;
 }
 
 export const isServing = ({ status }: Pick<HostState, "status">): boolean => status?.leader !== undefined;

@@ -1,11 +1,12 @@
 // Words a diagnosis as the next step for the operator, with its command.
 import { commandLine, EMPTY_REVISION, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
-import type { Operand } from "../../../hosts/machine.ts";
+import { type Operand, parseOperand } from "../../../hosts/machine.ts";
 import { hostOf } from "../../../members/member-urls.ts";
 import type { HostOptions } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
-import { PLAN } from "../common/state-files.ts";
+import { heldIn } from "../job/record.ts";
+import { type Job, unlistedHosts } from "../job/state.ts";
 import { type Choice, hostWithMinorityHash, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
 import {
   type FoundCluster,
@@ -239,6 +240,42 @@ function unreadableStep(unreadable: readonly HostState[], context: StepContext):
   );
 }
 
+/** Returns the listed hosts, and the job's other ones. */
+function hostsOf(job: Job, { operands }: StepContext): Operand[] {
+  const unlisted = unlistedHosts(job).map((text) => parseOperand(text, ""));
+  return [...operands, ...unlisted.filter(({ address }) => !operands.some((each) => each.address === address))];
+}
+
+function finishRestoreStep(job: Job, context: StepContext): Step {
+  const isBlocked = job.hosts.some(({ record }) => record?.isBlocked);
+  const text = `A \`cluster restore\` is unfinished${isBlocked ? ", and keeps etcd from starting" : ""}. Unless it is still running, repeat it with the same snapshot and flags:`;
+  const typed = job.record.restore;
+  const command = context.invocation.with({ command: "restore", hosts: hostsOf(job, context), ...typed });
+  return step("restore", text, command);
+}
+
+/** Adds the step that ends a job which has replaced no member, or which has finished, but still blocks other units. */
+function withUnblock(next: Step, context: StepContext): Step {
+  const { job, clusters } = context.outage;
+  if (!job || job.phase === "irreversible") return next;
+  const command = context.invocation.with({ command: "unblock", hosts: hostsOf(job, context) });
+  if (job.phase === "finished") {
+    const held = [...new Set(job.hosts.flatMap(({ record }) => heldIn(record)))];
+    const text = `All members serve, but an interrupted \`cluster ${job.command}\` still keeps ${held.join(", ")} from starting. Unless it is still running, end it:`;
+    return next.kind === "none" && held.length > 0 ? step("fix", text, command) : next;
+  }
+
+  const callOff = "call it off, which starts the intact members that ran:";
+  if (job.command === "recover" && clusters.length === 1 && clusters[0]?.hasLeader && next.kind !== "recover")
+    return step(
+      "fix",
+      `A \`cluster recover\` is unfinished, but the cluster has a leader again. So ${callOff}`,
+      command,
+    );
+  const text = `The unfinished \`cluster ${job.command}\` has replaced no member yet. You can also ${callOff}`;
+  return { ...next, parts: [...next.parts, { text, command }] };
+}
+
 function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
   const { invocation, operands, outage } = context;
   switch (diagnosis.kind) {
@@ -307,11 +344,7 @@ function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
         invocation.with({ command: "recover", hosts: machinesOf(outage.hosts) }),
       );
     case "finish restore":
-      return step(
-        "restore",
-        `A \`cluster restore\` is unfinished, and keeps etcd from starting. If it is long past, delete ${PLAN} on each host, and run this command again. Otherwise, unless it is still running, repeat it with the same snapshot and flags:`,
-        invocation.with({ command: "restore" }),
-      );
+      return finishRestoreStep(diagnosis.job, context);
     case "no keys":
       return step(
         "restore",
@@ -322,7 +355,7 @@ function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
 }
 
 export function nextStep(diagnosis: Diagnosis, context: StepContext): Step {
-  const { kind, parts } = stepOf(diagnosis, context);
+  const { kind, parts } = withUnblock(stepOf(diagnosis, context), context);
   const { outage, access } = context;
   // A member that is down cannot refuse the login yet. Some releases tell their status to anybody.
   const mayNeedLogin =

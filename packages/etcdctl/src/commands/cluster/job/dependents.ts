@@ -1,4 +1,4 @@
-// The other units that a restore must stop: those that depend on etcd, Patroni, and those of --stop.
+// The other units that a restore or a recovery must stop: those that depend on etcd, Patroni, and those of --stop.
 import { type Report, sentence, warning } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Machine } from "../../../hosts/machine.ts";
@@ -13,8 +13,16 @@ import {
 } from "../../../hosts/patroni.ts";
 import { hostOf } from "../../../members/member-urls.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { dependentsOf, listServices, namesOf, showUnit, stopUnits, type Unit } from "../../../hosts/systemd.ts";
-import type { StoppedUnits } from "../common/state-files.ts";
+import {
+  dependentsOf,
+  inactiveOf,
+  listServices,
+  namesOf,
+  showUnit,
+  stopUnits,
+  type Unit,
+} from "../../../hosts/systemd.ts";
+import type { StoppedUnits } from "./record.ts";
 import { type FoundMembers, findMembers } from "./patroni-search.ts";
 import { type Start, startLines } from "../common/stop-start.ts";
 
@@ -120,7 +128,7 @@ export const elsewhereReport = ({ elsewhere, search }: AllDependents): Report =>
 export async function stopDependents(hosts: readonly Dependents[], say: (line: Report) => void): Promise<void> {
   const stop = ({ host }: Machine, names: readonly string[]): Promise<void> => {
     if (names.length > 0) say(sentence(`Stopping ${names.join(", ")} on ${host.address}`));
-    return stopUnits(host, names);
+    return stopUnits(host.uninterrupted, names);
   };
 
   const rest = await onAll(hosts, async ({ machine, patronis, held, restarted }) => {
@@ -141,7 +149,9 @@ export interface Restart {
 }
 
 /** Call it when Patroni has stopped. Without etcd, even the primary runs as a replica, so the roles alone do not tell. */
-export async function planRestart(hosts: readonly Dependents[]): Promise<Restart> {
+export async function planRestart(
+  hosts: readonly Pick<Dependents, "machine" | "held" | "patronis">[],
+): Promise<Restart> {
   const all = hosts.flatMap(({ machine, patronis }) => patronis.map((patroni) => ({ machine, patroni })));
   const ranked = await onAll(all, async (each) => ({
     ...each,
@@ -163,16 +173,27 @@ export async function planRestart(hosts: readonly Dependents[]): Promise<Restart
   return { first: startsOf(true), later: startsOf(false), hasPatroni: all.length > 0 };
 }
 
+/** After an interruption, the operator may have started some. */
+export async function stillStopped(restart: Restart, machines: readonly Machine[]): Promise<Restart> {
+  const narrow = async (starts: readonly Start[]): Promise<Start[]> => {
+    const all = await onAll(starts, async ({ host, units }) => {
+      const machine = machines.find(({ address }) => address === host);
+      return { host, units: machine ? await inactiveOf(machine.host, units).catch(() => units) : units };
+    });
+    return all.filter(({ units }) => units.length > 0);
+  };
+  return { ...restart, first: await narrow(restart.first), later: await narrow(restart.later) };
+}
+
 const FIND_PRIMARY =
   "Compare `pg_controldata` on all hosts: the last primary has the highest TimeLineID, and among those the highest checkpoint location.";
 
 export function restartReport(
   { first, later, hasPatroni }: Restart,
-  { elsewhere }: AllDependents,
-  dropsLeases: boolean,
+  { mayBeElsewhere, hasOldLeaderKeys }: Readonly<Record<"mayBeElsewhere" | "hasOldLeaderKeys", boolean>>,
 ): Report {
-  const keys = !dropsLeases && sentence("If the snapshot has old leader keys of theirs, delete those first.");
-  if (first.length > 0 && elsewhere.length === 0) {
+  const keys = hasOldLeaderKeys && sentence("If the snapshot has old leader keys of theirs, delete those first.");
+  if (first.length > 0 && !mayBeElsewhere) {
     return [
       sentence("Patroni is still stopped. Start it first on this host, which has the last primary's data, as root:"),
       startLines(first),
@@ -185,7 +206,7 @@ export function restartReport(
   }
 
   const starts = [...first, ...later];
-  const isPatroni = hasPatroni || elsewhere.length > 0;
+  const isPatroni = hasPatroni || mayBeElsewhere;
   return [
     starts.length > 0 && [sentence("Still stopped:"), startLines(starts)],
     isPatroni && sentence(`Start Patroni's last primary first, and the others when it leads. ${FIND_PRIMARY}`),

@@ -1,23 +1,32 @@
-// The calls of `etcdutl snapshot restore` on a host.
+// The steps of `etcdutl snapshot restore` on a host.
 import { sentence } from "@etcd-ts/cli";
-import type { AnyMachinePlan, MemberState, PlanAnswer, ReplacedAnswer } from "@etcd-ts/cli/operations";
-import { flagsOf } from "../../../members/etcd-flags.ts";
-import { linesOf } from "../../../hosts/execute.ts";
-import { askEtcdutl, chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
+import {
+  type AnyMachinePlan,
+  type BuiltAnswer,
+  type MemberState,
+  type PlanAnswer,
+  type ReplacedAnswer,
+  type RestoreStep,
+  type SnapshotOutline,
+  STEP_ARGUMENT,
+} from "@etcd-ts/cli/operations";
+import { answerOf, linesOf } from "../../../hosts/execute.ts";
+import { chownNewDirectories, type Machine } from "../../../hosts/machine.ts";
 import { errorsOf, HostError } from "../../../hosts/steps.ts";
-import { COPY, WORK } from "../common/state-files.ts";
+import { flagsOf } from "../../../members/etcd-flags.ts";
+import { COPY, WORK } from "./snapshot-copy.ts";
 
 export const OTHER_MEMBERS = sentence(
-  "List one host for each member, and a reinstalled host last. For other members, add: -- --initial-cluster NAME=PEER_URL,...",
+  "List one host for each member. For other members, add: -- --initial-cluster NAME=PEER_URL,...",
 );
 const OWN_ARGUMENTS = sentence("Fix the cause above, and repeat this command. Do not restore a member by hand.");
 const ONLY_A_COPY = sentence(
   `${COPY} is only this run's copy of the snapshot. If a command above names it, use your own file instead.`,
 );
 
-export interface Target extends Pick<MemberState, "name" | "state"> {
+export interface Target extends Omit<MemberState, "dataDir"> {
   readonly machine: Machine;
-  /** Of its dry run. */
+  /** Of its check. */
   readonly warnings: readonly string[];
 }
 
@@ -26,17 +35,19 @@ export const plannedFlag = ({ flags }: AnyMachinePlan, name: string): string => 
 
 export const isOld = ({ state }: Pick<Target, "state">): boolean => state === "old" || state === "none";
 
-async function restore<T>(machine: Machine, flags: readonly string[], failure: string) {
-  const args = ["snapshot", "restore", COPY, ...flags, `--data-dir=${machine.dataDir}`];
-  try {
-    // The lock makes it wait for a restore that has outlived a lost connection.
-    const { answer, result } = await askEtcdutl<T>(machine, args, { failure, lock: WORK });
-    if (result.code !== 0) throw new HostError(`${failure} on ${machine.address}`, errorsOf(result));
-    return { answer, warnings: linesOf(result.stderr) };
-  } catch (error) {
-    if (!(error instanceof HostError)) throw error;
-    throw new HostError(error.message, error.details, ONLY_A_COPY, OWN_ARGUMENTS);
-  }
+/** The lock makes a step that writes wait for one that has outlived a lost connection. */
+function wordsOf({ tools }: Machine, step: RestoreStep): string[] {
+  const lock = step.name === "state" || step.name === "check" ? [] : ["flock", WORK];
+  return [...lock, ...tools.etcdutl, STEP_ARGUMENT, JSON.stringify(step)];
+}
+
+async function takeStep<T>(machine: Machine, step: RestoreStep, flags: readonly string[], failure: string) {
+  const args = ["--write-out=json", "snapshot", "restore", COPY, ...flags, `--data-dir=${machine.dataDir}`];
+  const result = await machine.host.run([...wordsOf(machine, step), ...args]);
+  const answer = result.code === 0 ? answerOf<T>(result) : undefined;
+  if (answer !== undefined) return { answer, warnings: linesOf(result.stderr) };
+  const namesCopy = result.stderr.includes(COPY);
+  throw new HostError(`${failure} on ${machine.address}`, errorsOf(result), namesCopy && ONLY_A_COPY, OWN_ARGUMENTS);
 }
 
 /** The hosts may have their WALs in different places. */
@@ -46,10 +57,14 @@ const hostFlags = ({ flags, walDir: planned = "" }: AnyMachinePlan, { name, walD
   ...(name ? [`--name=${name}`] : []),
 ];
 
-export async function makePlan(
-  machine: Machine,
-  flags: readonly string[],
-): Promise<{ plan: PlanAnswer; warnings: string[] }> {
+export interface NewPlan {
+  readonly plan: PlanAnswer;
+  readonly outline: SnapshotOutline;
+  readonly warnings: readonly string[];
+}
+
+/** Reads and checks the host's copy of the snapshot. */
+export async function makePlan(machine: Machine, flags: readonly string[]): Promise<NewPlan> {
   // The dry run compares the snapshot with the quota. The user's own flag comes later, and wins.
   const quota = machine.settings.flag("quota-backend-bytes");
   const own = [
@@ -57,17 +72,29 @@ export async function makePlan(
     ...(/^-?\d+$/.test(quota) ? [`--quota-backend-bytes=${quota}`] : []),
     ...(machine.walDir ? [`--wal-dir=${machine.walDir}`] : []),
   ];
-  const { answer, warnings } = await restore<PlanAnswer>(machine, [...own, ...flags], "the dry run has failed");
-  const { anyMachine, snapshotData, oldData } = answer;
-  return { plan: { anyMachine, snapshotData, oldData }, warnings };
+  type Answer = PlanAnswer & Pick<NewPlan, "outline">;
+  const failure = "the dry run has failed";
+  const { answer, warnings } = await takeStep<Answer>(machine, { name: "plan" }, [...own, ...flags], failure);
+  const { anyMachine, snapshotData, oldData, outline } = answer;
+  return { plan: { anyMachine, snapshotData, oldData }, outline, warnings };
 }
 
-/** The host's own dry run finds its member, and tells whether that is restored already. */
-export async function targetOf(machine: Machine, plan: AnyMachinePlan): Promise<Target> {
+export async function stateOf(machine: Machine, plan: AnyMachinePlan): Promise<MemberState> {
+  const failure = "cannot read the member";
+  return (await takeStep<MemberState>(machine, { name: "state" }, hostFlags(plan, machine), failure)).answer;
+}
+
+/** Finds the host's member, and checks its old data and its room. It needs no copy of the snapshot. */
+export async function checkMember(
+  machine: Machine,
+  plan: AnyMachinePlan,
+  sizes: Omit<RestoreStep & { readonly name: "check" }, "name">,
+): Promise<Target> {
   try {
-    const flags = [...hostFlags(plan, machine), "--dry-run"];
-    const { answer, warnings } = await restore<MemberState>(machine, flags, "the dry run has failed");
-    return { machine, name: answer.name, state: answer.state, warnings };
+    const step = { name: "check", ...sizes } as const;
+    const flags = hostFlags(plan, machine);
+    const { answer, warnings } = await takeStep<MemberState>(machine, step, flags, "the dry run has failed");
+    return { ...answer, machine, warnings };
   } catch (error) {
     if (!(error instanceof HostError)) throw error;
     const members = sentence(
@@ -77,8 +104,26 @@ export async function targetOf(machine: Machine, plan: AnyMachinePlan): Promise<
   }
 }
 
-export async function replaceMember(machine: Machine, plan: AnyMachinePlan): Promise<ReplacedAnswer> {
+/** Writes the new database beside the old member, which also verifies the host's copy of the snapshot. */
+export async function buildMember(
+  machine: Machine,
+  plan: AnyMachinePlan,
+  { isBeforeStop }: { readonly isBeforeStop: boolean },
+): Promise<BuiltAnswer> {
   await chownNewDirectories(machine, machine.walDir ?? plan.walDir ?? "");
-  return (await restore<ReplacedAnswer>(machine, [...hostFlags(plan, machine), "--yes"], "the restore has failed"))
-    .answer;
+  const step = { name: "build", isBeforeStop } as const;
+  return (await takeStep<BuiltAnswer>(machine, step, hostFlags(plan, machine), "cannot build the new member")).answer;
+}
+
+export async function exchangeMember(machine: Machine, plan: AnyMachinePlan): Promise<ReplacedAnswer> {
+  const failure = "the restore has failed";
+  return (await takeStep<ReplacedAnswer>(machine, { name: "exchange" }, hostFlags(plan, machine), failure)).answer;
+}
+
+/** Once it has returned, no exchange that an earlier call has asked for can still happen. */
+export async function discardBuilt(machine: Machine): Promise<void> {
+  const { host, dataDir } = machine;
+  // flock would create a file in its place.
+  await host.must(["mkdir", "-pm", "700", WORK], `cannot create ${WORK}`);
+  await host.must(wordsOf(machine, { name: "discard", dataDir }), `cannot remove the new member from ${dataDir}`);
 }

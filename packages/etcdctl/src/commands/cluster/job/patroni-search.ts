@@ -4,7 +4,7 @@ import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { askEtcdutl, type Machine } from "../../../hosts/machine.ts";
 import { MEMBER_KEYS, MEMBER_VALUE, type PatroniMember, parseMember } from "../../../hosts/patroni.ts";
 import { HostError, orHostError } from "../../../hosts/steps.ts";
-import { COPY } from "../common/state-files.ts";
+import { COPY } from "./snapshot-copy.ts";
 
 /** A cluster with a leader does answer, however slowly. */
 const PAGE_TIMEOUT_MS = 60_000;

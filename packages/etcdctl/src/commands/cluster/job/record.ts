@@ -1,14 +1,37 @@
-// What `cluster recover` keeps on each host until that host serves again. All else is read from the hosts anew.
+// What an unfinished restore or recovery keeps on each of its hosts. All else is read from the hosts anew.
 import path from "node:path";
 import { sentence } from "@etcd-ts/cli";
 import type { PlanAnswer } from "@etcd-ts/cli/operations";
+import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { answerOf } from "../../../hosts/execute.ts";
-import { type Host, shell } from "../../../hosts/network.ts";
-import { HostError } from "../../../hosts/steps.ts";
-import { PLAN, removeState, type StoppedUnits, saveState, WORK } from "./state-files.ts";
 import type { Machine } from "../../../hosts/machine.ts";
+import { type Host, shell } from "../../../hosts/network.ts";
+import { isBlockedBy } from "../../../hosts/start-block.ts";
+import { HostError } from "../../../hosts/steps.ts";
+import { WORK } from "./snapshot-copy.ts";
 
-/** The restore of the source. Whether it has happened shows in the cluster ID of that host's data. */
+/** The units of one host that a job stops. */
+export interface StoppedUnits extends SavedHostFacts {
+  readonly member: string;
+  /** Started again with etcd. */
+  readonly restarted: readonly string[];
+  /** Blocked until the job ends, and then left for the operator to start. */
+  readonly held: readonly string[];
+  /** Has etcd's unit if that ran, so that a rollback starts it again. */
+  readonly ran: readonly string[];
+}
+
+/** Members that a job may have replaced. Without this, a repeated run would discard the writes that they have accepted. */
+export interface Exchange {
+  readonly plan: PlanAnswer;
+  /** Of a restore: its snapshot and flags, and when it began. */
+  readonly key?: string | undefined;
+  readonly since?: string | undefined;
+  /** The IDs of the old members, by name, as far as their data has shown them. */
+  readonly oldIds?: Readonly<Record<string, string | undefined>> | undefined;
+}
+
+/** The restore of a recovery's source. Whether it has happened shows in the cluster ID of that host's data. */
 export interface SourceRestore {
   readonly plan: PlanAnswer;
   /** The host, the revision of its old data, and the path of the snapshot there. */
@@ -21,67 +44,136 @@ export interface SourceRestore {
   readonly loss?: string | undefined;
 }
 
-export interface RecoveryRecord {
+/** The command line of a restore, without its hosts. */
+export interface RestoreCommand {
+  readonly snapshot: string;
+  readonly flags: readonly string[];
+  /** Those after `--`. */
+  readonly restoreFlags: readonly string[];
+}
+
+export interface JobRecord {
   /** etcd cannot start on this host. */
   readonly isBlocked: boolean;
-  /** Of this host. `ran` has those to start again if nothing is restored. */
-  readonly units: StoppedUnits & { readonly ran: readonly string[] };
-  /** Set on all hosts before the source is replaced. */
-  readonly planned?: {
-    readonly restore: SourceRestore;
-    /** A learner is left for the operator to join. */
-    readonly role: "source" | "voter" | "learner";
-    /** Of this host's old data when it was compared; undefined if it had none. */
-    readonly position?: string | undefined;
-  };
+  /** Of this host. */
+  readonly units: StoppedUnits;
+  /** All hosts of the job, as operands. Set until it has printed how to start the held units. */
+  readonly hosts?: readonly { readonly member: string; readonly text: string }[] | undefined;
+  /** Patroni may also run on hosts that the job does not have. */
+  readonly isPatroniElsewhere?: boolean | undefined;
+  /** Unset for a recovery. */
+  readonly restore?: RestoreCommand | undefined;
+  /** Each is on all hosts before its first member is replaced. Those of earlier unfinished jobs stay. */
+  readonly exchanges?: readonly Exchange[] | undefined;
+  /** Of a recovery, together with its exchange. */
+  readonly planned?:
+    | {
+        readonly restore: SourceRestore;
+        /** A learner is left for the operator to join. */
+        readonly role: "source" | "voter" | "learner";
+        /** Of this host's old data when it was compared; undefined if it had none. */
+        readonly position?: string | undefined;
+      }
+    | undefined;
 }
 
 export const clusterIdOf = ({ anyMachine }: PlanAnswer): string => anyMachine.restored.split(":")[0] ?? "";
+
+export const exchangesIn = ({ exchanges, planned }: JobRecord): readonly Exchange[] =>
+  exchanges ?? (planned ? [{ plan: planned.restore.plan }] : []);
+
+/** Returns the units whose start lines the operator has yet to get. */
+export const heldIn = (record: JobRecord | undefined): readonly string[] =>
+  record && (record.isBlocked || record.hosts) ? record.units.held : [];
 
 /** A host may have two etcds, so the name has the data directory. */
 export const recordFileOf = ({ dataDir }: Pick<Machine, "dataDir">): string =>
   `${WORK}/recovery${path.posix.resolve("/", dataDir).replace(/[^\w.]/g, "-")}.json`;
 
+/** The record of a restore up to release 0.17.0. It has the units of all hosts. */
+export const PLAN = `${WORK}/plan.json`;
+
+interface SavedPlan extends Exchange {
+  readonly units: readonly Omit<StoppedUnits, "ran">[];
+}
+
 /** Prints the name and the content of each, in two lines. */
 const READ_ALL =
-  'for file in "$1"/recovery*.json; do [ ! -e "$file" ] || { echo "$file"; tr -d "\\n" <"$file" && echo; } || exit; done';
+  'for file in "$1"/recovery-*.json "$2"; do [ ! -e "$file" ] || { echo "$file"; tr -d "\\n" <"$file" && echo; } || exit; done';
 
-/** The record of release 0.16.0. */
-export const OLD_RECORD = `${WORK}/recovery.json`;
-export const OLD_RECORD_ADVICE = `Finish it with \`cluster recover\` of that release. If it is long past, delete ${OLD_RECORD} and ${PLAN} on each host.`;
-
-function parseRecord({ address }: Host, file: string, text: string): RecoveryRecord {
-  if (file === OLD_RECORD)
-    throw new HostError(`release 0.16.0 has left a recovery unfinished on ${address}`, sentence(OLD_RECORD_ADVICE));
-  const record = answerOf<Partial<RecoveryRecord> | null>({ stdout: text });
-  if (record?.units?.ran && record.isBlocked !== undefined) return record as RecoveryRecord;
-  throw new HostError(
-    `${address}:${file} is not the record of a recovery`,
-    sentence("If no recovery is unfinished, delete that file. etcd can then start there, on whatever data it has."),
-  );
+interface SavedFiles {
+  readonly records: readonly JobRecord[];
+  readonly plan: SavedPlan | undefined;
 }
 
-export interface ReadOptions {
-  /** For a command that changes nothing. */
-  readonly skipsOldRecord?: boolean;
+/** @throws HostError if a file cannot be read or understood */
+async function readFiles(host: Host): Promise<SavedFiles> {
+  const { stdout } = await host.must(shell(READ_ALL, WORK, PLAN), `cannot read the files in ${WORK}`);
+  const records: JobRecord[] = [];
+  let plan: SavedPlan | undefined;
+  for (const [, file, text = ""] of stdout.matchAll(/(.+)\n(.*)\n/g)) {
+    const found = answerOf<Partial<JobRecord & SavedPlan> | null>({ stdout: text });
+    if (file === PLAN && found?.plan?.anyMachine?.flags && found.units) plan = found as SavedPlan;
+    else if (found?.units?.ran && found.isBlocked !== undefined) records.push(found as JobRecord);
+    else {
+      throw new HostError(
+        `${host.address}:${file} is not the record of a restore or a recovery`,
+        sentence("If no such job is unfinished, delete that file. etcd can then start there, on whatever data it has."),
+      );
+    }
+  }
+  return { records, plan };
 }
 
-/** @throws HostError if one cannot be read or understood */
-export async function readRecords(host: Host, { skipsOldRecord }: ReadOptions = {}): Promise<RecoveryRecord[]> {
-  const { stdout } = await host.must(shell(READ_ALL, WORK), `cannot read the files in ${WORK}`);
-  return [...stdout.matchAll(/(.+)\n(.*)\n/g)]
-    .filter(([, file]) => !(skipsOldRecord && file === OLD_RECORD))
-    .map(([, file = "", text = ""]) => parseRecord(host, file, text));
+/** Returns what an earlier run has found out about this host while etcd ran. It waits for a step that has outlived that run. */
+export async function recordedFacts(host: Host): Promise<SavedHostFacts[]> {
+  const { records, plan } = await readFiles(host);
+  const unfinished = records.filter(({ isBlocked, hosts }) => isBlocked || hosts);
+  const all = [...unfinished.map(({ units }) => units), ...(plan?.units ?? [])];
+  if (all.length > 0) await host.run(["flock", WORK, "true"]);
+  return all.filter((units) => units.host === host.address);
 }
 
-type Place = Pick<Machine, "host" | "dataDir">;
+/** Returns the names by which a plan may know the host's member. */
+export const namesOn = ({ name, data, settings }: Machine): string[] =>
+  name ? [name] : [data.member?.name, settings.flag("name")].flatMap((each) => each || []);
 
-export const readRecord = async (place: Place, options: ReadOptions = {}): Promise<RecoveryRecord | undefined> =>
-  (await readRecords(place.host, options)).find(
-    ({ units }) => recordFileOf({ dataDir: units.dataDir ?? "" }) === recordFileOf(place),
-  );
+/** Returns undefined if the plan is that of another etcd on this host. */
+async function recordFrom(machine: Machine, { units: all, ...exchange }: SavedPlan): Promise<JobRecord | undefined> {
+  const names = namesOn(machine);
+  const own = all.find(({ host }) => host === machine.address) ?? all.find(({ member }) => names.includes(member));
+  if (own?.dataDir !== undefined && recordFileOf({ dataDir: own.dataDir }) !== recordFileOf(machine)) return undefined;
 
-export const saveRecord = (place: Place, record: RecoveryRecord): Promise<void> =>
-  saveState(place.host, recordFileOf(place), record);
+  const [, ...restoreFlags] = answerOf<string[]>({ stdout: exchange.key ?? "" }) ?? [];
+  // The earliest plans came without a drop-in.
+  const restoredRevision = Number(exchange.plan.anyMachine.restored.split(":")[1]);
+  const hasOldData = (machine.data.revision ?? restoredRevision) < restoredRevision;
+  return {
+    isBlocked: hasOldData || (await isBlockedBy(machine, PLAN)),
+    units: { member: names[0] ?? "", restarted: [], held: [], ...own, ran: [] },
+    restore: { snapshot: "SNAPSHOT", flags: [], restoreFlags },
+    exchanges: [exchange],
+  };
+}
 
-export const removeRecord = (place: Place): Promise<void> => removeState(place.host, recordFileOf(place));
+/** @throws HostError if a file cannot be read or understood */
+export async function readRecord(machine: Machine): Promise<JobRecord | undefined> {
+  const { records, plan } = await readFiles(machine.host);
+  const own = records.find(({ units }) => recordFileOf({ dataDir: units.dataDir ?? "" }) === recordFileOf(machine));
+  // A job that follows a plan has taken over its exchange.
+  const ofPlan = plan && !own?.hosts ? await recordFrom(machine, plan) : undefined;
+  return ofPlan && (ofPlan.isBlocked || !own?.isBlocked) ? ofPlan : own;
+}
+
+/** Neither a lost connection nor a power cut leaves half a file. */
+export async function saveRecord(machine: Pick<Machine, "host" | "dataDir">, record: JobRecord): Promise<void> {
+  const file = recordFileOf(machine);
+  const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
+  await machine.host.must(shell(program, file, WORK, JSON.stringify(record)), `cannot write ${file}`);
+}
+
+export async function removeRecord(machine: Machine): Promise<void> {
+  const { plan } = await readFiles(machine.host);
+  const files = [...(plan && (await recordFrom(machine, plan)) ? [PLAN] : []), recordFileOf(machine)];
+  await machine.host.must(["rm", "-f", ...files.flatMap((file) => [`${file}.new`, file])], `cannot remove ${files[0]}`);
+}

@@ -1,69 +1,65 @@
 import fs from "node:fs";
-import { buffer } from "node:stream/consumers";
+import os from "node:os";
+import path from "node:path";
 import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { zstdDecompressSync } from "node:zlib";
-import { RECEIVE_ARGUMENT, SHA256_ARGUMENT } from "@etcd-ts/cli/operations";
-import { expect, it } from "vitest";
-import type { Input } from "../../../hosts/execute.ts";
+import { RECEIVE_ARGUMENT } from "@etcd-ts/cli/operations";
+import { afterAll, beforeEach, expect, it } from "vitest";
 import { Host } from "../../../hosts/network.ts";
 import type { HostWithTools } from "../../../hosts/tools.ts";
-import { copyToAll } from "./state-files.ts";
+import { copyToAll, readSnapshot } from "./snapshot-copy.ts";
 
-const SNAPSHOT = { file: import.meta.filename, bytes: 1, sha256: "whole" };
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "snapshot-copy-"));
+const file = path.join(folder, "backup.db");
+afterAll(() => fs.rmSync(folder, { recursive: true }));
 
-/** @param receive returns the exit code */
-function hostOf(address: string, sha256: () => string, receive: (input: Input) => Promise<number>): HostWithTools {
-  const host = new Host(address, async ([program], { input = [] } = {}) => ({
-    code: program === RECEIVE_ARGUMENT ? await receive(input) : 0,
-    stdout: program === SHA256_ARGUMENT ? sha256() : "/dev/a 9 9 999999999 1% /",
-    stderr: "",
-  }));
+let sent: Buffer;
+beforeEach(() => {
+  sent = Buffer.alloc(0);
+  fs.writeFileSync(file, "the first snapshot");
+});
+
+function hostOf(address: string, { isFull = false } = {}): HostWithTools {
+  const host = new Host(address, async ([program], { input = [] } = {}) => {
+    const receives = program === RECEIVE_ARGUMENT;
+    if (receives && !isFull) sent = await buffer(Readable.from(input));
+    return { code: Number(receives && isFull), stdout: "/dev/a 9 9 999999999 1% /", stderr: "" };
+  });
   return { host, tools: { etcdctl: [], etcdutl: [], isUploaded: false } };
 }
 
-/** One machine under two addresses. The copy through the second takes longer, and leaves `result`. */
-function oneMachine(result: string): HostWithTools[] {
-  let content = "";
-  const slowly = async (input: Input): Promise<number> => {
-    content = "half";
-    await buffer(Readable.from(input));
-    content = result;
-    return 0;
-  };
-  return [
-    hostOf(
-      "first",
-      () => content,
-      async () => 0,
-    ),
-    hostOf("second", () => content, slowly),
-  ];
-}
-
-it("copyToAll() accepts the copy of a machine that is listed twice, unless it differs", async () => {
-  await expect(copyToAll(oneMachine("whole"), SNAPSHOT, () => {})).resolves.toBeUndefined();
-  await expect(copyToAll(oneMachine("other"), SNAPSHOT, () => {})).rejects.toThrow(/the copy in first:\S+ differs/);
+it("copyToAll() sends the file compressed, and ends although one host takes none of it", async () => {
+  await using snapshot = await readSnapshot(file);
+  const hosts = [hostOf("full", { isFull: true }), hostOf("sound")];
+  await expect(copyToAll(hosts, snapshot, () => {})).rejects.toThrow(/cannot store \S+ on full/);
+  expect(String(zstdDecompressSync(sent))).toBe("the first snapshot");
 });
 
-it("copyToAll() sends the file compressed, and ends although one host takes none of it", async () => {
-  let sent: Buffer = Buffer.alloc(0);
-  const receive = async (input: Input): Promise<number> => {
-    sent = await buffer(Readable.from(input));
-    return 0;
-  };
-  const hosts = [
-    hostOf(
-      "full",
-      () => "",
-      async () => 1,
-    ),
-    hostOf("sound", () => "", receive),
-  ];
-  await expect(copyToAll(hosts, SNAPSHOT, () => {})).rejects.toThrow(/cannot store \S+ on full/);
-  expect(zstdDecompressSync(sent)).toEqual(fs.readFileSync(SNAPSHOT.file));
+it("copyToAll() sends a checksum, because a copied database has no SHA-256", async () => {
+  await using snapshot = await readSnapshot(file);
+  await copyToAll([hostOf("a")], snapshot, () => {});
+  sent.write("F", sent.indexOf("first"));
+  expect(() => zstdDecompressSync(sent)).toThrow(/checksum/);
+});
+
+it("copyToAll() sends the snapshot that was checked, even if a new one has taken its name", async () => {
+  await using snapshot = await readSnapshot(file);
+  await copyToAll([hostOf("a")], snapshot, () => {});
+  fs.writeFileSync(`${file}.part`, "the later snapshot");
+  fs.renameSync(`${file}.part`, file);
+  await copyToAll([hostOf("b")], snapshot, () => {});
+  expect(String(zstdDecompressSync(sent))).toBe("the first snapshot");
+});
+
+it("copyToAll() refuses a file that has been overwritten since it was checked", async () => {
+  await using snapshot = await readSnapshot(file);
+  fs.writeFileSync(file, "the later snapshot");
+  await expect(copyToAll([hostOf("a")], snapshot, () => {})).rejects.toThrow("has changed since this command began");
 });
 
 it("copyToAll() names a snapshot that can no longer be read", async () => {
-  const copying = copyToAll(oneMachine("half"), { ...SNAPSHOT, file: "/missing.db" }, () => {});
-  await expect(copying).rejects.toThrow("cannot read /missing.db: ");
+  const snapshot = await readSnapshot(file);
+  await snapshot.handle.close();
+  await expect(copyToAll([hostOf("a")], snapshot, () => {})).rejects.toThrow(`cannot read ${file}: `);
 });

@@ -1,5 +1,5 @@
 // How `cluster join` examines, stops, fills and starts the member of a host.
-import { sentence } from "@etcd-ts/cli";
+import { type Report, sentence } from "@etcd-ts/cli";
 import { JOIN_ARGUMENT, type JoinRequest, type ReplacedAnswer } from "@etcd-ts/cli/operations";
 import { peersIn } from "../../../members/etcd-flags.ts";
 import { askHost } from "../../../agent/ask.ts";
@@ -23,30 +23,37 @@ import { connectHosts, type HostOptions } from "../common/connect.ts";
 import { awaitDependents, stopMember, type RestartTarget, restartTargetOf, unitsOf } from "../common/stop-start.ts";
 import { requireKubectl } from "../common/preflight.ts";
 import { idOf } from "../common/members.ts";
-import { COPY, readPlan, removeCopy, WORK } from "../common/state-files.ts";
-import { type RecoveryRecord, readRecord, removeRecord, saveRecord } from "../common/recovery-record.ts";
-import { unblockStart } from "../../../hosts/start-block.ts";
+import { liftBlocks } from "../job/blocks.ts";
+import { endAfterJoin } from "../job/end.ts";
+import { type JobRecord, readRecord, saveRecord } from "../job/record.ts";
+import { COPY, removeCopy, WORK } from "../job/snapshot-copy.ts";
+import { judgeJob } from "../job/state.ts";
+
+type JoinOptions = HostOptions & { readonly replaces: boolean };
 
 export class HostTarget implements JoinTarget {
   readonly access: ClusterAccess;
   readonly place: JoinTarget["place"];
   readonly #session: Session;
   readonly #machine: Machine;
-  readonly #replaces: boolean;
+  readonly #options: JoinOptions | undefined;
   #target: RestartTarget;
-  #record: RecoveryRecord | undefined;
+  #record: JobRecord | undefined;
 
-  /** @param access must have no other host */
-  constructor(session: Session, machine: Machine, access: ClusterAccess, { replaces = false } = {}) {
+  /**
+   * @param access must have no other host
+   * @param options undefined for a step of a recovery, which ends its job itself
+   */
+  constructor(session: Session, machine: Machine, access: ClusterAccess, options?: JoinOptions) {
     this.#session = session;
     this.#machine = machine;
-    this.#replaces = replaces;
+    this.#options = options;
     this.#target = { machine, dependents: [] };
     this.access = access;
     this.place = { host: machine.address, dataDir: machine.dataDir, unit: machine.runner.unit.name };
   }
 
-  static async open(session: Session, options: HostOptions & { readonly replaces: boolean }): Promise<HostTarget> {
+  static async open(session: Session, options: JoinOptions): Promise<HostTarget> {
     const { machines, access } = await connectHosts(session, options);
     return new HostTarget(session, machines[0] as Machine, access, options);
   }
@@ -56,7 +63,7 @@ export class HostTarget implements JoinTarget {
     const { access } = this;
     const machine = this.#machine;
     const { data, settings } = machine;
-    const replaces = this.#replaces;
+    const replaces = this.#options?.replaces ?? false;
     this.#record = await readRecord(machine);
     if (replaces && access.hasGivenEndpoints) access.restrictTo();
     if (!access.hasGivenEndpoints) {
@@ -100,8 +107,11 @@ export class HostTarget implements JoinTarget {
 
   async obstacles({ peerUrls }: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]> {
     const machine = this.#machine;
-    if (await readPlan(machine.host))
-      throw new HostError(`a restore is unfinished on ${machine.address}`, sentence("Finish that restore first."));
+    const job = await judgeJob([{ machine, record: this.#record }]);
+    if (job?.command === "restore" && job.phase !== "finished") {
+      const advice = sentence("`etcdctl cluster doctor` on all hosts says how to end it.");
+      throw new HostError(`a restore is unfinished on ${machine.address}`, advice);
+    }
 
     const inFiles = await obstaclesInFiles([{ machine, peerUrls }]);
     return inFiles.length > 0 ? inFiles : failedHandshakes(machine, peers);
@@ -114,7 +124,7 @@ export class HostTarget implements JoinTarget {
   }
 
   async requireExclusive(): Promise<void> {
-    this.#session.requireLocks();
+    this.#session.requireLocks(this.#machine.address);
   }
 
   stop(): Promise<void> {
@@ -143,17 +153,23 @@ export class HostTarget implements JoinTarget {
     const units = [...new Set([...unitsOf(this.#target), ...earlier])];
     const watch = await runner.watchStart(host);
     this.#session.say(isStopped && sentence(`Starting ${units.join(", ")} on ${address}`));
-    await unblockStart(this.#machine);
-    await startUnits(host, units);
-    if (record) await saveRecord(this.#machine, { ...record, isBlocked: false });
+    await this.#unblock(() => startUnits(host, units));
     return watch;
   }
 
-  async finish(): Promise<void> {
-    if (!this.#record) return;
-    await unblockStart(this.#machine);
-    await removeRecord(this.#machine);
-    await removeCopy(this.#machine.host);
+  /** The record says that etcd is blocked until the units that were stopped with it have been started. */
+  async #unblock(start?: () => Promise<void>): Promise<void> {
+    const record = this.#record && { ...this.#record, isBlocked: false };
+    await liftBlocks(this.#machine, record);
+    await start?.();
+    if (record) await saveRecord(this.#machine, record);
+    this.#record = record;
+  }
+
+  async finish(): Promise<Report> {
+    if (this.#record?.isBlocked) await this.#unblock();
+    const record = this.#record;
+    return record && this.#options && endAfterJoin(this.#session, this.#options, { machine: this.#machine, record });
   }
 
   async beforePromotion(learner: MemberView): Promise<void> {

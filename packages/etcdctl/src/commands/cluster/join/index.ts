@@ -163,7 +163,7 @@ class Join {
 
     this.#session.stateOnFailure = sentence(`${name} is a voter.`);
     await awaitServing(this.#session, target.access, started);
-    await target.finish?.();
+    this.#session.say(await target.finish?.());
     return joined;
   }
 
@@ -231,7 +231,7 @@ export async function joinCluster(session: Session, open: () => Promise<JoinTarg
     sentence(`The alarm ${alarm} is still raised. \`etcdctl doctor --hashes\` says whether to disarm it.`),
   );
   if (plan.step === "nothing") {
-    if (!session.isDryRun) await target.finish?.();
+    if (!session.isDryRun) session.say(await target.finish?.());
     const text = [sentence(`${plan.name} on ${address} is a healthy voter already.`), alarms];
     return { text, json: { ...facts, id: plan.old?.id, isChanged: false } };
   }

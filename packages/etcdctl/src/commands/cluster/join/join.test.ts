@@ -2,7 +2,7 @@
 import { beforeEach, expect, it } from "vitest";
 import { FakeCluster } from "../../../testing/hosts/cluster.ts";
 import type { FakeHost } from "../../../testing/hosts/host.ts";
-import { PLAN } from "../common/state-files.ts";
+import { PLAN } from "../job/record.ts";
 
 const JOINED = ["admit a", "write a", "start etcd on a", "promote"];
 let cluster: FakeCluster;
@@ -59,8 +59,8 @@ it.each<[string, () => unknown, RegExp]>([
   ["the copy would fill its disk", () => Object.assign(host, { freeKb: 1000 }), /Free disk space/],
   [
     "a restore is unfinished",
-    () => host.files.set(PLAN, '{"plan":{"anyMachine":{}},"units":[]}'),
-    /Finish that restore/,
+    () => host.files.set(PLAN, '{"plan":{"anyMachine":{"restored":"r:1000","members":[],"flags":[]}},"units":[]}'),
+    /a restore is unfinished on a/,
   ],
   [
     "systemd would stop Patroni",

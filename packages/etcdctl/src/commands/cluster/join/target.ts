@@ -53,8 +53,8 @@ export interface JoinTarget {
   beforePromotion?(learner: MemberView): Promise<void>;
   /** Waits for the programs that have stopped with etcd. */
   awaitDependents?(): Promise<void>;
-  /** Called when the member is a healthy voter, even if this run has changed nothing. */
-  finish?(): Promise<void>;
+  /** Called when the member is a healthy voter, even if this run has changed nothing. Returns what is left to do. */
+  finish?(): Promise<Report>;
   /** Says what a dry run leaves behind from an earlier run. */
   leftBehind?(): Promise<Report>;
 }

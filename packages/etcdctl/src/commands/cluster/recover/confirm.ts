@@ -4,6 +4,7 @@ import { SHORT_LEASE_SECONDS_MAX } from "@etcd-ts/formats/host";
 import type { MemberView } from "../../../agent/view.ts";
 import type { Json } from "../../../go/json.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
+import { warningsAbout } from "../../../hosts/examine.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { checkForceNewCluster } from "../../../hosts/next-start.ts";
 import { checkObstacles } from "../../../hosts/obstacles.ts";
@@ -13,7 +14,7 @@ import { identityOf } from "../common/members.ts";
 import { type FoundCluster, type HostState, machinesOf, missingVoters, revisionOf } from "../diagnosis/facts.ts";
 import { addressesOf, membersText } from "../diagnosis/report.ts";
 import { obstaclesToJoin, quotaOf } from "../join/plan.ts";
-import { type AllDependents, dependentsReport, findDependents } from "../restore/dependents.ts";
+import { type AllDependents, dependentsReport, findDependents } from "../job/dependents.ts";
 import { obstaclesToStart, requireStart } from "../restore/preflight.ts";
 import { type Decision, decide, type Examined, examineAgain, type Objection, type RecoverOptions } from "./examine.ts";
 import { requireSalvage } from "./snapshot.ts";
@@ -137,6 +138,7 @@ export async function describeRecovery(
           dependentsReport(each),
         ],
     ),
+    machines.map((machine) => warningsAbout(machine).map((text) => warning(`on ${machine.address}, ${text}`))),
     sentence("Each host keeps its old data."),
     lossesReport(examined, cluster),
     doubts,

@@ -2,18 +2,17 @@
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import { reexamine } from "../../../hosts/examine.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import type { Host } from "../../../hosts/network.ts";
 import type { Session, Unreached } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { connectHosts, type HostOptions, type Inventory } from "../common/connect.ts";
-import { idOf } from "../common/members.ts";
-import { readRecords } from "../common/recovery-record.ts";
-import { type StoppedUnits, WORK } from "../common/state-files.ts";
+import { identityOf, idOf } from "../common/members.ts";
 import { type Diagnosis, diagnose, type Recover, recoveryOf } from "../diagnosis/diagnose.ts";
 import { examineOutage } from "../diagnosis/examine.ts";
 import { isServing, machinesOf, type Outage } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { addressesOf } from "../diagnosis/report.ts";
+import { recordedFacts } from "../job/record.ts";
+import { JobRun, type NamedMachine } from "../job/run.ts";
 import { isReinstalled } from "../restore/missing-hosts.ts";
 import type { PreviewOptions } from "../restore/plan.ts";
 import { requireDirectories } from "../restore/preflight.ts";
@@ -52,19 +51,17 @@ function doctorsStep(
   return stepReport(nextStep(diagnosis, { operands, invocation, outage, access: inventory.access }));
 }
 
-/** Returns what an earlier run has found out while etcd ran. It waits for a job that has outlived that run. */
-async function recordedUnits(host: Host): Promise<StoppedUnits[]> {
-  const records = await readRecords(host);
-  if (records.length > 0) await host.run(["flock", WORK, "true"]);
-  return records.map(({ units }) => units).filter((units) => units.host === host.address);
-}
+export const withName = (machine: Machine): NamedMachine => ({ ...machine, name: identityOf(machine).name });
+
+export const runFor = (session: Session, { inventory, outage }: Examined, options: HostOptions): JobRun =>
+  new JobRun(session, inventory.machines.map(withName), outage.job, options);
 
 /** @throws HostError if a listed host cannot be examined */
 export async function examineHosts(session: Session, options: RecoverOptions): Promise<Examined> {
   const left: { reinstalled: Machine[]; unreached: readonly Unreached[] } = { reinstalled: [], unreached: [] };
   const inventory = await connectHosts(session, options, {
     isDown: true,
-    afterLogin: async (hosts) => (await onAll(hosts, recordedUnits)).flat(),
+    afterLogin: recordedFacts,
     requireHosts(machines, unreached) {
       Object.assign(left, { unreached, reinstalled: machines.filter((machine) => isReinstalled(machine, machines)) });
       return machines.filter((machine) => !left.reinstalled.includes(machine));

@@ -3,15 +3,15 @@ import { sentence } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { reexamine } from "../../../hosts/examine.ts";
 import type { Session } from "../../../hosts/session.ts";
-import { unblockStart } from "../../../hosts/start-block.ts";
 import { HostError, orHostError } from "../../../hosts/steps.ts";
 import { startUnits } from "../../../hosts/systemd.ts";
 import { serves } from "../common/quorum.ts";
-import { saveRecord } from "../common/recovery-record.ts";
 import { awaitWhileRunning } from "../common/stop-start.ts";
+import { liftBlocks } from "../job/blocks.ts";
+import { planRestart, type Restart } from "../job/dependents.ts";
+import { saveRecord } from "../job/record.ts";
 import { HostTarget } from "../join/host.ts";
 import { joinRecovered } from "../join/index.ts";
-import { planRestart, type Restart } from "../restore/dependents.ts";
 import type { Restored, Voter } from "./restore-source.ts";
 
 export interface Serving extends Restored {
@@ -46,9 +46,10 @@ export async function startSource(session: Session, restored: Restored): Promise
   if (record?.isBlocked) {
     const units = [runner.unit.name, ...record.units.restarted];
     session.say(sentence(`Starting ${units.join(", ")} on ${address}`));
-    await unblockStart(machine);
+    const unblocked = { ...record, isBlocked: false };
+    await liftBlocks(machine, unblocked);
     await startUnits(host, units);
-    await saveRecord(machine, { ...record, isBlocked: false });
+    await saveRecord(machine, unblocked);
   }
 
   session.stateOnFailure = sentence(

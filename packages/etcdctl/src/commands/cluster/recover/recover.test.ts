@@ -2,7 +2,8 @@
 import { beforeEach, expect, it } from "vitest";
 import { FakeCluster } from "../../../testing/hosts/cluster.ts";
 import { DATA_DIR, type History, recordOf } from "../../../testing/hosts/host.ts";
-import { COPY, PLAN } from "../common/state-files.ts";
+import { PLAN } from "../job/record.ts";
+import { COPY } from "../job/snapshot-copy.ts";
 
 let cluster: FakeCluster;
 beforeEach(() => {
@@ -214,9 +215,9 @@ it("cluster recover stops nothing if the majority returns while the question wai
 
 it("cluster recover does not touch a restore that is unfinished", async () => {
   wipe("bc");
-  host("b").files.set(
+  host("a").files.set(
     PLAN,
-    '{"key":"","since":"","plan":{"anyMachine":{"restored":"r:1","members":["b"]}},"units":[]}',
+    '{"key":"","since":"","plan":{"anyMachine":{"restored":"r:1000","members":["b"],"flags":[]}},"units":[]}',
   );
   expect([(await cluster.run("recover a b c")).err, cluster.events]).toEqual([
     expect.stringContaining("`cluster restore` is unfinished"),
@@ -371,14 +372,14 @@ it.each(["a", "b"])(
     await recover("recover a b c --yes");
     const { programs } = host(name);
     const changing = [...programs.keys()].filter((at) =>
-      /\.new|etcd-ts-blocked|^systemctl st|^rm |ln -f|--yes$|__join|salvage/.test(programs[at]!),
+      /\.new|etcd-ts-blocked|^systemctl st|^rm |ln -f|__step|__join|salvage/.test(programs[at]!),
     );
     expect(changing.length).toBeGreaterThan(8);
 
     for (const at of changing) {
       stage();
       const cut = host(name);
-      cut.lost = { test: () => cut.programs.length > at } as unknown as RegExp;
+      cut.lost = { test: () => cut.programs.length > at };
       await cluster.run("recover a b c --yes");
       cut.lost = undefined;
       const { exit, err, out } = await cluster.run("recover a b c --yes");
@@ -395,10 +396,13 @@ it.each(["a", "b"])(
   },
 );
 
+/** The call that lifts a drop-in gives the script no content. */
+const UNBLOCKING = /etcd-ts-blocked\.conf (?: |$)/;
+
 /** Leaves a as it was, or restored but not started. */
 async function interruptRecovery(line: string, step: RegExp): Promise<void> {
   const cut = host("a");
-  cut.lost = { test: () => cut.programs.some((each) => step.test(each)) } as unknown as RegExp;
+  cut.lost = { test: () => cut.programs.some((each) => step.test(each)) };
   await cluster.run(line);
   cut.lost = undefined;
 }
@@ -407,7 +411,7 @@ it("cluster recover compares all listed hosts again, until its source is replace
   cluster = new FakeCluster("abcde");
   lose("bcde");
   setData("b", { revision: 130 });
-  await interruptRecovery("recover a", /--yes --data-dir/);
+  await interruptRecovery("recover a", /"name":"exchange"/);
   host("b").login = "works";
   await recover("recover a b --yes");
   expectRecovered("ba", "revision 130 of b");
@@ -419,7 +423,7 @@ it.each<[string, string, () => unknown]>([
 ])("cluster recover lets the operator choose between its restored source and %s", async (_, line, change) => {
   cluster = new FakeCluster("abcde");
   lose(line.endsWith("b") ? "cde" : "bcde");
-  await interruptRecovery(line, /rmdir "\$\(dirname/);
+  await interruptRecovery(line, UNBLOCKING);
   change();
   expect([(await cluster.run("recover a b --yes")).err, writes()]).toEqual([
     expect.stringContaining("Split brain"),
@@ -429,7 +433,7 @@ it.each<[string, string, () => unknown]>([
 
 it("cluster recover lifts no block while it cannot see the host that an earlier run has restored", async () => {
   cluster.kill("a", "b", "c");
-  await interruptRecovery("recover a b c", /rmdir "\$\(dirname/);
+  await interruptRecovery("recover a b c", UNBLOCKING);
   lose("a");
   expect((await cluster.run("recover b c", { answer: "n" })).exit).toBe(1);
   expect(each("bc", (name) => host(name).isBlocked("etcd"))).toEqual([true, true]);
@@ -438,7 +442,7 @@ it("cluster recover lifts no block while it cannot see the host that an earlier 
 
 it("cluster recover restores its source again if that was cut off between the two directories", async () => {
   wipe("bc");
-  await interruptRecovery("recover a b c", /--yes --data-dir/);
+  await interruptRecovery("recover a b c", /"name":"exchange"/);
   wipe("a");
   await recover("recover a b c --yes");
   expectRecovered("abc", "revision 100 of a");
@@ -453,7 +457,7 @@ it("cluster recover prints the result of a recovery that was interrupted after t
 
 it("cluster recover joins further empty hosts that a repeated run lists", async () => {
   lose("bc");
-  await interruptRecovery("recover a", /rmdir "\$\(dirname/);
+  await interruptRecovery("recover a", UNBLOCKING);
   wipe("bc");
   set("bc", { login: "works" });
   await recover("recover a b c --yes");
@@ -462,7 +466,7 @@ it("cluster recover joins further empty hosts that a repeated run lists", async 
 
 it("cluster recover does not restore its source again if it cannot read what that has", async () => {
   wipe("bc");
-  await interruptRecovery("recover a b c", /rmdir "\$\(dirname/);
+  await interruptRecovery("recover a b c", UNBLOCKING);
   set("a", { failing: /__trace/ });
   expect([(await cluster.run("recover a b c --yes")).err, writes()]).toEqual([
     expect.stringContaining("cannot be read"),

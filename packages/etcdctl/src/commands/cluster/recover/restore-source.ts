@@ -1,27 +1,22 @@
 // Restores the host with the newest data as a cluster of one.
-import { keyCountText, sentence } from "@etcd-ts/cli";
+import { sentence } from "@etcd-ts/cli";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { identityOf } from "../common/members.ts";
-import { recordFileOf, type RecoveryRecord, saveRecord, type SourceRestore } from "../common/recovery-record.ts";
-import { removeCopy } from "../common/state-files.ts";
 import type { Diagnosis, FinishRecovery } from "../diagnosis/diagnose.ts";
 import { type HostState, machinesOf, positionOf } from "../diagnosis/facts.ts";
-import { raisedBump } from "../restore/bump.ts";
-import {
-  type AllDependents,
-  elsewhereReport,
-  findDependents,
-  stopDependents,
-  withEarlier,
-} from "../restore/dependents.ts";
+import { type AllDependents, elsewhereReport, findDependents, stopDependents, withEarlier } from "../job/dependents.ts";
+import { buildMember } from "../job/member.ts";
+import { type JobRecord, recordFileOf, type SourceRestore } from "../job/record.ts";
+import { unfinishedReport } from "../job/roll-back.ts";
+import { type Built, earlierUnits, exchangeOn, type JobRun } from "../job/run.ts";
+import { removeCopy } from "../job/snapshot-copy.ts";
+import { planAbove } from "../restore/bump.ts";
 import { checkSecrets, type Secrets } from "../restore/encryption.ts";
-import { conditionsOf } from "../restore/index.ts";
-import { makePlan, replaceMember, targetOf } from "../restore/member.ts";
+import { conditionsOf } from "../restore/plan.ts";
 import { refuseRunningPatroni } from "../restore/unattended.ts";
 import { confirmFurther, type Described, initialClusterOf, requireSourceStart, votersFor } from "./confirm.ts";
-import { decide, type Examined, examineAgain, type RecoverOptions } from "./examine.ts";
+import { decide, type Examined, examineAgain, type RecoverOptions, runFor, withName } from "./examine.ts";
 import { keepSnapshot, mayLackKeys, objectionToLoss, reuseSnapshot, salvageNewest } from "./snapshot.ts";
 
 /** A host that is, or is to become, a voter of the recovered cluster. */
@@ -29,7 +24,7 @@ export interface Voter {
   readonly machine: Machine;
   readonly stateBefore: "old" | "none" | "restored" | "served";
   /** Undefined if an earlier run has finished with this host. */
-  readonly record: RecoveryRecord | undefined;
+  readonly record: JobRecord | undefined;
   readonly keptDir?: string | undefined;
 }
 
@@ -45,37 +40,41 @@ export interface Restored {
   readonly secrets: Secrets;
 }
 
-const withName = (machine: Machine): Machine => ({ ...machine, name: identityOf(machine).name });
+/** The result of all steps that can still be taken back. */
+interface Prepared extends Pick<Restored, "examined" | "restore" | "dependents" | "secrets"> {
+  /** The source first. */
+  readonly voters: readonly HostState[];
+  readonly built: Built;
+}
 
 /** Both checks read the snapshot on the first host, and the settings of all. */
-async function checkClients(hosts: readonly HostState[], { inventory }: Examined, options: RecoverOptions) {
+async function checkClients(hosts: readonly HostState[], { inventory, outage }: Examined, options: RecoverOptions) {
   const machines = machinesOf(hosts);
   const [found, secrets] = await Promise.all([
     findDependents(machines, options.stopUnits, inventory.access),
-    checkSecrets(machines, options.allowsUnreadableSecrets, machines[0]),
+    checkSecrets(machines, options.allowsUnreadableSecrets, machines[0] as Machine),
   ]);
-  const dependents = { ...found, hosts: found.hosts.map((each, i) => withEarlier(each, hosts[i]?.record?.units)) };
+  const dependents = {
+    ...found,
+    hosts: found.hosts.map((each) => withEarlier(each, earlierUnits(outage.job, each.machine))),
+  };
   return { dependents, secrets };
 }
 
-/** Makes all checks of a restore on the source. The new revision must exceed that of every host. */
-async function planFor(source: Machine, machines: readonly Machine[]) {
-  // The lost majority may have continued, so old leader keys must go even if this is the newest data that is left.
-  const flags = [`--initial-cluster=${initialClusterOf([source])}`, "--drop-short-leases"];
-  const first = await makePlan(source, flags);
-  const raised = raisedBump(first.plan, flags, machines);
-  const { plan } = raised ? await makePlan(source, [...flags, raised]) : first;
-  await targetOf(withName(source), plan.anyMachine);
-  return plan;
+async function buildSource(session: Session, source: Machine, { plan }: Pick<SourceRestore, "plan">): Promise<Built> {
+  const machine = withName(source);
+  session.say(sentence(`Building the new member on ${machine.address}`));
+  const { droppedKeys } = await buildMember(machine, plan.anyMachine, { isBeforeStop: false });
+  return { machine, oldId: machine.data.member?.id, droppedKeys };
 }
 
-/** Takes all steps that can still be taken back: the snapshot, the checks, the records, and the stop of the clients. */
+/** Writes the snapshot, checks it, and builds the source's new member. */
 export async function prepareRestore(
   session: Session,
   stopped: Examined,
   confirmed: Described,
   options: RecoverOptions,
-): Promise<Restored> {
+): Promise<Prepared> {
   const decision = decide(stopped, options);
   if (!decision) throw new HostError("the members still serve, although their units were stopped");
   const { cluster } = decision;
@@ -90,7 +89,9 @@ export async function prepareRestore(
   if (doubtful)
     await confirmFurther(session, [await objectionToLoss(salvaged, cluster, doubtful, options.invocation)], []);
 
-  const planning = planFor(source, stopped.inventory.machines);
+  // The lost majority may have continued, so old leader keys must go even if this is the newest data that is left.
+  const flags = [`--initial-cluster=${initialClusterOf([source])}`, "--drop-short-leases"];
+  const planning = planAbove(stopped.inventory.machines, source, flags);
   const checking = checkClients(hosts, stopped, options);
   await onAll<Promise<unknown>, unknown>([planning, checking], (step) => step);
   const { dependents, secrets } = await checking;
@@ -99,55 +100,40 @@ export async function prepareRestore(
   session.say(secrets.warnings, elsewhereReport(dependents));
   if (conditions !== "") await session.confirm(`${conditions}Continue?`);
 
-  session.requireLocks();
+  const { plan } = await planning;
+  const built = await buildSource(session, source, { plan });
   const restore: SourceRestore = {
-    plan: await planning,
+    plan,
     source: source.address,
     revision: salvaged.revision,
     snapshot: doubtful ?? (await keepSnapshot(source)),
     leftOut: cluster.missing.map(({ member }) => member.name || member.id),
     loss: doubtful && salvaged.loss,
   };
-  const all = await onAll(hosts, async (host): Promise<Voter> => {
-    const role = host === cluster.source ? "source" : voters.includes(host) ? "voter" : "learner";
-    if (!host.record)
-      throw new HostError(`${host.machine.address}:${recordFileOf(host.machine)} has been deleted during this run`);
-    const record = { ...host.record, planned: { restore, role, position: positionOf(host, stopped.outage) } } as const;
-    await saveRecord(host.machine, record);
-    return { machine: host.machine, stateBefore: host.copy ? "old" : "none", record };
-  });
+  return { examined: stopped, restore, dependents, secrets, voters, built };
+}
+
+/** Stops the clients, and exchanges the source's member. */
+export async function restoreSource(session: Session, run: JobRun, prepared: Prepared): Promise<Restored> {
+  const { examined, restore, dependents, secrets, voters, built } = prepared;
+  const { outage } = examined;
+  await run.hold(dependents);
   await stopDependents(dependents.hosts, (line) => session.say(line));
-  const members = all.slice(0, 1);
-  return {
-    examined: stopped,
-    restore,
-    isResumed: false,
-    members,
-    toJoin: all.slice(1, voters.length),
-    dependents,
-    secrets,
+
+  const plannedFor = ({ text }: Machine): JobRecord["planned"] => {
+    const host = outage.hosts.find(({ machine }) => machine.text === text) as HostState;
+    const role = host === voters[0] ? "source" : voters.includes(host) ? "voter" : "learner";
+    return { restore, role, position: positionOf(host, outage) };
   };
-}
+  const [keptDir] = await run.exchange({ plan: restore.plan }, [built], plannedFor);
+  session.stateOnFailure = unfinishedReport("recover");
+  await removeCopy(built.machine.host);
 
-async function replaceSource(session: Session, source: Machine, { plan }: SourceRestore): Promise<string | undefined> {
-  const { address } = source;
-  session.stateOnFailure = sentence(
-    "The recovery is not finished, and etcd cannot start on these hosts. Run the same command again.",
+  const [source, ...toJoin] = voters.map(
+    ({ machine, copy }): Voter => ({ machine, stateBefore: copy ? "old" : "none", record: run.recordOf(machine) }),
   );
-  session.say(sentence(`Restoring ${address}`));
-  const { earlierKeptDir, keptDir, droppedKeys } = await replaceMember(withName(source), plan.anyMachine);
-  await removeCopy(source.host);
-
-  const kept = earlierKeptDir ?? keptDir;
-  const dropped = droppedKeys ? `, without ${keyCountText(droppedKeys)} with short leases` : "";
-  session.say(sentence(`Restored ${address}${dropped}.${kept ? ` The old data is in ${kept}.` : ""}`));
-  return kept;
-}
-
-export async function restoreSource(session: Session, prepared: Restored): Promise<Restored> {
-  const source = prepared.members[0] as Voter;
-  const keptDir = await replaceSource(session, source.machine, prepared.restore);
-  return { ...prepared, members: [{ ...source, keptDir }] };
+  const members = [{ ...(source as Voter), keptDir }];
+  return { examined, restore, isResumed: false, members, toJoin, dependents, secrets };
 }
 
 /** Finishes a restore that was cut off between moving the old member away and moving the new one in. */
@@ -163,7 +149,9 @@ export async function redoRestore(
       sentence(`Put that file back. To recover without this host's data, delete ${recordFileOf(machine)} there.`),
     );
   }
-  await replaceSource(session, machine, restore);
+  session.stateOnFailure = unfinishedReport("recover");
+  await exchangeOn(session, await buildSource(session, machine, restore), restore);
+  await removeCopy(machine.host);
   const now = await examineAgain(session, examined);
   if (now.diagnosis.kind === "restore source")
     throw new HostError(`the restored member on ${machine.address} cannot be read`);
@@ -181,17 +169,22 @@ export async function resumeRestored(
   const members = cluster.hosts.filter((host) => !toJoin.includes(host)).sort((a, b) => isSource(b) - isSource(a));
   const hosts = [...new Set([...members, ...examined.outage.hosts])];
   const first = (hosts[0] as HostState).machine;
+  session.stateOnFailure = unfinishedReport("recover");
   session.say(sentence(`Resuming the recovery from ${restore.source}`));
 
-  // The operator has accepted the findings of these checks. A reboot may have started the clients again.
+  // The operator has accepted the findings of these checks.
   await reuseSnapshot(first, restore.snapshot);
   const { dependents, secrets } = await checkClients(hosts, examined, { ...options, allowsUnreadableSecrets: true });
   await removeCopy(first.host);
-  if (!cluster.hasLeader) await stopDependents(dependents.hosts, (line) => session.say(line));
+  const run = runFor(session, examined, options);
+  if (!cluster.hasLeader) {
+    await run.hold(dependents);
+    await stopDependents(dependents.hosts, (line) => session.say(line));
+  }
 
-  const voterOf = ({ machine, record }: HostState, stateBefore: Voter["stateBefore"]): Voter => ({
+  const voterOf = ({ machine }: HostState, stateBefore: Voter["stateBefore"]): Voter => ({
     machine,
-    record,
+    record: run.recordOf(machine),
     stateBefore,
   });
   return {

@@ -2,15 +2,11 @@
 import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
-import { unblockStart } from "../../../hosts/start-block.ts";
-import { onAll, orHostError } from "../../../hosts/steps.ts";
-import { inactiveOf } from "../../../hosts/systemd.ts";
 import { identityOf } from "../common/members.ts";
-import { removeRecord, type SourceRestore } from "../common/recovery-record.ts";
-import { removeCopy } from "../common/state-files.ts";
-import { type Start, startLines } from "../common/stop-start.ts";
 import { machinesOf } from "../diagnosis/facts.ts";
-import { restartReport } from "../restore/dependents.ts";
+import { restartReport, stillStopped } from "../job/dependents.ts";
+import { endJob, heldReport } from "../job/end.ts";
+import type { SourceRestore } from "../job/record.ts";
 import { checksJson, dataJson } from "../restore/json.ts";
 import { awaitMembers, checkUnits, findingsReport, requireKubernetes, verdictReport } from "../restore/verify.ts";
 import type { Examined, RecoverOptions } from "./examine.ts";
@@ -42,40 +38,24 @@ async function dataReport(
   ];
 }
 
-/** The members serve already, so a failure here is none of the recovery's. */
-const removeRecords = (machines: readonly Machine[]): Promise<unknown> =>
-  onAll(machines, async (machine) => {
-    const host = machine.host.uninterrupted;
-    await orHostError(unblockStart({ ...machine, host }).then(() => removeRecord({ ...machine, host })));
-    await removeCopy(host);
-  });
-
-/** A run that was interrupted at its very end has neither printed its result, nor removed its record. */
-export async function nothingToRecover(session: Session, { outage }: Examined): Promise<Outcome> {
+/** A run that was interrupted at its very end has neither printed its result, nor removed its records. */
+export async function nothingToRecover(
+  session: Session,
+  { outage }: Examined,
+  { invocation }: RecoverOptions,
+): Promise<Outcome> {
   const machines = machinesOf(outage.hosts);
-  const recorded = outage.hosts.filter(({ record }) => record);
-  const restore = recorded.find((host) => isRecovered(host, outage))?.record?.planned?.restore;
-  const held = recorded.map(({ machine, record }) => ({ host: machine.address, units: record?.units.held ?? [] }));
-  const stopped = await stillStopped(held, machines);
-  const earlier = restore && [
-    sentence("The interrupted recovery has restored it."),
-    await dataReport(restore, machines),
-    stopped.length > 0 && [sentence("It has left these stopped. Start the last leader first:"), startLines(stopped)],
+  const job = outage.job?.command === "recover" ? outage.job : undefined;
+  const restore = outage.hosts.find((host) => isRecovered(host, outage))?.record?.planned?.restore;
+  const earlier = [
+    restore && [sentence("An earlier recovery has restored it."), await dataReport(restore, machines)],
+    job && !session.isDryRun && (await heldReport(job)),
   ];
-  if (!session.isDryRun) await removeRecords(machinesOf(recorded));
+  if (job && !session.isDryRun) await endJob(session, invocation, { done: machines });
   return {
     text: [sentence("The cluster has a leader, and these members serve. Nothing was changed."), earlier],
     json: { isChanged: false },
   };
-}
-
-/** After an interruption, the operator may have started some. */
-async function stillStopped(starts: readonly Start[], machines: readonly Machine[]): Promise<Start[]> {
-  const all = await onAll(starts, async ({ host, units }) => {
-    const machine = machines.find(({ address }) => address === host);
-    return { host, units: machine ? await inactiveOf(machine.host, units).catch(() => units) : units };
-  });
-  return all.filter(({ units }) => units.length > 0);
 }
 
 function restReport(
@@ -122,20 +102,16 @@ export async function reportRecovery(session: Session, joined: Joined, options: 
   const all = examined.inventory.machines;
   const pending = failures.map(({ voter }) => voter.machine);
   const learners = all.filter(({ address }) => ![...machines, ...pending].some((each) => each.address === address));
-  const restart = {
-    ...joined.restart,
-    first: await stillStopped(joined.restart.first, all),
-    later: await stillStopped(joined.restart.later, all),
-  };
+  const restart = await stillStopped(joined.restart, all);
   const facts = [
-    restartReport(restart, dependents, true),
+    restartReport(restart, { mayBeElsewhere: dependents.elsewhere.length > 0, hasOldLeaderKeys: false }),
     await dataReport(restore, machines),
     restReport(joined, learners, options),
   ];
 
   // From here on, a failure prints the result too.
   session.stateOnFailure = [sentence("The cluster is recovered, but its check has not finished."), facts];
-  session.atEnd(() => removeRecords(machines));
+  session.atEnd(() => endJob(session, options.invocation, { done: machines, toJoin: [...pending, ...learners] }));
   const { findings, report } =
     failures.length === 0 ? await verify(session, joined) : { findings: [], report: undefined };
   const dependentsOn = ({ address }: Machine) => dependents.hosts.find(({ machine }) => machine.address === address);

@@ -8,7 +8,7 @@ import { askEtcdutl, directoryFlags, type Machine } from "../../../hosts/machine
 import { shell } from "../../../hosts/network.ts";
 import type { Session } from "../../../hosts/session.ts";
 import type { Invocation } from "../common/invocation.ts";
-import { COPY, WORK } from "../common/state-files.ts";
+import { COPY, WORK } from "../job/snapshot-copy.ts";
 import { type FoundCluster, machinesOf } from "../diagnosis/facts.ts";
 import type { Objection } from "./examine.ts";
 

@@ -1,6 +1,7 @@
 // One host makes the plan of a restore, but the new revision must exceed that of every host.
 import type { DataSummary, PlanAnswer } from "@etcd-ts/cli/operations";
-import { plannedFlag } from "./member.ts";
+import type { Machine } from "../../../hosts/machine.ts";
+import { makePlan, type NewPlan, plannedFlag } from "../job/member.ts";
 
 /** As much as etcdutl adds to the old data of the host that makes the plan. */
 const LEAD_REVISIONS = 1_000_000_000;
@@ -19,4 +20,15 @@ export function raisedBump(
   const bump = Number(plannedFlag(anyMachine, "bump-revision") || Number.NaN);
   const needed = Math.max(...hosts.map(({ data }) => data.revision ?? 0)) - (snapshotData.revision ?? 0);
   return bump <= needed ? `--bump-revision=${needed + LEAD_REVISIONS}` : undefined;
+}
+
+/** Makes a plan whose revision exceeds that of all these hosts. @param planner has the snapshot */
+export async function planAbove(
+  machines: readonly Machine[],
+  planner: Machine,
+  flags: readonly string[],
+): Promise<NewPlan> {
+  const first = await makePlan(planner, flags);
+  const raised = raisedBump(first.plan, flags, machines);
+  return raised ? makePlan(planner, [...flags, raised]) : first;
 }

@@ -6,7 +6,7 @@ import { apiServersOn } from "../../../hosts/api-server.ts";
 import type { Settings } from "../../../hosts/settings.ts";
 import { askEtcdutl, type Machine } from "../../../hosts/machine.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
-import { COPY, WORK } from "../common/state-files.ts";
+import { COPY, WORK } from "../job/snapshot-copy.ts";
 import { shell } from "../../../hosts/network.ts";
 
 export interface Secrets {
@@ -23,31 +23,49 @@ interface Finding {
   readonly group: EncryptionGroup;
 }
 
-/** Copies a host's encryption configuration to the host that has the snapshot, until the result is disposed of. */
-async function copyConfig(
-  from: Machine,
-  file: string,
-  to: Machine,
-): Promise<AsyncDisposable & { readonly file: string }> {
-  const copy = `${WORK}/encryption-${randomUUID()}`;
-  const { stdout } = await from.host.must(["cat", "--", file], `cannot read ${file}`);
-  const remove = async (): Promise<void> => void (await to.host.uninterrupted.run(["rm", "-f", copy]));
-  await to.host.must(shell('umask 077 && cat >"$1"', copy), `cannot store ${copy}`, [stdout]);
-  return { file: copy, [Symbol.asyncDispose]: remove };
+/** What an API server needs to read its objects. */
+interface Configuration {
+  /** The content of its encryption configuration; undefined if it has none. */
+  readonly text: string | undefined;
+  readonly prefix: string | undefined;
 }
 
-/** Without an API server, all that is encrypted counts as unreadable. @param holder has the snapshot */
-async function findingsOn(machine: Machine, holder: Machine, apiServer?: Settings): Promise<Finding[]> {
-  const file = apiServer?.file("encryption-provider-config") ?? "";
-  const prefix = apiServer?.flag("etcd-prefix");
-  await using copy = file && holder !== machine ? await copyConfig(machine, file, holder) : undefined;
+/** Returns the groups that it cannot read. @param holder has the snapshot */
+async function unreadableGroups(holder: Machine, { text, prefix }: Configuration): Promise<EncryptionGroup[]> {
+  const copy = `${WORK}/encryption-${randomUUID()}`;
+  await using cleanUp = new AsyncDisposableStack();
+  if (text !== undefined) {
+    cleanUp.defer(async () => void (await holder.host.uninterrupted.run(["rm", "-f", copy])));
+    await holder.host.must(shell('umask 077 && cat >"$1"', copy), `cannot store ${copy}`, [text]);
+  }
   const flags = [
-    ...(file ? [`--encryption-config=${copy?.file ?? file}`] : []),
+    ...(text === undefined ? [] : [`--encryption-config=${copy}`]),
     ...(prefix ? [`--etcd-prefix=${prefix}`] : []),
   ];
   const failure = "cannot check the encryption of the snapshot's Secrets";
   const { answer } = await askEtcdutl<EncryptionAnswer>(holder, ["check", "encryption", COPY, ...flags], { failure });
-  return answer.groups.filter(({ state }) => state !== "readable").map((group) => ({ machine, file, group }));
+  return answer.groups.filter(({ state }) => state !== "readable");
+}
+
+/**
+ * Returns the check for a host's API server. It reads the snapshot once for each different configuration. Without an API
+ * server, all that is encrypted counts as unreadable.
+ */
+function checkerOn(holder: Machine): (machine: Machine, apiServer?: Settings) => Promise<Finding[]> {
+  const checks = new Map<string, Promise<EncryptionGroup[]>>();
+  return async (machine, apiServer) => {
+    const file = apiServer?.file("encryption-provider-config") ?? "";
+    const text = file ? (await machine.host.must(["cat", "--", file], `cannot read ${file}`)).stdout : undefined;
+    const configuration = { text, prefix: apiServer?.flag("etcd-prefix") };
+    const check = checks.getOrInsertComputed(JSON.stringify(configuration), () =>
+      unreadableGroups(holder, configuration),
+    );
+    const groups = await check.catch((error: unknown) => {
+      if (!file || !(error instanceof HostError)) throw error;
+      throw new HostError(`${error.message}, with a copy of ${machine.address}:${file}`, error.details);
+    });
+    return groups.map((group) => ({ machine, file, group }));
+  };
 }
 
 function countText({ secrets, otherObjects }: EncryptionGroup): string {
@@ -67,16 +85,17 @@ function findingText({ machine: { address }, file, group }: Finding): string {
 }
 
 /**
- * @param holder set if only this host has the snapshot
+ * @param holder has the snapshot
  * @throws HostError if an API server could not read the snapshot, unless the user accepts that
  */
 export async function checkSecrets(
   machines: readonly Machine[],
   acceptsLoss: boolean,
-  holder?: Machine,
+  holder: Machine,
 ): Promise<Secrets> {
+  const findingsOn = checkerOn(holder);
   const check = (machine: Machine, apiServer?: Settings): Promise<Finding[] | HostError> =>
-    orHostError(findingsOn(machine, holder ?? machine, apiServer));
+    orHostError(findingsOn(machine, apiServer));
   const all = machines.flatMap((machine) =>
     apiServersOn(machine, machines).map(({ settings }) => ({ machine, settings })),
   );

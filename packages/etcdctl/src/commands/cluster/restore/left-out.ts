@@ -2,13 +2,18 @@
 import { sentence } from "@etcd-ts/cli";
 import type { AnyMachinePlan } from "@etcd-ts/cli/operations";
 import { peersIn } from "../../../members/etcd-flags.ts";
+import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { askHost } from "../../../agent/ask.ts";
-import { HostError, onAll } from "../../../hosts/steps.ts";
-import { plannedFlag } from "./member.ts";
+import { HostError } from "../../../hosts/steps.ts";
+import { openUrls } from "../common/connect.ts";
+import { plannedFlag } from "../job/member.ts";
 
-/** @throws HostError if such a voter answers any of the hosts */
-export async function requireLeftOutStopped(machines: readonly Machine[], plan: AnyMachinePlan): Promise<void> {
+/** @throws HostError if such a voter answers any of the hosts, or this machine */
+export async function requireLeftOutStopped(
+  machines: readonly Machine[],
+  plan: AnyMachinePlan,
+  access: ClusterAccess,
+): Promise<void> {
   const plannedUrls = peersIn(plannedFlag(plan, "initial-cluster")).map(({ url }) => url);
   const leftOut = machines
     .flatMap(({ data }) => data.members)
@@ -18,9 +23,7 @@ export async function requireLeftOutStopped(machines: readonly Machine[], plan: 
   const names = new Map(leftOut);
   const urls = [...names.keys()];
   if (urls.length === 0) return;
-  // Only connects, because a peer may demand a certificate.
-  const errors = await onAll(machines, (machine) => askHost(machine, "dial", { urls }));
-  const running = urls.filter((_, i) => errors.some((each) => each[i] === null));
+  const running = await openUrls({ machines, access }, urls);
   if (running.length === 0) return;
 
   throw new HostError(

@@ -41,7 +41,7 @@ export const isReinstalled = ({ settings, data, runner }: Machine, machines: rea
 export function requireAllHosts(
   machines: readonly Machine[],
   unreached: readonly Unreached[],
-  { invocation, hasSavedPlan }: { readonly invocation: Invocation; readonly hasSavedPlan: boolean },
+  { invocation, hasRecord }: { readonly invocation: Invocation; readonly hasRecord: boolean },
 ): readonly Machine[] {
   const others = machines.filter((machine) => !isReinstalled(machine, machines));
 
@@ -52,7 +52,7 @@ export function requireAllHosts(
       sentence("Fix SSH access, and repeat this command."),
       others.length > 0 &&
         unreached.every(({ error }) => error instanceof UnreachableHostError) && [
-          hasSavedPlan && sentence(MAY_SERVE),
+          hasRecord && sentence(MAY_SERVE),
           sentence("If a host is lost, keep etcd from starting there, and restore the others:"),
           stepsWithout(others, invocation),
         ],
@@ -63,7 +63,7 @@ export function requireAllHosts(
   if (reinstalled.length === 0) return machines;
   throw new HostError(
     `there is no ${ETCD_MANIFEST} and no member on ${reinstalled.join(", ")}`,
-    hasSavedPlan && sentence(MAY_SERVE),
+    hasRecord && sentence(MAY_SERVE),
     sentence("A reinstalled node cannot start a restored member, so restore the others:"),
     stepsWithout(others, invocation),
   );

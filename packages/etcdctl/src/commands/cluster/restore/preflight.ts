@@ -6,7 +6,7 @@ import type { Machine } from "../../../hosts/machine.ts";
 import { editedUnit, obstaclesInFiles, type Starter, checkDataDirSetting } from "../../../hosts/next-start.ts";
 import { checkObstacles, type Obstacle } from "../../../hosts/obstacles.ts";
 import { onAll } from "../../../hosts/steps.ts";
-import type { Target } from "./member.ts";
+import type { Target } from "../job/member.ts";
 
 /** Comes before the dry runs, which would look at the wrong directory. @throws HostError */
 export async function requireDirectories(machines: readonly Machine[]): Promise<void> {

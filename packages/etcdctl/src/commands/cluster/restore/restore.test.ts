@@ -5,7 +5,8 @@ import path from "node:path";
 import { afterAll, beforeEach, expect, it } from "vitest";
 import { FakeCluster } from "../../../testing/hosts/cluster.ts";
 import { DATA_DIR } from "../../../testing/hosts/host.ts";
-import { COPY, PLAN } from "../common/state-files.ts";
+import { PLAN, recordFileOf } from "../job/record.ts";
+import { COPY } from "../job/snapshot-copy.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "cluster-restore-"));
 const [SNAPSHOT, OTHER_SNAPSHOT] = ["one", "other"].map((name) => {
@@ -23,7 +24,8 @@ const all = () => [...cluster.hosts.values()];
 const restore = (words = "a b c", options = {}) => cluster.run(["restore", SNAPSHOT, ...words.split(" ")], options);
 const onAll = (step: string, names = "abc") => [...names].map((name) => `${step} ${name}`);
 const RESTORED = [...onAll("stop etcd on"), ...onAll("write"), ...onAll("start etcd on")];
-const leftovers = () => all().flatMap(({ files }) => [COPY, PLAN].filter((file) => files.has(file)));
+const RECORD = recordFileOf({ dataDir: DATA_DIR });
+const leftovers = () => all().flatMap(({ files }) => [COPY, RECORD].filter((file) => files.has(file)));
 const useKubeadm = () => all().map((each) => each.useKubeadm());
 const RETIRED_KEY = {
   key: "aescbc:v1:old",
@@ -37,7 +39,12 @@ async function expectRefusal(error: RegExp, words?: string, options = {}) {
   const outcome = await restore(words, options);
   expect(outcome.err).toMatch(error);
   expect(outcome.err).toMatch(/No member was stopped or restored.\n$/);
-  expect([outcome.exit, cluster.events, leftovers()]).toEqual([1, [], []]);
+  expect([outcome.exit, cluster.events, leftovers(), all().flatMap(({ built }) => built ?? [])]).toEqual([
+    1,
+    [],
+    [],
+    [],
+  ]);
   return outcome;
 }
 
@@ -62,8 +69,21 @@ it("cluster restore changes nothing in a dry run, after a no, or after Ctrl-C at
 
 it.each<[string, () => unknown, RegExp, string?]>([
   ["the copy would fill a disk", () => Object.assign(host("b"), { freeKb: 100_000 }), /has 102 MB free/],
-  ["a copy differs", () => Object.assign(host("b"), { failing: /__sha256/ }), /the copy in b:\S+ differs/],
-  ["a host's dry run fails", () => Object.assign(host("b"), { failing: /--dry-run/ }), /the dry run has failed on b/],
+  ["a host's check fails", () => Object.assign(host("b"), { failing: /"check"/ }), /the dry run has failed on b/],
+  ["a copy cannot be stored", () => Object.assign(host("b"), { failing: /__receive/ }), /cannot store \S+ on b/],
+  ["a member cannot be built", () => Object.assign(host("c"), { failing: /"build"/ }), /cannot build .* on c/],
+  ["a host cannot record the job", () => Object.assign(host("c"), { failing: /\.new" && sync/ }), /json on c/],
+  [
+    "a lock is lost during the build",
+    () => Object.assign(cluster.after, { "build a": () => host("b").lock?.lose() }),
+    /run's lock/,
+  ],
+  [
+    "a voter that is left out answers only this machine",
+    () => host("c").cutFrom.add("a").add("b"),
+    /are still running: c at/,
+    "a b -- --initial-cluster a=http://a:2380,b=http://b:2380",
+  ],
   [
     "the tools cannot run",
     () => Object.assign(host("b"), { system: "Linux s390x" }),
@@ -104,13 +124,13 @@ it.each<[string, () => unknown, RegExp, string?]>([
   ],
   [
     "an API server lacks a key",
-    () => [useKubeadm(), host("b").encryption.push(RETIRED_KEY)],
+    () => [useKubeadm(), host("a").encryption.push(RETIRED_KEY)],
     /could not read the restored Secrets/,
     "a b c --yes",
   ],
   [
     "the Secrets cannot be checked",
-    () => [useKubeadm(), Object.assign(host("b"), { failing: /check encryption/ })],
+    () => [useKubeadm(), Object.assign(host("a"), { failing: /check encryption/ })],
     /cannot check the encryption/,
   ],
   [
@@ -150,7 +170,7 @@ it("cluster restore refuses its own copy as the snapshot, because it would delet
 it("cluster restore refuses a plan that it cannot read", async () => {
   host("b").files.set(PLAN, "{");
   expect([(await restore()).err, cluster.events]).toEqual([
-    expect.stringContaining("is not the plan of a restore"),
+    expect.stringContaining("is not the record of a restore"),
     [],
   ]);
 });
@@ -174,29 +194,62 @@ it("cluster restore leaves out a reinstalled kubeadm node, and says how to add i
   await expectRefusal(/no member on c.* a b -- --initial-cluster a=\S+,b=\S+\n.*kubeadm token create/s);
 });
 
-it("cluster restore replaces nothing while one etcd outlives its stop, and says how to start the others", async () => {
+it("cluster restore replaces nothing while one etcd outlives its stop, and starts the others again", async () => {
   host("b").stubborn = "etcd";
-  expect((await restore()).err).toMatch(/database open on b.*\n {2}on a: systemctl start etcd\n/s);
-  expect([cluster.events, leftovers()]).toEqual([onAll("stop etcd on"), []]);
+  expect((await restore()).err).toMatch(/still runs on b.*started again on a\.\n$/s);
+  expect([cluster.events, leftovers()]).toEqual([[...onAll("stop etcd on", "ab"), "start etcd on a"], []]);
 });
 
 it("cluster restore replaces nothing while a container of the control plane outlives its stop", async () => {
   useKubeadm();
   host("b").stubborn = "kube-apiserver";
   expect((await restore()).err).toContain("cannot stop the control plane's containers on b");
-  expect(cluster.events).toEqual(onAll("stop kubelet on"));
+  expect(cluster.events).toEqual([...onAll("stop kubelet on"), ...onAll("start kubelet on")]);
 });
 
-it("cluster restore stops nothing unless each host has the plan", async () => {
-  host("c").failing = /\.new" && sync/;
-  expect([(await restore()).err, cluster.events]).toEqual([expect.stringContaining("plan.json on c"), []]);
+it("cluster restore sends the snapshot to one host before its question, and builds all members before it stops one", async () => {
+  const seen: unknown[] = [];
+  cluster.after["question"] = () => seen.push(all().map(({ files, built }) => [files.has(COPY), built]));
+  cluster.after["stop etcd on a"] = () => seen.push(all().map(({ built }) => built?.snapshot));
+  await restore();
+  const without = [false, undefined];
+  expect(seen).toEqual([
+    [[true, undefined], without, without],
+    ["one", "one", "one"],
+  ]);
+});
+
+it("cluster restore builds after the stop, but before any exchange, on a host that has no room until then", async () => {
+  host("c").needsStopToBuild = true;
+  let before: string[] = [];
+  cluster.after["build c"] = () => before.push(...cluster.events);
+  const { exit, out } = await restore();
+  expect(out).toMatch(/c: member c .*\n {2}Its disk has room for the new member only once etcd has stopped/);
+  expect([exit, before]).toEqual([0, onAll("stop etcd on")]);
+
+  before = [];
+  cluster.after["question"] = () => Object.assign(host("b"), { needsStopToBuild: true });
+  expect(await restore()).toMatchObject({
+    exit: 0,
+    out: expect.stringContaining("b has room for the new member only"),
+  });
+});
+
+it.each([
+  ["has no data", () => host("a").disks.clear()],
+  ["has started as a cluster of its own", () => [host("a").disks.clear(), cluster.launch(host("a"))]],
+])("cluster restore takes the members from another host if the first one %s", async (_, change) => {
+  cluster.kill("a");
+  change();
+  const { exit, err } = await restore();
+  expect([exit, host("a").data?.history.members.length], err).toEqual([0, 3]);
 });
 
 async function restoreAllButC() {
-  host("c").lost = /--yes/;
+  host("c").lost = /"name":"exchange"/;
   expect((await restore()).err).toContain("The restore is not finished");
   expect(cluster.events.splice(0)).toEqual([...onAll("stop etcd on"), ...onAll("write", "ab")]);
-  expect(leftovers()).toEqual([COPY, PLAN, COPY, PLAN, COPY, PLAN]);
+  expect(leftovers()).toEqual([COPY, RECORD, COPY, RECORD, COPY, RECORD]);
   host("c").lost = undefined;
 }
 
@@ -207,18 +260,18 @@ it("cluster restore keeps etcd from starting between its stop and its start, als
   expect([(await restore()).exit, all().flatMap(({ files }) => [...files.keys()])]).toEqual([0, []]);
 });
 
-it("cluster restart of one host names the restore that blocks it, until the plan is deleted", async () => {
+it("cluster restart of one host names the restore that blocks it, until its record is deleted", async () => {
   await restoreAllButC();
   const err = expect.stringContaining("an unfinished `cluster restore` keeps etcd from starting on a");
   expect([await cluster.run("restart a"), cluster.events]).toMatchObject([{ exit: 1, err }, []]);
 
-  for (const each of all()) each.files.delete(PLAN);
+  for (const each of all()) each.files.delete(RECORD);
   cluster.launch(host("b"));
   expect([(await cluster.run("restart a")).exit, cluster.events]).toEqual([0, ["start etcd on a"]]);
 });
 
 it("cluster restore warns, and goes on, if it cannot write the drop-in for that", async () => {
-  host("b").failing = /AssertPathExists/;
+  host("b").failing = /RequiresMountsFor/;
   expect(await restore()).toMatchObject({ exit: 0, out: expect.stringContaining("so do not reboot that host") });
 });
 
@@ -236,8 +289,12 @@ it.each([SNAPSHOT, OTHER_SNAPSHOT])(
     cluster.launch(host("c"));
     host("c").stubborn = "etcd";
     const { err } = await cluster.run(["restore", file, "a", "b", "c"]);
-    expect(err).toMatch(/database open on c.*keeps etcd from starting/s);
-    expect([err.includes("systemctl start"), host("a").files.has(PLAN)]).toEqual([false, true]);
+    expect(err).toMatch(/still runs on c.*keeps etcd from starting/s);
+    expect([err.includes("systemctl start"), host("a").isBlocked("etcd"), host("c").isBlocked("etcd")]).toEqual([
+      false,
+      true,
+      true,
+    ]);
   },
 );
 
@@ -264,18 +321,19 @@ it.each([
 it("cluster restore starts the units that an earlier run has stopped", async () => {
   host("a").unit("etcd")["WantedBy"] = "api.service";
   host("a").unit("api")["ActiveState"] = "active";
-  host("c").lost = /--yes/;
+  host("c").lost = /"name":"exchange"/;
   await restore();
   host("c").lost = undefined;
   expect([host("a").isActive("api"), (await restore()).exit, host("a").isActive("api")]).toEqual([false, 0, true]);
 });
 
-it("cluster restore does not take --yes for a second restore, if the first has left its plan", async () => {
-  host("a").lost = /^rm -f \S+plan.json/;
+it("cluster restore does not take --yes for a second restore, if the first has left its record", async () => {
+  host("a").lost = /^rm -f \S+recovery-/;
   expect(await restore("a b c --yes")).toMatchObject({
     exit: 0,
-    err: expect.stringContaining("plan.json may be left"),
+    err: expect.stringContaining("  etcdctl cluster unblock a\n"),
   });
+  host("a").lost = undefined;
   cluster.events.length = 0;
   expect([(await restore("a b c --yes")).err, cluster.events]).toEqual([
     expect.stringContaining("a new one would discard"),
@@ -304,7 +362,7 @@ it("cluster restore fails while an API server is not ready, or cannot read a Sec
   useKubeadm();
   host("b").isApiServerReady = false;
   expect(await restore()).toMatchObject({ exit: 1, err: expect.stringContaining("API server on b is not ready") });
-  host("b").encryption.push(RETIRED_KEY);
+  host("a").encryption.push(RETIRED_KEY);
   expect(await restore("a b c --allow-unreadable-secrets")).toMatchObject({
     exit: 1,
     err: expect.stringContaining(" del /s\n"),
@@ -375,7 +433,7 @@ it.each(["restore", "restart", "defrag", "join"])(
       /^(?:crictl ps|kubectl (?:version|.* get)) /,
       /^timeout 20 \/usr\/bin\/etcd --version$/,
       /\betcdctl-ts (?:--\S+ )*(?:__agent (?:patroniMembers|missingMounts|processes|settings|yaml|tlsFiles|dial|clientUrls|view|admit .*"isDryRun":true))/,
-      /\betcdutl-ts (?:--\S+ )*(?:check|get|__sha256|snapshot restore .*(?:--dry-run|--print-commands))\b/,
+      /\betcdutl-ts (?:--\S+ )*(?:check|get|__sha256|__step ."name":"(?:plan|check))\b/,
       /^sh -c file=\$\(sed /,
     ];
     const OWN_FILES =

@@ -1,18 +1,25 @@
 // The refusals of a restore with --yes, where a person would have to decide.
-import { commandLine, sentence } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { HostError } from "../../../hosts/steps.ts";
+import type { Invocation } from "../common/invocation.ts";
+import type { Exchange } from "../job/record.ts";
 import type { Preview } from "./plan.ts";
-import { PLAN } from "../common/state-files.ts";
+
+export const finishedReport = ({ plan }: Exchange, access: ClusterAccess, invocation: Invocation): Report => [
+  sentence(`To check it, run ${access.laterLocation}:`),
+  commandLine(access.text("doctor", "--restored", plan.anyMachine.restored)),
+  sentence("To remove its record, and to let the units start that it has stopped, run:"),
+  commandLine(invocation.with({ command: "unblock" }).filter((word) => word !== "--dry-run")),
+];
 
 /** An interrupted run advises repeating it, and cannot know that all members have started. */
-export function refuseRepetition({ finished }: Preview, access: ClusterAccess): void {
+export function refuseRepetition({ finished }: Preview, access: ClusterAccess, invocation: Invocation): void {
   if (!finished) return;
   throw new HostError(
     `the restore of ${finished.since} is complete, and a new one would discard all writes since then`,
-    sentence(`To only check it, run ${access.laterLocation}:`),
-    commandLine(access.text("doctor", "--restored", finished.plan.anyMachine.restored)),
-    sentence(`For a new restore, repeat this command without --yes, or delete ${PLAN} on each host first.`),
+    finishedReport(finished, access, invocation),
+    sentence("For a new restore, repeat this command after that, or without --yes."),
   );
 }
 

@@ -15,7 +15,7 @@ import type { Session } from "../../../hosts/session.ts";
 import { errorsOf, HostError, onAll } from "../../../hosts/steps.ts";
 import type { restoreVerdict } from "../../doctor/checks/restored-data.ts";
 import type { Finding } from "../../doctor/finding.ts";
-import type { Dependents } from "./dependents.ts";
+import type { Dependents } from "../job/dependents.ts";
 import { awaitUnits } from "../common/stop-start.ts";
 import { deletionsOf, type Secrets } from "./encryption.ts";
 import { requireLogin } from "../common/members.ts";

@@ -3,18 +3,16 @@ import { type Report, sentence } from "@etcd-ts/cli";
 import type { MemberStatus, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
-import { isBlockedBy } from "../../../hosts/start-block.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import type { HostOptions, Inventory } from "../common/connect.ts";
 import { copyMember, lackOfRoom, RESTART_OTHERS } from "../common/data-copy.ts";
-import { PLAN } from "../common/state-files.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { diagnose, type Diagnosis } from "../diagnosis/diagnose.ts";
 import { examineOutage, hasAnyStarted } from "../diagnosis/examine.ts";
 import { type HostState, isRunning, isServing, machinesOf, type Outage } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { canStart, votersWithDataLoss, hasPrecautions, precautionsFor } from "../diagnosis/start.ts";
-import { readRecord } from "../common/recovery-record.ts";
+import { readRecords } from "../job/state.ts";
 
 export interface Preparation {
   /** They have lost their data. They are stopped, and are no part of the restart. */
@@ -124,16 +122,13 @@ export async function requireSameHistory(
 
 /** @throws HostError if an unfinished recovery or restore keeps one of them from starting */
 export async function requireUnblocked(machines: readonly Machine[]): Promise<void> {
-  const blockers = await onAll(machines, async (machine) => {
-    if ((await readRecord(machine))?.isBlocked) return "recover";
-    return (await isBlockedBy(machine, PLAN)) ? "restore" : undefined;
-  });
-  const command = blockers.find(Boolean);
-  if (!command) return;
-  const blocked = machines.filter((_, i) => blockers[i] === command);
+  const hosts = (await readRecords(machines)).filter(({ record }) => record?.isBlocked);
+  if (hosts.length === 0) return;
+  const command = hosts.some(({ record }) => record?.restore) ? "restore" : "recover";
+  const blocked = hosts.map(({ machine }) => machine);
   throw new HostError(
     `an unfinished \`cluster ${command}\` keeps etcd from starting on ${addresses(blocked)}`,
-    sentence("`etcdctl cluster doctor` on all hosts prints the command that finishes it."),
+    sentence("`etcdctl cluster doctor` on all hosts says how to end it."),
   );
 }
 
