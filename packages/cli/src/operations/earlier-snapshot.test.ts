@@ -65,6 +65,13 @@ it.each([
   expect(contents()).toEqual([later, earlier]);
 });
 
+it("an earlier file is kept if the file system fails to say whether it exists", async () => {
+  fs.writeFileSync(file, "500,600,a");
+  using _lstat = vi.spyOn(fs.promises, "lstat").mockRejectedValue(Object.assign(new Error(), { code: "ESTALE" }));
+  expect(await save("1,3,a")).toContain("it cannot be read");
+  expect(contents()).toEqual(["1,3,a", "500,600,a"]);
+});
+
 it("a save that a later one has overtaken leaves one file, because its cluster has not gone back", async () => {
   await save("505,605,a");
   expect([await save("500,600,a", "510,610,a"), contents()]).toEqual(["", ["500,600,a"]]);

@@ -14,10 +14,18 @@ const KEPT_INFIX = ".replaced-";
 /** Reads the database of a file or an object. */
 export type LineageReader = (location: string) => Promise<Lineage>;
 
+/**
+ * What has a name. `none`: a write destroys nothing. `unknown`: something that cannot be read as a snapshot.
+ * `hidden`: the place does not tell whether the name is taken.
+ */
+type Found = Lineage | "none" | "unknown" | "hidden";
+
+/** The errors of `lstat` which show that there is no such file. */
+const ABSENT = ["ENOENT", "ENOTDIR", "ENAMETOOLONG"];
+
 /** A folder or a bucket. */
 export interface SnapshotPlace {
-  /** `none` means that a write to this location destroys nothing, or that the user may not look. */
-  look(location: string): Promise<Lineage | "none" | "unknown">;
+  look(location: string): Promise<Found>;
   /** Unlike `look`, it always reads the database, so it also tells the removed members. */
   readonly read: LineageReader;
   /** Gives the content a second location, which outlasts a write to the first. */
@@ -43,7 +51,7 @@ const breakBefore = (later: Lineage | undefined, earlier: Lineage): string | und
 
 async function reasonToKeep(place: SnapshotPlace, location: string, successor: Successor): Promise<string | undefined> {
   const earlier = await place.look(location);
-  if (earlier === "unknown") return "it cannot be read as a snapshot";
+  if (earlier === "unknown" || earlier === "hidden") return "it cannot be read as a snapshot";
   if (earlier === "none" || earlier.revision <= EMPTY_REVISION) return undefined;
 
   const later = successor.lineage();
@@ -61,7 +69,9 @@ async function freeKeptName(place: SnapshotPlace, location: string): Promise<str
   const dated = datedName(`${location}${KEPT_INFIX}`, Date.now());
   for (let number = 1; ; number++) {
     const name = number === 1 ? dated : `${dated}-${number}`;
-    if ((await place.look(name)) === "none") return name;
+    const found = await place.look(name);
+    // Amazon hides every free name from a user who may not list, so the search would never end.
+    if (found === "none" || found === "hidden") return name;
   }
 }
 
@@ -90,10 +100,13 @@ export class SnapshotFolder implements SnapshotPlace {
     this.read = (file) => read(path.resolve(file));
   }
 
-  async look(file: string): Promise<Lineage | "none" | "unknown"> {
-    const stats = await fs.promises.lstat(file, { bigint: true }).catch(() => undefined);
+  async look(file: string): Promise<Found> {
+    const stats = await fs.promises
+      .lstat(file, { bigint: true })
+      .catch(({ code = "" }: NodeJS.ErrnoException) => (ABSENT.includes(code) ? "none" : "hidden"));
+    if (typeof stats === "string") return stats;
     // A symbolic link is replaced, and its target stays.
-    if (!stats?.isFile() || stats.size === 0n) return "none";
+    if (!stats.isFile() || stats.size === 0n) return "none";
 
     const version = [file, stats.ino, stats.size, stats.mtimeNs].join();
     const lineage = this.#seen.get(version) ?? this.#lineageOf(file).catch(() => "unknown" as const);
