@@ -81,10 +81,18 @@ export async function startMinio(folder: string): Promise<Minio> {
   return { ...(await whenReady(spawn("minio", args, { stdio: "ignore", env }), port)), loginWith };
 }
 
+/** The variables of a user of SeaweedFS who may only write. */
+export const WEED_WRITER = { AWS_ACCESS_KEY_ID: "writer", AWS_SECRET_ACCESS_KEY: "writer-secret" };
+
 export async function startWeed(folder: string): Promise<S3Service> {
   const config = path.join(folder, "s3.json");
   const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }];
-  fs.writeFileSync(config, JSON.stringify({ identities: [{ name: "test", credentials: keys, actions: ["Admin"] }] }));
+  const writerKeys = [{ accessKey: WEED_WRITER.AWS_ACCESS_KEY_ID, secretKey: WEED_WRITER.AWS_SECRET_ACCESS_KEY }];
+  const identities = [
+    { name: "test", credentials: keys, actions: ["Admin"] },
+    { name: "writer", credentials: writerKeys, actions: ["Write"] },
+  ];
+  fs.writeFileSync(config, JSON.stringify({ identities }));
   const port = await freePort();
   const args = ["server", "-s3", `-s3.port=${port}`, `-s3.config=${config}`, `-dir=${folder}`];
   for (const name of ["master", "volume", "filer"]) args.push(`-${name}.port=${await freePort()}`);

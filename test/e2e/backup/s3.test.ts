@@ -9,8 +9,9 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { S3Store } from "../../../packages/backup/src/store/s3.ts";
 import { freePort, Member, must, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { exported, rangesOf, tools } from "./harness.ts";
-import { hasWeed, type S3Service, s3Env, startWeed } from "./s3-services.ts";
+import { hasWeed, type S3Service, s3Env, startWeed, WEED_WRITER } from "./s3-services.ts";
 import { checkStore } from "./store-suite.ts";
+import { checkWriteOnly } from "./write-only.ts";
 
 describe.skipIf(!hasWeed)("a repository in S3", () => {
   const folder = temporaryFolder("s3");
@@ -116,6 +117,8 @@ describe.skipIf(!hasWeed)("a repository in S3", () => {
     ]);
     expect(served === `${values.join("\n")}\n`).toBe(true);
   });
+
+  it("tells a user who may only write that a snapshot's name is taken", () => checkWriteOnly(weed, WEED_WRITER));
 
   it("is a store", async () => {
     for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);

@@ -15,6 +15,7 @@ import { codeBlocks } from "../harness/doc-blocks.ts";
 import { freePort, temporaryFolder, until } from "../harness/processes.ts";
 import { hasMinio, KMS_KEY, type Minio, s3Env, startMinio } from "./s3-services.ts";
 import { checkStore } from "./store-suite.ts";
+import { checkWriteOnly } from "./write-only.ts";
 
 const folder = temporaryFolder("stores");
 const inFolder = (name: string) => path.join(folder.path, name);
@@ -264,6 +265,13 @@ describe.skipIf(!hasMinio)("MinIO", () => {
     for (const action of ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject"]) {
       await expect(checkStore(await storeWith(action.slice(3), action)), action).rejects.toThrow(/Denied/);
     }
+  });
+
+  it("tells a user who may only write that a snapshot's name is taken", async () => {
+    const Statement = [
+      { Effect: "Allow", Action: ["s3:PutObject", "s3:AbortMultipartUpload"], Resource: "arn:aws:s3:::*" },
+    ];
+    await checkWriteOnly(minio, await minio.loginWith({ Version: "2012-10-17", Statement }));
   });
 
   it("is a store under a policy that refuses every write without encryption, with keys that end in a line break", async () => {

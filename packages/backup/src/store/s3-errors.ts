@@ -31,8 +31,13 @@ export function refusalIn(error: unknown): Refusal | undefined {
   return status >= 500 || status === 429 || /Throttl|Timeout/.test(name) ? "failing" : "refused";
 }
 
+/** Returns whether a conditional write has met an object. The end of an upload may report that after the status 200. */
+export const isNameTaken = (error: unknown): boolean =>
+  statusOf(error) === 412 || statusOf(error) === 409 || (error as Error).name === "PreconditionFailed";
+
 /** Returns whether waiting may help. A service that has never answered is more likely to have a wrong address. */
 export function isOutage(error: unknown, { hasAnswered = false }: S3Place): boolean {
+  if (isNameTaken(error)) return false;
   const status = statusOf(error);
   // Amazon answers a stalled upload with 400 instead of 408.
   if (status !== undefined) return OUTAGE_STATUSES.includes(status) || (error as Error).name === "RequestTimeout";

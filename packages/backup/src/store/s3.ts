@@ -18,7 +18,7 @@ import {
   requiredEncryption,
   withEncryptionHeaders,
 } from "./s3-encryption.ts";
-import { hadNoEffect, isOutage, reasonOf, refusalIn, statusOf } from "./s3-errors.ts";
+import { hadNoEffect, isNameTaken, isOutage, reasonOf, refusalIn, statusOf } from "./s3-errors.ts";
 
 const PART_BYTES = 8 * 2 ** 20;
 /** Some services need parts of equal size, but S3 takes at most 10,000. So they grow only beyond 70 GiB. */
@@ -43,6 +43,25 @@ export interface UploadState {
   mayBeStored: boolean;
   /** Its parts could not be removed. */
   mayRemain: boolean;
+}
+
+/** `hidden` means that the service does not tell whether the object exists, as to a user who may not read or list. */
+export type Description =
+  { readonly bytes?: number | undefined; readonly note?: string | undefined } | "none" | "hidden";
+
+/** `versioned` means that the bucket also keeps any earlier object. After `taken`, the upload can still be completed. */
+type Completion = "stored" | "versioned" | "taken";
+
+/** Gives the uploaded parts their name. A service without conditional writes replaces an object in spite of `ifAbsent`. */
+export type Complete = (condition?: { readonly ifAbsent: boolean }) => Promise<Completion>;
+
+export interface UploadOptions {
+  /** Goes into the metadata. */
+  readonly note: string | undefined;
+  /** Is kept up to date. */
+  readonly state?: UploadState;
+  /** Runs after the last part. It must complete the upload, or else throw, which removes the parts. */
+  publish(complete: Complete): Promise<unknown>;
 }
 
 type Metadata = Record<string, string>;
@@ -165,28 +184,24 @@ export class S3Store implements ObjectStore {
   }
 
   async write(name: string, content: Content): Promise<void> {
-    if (!(content instanceof Uint8Array)) return this.#writeInParts(name, content);
+    if (!(content instanceof Uint8Array))
+      return this.#writeInParts(name, content, { publish: (complete) => complete() });
     await this.#put(name, content).catch((error: unknown) => Promise.reject(this.#failure("write", name, error)));
   }
 
-  /**
-   * Like `write`, for a name that may have an earlier object of the same size. Needs no right to list.
-   * @param note goes into the metadata
-   * @param state is kept up to date
-   */
-  replace(name: string, content: AsyncIterable<Uint8Array>, note?: string, state?: UploadState): Promise<void> {
-    return this.#writeInParts(name, content, { [MARK]: randomUUID(), ...(note && { [NOTE]: note }) }, state);
+  /** Like `write`, for a name that may have an earlier object of the same size. Needs no right to list. */
+  upload(name: string, content: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void> {
+    const { note } = options;
+    return this.#writeInParts(name, content, options, { [MARK]: randomUUID(), ...(note && { [NOTE]: note }) });
   }
 
-  /** Returns undefined if the object does not exist, or if the user may not read it. */
-  async describe(
-    name: string,
-  ): Promise<{ readonly bytes?: number | undefined; readonly note?: string | undefined } | undefined> {
+  async describe(name: string): Promise<Description> {
     try {
       const head = await this.#connection.send((client) => client.send(new s3.HeadObjectCommand(this.#place(name))));
       return { bytes: head.ContentLength, note: head.Metadata?.[NOTE] };
     } catch (error) {
-      if (statusOf(error) === 404 || statusOf(error) === 403 || isNotImplemented(error)) return undefined;
+      if (statusOf(error) === 404) return "none";
+      if (statusOf(error) === 403 || isNotImplemented(error)) return "hidden";
       throw this.#failure("read", name, error);
     }
   }
@@ -257,8 +272,8 @@ export class S3Store implements ObjectStore {
   async #writeInParts(
     name: string,
     content: AsyncIterable<Uint8Array>,
+    { publish, state = { mayBeStored: false, mayRemain: false } }: Omit<UploadOptions, "note">,
     metadata?: Metadata,
-    state: UploadState = { mayBeStored: false, mayRemain: false },
   ): Promise<void> {
     const upload = await this.#beginUpload(name, metadata);
     const mark = metadata?.[MARK];
@@ -271,9 +286,13 @@ export class S3Store implements ObjectStore {
         Parts.push({ PartNumber: part.PartNumber, ETag });
         bytes += Body.length;
       }
-      await this.#complete(name, { ...upload, MultipartUpload: { Parts } }, state, async (isConfirmed) =>
-        mark === undefined ? this.#isListed({ name, bytes }) : isConfirmed || this.#hasMark({ name, mark }),
-      );
+
+      const isStored = async (isConfirmed: boolean): Promise<boolean> =>
+        mark === undefined ? this.#isListed({ name, bytes }) : isConfirmed || this.#hasMark({ name, mark });
+      await publish((condition) => {
+        const request = { ...upload, MultipartUpload: { Parts }, IfNoneMatch: condition?.ifAbsent ? "*" : undefined };
+        return this.#complete(name, request, state, isStored);
+      });
     } catch (error) {
       // If this fails in a repository, the next writer removes the parts.
       await this.#connection
@@ -315,11 +334,11 @@ export class S3Store implements ObjectStore {
     request: s3.CompleteMultipartUploadCommandInput,
     state: UploadState,
     isStored: (isConfirmed: boolean) => Promise<boolean>,
-  ): Promise<void> {
+  ): Promise<Completion> {
     for (let attempts = 1; ; attempts++) {
       const command = new s3.CompleteMultipartUploadCommand(request);
       if (this.#partsNeedEncryption) withEncryptionHeaders(command, this.#encryption ?? {});
-      const { isConfirmed, failure } = await this.#connection
+      const { answer, failure } = await this.#connection
         .send(async (client) => {
           const earlier = state.mayBeStored;
           state.mayBeStored = true;
@@ -329,13 +348,25 @@ export class S3Store implements ObjectStore {
           });
         })
         .then(
-          ({ ETag }) => ({ isConfirmed: ETag !== undefined, failure: new Error(NOT_STORED) }),
-          (error: unknown) => ({ isConfirmed: false, failure: error }),
+          (answer) => ({ answer, failure: new Error(NOT_STORED) }),
+          (error: unknown) => ({ answer: undefined, failure: error }),
         );
-      if (await isStored(isConfirmed)) return;
+      // While versioning is suspended, the ID is "null", and the next write replaces that version.
+      const isVersioned = Boolean(answer?.VersionId) && answer?.VersionId !== "null";
+      if (await isStored(answer?.ETag !== undefined)) return isVersioned ? "versioned" : "stored";
+
+      if (request.IfNoneMatch && isNameTaken(failure)) return "taken";
+      if (request.IfNoneMatch && this.#mayRejectCondition(failure))
+        return this.#complete(name, { ...request, IfNoneMatch: undefined }, state, isStored);
       if (attempts === COMPLETIONS_MAX || this.#connection.isCancelled) throw this.#failure("write", name, failure);
       await delay(SETTLE_MS);
     }
+  }
+
+  /** A service may call the header invalid, or allow it only to a user who may read. */
+  #mayRejectCondition(error: unknown): boolean {
+    const isRefused = statusOf(error) === 400 || statusOf(error) === 403;
+    return isNotImplemented(error) || (isRefused && !isOutage(error, this.#settings));
   }
 
   async #isListed({ name, bytes }: StoredObject): Promise<boolean> {
@@ -376,7 +407,7 @@ export class S3Store implements ObjectStore {
       await this.#put(name, content, { IfNoneMatch: "*" });
       return "written";
     } catch (error) {
-      if (statusOf(error) === 412 || statusOf(error) === 409) return "exists";
+      if (isNameTaken(error)) return "exists";
       if (isNotImplemented(error)) return "unsupported";
       throw this.#failure("write", name, error);
     }

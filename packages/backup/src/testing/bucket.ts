@@ -54,6 +54,8 @@ export class FakeBucket implements Disposable {
   >();
   readonly requests: BucketRequest[] = [];
   fault: (request: BucketRequest) => Fault | false | undefined = () => undefined;
+  /** What a completed upload reports. The bucket keeps no earlier versions. */
+  versionId: string | undefined;
   readonly #metadata = new Map<string, http.IncomingHttpHeaders>();
   readonly #server = http.createServer((request, response) => {
     this.#handle(request, response).catch(() => response.destroy());
@@ -145,9 +147,10 @@ export class FakeBucket implements Disposable {
     };
   }
 
-  #serveUpload({ action, key, query, body }: BucketRequest): Answer {
+  #serveUpload({ action, key, query, headers, body }: BucketRequest): Answer {
     const id = query.get("uploadId") ?? "";
     const upload = this.uploads.get(id);
+    if (headers["if-none-match"] && this.objects.has(key)) return refusal(412, "PreconditionFailed");
     if (!upload) return refusal(404, "NoSuchUpload");
     if (action === "part") {
       if (query.get("partNumber") === "0") return refusal(400, "InvalidArgument");
@@ -161,7 +164,8 @@ export class FakeBucket implements Disposable {
       this.#metadata.set(key, upload.metadata);
     }
     this.uploads.delete(id);
-    return { body: "<Result><ETag>1</ETag></Result>" };
+    const version = this.versionId && { "x-amz-version-id": this.versionId };
+    return { headers: { ...version }, body: "<Result><ETag>1</ETag></Result>" };
   }
 
   [Symbol.dispose](): void {
