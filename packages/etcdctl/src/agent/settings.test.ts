@@ -160,6 +160,24 @@ spec:
   expect([found.mounts("/mnt/fast/"), found.found.rivals]).toEqual([true, [rival]]);
 });
 
+it("a manifest's data has moved only if its hostPath is another directory than its mountPath", () => {
+  const kubeadm = fs.readFileSync(new URL("../../../../test/e2e/testdata/kubeadm-etcd.yaml", import.meta.url), "utf8");
+  const movedIn = (text: string) => read({ manifest: write("etcd.yaml", text) }).found.movedData;
+  const withHostPath = (hostPath: string): string => kubeadm.replace(" path: /var/lib/etcd", ` path: ${hostPath}`);
+  const target = path.dirname(write("db", ""));
+  fs.symlinkSync(target, `${target}/link`);
+
+  expect(movedIn(withHostPath("/mnt/restored"))).toEqual({ hostPath: "/mnt/restored", mountPath: "/var/lib/etcd" });
+  for (const text of [
+    kubeadm,
+    kubeadm.replaceAll("/var/lib/etcd", "/data/etcd"),
+    kubeadm.replace(" path: /etc/kubernetes/pki/etcd", " path: /mnt/pki"),
+    withHostPath("/var/lib/etcd/"),
+    withHostPath(target).replaceAll("/var/lib/etcd", `${target}/link`),
+  ])
+    expect(movedIn(text)).toBeUndefined();
+});
+
 it("the changes between two settings hide a password", () => {
   const changes = ofUnit("/bin/etcd --name a --discovery-password x").changesSince(
     ofUnit("/bin/etcd --name a --debug"),

@@ -182,6 +182,16 @@ function ofUnit(unit: Unit): SettingsAnswer {
 export const expandPodVariables = (text: string, variables: ReadonlyMap<string, Text>): string =>
   text.replace(/\$\((\w+)\)/g, (all, name: string) => variables.get(name)?.value ?? all);
 
+type Mount = Readonly<Record<"inside" | "outside", string>>;
+
+/** A link or a bind mount on the host may make the two paths one directory. */
+function movedMount(mount: Mount | undefined): SettingsAnswer["movedData"] {
+  if (!mount) return undefined;
+  const hostPath = path.resolve(mount.outside);
+  const mountPath = mount.inside;
+  return hostPath === mountPath || isSameFile(hostPath, mountPath) ? undefined : { hostPath, mountPath };
+}
+
 function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
   const [container] = listAt(pod, "spec", "containers");
   if (container === undefined) throw new Error(`${origin} describes no pod`);
@@ -190,12 +200,13 @@ function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
     .flatMap((mount) => {
       const volume = volumes.find((each) => textAt(each, "name") === textAt(mount, "name"));
       if (volume === undefined) return [];
-      const outside = path.join(textAt(volume, "hostPath", "path"), textAt(mount, "subPath"));
+      const outside = path.join("/", textAt(volume, "hostPath", "path"), textAt(mount, "subPath"));
       return { inside: path.resolve("/", textAt(mount, "mountPath")), outside };
     })
     .sort((a, b) => b.inside.length - a.inside.length);
+  const mountOf = (file: string): Mount | undefined => mounts.find(({ inside }) => `${file}/`.startsWith(`${inside}/`));
   const onHost = (file: string): string => {
-    const mount = mounts.find(({ inside }) => `${file}/`.startsWith(`${inside}/`));
+    const mount = mountOf(file);
     return mount ? path.resolve("/", mount.outside + file.slice(mount.inside.length)) : file;
   };
 
@@ -208,7 +219,8 @@ function ofPod(pod: KubernetesJson, origin: string): SettingsAnswer {
   const found = interpret({ program: textAt(container, "image"), args, origin, variables, onHost });
   const hostPaths = volumes.map((volume) => path.resolve("/", textAt(volume, "hostPath", "path")));
   const isWrapped = /(?:^|\/)(?:ba)?sh$/.test(args[0] ?? "");
-  return { ...found, hostPaths, ...(isWrapped && { doubt: `${origin} starts a shell` }) };
+  const movedData = movedMount(mountOf(found.entries["data-dir"]?.value ?? ""));
+  return { ...found, hostPaths, movedData, ...(isWrapped && { doubt: `${origin} starts a shell` }) };
 }
 
 function ofManifest(file: string): SettingsAnswer {

@@ -143,6 +143,14 @@ export function settingsWarnings({ address, settings }: Machine): string[] {
     warnings.push(
       `${file} describes the same pod as etcd.yaml, and the kubelet may start either. Move it out of that directory.`,
     );
+
+  if (settings.found.movedData) {
+    const { hostPath, mountPath } = settings.found.movedData;
+    warnings.push(
+      `etcd.yaml has the hostPath ${hostPath}, which the next kubeadm upgrade sets back to ${mountPath}. etcd then serves any outdated data there. ` +
+        `Before that upgrade, stop the control plane, put ${hostPath} in the place of ${mountPath}, and set the hostPath back.`,
+    );
+  }
   return warnings;
 }
 

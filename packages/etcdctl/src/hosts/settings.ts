@@ -36,6 +36,8 @@ export interface SettingsAnswer {
   /** Of a pod: the directories of the host that it mounts, and the other manifests of its name. */
   readonly hostPaths?: readonly string[] | undefined;
   readonly rivals?: readonly string[] | undefined;
+  /** Of a pod: the mount of its data directory, if its two paths are different directories on the host. */
+  readonly movedData?: Readonly<Record<"hostPath" | "mountPath", string>> | undefined;
   /** Of a process: its start, and whether its program has been replaced since. */
   readonly startedMs?: number | undefined;
   readonly isReplaced?: boolean | undefined;
