@@ -3,6 +3,7 @@ import { compareBytes, keyString, utf8Bytes, utf8Text } from "../../lib/bytes.ts
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, readUint64, viewOf } from "../pages/page-file.ts";
 import { ReadAhead } from "../pages/read-ahead.ts";
+import { ListCursor, type RowVisitor } from "../pages/rows.ts";
 import {
   BoltError,
   ELEMENT_BYTES,
@@ -32,8 +33,13 @@ export interface BoltSummary extends DatabaseSummary {
 /**
  * Checks the whole file and summarizes it in one pass. Returns undefined if the file is damaged or stores its freelist;
  * both need {@link listProblems}.
+ * @param visitorOf returns a function that sees each row of a bucket
  */
-export function inspectFile(path: string, onProgress?: (bytesRead: number) => void): BoltSummary | undefined {
+export function inspectFile(
+  path: string,
+  onProgress?: (bytesRead: number) => void,
+  visitorOf?: (bucket: string) => RowVisitor,
+): BoltSummary | undefined {
   using pages = new BoltPages(path, { refusesRevisits: true });
   try {
     if (pages.meta.freelist !== undefined) return undefined;
@@ -42,8 +48,9 @@ export function inspectFile(path: string, onProgress?: (bytesRead: number) => vo
     for (const [name, root] of roots) {
       sum.hash = crc32c(utf8Bytes(name), sum.hash);
       const isKey = name === "key";
+      const visit = visitorOf?.(name);
       for (const walk = new LeafWalk(pages, root); walk.next();) {
-        sumLeaf(walk, isKey, sum);
+        sumLeaf(walk, isKey, sum, visit);
         if (typeof root === "number") onProgress?.(pages.file.bytesRead);
       }
     }
@@ -55,7 +62,12 @@ export function inspectFile(path: string, onProgress?: (bytesRead: number) => vo
 }
 
 /** Keys and values of a leaf are usually contiguous, so they are hashed in one call. */
-function sumLeaf(leaf: LeafWalk, isKey: boolean, total: Record<keyof DatabaseSummary, number>): void {
+function sumLeaf(
+  leaf: LeafWalk,
+  isKey: boolean,
+  total: Record<keyof DatabaseSummary, number>,
+  visit?: RowVisitor,
+): void {
   const { buffer, at: page, count, low, high } = leaf;
   const { file } = leaf.pages;
   const view = viewOf(buffer);
@@ -65,6 +77,9 @@ function sumLeaf(leaf: LeafWalk, isKey: boolean, total: Record<keyof DatabaseSum
   let runTo = 0;
   let previousAt = 0;
   let previousEnd = 0;
+  const row = new ListCursor([]);
+  row.keyIn = buffer;
+  row.valueIn = buffer;
   for (let i = 0; i < count; i++) {
     const at = page + PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
     const keyAt = at + view.getUint32(at + 4, true);
@@ -84,6 +99,11 @@ function sumLeaf(leaf: LeafWalk, isKey: boolean, total: Record<keyof DatabaseSum
       runFrom = keyAt;
     }
     runTo = valueEnd;
+    row.keyAt = keyAt;
+    row.keyEnd = keyEnd;
+    row.valueAt = keyEnd;
+    row.valueEnd = valueEnd;
+    visit?.(row);
     if (isKey && i === count - 1 && keyEnd - keyAt >= 8) total.revision = Number(buffer.readBigUInt64BE(keyAt));
   }
   if (count > 0 && high.page && compareRanges(buffer, previousAt, previousEnd, high.page, high.at, high.end) >= 0) {

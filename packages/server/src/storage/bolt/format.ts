@@ -9,6 +9,7 @@ export const PAGE_HEADER_BYTES = 16;
 export const ELEMENT_BYTES = 16;
 export const META_BYTES = 64;
 export const BUCKET_HEADER_BYTES = 16;
+export const KEY_BYTES_MAX = 32768;
 
 export const FLAG_BRANCH = 0x01;
 export const FLAG_LEAF = 0x02;

@@ -115,10 +115,17 @@ export interface Changes {
   readonly set?: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array | null])[]>;
   /** Rows to append after all others. */
   readonly appended?: ReadonlyMap<string, readonly Row[]>;
+  /** Gets the rows of each bucket after the other changes, and returns those to write. */
+  readonly filter?: (bucket: string, rows: RowCursor) => RowCursor;
 }
 
 /** Returns the rows of a bucket with the changes applied. */
 export function changedCursor(store: Pick<Store, "cursor">, bucket: string, changes: Changes): RowCursor {
+  const rows = unfilteredCursor(store, bucket, changes);
+  return changes.filter?.(bucket, rows) ?? rows;
+}
+
+function unfilteredCursor(store: Pick<Store, "cursor">, bucket: string, changes: Changes): RowCursor {
   const replaced = changes.replaced?.get(bucket);
   if (replaced) return sortedCursor(replaced);
   const set = changes.set?.get(bucket);

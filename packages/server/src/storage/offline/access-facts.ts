@@ -31,7 +31,7 @@ export function alarmsOf(store: Store): StoredAlarm[] {
       const { alarm, memberId } = AlarmMember.decode(rows.key);
       alarms.push({ alarm: alarm === AlarmType.NoSpace ? "NOSPACE" : "CORRUPT", memberId });
     } catch {
-      // Without the hash check, damaged rows are restored too.
+      // A damaged row is for the restore to report.
     }
   }
   return alarms;

@@ -35,7 +35,7 @@ export class LeasedRows {
       const { lease } = readKeyValue(row.value);
       if (this.#leases.has(lease)) this.#rows.push({ position, main: mainOfRow(row), sub: subOfRow(row) });
     } catch (error) {
-      // --skip-hash-check restores damaged rows too.
+      // A damaged row is for the restore to report.
       if (!(error instanceof MalformedError)) throw error;
     }
   }

@@ -15,6 +15,8 @@ export interface HeadOptions {
 
 export type SizeVisitor = (keyBytes: number, valueBytes: number) => void;
 
+export type RowVisitor = (row: RowCursor) => void;
+
 export abstract class RowCursor {
   keyIn: Buffer = EMPTY_BUFFER;
   keyAt = 0;
@@ -75,7 +77,7 @@ export function copyRows(cursor: RowCursor): Row[] {
 }
 
 /** Points a cursor at the current row of another. */
-function follow(cursor: RowCursor, other: RowCursor): true {
+export function follow(cursor: RowCursor, other: RowCursor): true {
   cursor.keyIn = other.keyIn;
   cursor.keyAt = other.keyAt;
   cursor.keyEnd = other.keyEnd;

@@ -66,7 +66,7 @@ function valueStartOf(head: Uint8Array): Uint8Array {
   try {
     return startOfValue(head);
   } catch {
-    // The head may end inside the key, and --skip-hash-check restores damaged rows too.
+    // The head may end inside the key, and a damaged row is for the restore to report.
     return new Uint8Array(0);
   }
 }
