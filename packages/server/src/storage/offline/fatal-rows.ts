@@ -20,6 +20,7 @@ import {
   UNDECODABLE,
   USER_SHAPE,
 } from "../schema/message-shapes.ts";
+import { isDowngradeRecord, SEMANTIC_VERSION } from "../schema/meta.ts";
 import { REVISION_BYTES, revisionKey, SEPARATOR, TOMBSTONE, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
 
 const OUT_OF_ORDER = "keys out of order";
@@ -28,8 +29,6 @@ const SIGN_BIT = 0x8000_0000;
 const COUNTER_BYTES = 8;
 /** etcd does not load the rows before this one. */
 const FIRST_REVISION = revisionKey(1, 0);
-/** What coreos/go-semver parses. */
-const VERSION = /^\d+\.\d+\.\d+(?:-[\dA-Za-z.-]*)?(?:\+[\dA-Za-z.-]*)?$/;
 
 // Field numbers.
 const USER_KEY = 1;
@@ -40,8 +39,11 @@ const USER_ROLES = 3;
 const REPLACED_BUCKETS: ReadonlySet<string> = new Set(["members", "members_removed"]);
 
 /** @param fault a result of {@link FatalRows.faultOf} */
+export const fatalRowText = (name: string, fault: string): string =>
+  `${name} is damaged, and etcd would not start on it: ${fault}`;
+
 export const fatalRowError = (name: string, fault: string): SalvageableError =>
-  new SalvageableError(`${name} is damaged, and etcd would not start on it: ${fault}`);
+  new SalvageableError(fatalRowText(name, fault));
 
 const faultIn = (bucket: string, row: RowCursor, problem: string): string =>
   `${describeRow(bucket, row.key, row.value)}: ${problem}`;
@@ -125,22 +127,6 @@ class KeyOrder {
     this.#lastBytes = length;
     return isInOrder ? undefined : OUT_OF_ORDER;
   }
-}
-
-/** Returns whether Go's encoding/json reads the text as etcd's DowngradeInfo, and etcd accepts its version. */
-function isDowngradeRecord(text: string): boolean {
-  let record: unknown;
-  try {
-    record = JSON.parse(text);
-  } catch {
-    return false;
-  }
-  if (typeof record !== "object" || Array.isArray(record)) return false;
-
-  const fields = new Map(Object.entries(record ?? {}).map(([name, value]) => [name.toLowerCase(), value]));
-  const isEnabled: unknown = fields.get("enabled") ?? false;
-  const target: unknown = fields.get("target-version") ?? "";
-  return typeof isEnabled === "boolean" && typeof target === "string" && (!isEnabled || VERSION.test(target));
 }
 
 const isRegularRevision = (bytes: Buffer): boolean =>
@@ -260,7 +246,8 @@ export class FatalRows {
       case "cluster/downgrade":
         return isDowngradeRecord(value.toString("latin1")) ? undefined : UNDECODABLE;
       case "cluster/clusterVersion":
-        if (!VERSION.test(value.toString("latin1"))) this.#laterFault ??= faultIn(bucket, row, "it is not a version");
+        if (!SEMANTIC_VERSION.test(value.toString("latin1")))
+          this.#laterFault ??= faultIn(bucket, row, "it is not a version");
         return undefined;
       case "meta/finishedCompactRev":
       case "meta/scheduledCompactRev":

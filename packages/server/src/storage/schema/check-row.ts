@@ -6,6 +6,17 @@ import { AlarmMember, type KeyValue } from "@etcd-ts/client/wire";
 import { Lease } from "../../pb/leasepb.ts";
 import { memberFromJson } from "./index.ts";
 import { readKeyValue } from "./key-value.ts";
+import {
+  ALARM_SHAPE,
+  hasShape,
+  KEY_VALUE_SHAPE,
+  LEASE_SHAPE,
+  ROLE_SHAPE,
+  type Shape,
+  UNDECODABLE,
+  USER_SHAPE,
+} from "./message-shapes.ts";
+import { isDowngradeRecord } from "./meta.ts";
 import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES } from "./revision.ts";
 
 export class RowFacts {
@@ -19,11 +30,27 @@ export class RowFacts {
   readonly memberIds = new Set<bigint>();
 }
 
+/** etcd's decoders refuse some bytes that ours skip. */
+const SHAPES: ReadonlyMap<string, Shape> = new Map([
+  ["key", KEY_VALUE_SHAPE],
+  ["lease", LEASE_SHAPE],
+  ["alarm", ALARM_SHAPE],
+  ["authUsers", USER_SHAPE],
+  ["authRoles", ROLE_SHAPE],
+]);
+
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
 /** Records the facts of a row; returns what is wrong with it, if anything. */
 export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   facts.rows++;
+  const problem = contentProblem(bucket, key, value, facts);
+  if (problem !== undefined) return problem;
+  const shape = SHAPES.get(bucket);
+  return shape && !hasShape(shape, bucket === "alarm" ? key : value) ? UNDECODABLE : undefined;
+}
+
+function contentProblem(bucket: string, key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   try {
     switch (bucket) {
       case "key":
@@ -62,7 +89,7 @@ export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowF
         if (utf8Text(key) === "clusterVersion")
           return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "invalid version";
         if (utf8Text(key) === "downgrade")
-          return isJsonObject(parseJson(utf8Text(value))) ? undefined : "invalid downgrade record";
+          return isDowngradeRecord(utf8Text(value)) ? undefined : "invalid downgrade record";
         return "unknown key";
       default:
         return undefined;
@@ -74,7 +101,8 @@ export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowF
 
 function checkKeyRow(key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   const isTombstone = isTombstoneKey(key);
-  if ((key.length !== REVISION_BYTES && !isTombstone) || key[8] !== 0x5f) return "the row key is not a revision";
+  const hasLength = key.length === REVISION_BYTES || isTombstone;
+  if (!hasLength || key[8] !== 0x5f || key.readInt8(9) < 0) return "the row key is not a revision";
   const main = mainOfRevisionKey(key);
   facts.revision = main;
   if (value.length === 0) return isTombstone ? "the tombstone has no key" : undefined;

@@ -103,6 +103,25 @@ export function downgradeFromJson(text: string | undefined): { enabled: boolean;
   return { enabled: value["enabled"] === true, targetVersion: typeof target === "string" ? target : "" };
 }
 
+/** What coreos/go-semver parses. */
+export const SEMANTIC_VERSION = /^\d+\.\d+\.\d+(?:-[\dA-Za-z.-]*)?(?:\+[\dA-Za-z.-]*)?$/;
+
+/** Returns whether Go's encoding/json reads the text as etcd's DowngradeInfo, and etcd accepts its version. */
+export function isDowngradeRecord(text: string): boolean {
+  let record: unknown;
+  try {
+    record = JSON.parse(text);
+  } catch {
+    return false;
+  }
+  if (typeof record !== "object" || Array.isArray(record)) return false;
+
+  const fields = new Map(Object.entries(record ?? {}).map(([name, value]) => [name.toLowerCase(), value]));
+  const isEnabled: unknown = fields.get("enabled") ?? false;
+  const target: unknown = fields.get("target-version") ?? "";
+  return typeof isEnabled === "boolean" && typeof target === "string" && (!isEnabled || SEMANTIC_VERSION.test(target));
+}
+
 export function writeDowngradeJson(tx: BackendTxn, json: string): void {
   tx.put("cluster", clusterKeys.downgrade, utf8Bytes(json));
 }
