@@ -44,6 +44,8 @@ export interface Successor {
   latest?(): Promise<Lineage | undefined>;
   /** Reads the removed members from the new snapshot, because no call tells them. */
   removedIds?(): Promise<readonly string[] | undefined>;
+  /** Returns why the snapshot at the location is worth more, even if this one continues it. */
+  reasonToPrefer?(location: string): Promise<string | undefined>;
 }
 
 const breakBefore = (later: Lineage | undefined, earlier: Lineage): string | undefined =>
@@ -53,6 +55,8 @@ async function reasonToKeep(place: SnapshotPlace, location: string, successor: S
   const earlier = await place.look(location);
   if (earlier === "unknown" || earlier === "hidden") return "it cannot be read as a snapshot";
   if (earlier === "none" || earlier.revision <= EMPTY_REVISION) return undefined;
+  const preference = await successor.reasonToPrefer?.(location);
+  if (preference !== undefined) return preference;
 
   const later = successor.lineage();
   const reason = breakBefore(later, earlier);

@@ -1,5 +1,6 @@
 // Reads the lineage of a stored snapshot. In a plain file, that takes a few pages.
 import path from "node:path";
+import type { Place } from "@etcd-ts/backup";
 import { hexId, isBucketAddress, SUCCESS } from "@etcd-ts/cli";
 import type { Lineage, LineageReader } from "@etcd-ts/cli/operations";
 import {
@@ -23,14 +24,18 @@ export function lineageOfDatabase(file: string): Lineage {
   };
 }
 
+/** Calls `read` with the database of a stored snapshot, whose hash it does not check. */
+export function readStored<T>(tool: Tool, { location, s3Endpoint }: Place, read: (database: string) => T): Promise<T> {
+  // A packed file is unpacked on its own disk, because TMPDIR may be too small.
+  const beside = isBucketAddress(location) ? {} : { dataDir: path.dirname(location) };
+  const options = { ...beside, s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true } as const;
+  return withFile(tool, location, options, read);
+}
+
 export const storedLineage =
   (tool: Tool, s3Endpoint: string | undefined): LineageReader =>
-  (location) => {
-    // A packed file is unpacked on its own disk, because TMPDIR may be too small.
-    const beside = isBucketAddress(location) ? {} : { dataDir: path.dirname(location) };
-    const options = { ...beside, s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true } as const;
-    return withFile(tool, location, options, lineageOfDatabase);
-  };
+  (location) =>
+    readStored(tool, { location, s3Endpoint }, lineageOfDatabase);
 
 /** Answers the etcdctl that has started this process. No answer means that the snapshot cannot be read. */
 export async function sendLineage(tool: Tool, [location = "", s3Endpoint]: readonly string[]): Promise<number> {

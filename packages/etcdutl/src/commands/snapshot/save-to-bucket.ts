@@ -34,14 +34,17 @@ export async function saveToBucket<T>(
   tool: Tool,
   address: Place,
   job: JobOptions,
-  save: (file: string) => Promise<T>,
+  save: (file: string, beforePublish: (part: string, fault: string | undefined) => Promise<void>) => Promise<T>,
 ): Promise<T> {
   const outage = { warn: (text: string): void => report(tool.io.err, warning(`${text}.`)) };
   const object = await SnapshotObject.at({ ...placeOf(tool, address), signal: job.signal, outage });
   using folder = temporaryFolderIn(os.tmpdir());
   const file = path.join(folder.path, "snapshot");
-  const saved = await save(file);
-  const successor = successorOf(tool, file);
+  let fault: string | undefined;
+  const saved = await save(file, async (_, found) => {
+    fault = found;
+  });
+  const successor = successorOf(tool, address, { database: file, fault });
   await using handle = await fs.promises.open(file);
   // The snapshot may be a decrypted one. Without a name, it is gone even if a long upload is ended by SIGKILL.
   fs.unlinkSync(file);
