@@ -77,6 +77,18 @@ it("verify without the WAL names --wal-dir, and calls nothing lost", async () =>
   expect(await run(["verify", output])).toMatchObject({ code: 0 });
 }, 120_000);
 
+it("verify without the WAL still reports a damaged database", async () => {
+  const dataDir = path.join(await cluster(), "a");
+  fs.rmSync(path.join(dataDir, "member", "wal"), { recursive: true });
+  const database = path.join(dataDir, "member", "snap", "db");
+  const bytes = fs.readFileSync(database);
+  fs.writeFileSync(database, bytes.fill(0xff, bytes.indexOf("key5") - 2, bytes.indexOf("key5")));
+
+  const { code, out, err } = await run(["verify", dataDir, "-w=json"]);
+  expect([code, err]).toEqual([20, expect.stringMatching(/found no WAL in .*: pass the --wal-dir/)]);
+  expect(JSON.parse(out).findings).toContainEqual(expect.objectContaining({ severity: "lost", path: database }));
+}, 120_000);
+
 it("every command that only reads takes a folder that a restore has kept, and no other one does", async () => {
   const folder = await cluster();
   const [a, b, snapshot] = [path.join(folder, "a"), path.join(folder, "b"), path.join(folder, "../s.db")];
