@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { freePort, Member, must, run, temporaryFolder } from "../harness/processes.ts";
+import { freePort, httpRequest, Member, must, realBin, run, temporaryFolder } from "../harness/processes.ts";
 import { Backup, exported, rangesOf, ShiftedClock, segmentsOf, tools } from "./harness.ts";
 
 const folder = temporaryFolder("backup-mishaps");
@@ -72,6 +72,36 @@ it("verify notices that the description of a chain's first base is lost", async 
   fs.rmSync(descriptionOf(first!));
   const { code, stdout } = await backup("verify", repository);
   expect([code, stdout]).toEqual([20, expect.stringContaining("chain-0001 has lost a base, so its revisions before")]);
+});
+
+it.skipIf(!realBin).each([
+  ["key", "\n\x08/damaged", "is damaged: ", "nothing before the next base"],
+  ["role", "\n\x07damaged", "is damaged, and etcd would not start", "Choose an earlier restore point"],
+])("verify names a base that has a damaged %s, and a restore refuses it", async (kind, start, problem, advice) => {
+  const repository = inFolder(`damaged-${kind}`);
+  const flags = ["--heartbeat-interval=10", "--election-timeout=50"];
+  await using source = await Member.start({ bin: realBin as string, dataDir: `${repository}.etcd`, flags });
+  const post = (call: string, request: object) =>
+    httpRequest(`${source.clientUrl}/v3/${call}`, { method: "POST", timeout: 60_000 }, JSON.stringify(request));
+  // etcd would die at a read of the damaged key, so that is deleted.
+  await post("kv/put", { key: btoa("/damaged") });
+  await post("kv/deleterange", { key: btoa("/damaged") });
+  await post("kv/put", { key: btoa("/later") });
+  await post("auth/role/add", { name: "damaged" });
+  await post("auth/user/add", { name: "u", options: { no_password: true } });
+  await post("auth/user/grant", { user: "u", role: "damaged" });
+  // This call commits the backend.
+  await post("maintenance/hash", {});
+  await using database = await fs.promises.open(path.join(source.dataDir, "member/snap/db"), "r+");
+  for (const { index } of (await database.readFile("latin1")).matchAll(new RegExp(start, "g")))
+    await database.write(Buffer.of(kind === "key" ? 0x0f : 0x02), 0, 1, index);
+  await runOnce(repository, source);
+
+  const base = path.join(repository, (await rangesOf(repository))[0]!.bases[0]!.object);
+  const verified = await backup("verify", repository);
+  expect(verified).toMatchObject({ code: 20, stdout: expect.stringContaining(`${base} ${problem}`) });
+  const restored = await utl("snapshot", "restore", repository, `--data-dir=${repository}.restored`);
+  expect(restored).toMatchObject({ code: 1, stderr: expect.stringContaining(advice) });
 });
 
 it("a base without its whole snapshot is named by list, is not kept in place of a good one, and is replaced", async () => {

@@ -1,6 +1,7 @@
 // The refusal of a damaged source, which is the same for every kind of damage and for every command.
 import { ERROR, ExitError, usesOwnWords } from "@etcd-ts/cli";
 import {
+  FatalRowError,
   isAboutDamage,
   offlineErrorText,
   SalvageableError,
@@ -25,4 +26,12 @@ export function withSalvageAdvice({ io }: Tool, error: unknown, { source, walDir
   const command = salvageCommand({ source, walDir, s3Endpoint, output: SALVAGED_FILE });
   const text = `${offlineErrorText(error)}. To write a snapshot of what can be read, run \`${command}\``;
   return new DamagedSourceError(ERROR, text, { cause: error });
+}
+
+/** `salvage` reads no repository. Returns other errors than a fatal row unchanged. */
+export function withRepositoryAdvice(error: unknown): unknown {
+  if (!(error instanceof FatalRowError)) return error;
+  const advice =
+    "Choose an earlier restore point, or write this one to a file with `snapshot save --from`, and salvage that";
+  return new ExitError(ERROR, `${error.message}. ${advice}`, { cause: error });
 }

@@ -42,8 +42,11 @@ const REPLACED_BUCKETS: ReadonlySet<string> = new Set(["members", "members_remov
 export const fatalRowText = (name: string, fault: string): string =>
   `${name} is damaged, and etcd would not start on it: ${fault}`;
 
-export const fatalRowError = (name: string, fault: string): SalvageableError =>
-  new SalvageableError(fatalRowText(name, fault));
+export class FatalRowError extends SalvageableError {
+  constructor(name: string, fault: string) {
+    super(fatalRowText(name, fault));
+  }
+}
 
 const faultIn = (bucket: string, row: RowCursor, problem: string): string =>
   `${describeRow(bucket, row.key, row.value)}: ${problem}`;
@@ -177,7 +180,7 @@ export class FatalRows {
     const revisions = bucket === "key" ? this.#revisions : undefined;
     return new GuardedCursor(rows, (row) => {
       visit(row);
-      if (this.#fault !== undefined) throw fatalRowError(name, this.#fault);
+      if (this.#fault !== undefined) throw new FatalRowError(name, this.#fault);
       return revisions?.isOdd ? revisions.regularKey() : undefined;
     });
   }
