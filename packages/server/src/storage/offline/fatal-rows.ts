@@ -13,6 +13,7 @@ import { describeRow } from "../schema/describe-row.ts";
 import {
   ALARM_SHAPE,
   hasShape,
+  isKeyValue,
   KEY_VALUE_SHAPE,
   LEASE_SHAPE,
   ROLE_SHAPE,
@@ -205,7 +206,7 @@ export class FatalRows {
     const revisions = this.#revisions;
     const problem = revisions.advance(row);
     if (problem !== undefined) this.#fault ??= faultIn("key", row, problem);
-    else if (revisions.isLoaded && !hasShape(KEY_VALUE_SHAPE, row.valueIn, row.valueAt, row.valueEnd)) {
+    else if (revisions.isLoaded && !isKeyValue(row.valueIn, row.valueAt, row.valueEnd)) {
       this.#fault ??= faultIn("key", row, UNDECODABLE);
     } else if (revisions.isOdd) this.oddKeys++;
     else if (revisions.isRepeated && revisions.isLoaded) {

@@ -1,5 +1,6 @@
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
-import { hasShape, KEY_VALUE_SHAPE, ROLE_SHAPE, textsOfField, USER_SHAPE } from "./message-shapes.ts";
+import { hasShape, isKeyValue, KEY_VALUE_SHAPE, ROLE_SHAPE, textsOfField, USER_SHAPE } from "./message-shapes.ts";
 
 const bytesOf = (hex: string): Buffer => Buffer.from(hex.replaceAll(" ", ""), "hex");
 const NINE_BYTES = "80".repeat(9);
@@ -36,6 +37,16 @@ it.each([
   // The bytes around the message must not count.
   const bytes = bytesOf(`00 ${hex} 0000`);
   expect(hasShape(KEY_VALUE_SHAPE, bytes, 1, bytes.length - 2)).toBe(false);
+});
+
+it("isKeyValue() agrees with hasShape() on any part of a changed row", () => {
+  const row = bytesOf(`0a016b 10ff01 1802 2001 2a8101${"76".repeat(129)} 30${"ff".repeat(9)}01`);
+  const place = fc.oneof(fc.nat(14), fc.integer({ min: row.length - 12, max: row.length }));
+  const agrees = (at: number, byte: number, end: number): boolean => {
+    const changed = Buffer.concat([row, Buffer.of(1)]).fill(byte, at, at + 1);
+    return isKeyValue(changed, 0, end) === hasShape(KEY_VALUE_SHAPE, changed, 0, end);
+  };
+  fc.assert(fc.property(place, fc.nat(255), fc.oneof(place, fc.constant(row.length)), agrees), { numRuns: 1000 });
 });
 
 it("hasShape() looks into a nested message", () => {

@@ -2,6 +2,7 @@
  * Tells whether etcd can decode a stored message, without decoding it. The rules are those of gogo/protobuf's generated
  * `Unmarshal`. Our own codecs differ from it: they accept field number 0 and wrong wire types, and limit some numbers.
  */
+import { TAG_CREATE_REVISION, TAG_KEY, TAG_LEASE, TAG_MOD_REVISION, TAG_VALUE, TAG_VERSION } from "./key-value.ts";
 
 const VARINT = 0;
 const FIXED_64 = 1;
@@ -84,6 +85,30 @@ export function hasShape(
     else return false;
   }
   return at === end && openGroups === 0;
+}
+
+/** Returns the offset after a field of bytes with this tag; `start` if there is none, or if its length is unusual. */
+function afterBytes(bytes: Uint8Array, start: number, end: number, tag: number): number {
+  if (start + 1 >= end || bytes[start] !== tag) return start;
+  const low = bytes[start + 1] as number;
+  if (low < 0x80) return start + 2 + low;
+  const high = bytes[start + 2] ?? 0x80;
+  return high < 0x80 ? start + 3 + (low & 0x7f) + (high << 7) : start;
+}
+
+/** Returns the offset after a number with this tag; `start` if there is none. */
+const afterNumber = (bytes: Uint8Array, start: number, end: number, tag: number): number =>
+  start < end && bytes[start] === tag ? varintEnd(bytes, start + 1, end) : start;
+
+/** Like {@link hasShape} for a KeyValue, but faster for the fields in the order in which etcd writes them. */
+export function isKeyValue(bytes: Uint8Array, start: number, end: number): boolean {
+  let at = afterBytes(bytes, start, end, TAG_KEY);
+  at = afterNumber(bytes, at, end, TAG_CREATE_REVISION);
+  at = afterNumber(bytes, at, end, TAG_MOD_REVISION);
+  at = afterNumber(bytes, at, end, TAG_VERSION);
+  at = afterBytes(bytes, at, end, TAG_VALUE);
+  at = afterNumber(bytes, at, end, TAG_LEASE);
+  return at === end || hasShape(KEY_VALUE_SHAPE, bytes, at, end);
 }
 
 /** Returns each occurrence of a field of bytes in a message that has this shape, as Latin-1 text. */
