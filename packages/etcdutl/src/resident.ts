@@ -5,6 +5,7 @@ import fs from "node:fs";
 import { answerCalls, type Io, runInProcess, SUCCESS, wholeLines } from "@etcd-ts/cli";
 import { SnapshotFacts } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
+import { KeptInput } from "./input/kept-input.ts";
 
 /** Waits for the lock. It belongs to the open file, so it outlasts flock(1), and ends with this process at the latest. */
 function holdLock(file: string): Disposable {
@@ -17,9 +18,10 @@ function holdLock(file: string): Disposable {
 
 export async function runResident(io: Io, run: (io: ToolIo) => Promise<number>): Promise<number> {
   const snapshotFacts = new SnapshotFacts();
+  using keptInput = new KeptInput();
   await answerCalls(io, wholeLines(io.input.pieces()), async (call) => {
     using _lock = call.lock === undefined ? undefined : holdLock(call.lock);
-    return await runInProcess(io, call, (own) => run({ ...own, snapshotFacts }));
+    return await runInProcess(io, call, (own) => run({ ...own, snapshotFacts, keptInput }));
   });
   return SUCCESS;
 }

@@ -8,7 +8,10 @@ export async function takeStep(io: ToolIo, run: (io: ToolIo) => Promise<number>)
   const [, request = "", ...argv] = io.argv;
   try {
     const restoreStep: RestoreStep = JSON.parse(request);
-    if (restoreStep.name !== "discard") return await run({ ...io, argv, restoreStep });
+    // The later steps need the room that an unpacked snapshot takes.
+    const keptInput = restoreStep.name === "plan" ? io.keptInput : undefined;
+    if (!keptInput) io.keptInput?.[Symbol.dispose]();
+    if (restoreStep.name !== "discard") return await run({ ...io, argv, restoreStep, keptInput });
     await discardBuilt({ dataDir: restoreStep.dataDir, walDir: "" }, Date.now());
     return SUCCESS;
   } catch (error) {

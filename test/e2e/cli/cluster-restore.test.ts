@@ -142,13 +142,35 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
   it("restores nothing while etcd has its database open", async () => {
     hosts().write("m1/other.unit", "active\n");
     const { code, stdout, stderr } = await restore(["--unit", "other"]);
-    expect(stderr).toMatch(/is not etcd's.*\n {2}on m1: systemctl start other\n$/s);
-    expect([code, stdout.includes("Restoring"), hosts().events(), leftovers()]).toEqual([
+    expect(stderr).toMatch(/is not etcd's.*No member was restored/s);
+    expect([code, stdout.includes("Restored"), hosts().events(), leftovers()]).toEqual([
       1,
       false,
       ["m1 stop other"],
       [],
     ]);
+    expect(fs.readFileSync(hosts().path("m1/other.unit"), "utf8")).toBe("active\n");
+  });
+
+  it("starts the member again after Ctrl-C during its stop, and is called off after a kill there", async () => {
+    const interrupted = await restore(["-w=json"], { interruptAt: /Stopping etcd/ });
+    expect([interrupted.code, hosts().events(), leftovers(), await color()], interrupted.stderr).toEqual([
+      130,
+      ["m1 stop etcd", "m1 start etcd"],
+      [],
+      "later",
+    ]);
+
+    hosts().write("m1/lost", '"oldIds"|"name":"discard"');
+    await restore();
+    fs.rmSync(hosts().path("m1/lost"));
+    const { stdout } = await hosts().etcdctl(["cluster", "doctor", "-w=json", ...hosts().operands()]);
+    const [finish, callOff] = JSON.parse(stdout).next.commands;
+    expect(finish).toContain(`cluster restore ${hosts().cluster.folder.path}/s.db `);
+    const unblocked = await hosts().etcdctl(callOff.split(" ").slice(1), { stdin: "y\n" });
+    expect([unblocked.code, leftovers(), await color()], unblocked.stderr).toEqual([0, [], "later"]);
+    const { dataDir } = hosts().cluster.slots[0]!;
+    expect(fs.globSync([hosts().path("m1/etc-systemd/*"), `${dataDir}/member.restoring`])).toEqual([]);
   });
 
   it("keeps no plan after a failed check, and prints the command that repeats only the check", async () => {
@@ -186,9 +208,9 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
   });
 
   it("only warns if it cannot forget its plan, and does not take --yes for a second restore", async () => {
-    hosts().write("m1/lost", "rm -f [^ ]*plan.json");
+    hosts().write("m1/lost", "rm -f [^ ]*recovery-");
     const first = await restore(["--yes"]);
-    expect([first.code, first.stderr]).toEqual([0, expect.stringContaining("plan.json may be left")]);
+    expect([first.code, first.stderr]).toEqual([0, expect.stringContaining("may be left on m1")]);
     await put("color", "acknowledged");
 
     hosts().write("events", "");
@@ -295,7 +317,7 @@ describe.runIf(process.platform === "linux")("cluster restore of one member", ()
       await useKeys("january");
       hosts().write("m1/kube-apiserver.stubborn", "");
       const { code, stdout, stderr } = await restore();
-      expect([code, stdout.includes("Restoring")]).toEqual([1, false]);
+      expect([code, stdout.includes("Restored")]).toEqual([1, false]);
       expect(stderr).toContain("cannot stop the control plane's containers on m1");
       await hosts().reset();
       expect(await color()).toBe("later");
@@ -362,19 +384,16 @@ describe.runIf(process.platform === "linux")("cluster restore of two members", (
   });
 
   it("keeps the plan, and advises no start, if one member is restored and another still has its database open", async () => {
-    hosts().write("m2/lost", "--yes");
+    hosts().write("m2/lost", '"name":"exchange"');
     expect((await restore()).stderr).toMatch(/connection to m2 is lost.*The restore is not finished/s);
     fs.rmSync(hosts().path("m2/lost"));
     await hosts().cluster.launch(hosts().cluster.slots[1]!);
     for (const name of ["m1", "m2"]) hosts().write(`${name}/other.unit`, "active\n");
 
     const { code, stderr } = await restore(["--unit", "other"]);
-    expect(stderr).toMatch(/database open on m2.*keeps etcd from starting/s);
-    expect([code, stderr.includes("systemctl start"), fs.existsSync(hosts().path("m1/work/plan.json"))]).toEqual([
-      1,
-      false,
-      true,
-    ]);
+    expect(stderr).toMatch(/still runs on m2.*keeps etcd from starting/s);
+    const blocks = fs.globSync(hosts().path("*/etc-systemd/etcd.service.d/*"));
+    expect([code, stderr.includes("systemctl start"), blocks.length]).toEqual([1, false, 2]);
 
     const finished = await restore();
     expect(finished.stdout).toMatch(/m1: .* is restored already/);

@@ -108,6 +108,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl cluster doctor": OVER_SSH,
   "etcdctl cluster recover": OVER_SSH,
   "etcdctl cluster restore": OVER_SSH,
+  "etcdctl cluster unblock": OVER_SSH,
   "etcdctl cluster defrag": OVER_SSH,
   "etcdctl cluster restart": OVER_SSH,
   "etcdctl cluster join": OVER_SSH,

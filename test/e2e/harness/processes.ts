@@ -153,7 +153,7 @@ export async function runFile(file: string, args: readonly string[], options: Ru
   child.stdout.on("data", (chunk: Buffer) => out.push(chunk));
   child.stderr.on("data", (chunk: Buffer) => {
     err.push(chunk);
-    if (options.interruptAt?.test(Buffer.concat(err).toString())) child.kill("SIGINT");
+    if (!child.killed && options.interruptAt?.test(Buffer.concat(err).toString())) child.kill("SIGINT");
   });
   // Ignore the error of writing to a program that exits without reading its input.
   child.stdin.on("error", () => {});

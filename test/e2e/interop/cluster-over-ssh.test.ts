@@ -42,6 +42,8 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect(await leftovers()).toBe("");
   }
 
+  const EXCHANGE = '"name":"exchange"';
+
   /** The hosts take each step together, so only a connection that is lost before a step leaves one behind. */
   async function cutBefore(pattern: string, words: string, answers: string) {
     fs.writeFileSync(`${site.folder}/refuse`, pattern);
@@ -78,9 +80,9 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       ],
       [`--unit etcd-member ${usual} ${ALL}`, /has no unit etcd-member/],
       [`--stop patrony ${usual} ${ALL}`, /no host has the unit patrony/],
-      [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1.*use your own file/s],
+      [`cut.db.gz /var/lib/etcd ${ALL}`, /the dry run has failed on 10.0.0.1.* salvage cut.db.gz /s],
       [`${usual} 10.0.0.1 10.0.0.2`, /the plan has the members a b c, but the hosts have a b\n/],
-      [`${usual} ${ALL} -- --initial-cluster ${TWO}`, /failed on 10.0.0.3.*members a b\..*reinstalled host last/s],
+      [`${usual} ${ALL} -- --initial-cluster ${TWO}`, /failed on 10.0.0.3.*members a b\..*one host for each member/s],
       [`${usual} 10.0.0.1 10.0.0.2 operator1@10.0.0.2`, /but the hosts have a b b\n/],
     ] as const;
     for (const [words, error] of refusals)
@@ -225,10 +227,20 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       expect([code === 0, fs.existsSync(`${site.folder}/cut`)], stderr).toEqual([false, false]);
     };
 
-    for (const step of ["2 .*__receive", "--print-commands", "1 .*sync .*plan"]) await cutAfter(step);
-    expect(site.events()).toEqual([]);
-    for (const step of ["1 .*stop -- patroni", "2 .*stop -- etcd"]) await cutAfter(step);
-    await cutBefore("0[.][23] .*--yes", words, answers);
+    for (const step of ["2 .*__receive", "--print-commands", "1 .*sync .*recovery", '3 .*"build"'])
+      await cutAfter(step);
+    expect([site.events(), await leftovers(), await everywhere("ls /var/lib/etcd")]).toEqual([
+      [],
+      "",
+      Array(3).fill("member"),
+    ]);
+    await cutAfter("1 .*stop -- patroni");
+    await cutAfter("2 .*stop -- etcd");
+    expect([await colors(), await leftovers()]).toEqual([["later", "later", "later"], ""]);
+
+    for (const name of "ab") await on(name, "systemctl start patroni");
+    fs.writeFileSync(`${site.folder}/events`, "");
+    await cutBefore(`0[.][23] .*${EXCHANGE}`, words, answers);
     expect(site.events().slice(0, 2).sort()).toEqual(["a stop patroni", "b stop patroni"]);
     expect(site.events().slice(2).sort()).toEqual(["a stop etcd", "b stop etcd", "c stop etcd"]);
     expect(await keptCounts()).toEqual([1, 0, 0]);
@@ -236,15 +248,15 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     // After a reboot of all hosts, the old majority serves again.
     await everywhere("systemctl start etcd");
     fs.writeFileSync(`${site.folder}/events`, "");
-    await cutBefore("0[.]3 .*--yes", words, answers);
-    await cutAfter("0[.]3 .*--yes");
+    await cutBefore(`0[.]3 .*${EXCHANGE}`, words, answers);
+    await cutAfter(`0[.]3 .*${EXCHANGE}`);
     expect(site.events().sort()).toEqual(["b stop etcd", "c stop etcd"]);
     await cutBefore("0[.]3 .*start --no-block", words, answers);
     await etcdctl("put color newest");
 
     const declined = await restore(words, `${SUDO_PASSWORD}\nn\n`);
     expect(declined.stdout).toMatch(/unfinished restore of \d{4}-\S+, and /);
-    expect(declined.stderr).toMatch(/may be partly restored.\n$/);
+    expect(declined.stderr).toMatch(/An earlier job is unfinished.*\n$/);
     await expectRestored(await restore(words, answers));
     expect(site.events().slice(2)).toEqual(["b start etcd", "c start etcd"]);
     expect(await colors()).toEqual(["newest", "newest", "newest"]);
@@ -254,7 +266,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
 
   it("restores anew if a reboot has completed an interrupted restore, even if a member is down again", async () => {
     await begin();
-    fs.writeFileSync(`${site.folder}/cut`, "0[.]3 .*--yes");
+    fs.writeFileSync(`${site.folder}/cut`, `0[.]3 .*${EXCHANGE}`);
     expect((await restore(`backup.db.gz /var/lib/etcd ${ALL}`)).stderr).toContain("The restore is not finished");
     await everywhere("systemctl start etcd");
     await etcdctl("put color later");
@@ -262,7 +274,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     await on("c", "systemctl stop etcd");
 
     const result = await restore(`backup.db.gz /var/lib/etcd ${ALL}`);
-    expect(result.stdout).toMatch(/is complete, so this is a new one.\n.*\n.* doctor --restored \S+\n/);
+    expect(result.stdout).toMatch(/is complete, so this is a new one.*\n.*\n.* doctor --restored \S+\n/);
     await expectRestored(result);
     expect(await colors()).toEqual(["saved", "saved", "saved"]);
   });
@@ -293,12 +305,13 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
       expect(site.events()).toEqual([]);
     });
 
-    it("stops the kubelets and the control planes, goes on after a cut, and checks on a node", async () => {
+    it("stops the kubelets and the control planes, starts them again after a cut, and checks on a node", async () => {
       await begin();
       fs.writeFileSync(`${site.folder}/cut`, "0[.]1 .*crictl stop .* etcd");
       const cut = await asOperator(command());
       expect(cut.stdout).toMatch(/This is a kubeadm node.*endpoints: https:..10.0.0.1:2379\n/s);
-      expect(cut.stderr).toMatch(/The restore is not finished.*\n$/);
+      expect(cut.stderr).toMatch(/No member was restored.\netcd was started again on 10.0.0.1, 10.0.0.2, 10.0.0.3.\n$/);
+      await begin();
 
       const words = "--unit kubelet backup.db.gz /var/lib/etcd operator1@10.0.0.1 10.0.0.2 10.0.0.3";
       await expectRestored(await asOperator(`${RESTORE} ${words}`));

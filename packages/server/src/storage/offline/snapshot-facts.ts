@@ -8,7 +8,7 @@ import { hashSnapshot, type SnapshotFile, startHashCheck } from "./database-file
 import { LeasedRows, shortLeasesOf } from "./leased-rows.ts";
 
 /** Changes when the file is written or replaced, even if its size and its modification time are kept. */
-function versionOf(file: string): string {
+export function versionOf(file: string): string {
   const stat = fs.statSync(file, { bigint: true, throwIfNoEntry: false });
   return [stat?.dev, stat?.ino, stat?.size, stat?.mtimeNs, stat?.ctimeNs].join();
 }

@@ -1,5 +1,5 @@
 // The steps of `etcdutl snapshot restore` on a host.
-import { sentence } from "@etcd-ts/cli";
+import { sentence, shellCommand } from "@etcd-ts/cli";
 import {
   type AnyMachinePlan,
   type BuiltAnswer,
@@ -20,9 +20,6 @@ export const OTHER_MEMBERS = sentence(
   "List one host for each member. For other members, add: -- --initial-cluster NAME=PEER_URL,...",
 );
 const OWN_ARGUMENTS = sentence("Fix the cause above, and repeat this command. Do not restore a member by hand.");
-const ONLY_A_COPY = sentence(
-  `${COPY} is only this run's copy of the snapshot. If a command above names it, use your own file instead.`,
-);
 
 export interface Target extends Omit<MemberState, "dataDir"> {
   readonly machine: Machine;
@@ -41,13 +38,19 @@ function wordsOf({ tools }: Machine, step: RestoreStep): string[] {
   return [...lock, ...tools.etcdutl, STEP_ARGUMENT, JSON.stringify(step)];
 }
 
-async function takeStep<T>(machine: Machine, step: RestoreStep, flags: readonly string[], failure: string) {
+/** @param failure its `file` is the operator's name for the snapshot, which advice must use, because the copy is deleted */
+async function takeStep<T>(
+  machine: Machine,
+  step: RestoreStep,
+  flags: readonly string[],
+  failure: { readonly text: string; readonly file?: string | undefined },
+) {
   const args = ["--write-out=json", "snapshot", "restore", COPY, ...flags, `--data-dir=${machine.dataDir}`];
   const result = await machine.host.run([...wordsOf(machine, step), ...args]);
   const answer = result.code === 0 ? answerOf<T>(result) : undefined;
   if (answer !== undefined) return { answer, warnings: linesOf(result.stderr) };
-  const namesCopy = result.stderr.includes(COPY);
-  throw new HostError(`${failure} on ${machine.address}`, errorsOf(result), namesCopy && ONLY_A_COPY, OWN_ARGUMENTS);
+  const stderr = result.stderr.replaceAll(COPY, () => shellCommand([failure.file ?? COPY]));
+  throw new HostError(`${failure.text} on ${machine.address}`, errorsOf({ ...result, stderr }), OWN_ARGUMENTS);
 }
 
 /** The hosts may have their WALs in different places. */
@@ -64,7 +67,7 @@ export interface NewPlan {
 }
 
 /** Reads and checks the host's copy of the snapshot. */
-export async function makePlan(machine: Machine, flags: readonly string[]): Promise<NewPlan> {
+export async function makePlan(machine: Machine, flags: readonly string[], file?: string): Promise<NewPlan> {
   // The dry run compares the snapshot with the quota. The user's own flag comes later, and wins.
   const quota = machine.settings.flag("quota-backend-bytes");
   const own = [
@@ -73,14 +76,14 @@ export async function makePlan(machine: Machine, flags: readonly string[]): Prom
     ...(machine.walDir ? [`--wal-dir=${machine.walDir}`] : []),
   ];
   type Answer = PlanAnswer & Pick<NewPlan, "outline">;
-  const failure = "the dry run has failed";
+  const failure = { text: "the dry run has failed", file };
   const { answer, warnings } = await takeStep<Answer>(machine, { name: "plan" }, [...own, ...flags], failure);
   const { anyMachine, snapshotData, oldData, outline } = answer;
   return { plan: { anyMachine, snapshotData, oldData }, outline, warnings };
 }
 
 export async function stateOf(machine: Machine, plan: AnyMachinePlan): Promise<MemberState> {
-  const failure = "cannot read the member";
+  const failure = { text: "cannot read the member" };
   return (await takeStep<MemberState>(machine, { name: "state" }, hostFlags(plan, machine), failure)).answer;
 }
 
@@ -93,7 +96,7 @@ export async function checkMember(
   try {
     const step = { name: "check", ...sizes } as const;
     const flags = hostFlags(plan, machine);
-    const { answer, warnings } = await takeStep<MemberState>(machine, step, flags, "the dry run has failed");
+    const { answer, warnings } = await takeStep<MemberState>(machine, step, flags, { text: "the dry run has failed" });
     return { ...answer, machine, warnings };
   } catch (error) {
     if (!(error instanceof HostError)) throw error;
@@ -112,11 +115,12 @@ export async function buildMember(
 ): Promise<BuiltAnswer> {
   await chownNewDirectories(machine, machine.walDir ?? plan.walDir ?? "");
   const step = { name: "build", isBeforeStop } as const;
-  return (await takeStep<BuiltAnswer>(machine, step, hostFlags(plan, machine), "cannot build the new member")).answer;
+  const failure = { text: "cannot build the new member" };
+  return (await takeStep<BuiltAnswer>(machine, step, hostFlags(plan, machine), failure)).answer;
 }
 
 export async function exchangeMember(machine: Machine, plan: AnyMachinePlan): Promise<ReplacedAnswer> {
-  const failure = "the restore has failed";
+  const failure = { text: "the restore has failed" };
   return (await takeStep<ReplacedAnswer>(machine, { name: "exchange" }, hostFlags(plan, machine), failure)).answer;
 }
 

@@ -33,7 +33,12 @@ export interface RunOptions extends HostOptions {
 export function earlierUnits(job: Job | undefined, { address, dataDir }: Machine): StoppedUnits | undefined {
   const record = job?.hosts.find(({ machine }) => machine.address === address && machine.dataDir === dataDir)?.record;
   if (!record || job?.phase !== "finished") return record?.units;
-  return { member: record.units.member, held: heldIn(record), restarted: [], ran: [] };
+  return {
+    member: record.units.member,
+    held: heldIn(record),
+    restarted: record.hosts ? record.units.restarted : [],
+    ran: [],
+  };
 }
 
 const keyOf = ({ address, dataDir }: Machine): string => `${address}:${dataDir}`;

@@ -22,13 +22,18 @@ export function raisedBump(
   return bump <= needed ? `--bump-revision=${needed + LEAD_REVISIONS}` : undefined;
 }
 
-/** Makes a plan whose revision exceeds that of all these hosts. @param planner has the snapshot */
+/**
+ * Makes a plan whose revision exceeds that of all these hosts.
+ * @param planner has the snapshot
+ * @param file the operator's name for that
+ */
 export async function planAbove(
   machines: readonly Machine[],
   planner: Machine,
   flags: readonly string[],
+  file?: string,
 ): Promise<NewPlan> {
-  const first = await makePlan(planner, flags);
+  const first = await makePlan(planner, flags, file);
   const raised = raisedBump(first.plan, flags, machines);
   return raised ? makePlan(planner, [...flags, raised]) : first;
 }

@@ -112,7 +112,7 @@ async function choosePlan(
 
   const since = new Date().toISOString().replace(/\.\d+/, "");
   const finished = same.find(({ hasServed }) => hasServed)?.exchange;
-  return { key, since, ...(await planAbove(machines, planner, flags)), isResumed: false, finished };
+  return { key, since, ...(await planAbove(machines, planner, flags, snapshot.file)), isResumed: false, finished };
 }
 
 /** @throws HostError if the restore must not begin */
