@@ -29,6 +29,10 @@ export class BoltError extends Error {
   override readonly name = "BoltError";
 }
 
+export function checkKeyLength(bytes: number): void {
+  if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`invalid key length of ${bytes} bytes`);
+}
+
 export interface Meta {
   readonly pageSizeBytes: number;
   readonly root: number;

@@ -135,6 +135,11 @@ it.each(["bbolt", "lmdb"] as const)("a restore to %s corrects odd revision keys,
   });
 });
 
+it("a dry run passes an odd key that sorts before the other rows of its revision", async () => {
+  const options = await staged((buckets) => rowOf(buckets, "key", 1)[0].writeUInt8(0, 8));
+  await expect(dryRun(options)).resolves.toMatchObject({ revision: 9 });
+});
+
 it("the status finds a fatal row in an LMDB file", async () => {
   const { snapshotPath } = await staged(withFieldZero("lease", 0));
   await importBolt({ boltPath: snapshotPath, backendPath: `${snapshotPath}.lmdb` }, plain());

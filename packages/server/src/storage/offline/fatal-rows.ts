@@ -4,7 +4,7 @@
  * those of etcd's mvcc/kvstore.go, lease/lessor.go, auth/store.go, v3alarm/alarms.go and membership/cluster.go.
  */
 import { compareBytes } from "../../lib/bytes.ts";
-import { KEY_BYTES_MAX } from "../bolt/format.ts";
+import { BoltError, checkKeyLength, KEY_BYTES_MAX } from "../bolt/format.ts";
 import { SalvageableError } from "../convert/errors.ts";
 import type { Store } from "../convert/store.ts";
 import { compareRanges, copyRange, LastView } from "../pages/page-file.ts";
@@ -24,7 +24,6 @@ import {
 import { isDowngradeRecord, SEMANTIC_VERSION } from "../schema/meta.ts";
 import { REVISION_BYTES, revisionKey, SEPARATOR, TOMBSTONE, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
 
-const OUT_OF_ORDER = "keys out of order";
 const NO_REVISION = "it is not a revision";
 const SIGN_BIT = 0x8000_0000;
 const COUNTER_BYTES = 8;
@@ -49,6 +48,9 @@ export class FatalRowError extends SalvageableError {
   }
 }
 
+/** The writer of a database refuses such keys too, but a dry run has no writer. */
+const outOfOrder = (): BoltError => new BoltError("keys out of order");
+
 const faultIn = (bucket: string, row: RowCursor, problem: string): string =>
   `${describeRow(bucket, row.key, row.value)}: ${problem}`;
 
@@ -62,7 +64,7 @@ class Revisions {
   #subLow = 0;
   #isTombstone = false;
   readonly #view = new LastView();
-  /** Whether the last key is in no form that etcd writes. {@link regularKey} replaces it. */
+  /** Whether the last key is in no form that etcd writes, or such a key has taken its place. {@link regularKey} replaces it. */
   isOdd = false;
   /** Whether the last row is a deletion with the revision of the put before it. */
   isRepeated = false;
@@ -72,12 +74,12 @@ class Revisions {
     return this.#mainHigh < SIGN_BIT && (this.#mainHigh > 0 || this.#mainLow > 0);
   }
 
-  /** Moves to the next row; returns what is wrong with its key, if anything. */
-  advance({ keyIn, keyAt, keyEnd }: RowCursor): string | undefined {
+  /** Moves to the next row. Returns false if its key is too short for etcd to load. @throws BoltError */
+  advance({ keyIn, keyAt, keyEnd }: RowCursor): boolean {
     const length = keyEnd - keyAt;
     if (length < REVISION_BYTES) {
-      const isSkipped = this.#mainHigh < 0 && compareBytes(keyIn.subarray(keyAt, keyEnd), FIRST_REVISION) < 0;
-      return isSkipped && length > 0 ? undefined : NO_REVISION;
+      checkKeyLength(length);
+      return this.#mainHigh < 0 && compareBytes(keyIn.subarray(keyAt, keyEnd), FIRST_REVISION) < 0;
     }
 
     const view = this.#view.of(keyIn);
@@ -88,9 +90,10 @@ class Revisions {
     let subLow = view.getUint32(keyAt + 13);
     const isTombstone = length === TOMBSTONE_REVISION_BYTES;
     const hasRightEnd = isTombstone ? keyIn[keyEnd - 1] === TOMBSTONE : length === REVISION_BYTES;
-    this.isOdd = !hasRightEnd || keyIn[keyAt + 8] !== SEPARATOR || subHigh >= SIGN_BIT;
+    const isDisplaced = this.isOdd && mainOrder === 0 && (subHigh - this.#subHigh || subLow - this.#subLow) <= 0;
+    this.isOdd = !hasRightEnd || keyIn[keyAt + 8] !== SEPARATOR || subHigh >= SIGN_BIT || isDisplaced;
     if (this.isOdd) {
-      // No client sees a sub revision, and the lowest free one is in order with the rows that follow.
+      // No client sees a sub revision, so the row takes the lowest free one.
       subHigh = mainOrder === 0 ? this.#subHigh : 0;
       subLow = mainOrder === 0 ? (this.#subLow + 1) >>> 0 : 0;
     }
@@ -102,7 +105,8 @@ class Revisions {
     this.#subHigh = subHigh;
     this.#subLow = subLow;
     this.#isTombstone = isTombstone;
-    return order > 0 || this.isRepeated ? undefined : OUT_OF_ORDER;
+    if (order <= 0 && !this.isRepeated) throw outOfOrder();
+    return true;
   }
 
   /** Returns the key of the last row as etcd would write it. */
@@ -117,19 +121,17 @@ class Revisions {
   }
 }
 
-/** Follows the keys of any other bucket. The writer of a database has the same rules, but a dry run has no writer. */
+/** Follows the keys of any other bucket. */
 class KeyOrder {
   readonly #last = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
   #lastBytes = 0;
 
-  /** Moves to the next row; returns what is wrong with its key, if anything. */
-  advance({ keyIn, keyAt, keyEnd }: RowCursor): string | undefined {
-    const length = keyEnd - keyAt;
-    if (length === 0 || length > KEY_BYTES_MAX) return `invalid key length of ${length} bytes`;
-    const isInOrder = compareRanges(this.#last, 0, this.#lastBytes, keyIn, keyAt, keyEnd) < 0;
+  /** @throws BoltError */
+  advance({ keyIn, keyAt, keyEnd }: RowCursor): void {
+    checkKeyLength(keyEnd - keyAt);
+    if (compareRanges(this.#last, 0, this.#lastBytes, keyIn, keyAt, keyEnd) >= 0) throw outOfOrder();
     copyRange(keyIn, keyAt, keyEnd, this.#last, 0);
-    this.#lastBytes = length;
-    return isInOrder ? undefined : OUT_OF_ORDER;
+    this.#lastBytes = keyEnd - keyAt;
   }
 }
 
@@ -151,14 +153,15 @@ export class FatalRows {
   readonly #rolesOfUsers = new Map<string, readonly string[]>();
   readonly #faultsOfRoles = new Map<string, string>();
 
-  /** Returns the function that must see each row of the bucket, in order. */
+  /** Returns the function that must see each row of the bucket. That throws BoltError if they are out of order. */
   visitorOf(bucket: string): RowVisitor {
     if (bucket === "key") return (row) => this.#visitKeyRow(row);
     if (REPLACED_BUCKETS.has(bucket)) return () => {};
 
     const order = new KeyOrder();
     return (row) => {
-      const problem = order.advance(row) ?? this.#problemOf(bucket, row);
+      order.advance(row);
+      const problem = this.#problemOf(bucket, row);
       if (problem !== undefined) this.#fault ??= faultIn(bucket, row, problem);
     };
   }
@@ -204,8 +207,7 @@ export class FatalRows {
 
   #visitKeyRow(row: RowCursor): void {
     const revisions = this.#revisions;
-    const problem = revisions.advance(row);
-    if (problem !== undefined) this.#fault ??= faultIn("key", row, problem);
+    if (!revisions.advance(row)) this.#fault ??= faultIn("key", row, NO_REVISION);
     else if (revisions.isLoaded && !isKeyValue(row.valueIn, row.valueAt, row.valueEnd)) {
       this.#fault ??= faultIn("key", row, UNDECODABLE);
     } else if (revisions.isOdd) this.oddKeys++;

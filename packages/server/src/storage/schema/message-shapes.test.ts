@@ -39,14 +39,14 @@ it.each([
   expect(hasShape(KEY_VALUE_SHAPE, bytes, 1, bytes.length - 2)).toBe(false);
 });
 
-it("isKeyValue() agrees with hasShape() on any part of a changed row", () => {
+it("isKeyValue() agrees with hasShape() on any part of a changed row", async () => {
   const row = bytesOf(`0a016b 10ff01 1802 2001 2a8101${"76".repeat(129)} 30${"ff".repeat(9)}01`);
   const place = fc.oneof(fc.nat(14), fc.integer({ min: row.length - 12, max: row.length }));
   const agrees = (at: number, byte: number, end: number): boolean => {
     const changed = Buffer.concat([row, Buffer.of(1)]).fill(byte, at, at + 1);
     return isKeyValue(changed, 0, end) === hasShape(KEY_VALUE_SHAPE, changed, 0, end);
   };
-  fc.assert(fc.property(place, fc.nat(255), fc.oneof(place, fc.constant(row.length)), agrees), { numRuns: 1000 });
+  await fc.assert(fc.property(place, fc.nat(255), fc.oneof(place, fc.constant(row.length)), agrees), { numRuns: 1000 });
 });
 
 it("hasShape() looks into a nested message", () => {
