@@ -10,6 +10,8 @@ import { beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { type Action, type FakeBucket, refusal } from "../../../packages/backup/src/testing/bucket.ts";
 import { stageBucket, stageFolder } from "../../../packages/backup/src/testing/stage.ts";
 import { etcdctl, type Outcome } from "../../../packages/etcdctl/src/testing/harness.ts";
+import { run as etcdutl, type Result, writeRows } from "../../../packages/etcdutl/src/testing/harness.ts";
+import { revisionKey } from "../../../packages/server/src/storage/index.ts";
 import { Member, must, until } from "../harness/processes.ts";
 import { tools } from "./harness.ts";
 
@@ -58,6 +60,20 @@ it.each([true, false])("snapshot save waits for the bucket only if the member is
   const { exit, err } = await save(snapshot, ADDRESS);
   expect([exit, released[4], err.includes("trying again")]).toEqual([hasRoom ? 0 : 5, hasRoom, hasRoom]);
   expect(bucket.objects.get("s.db")?.equals(snapshot) ?? false).toBe(hasRoom);
+});
+
+it("etcdutl's snapshot save keeps an intact object if the new snapshot has a fatal row", async () => {
+  const source = path.join(stageFolder(), "source.db");
+  const saveRow = (value: Uint8Array): Promise<Result> => {
+    writeRows(source, [[revisionKey(2, 0), value]]);
+    return etcdutl(["snapshot", "save", ADDRESS, "--from", source]);
+  };
+  await saveRow(Buffer.from("\n\x01k"));
+  const intact = bucket.objects.get("s.db");
+
+  for (const _ of ["keeps it", "keeps no second one"])
+    expect(await saveRow(Buffer.of(0, 0))).toMatchObject({ code: 0, err: expect.stringContaining("would not start") });
+  expect([...bucket.objects].filter(([key]) => key !== "s.db").map(([, bytes]) => bytes)).toEqual([intact]);
 });
 
 /** Starts a command, and returns once it waits for a request that the bucket does not answer to its end. */

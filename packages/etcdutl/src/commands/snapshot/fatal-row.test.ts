@@ -34,6 +34,16 @@ it.each([
   expect(err).toContain(`\`etcdutl salvage ${file} --output salvaged.db\``);
 });
 
+it("snapshot restore --replace leaves the old member in place if the snapshot has a fatal row", async () => {
+  const dataDir = `${temporaryFolder()}/data`;
+  await run(["snapshot", "restore", snapshotAt(3, "intact"), `--data-dir=${dataDir}`]);
+  const state = () => [fs.readdirSync(dataDir), fs.statSync(`${dataDir}/member/snap/db`).ino];
+  const before = state();
+
+  const { err } = await run(["snapshot", "restore", snapshotAt(4, "damaged"), `--data-dir=${dataDir}`, "--replace"]);
+  expect([err, state()]).toEqual([expect.stringContaining("etcd would not start"), before]);
+});
+
 it.each(["s.db", "s.gz"])("snapshot save stores a fatal row in %s, and keeps the last intact file", async (name) => {
   const folder = temporaryFolder();
   const save = (source: string) =>
