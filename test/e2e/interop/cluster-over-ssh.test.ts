@@ -232,7 +232,7 @@ describe.skipIf(!hasSshHosts)("etcdctl cluster over SSH", () => {
     expect([site.events(), await leftovers(), await everywhere("ls /var/lib/etcd")]).toEqual([
       [],
       "",
-      Array(3).fill("member"),
+      Array(3).fill("member\n"),
     ]);
     await cutAfter("1 .*stop -- patroni");
     await cutAfter("2 .*stop -- etcd");

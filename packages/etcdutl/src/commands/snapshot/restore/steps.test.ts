@@ -40,7 +40,7 @@ async function stage({ walDir = false, hasMember = true } = {}) {
     outline: plan.outline,
     step: (step: RestoreStep) => take(step, [...plan.anyMachine.flags, `--data-dir=${dir}`]),
     keys: async () => (await run(["get", `${dir}/member/snap/db`, "--prefix", "", "--keys-only"])).out.trim(),
-    files: () => fs.readdirSync(folder, { recursive: true }).sort(),
+    files: () => fs.readdirSync(folder, { recursive: true, encoding: "utf8" }).sort(),
   };
 }
 
