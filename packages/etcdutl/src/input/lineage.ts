@@ -1,6 +1,5 @@
 // Reads the lineage of a stored snapshot. In a plain file, that takes a few pages.
 import path from "node:path";
-import type { Place } from "@etcd-ts/backup";
 import { hexId, isBucketAddress, SUCCESS } from "@etcd-ts/cli";
 import type { Lineage, LineageReader } from "@etcd-ts/cli/operations";
 import {
@@ -24,8 +23,14 @@ export function lineageOfDatabase(file: string): Lineage {
   };
 }
 
+export interface Stored {
+  /** A file, or `s3://BUCKET/KEY`. */
+  readonly location: string;
+  readonly s3Endpoint?: string | undefined;
+}
+
 /** Calls `read` with the database of a stored snapshot, whose hash it does not check. */
-export function readStored<T>(tool: Tool, { location, s3Endpoint }: Place, read: (database: string) => T): Promise<T> {
+export function readStored<T>(tool: Tool, { location, s3Endpoint }: Stored, read: (database: string) => T): Promise<T> {
   // A packed file is unpacked on its own disk, because TMPDIR may be too small.
   const beside = isBucketAddress(location) ? {} : { dataDir: path.dirname(location) };
   const options = { ...beside, s3Endpoint, hashCheckedBy: "nobody", reportsDamage: true } as const;
